@@ -121,6 +121,7 @@ const RESOURCES: &[(&str, &str)] = &[
     ("PodDisruptionBudget", "poddisruptionbudgets.policy"),
     ("IngressClass", "ingressclasses.networking.k8s.io"),
     ("Cluster", "clusters.sampan.dev"),
+    ("HorizontalPodAutoscaler", "horizontalpodautoscalers.autoscaling"),
     ("Plugin", "plugins.sampan.dev"),
 ];
 
