@@ -3,7 +3,7 @@ use crate::{Revision, time::Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Kubernetes' ObjectMeta. Unsupported fields of a manifest (`managedFields`, `selfLink`) are dropped.
+/// Kubernetes' ObjectMeta. The obsolete `selfLink` of a manifest is dropped.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Meta {
@@ -36,6 +36,32 @@ pub struct Meta {
     pub owner_references: Vec<OwnerReference>,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub finalizers: Vec<String>,
+    /// The owners of fields. Empty until the first server-side apply.
+    #[serde(deserialize_with = "malformed_as_empty", skip_serializing_if = "Vec::is_empty")]
+    pub managed_fields: Vec<ManagedFieldsEntry>,
+}
+
+/// The fields that one manager owns.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ManagedFieldsEntry {
+    pub manager: String,
+    pub operation: ManagedOperation,
+    pub api_version: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<Timestamp>,
+    pub fields_type: String,
+    /// JSON text, which takes a small part of the memory of its tree.
+    #[serde(with = "json_text", skip_serializing_if = "String::is_empty")]
+    pub fields_v1: String,
+}
+
+/// The kind of write by which a manager got its fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ManagedOperation {
+    Apply,
+    #[default]
+    Update,
 }
 
 /// The owner of an object.
@@ -69,12 +95,33 @@ where
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
+/// Ignores a malformed record, as Kubernetes does. Patches in the logs of older servers may hold any value here.
+fn malformed_as_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<ManagedFieldsEntry>, D::Error> {
+    let value = serde_json::Value::deserialize(deserializer)?;
+    Ok(serde_json::from_value(value).unwrap_or_default())
+}
+
 fn is_zero(value: &u64) -> bool {
     *value == 0
 }
 
 fn is_zero_i64(value: &i64) -> bool {
     *value == 0
+}
+
+mod json_text {
+    //! Serialises a JSON text as the value that it stands for.
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
+    use serde_json::{Value, value::RawValue};
+
+    pub fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+        let raw: &RawValue = serde_json::from_str(text).map_err(S::Error::custom)?;
+        raw.serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+        Ok(Value::deserialize(deserializer)?.to_string())
+    }
 }
 
 mod revision_text {

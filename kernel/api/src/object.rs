@@ -164,7 +164,14 @@ impl Object {
             .map(|(name, raw)| 64 + name.len() + raw.get().len())
             .sum();
         let maps = self.metadata.labels.iter().chain(&self.metadata.annotations);
-        size_of::<Self>() + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
+        let managers = &self.metadata.managed_fields;
+        let managed: usize = managers
+            .iter()
+            .map(|entry| 128 + entry.manager.len() + entry.fields_v1.len())
+            .sum();
+        // The weight decides whether a write is refused, so servers without managed fields must compute the same one.
+        let own = size_of::<Self>() - size_of_val(managers);
+        own + managed + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
     }
 }
 

@@ -32,6 +32,15 @@ impl Doc {
         Self::new(value)
     }
 
+    /// Returns the object without the owners of its fields, which are longer than the fields.
+    #[must_use]
+    pub fn without_managed_fields(mut self) -> Self {
+        if let Some(Value::Object(metadata)) = self.value.get_mut("metadata") {
+            metadata.remove("managedFields");
+        }
+        self
+    }
+
     pub fn name(&self) -> &str {
         self.text("/metadata/name")
     }

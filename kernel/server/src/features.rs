@@ -29,7 +29,7 @@ const NAME: &str = sampan_state::claims::CLUSTER.1;
 const DEFAULTS: &str = "defaults";
 
 /// The level of this build.
-pub const LEVEL: u32 = 7;
+pub const LEVEL: u32 = 8;
 
 /// The level of builds without feature levels, and of a state that records none.
 const FIRST: u32 = 1;
@@ -111,6 +111,8 @@ pub enum Feature {
     GeneratedNames,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
     PodFinalizers,
+    /// `metadata.managedFields`. A server of level 7 drops them, so its state would diverge.
+    ManagedFields,
     /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
     /// others refuse.
     Sidecars,
@@ -138,6 +140,7 @@ impl Feature {
             Feature::Ranges | Feature::Filters => 5,
             Feature::Ipam => 6,
             Feature::GeneratedNames => names::LEVEL,
+            Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,
             Feature::Defaults => 7,

@@ -19,6 +19,9 @@ use sampan_api::{
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 
+/// The feature level from which objects keep `metadata.managedFields`.
+pub const MANAGED_FIELDS_LEVEL: u32 = 8;
+
 /// Attempts to find a free generated name.
 const ATTEMPTS: u64 = 16;
 
@@ -110,7 +113,10 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn put(&mut self, key: Key, object: Object) -> Result<(), ApiError> {
+    fn put(&mut self, key: Key, mut object: Object) -> Result<(), ApiError> {
+        if self.level() < u64::from(MANAGED_FIELDS_LEVEL) {
+            object.metadata.managed_fields.clear();
+        }
         let weight = object.weight();
         if weight > MAX_OBJECT_BYTES {
             let message = format!("{key} is too large: {weight} bytes, and the limit is {MAX_OBJECT_BYTES}");

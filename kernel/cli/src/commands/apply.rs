@@ -1,6 +1,9 @@
 //! `apply` and `replace`.
 mod prune;
 mod recreate;
+mod server_side;
+
+pub use server_side::ServerSideArgs;
 
 use super::write_args::{Validate, WriteArgs, word};
 use crate::{
@@ -14,13 +17,14 @@ use crate::{
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use prune::Pruning;
-use sampan_api::{Key, LabelSelector, rpc::write_response::Outcome};
+use sampan_api::{Key, LabelSelector, Reason, rpc::write_response::Outcome};
 use std::{collections::BTreeSet, path::PathBuf};
 
 const APPLY_EXAMPLES: &str = "Examples:
   sampan apply -f web.yaml
   sampan apply -f manifests/ -R
   sampan apply -k overlays/test
+  sampan apply -f web.yaml --server-side --field-manager=ci
   cat web.yaml | sampan apply -f -
   sampan apply -f web.yaml --dry-run=server -o yaml
   sampan apply -f manifests/ --prune -l app=web    # and delete what is no longer in them";
@@ -52,12 +56,8 @@ pub struct ApplyArgs {
     /// Delete an object and create it again if an immutable field differs
     #[arg(long)]
     force: bool,
-    /// Refused: see the error
-    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    server_side: Option<bool>,
-    /// Refused, as it belongs to --server-side
-    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    force_conflicts: Option<bool>,
+    #[command(flatten)]
+    mode: ServerSideArgs,
     #[command(flatten)]
     validate: Validate,
     #[command(flatten)]
@@ -196,7 +196,13 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
     let mut applied = BTreeSet::new();
     for (index, ready) in sorted.ready.iter().enumerate() {
         let result = with_server(index, args.apply(ready, session).await)?;
-        conclude(ready, result, None, &args.says, &mut tally);
+        let is_conflict = result.as_ref().err().and_then(failure::reason) == Some(Reason::Conflict);
+        let done = args.mode.server_side.then_some("serverside-applied");
+        conclude(ready, result, done, &args.says, &mut tally);
+        // A manifest with a revision conflicts if that is outdated, too.
+        if args.mode.server_side && is_conflict && ready.doc.revision() == 0 {
+            eprintln!("{}", server_side::CONFLICT_ADVICE);
+        }
         applied.insert(ready.doc.key());
     }
     sorted.unknown.iter().for_each(|error| tally.fail(error));
@@ -215,11 +221,9 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
 impl ApplyArgs {
     /// Refuses flags that contradict each other, by kubectl's rules, or that cannot be honoured.
     fn check(&self) -> Result<()> {
-        if self.server_side == Some(true) || self.force_conflicts == Some(true) {
-            bail!(
-                "--server-side is not supported: the servers do not record which client manages which field \
-                 (managedFields). Leave it out: `apply` merges with the manifest that was applied last"
-            );
+        self.mode.check(self.validate.asked(&self.says).unknown)?;
+        if self.mode.server_side && (self.force || self.prune || self.says.on_client()) {
+            bail!("--server-side cannot be used with --force, --prune or --dry-run=client");
         }
         if self.force && self.prune {
             bail!("--force cannot be used with --prune");
@@ -239,7 +243,7 @@ impl ApplyArgs {
             return would_apply(&ready.doc, session).await;
         }
         let options = self.validate.asked(&self.says);
-        match session.apply(&ready.doc.value, options).await {
+        match self.mode.apply(&ready.doc, options, session).await {
             Err(error) if self.force && recreate::would_help(&error) => {
                 recreate::recreate(&ready.doc, options, session).await
             }

@@ -45,6 +45,7 @@ pub async fn run(args: EditArgs, session: &Session) -> Result<()> {
         println!("nothing to edit");
         return Ok(());
     }
+    let docs = docs.into_iter().map(Doc::without_managed_fields).collect();
     edit(docs, args.validate, session).await?;
     tally.finish()
 }

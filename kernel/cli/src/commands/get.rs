@@ -46,6 +46,9 @@ pub struct GetArgs {
     /// Show all labels as the last column
     #[arg(long)]
     show_labels: bool,
+    /// Keep metadata.managedFields in YAML and JSON
+    #[arg(long)]
+    show_managed_fields: bool,
     /// Prefix each name with its resource type
     #[arg(long)]
     show_kind: bool,
@@ -128,7 +131,11 @@ pub async fn run(args: GetArgs, session: &Session) -> Result<()> {
 fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, session: &Session) -> Result<()> {
     let format = args.output.clone().unwrap_or_default();
     if !format.is_table() {
-        let docs: Vec<Doc> = groups.iter().flat_map(|(_, docs)| docs.iter().cloned()).collect();
+        let docs: Vec<Doc> = groups
+            .iter()
+            .flat_map(|(_, docs)| docs)
+            .map(|doc| args.visible(doc.clone()))
+            .collect();
         match docs.as_slice() {
             [] if single => {}
             [only] if single => print!("{}", format.one(only)?),
@@ -154,6 +161,14 @@ fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, 
 }
 
 impl GetArgs {
+    /// Returns the part of an object that is printed.
+    fn visible(&self, doc: Doc) -> Doc {
+        match self.output {
+            Some(Format::Yaml | Format::Json) if !self.show_managed_fields => doc.without_managed_fields(),
+            _ => doc,
+        }
+    }
+
     fn dress(&self, format: &Format, several: bool, kind: &KindInfo) -> TableOptions {
         TableOptions {
             wide: *format == Format::Wide,
@@ -247,9 +262,9 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
     let mut gathered: Option<Vec<Doc>> = (!args.watch_only).then(Vec::new);
     loop {
         let (event, doc) = match watcher.next().await? {
-            WatchEvent::Added(doc) => ("ADDED", doc),
-            WatchEvent::Modified(doc) => ("MODIFIED", doc),
-            WatchEvent::Deleted(doc) => ("DELETED", doc),
+            WatchEvent::Added(doc) => ("ADDED", args.visible(doc)),
+            WatchEvent::Modified(doc) => ("MODIFIED", args.visible(doc)),
+            WatchEvent::Deleted(doc) => ("DELETED", args.visible(doc)),
             WatchEvent::Restarted => continue,
             WatchEvent::Synced(_) => {
                 if let Some(mut docs) = gathered.take() {

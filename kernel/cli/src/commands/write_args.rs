@@ -140,7 +140,7 @@ impl WriteArgs {
     /// If the object cannot be printed in the format of `-o`.
     pub fn say(&self, doc: &Doc, done: &str) -> Result<()> {
         match &self.output {
-            Some(format) => print!("{}", format.one(doc)?),
+            Some(format) => print!("{}", format.one(&doc.clone().without_managed_fields())?),
             None => println!("{} {done}{}", doc.full_name(), self.dry_run.suffix()),
         }
         Ok(())

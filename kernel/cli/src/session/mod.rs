@@ -264,6 +264,13 @@ impl Session {
 
     /// # Errors
     /// As [`Session::once`].
+    pub async fn server_side_apply(&self, request: &rpc::ServerSideApplyRequest) -> Result<Written> {
+        let apply = || async { self.objects().server_side_apply(request.clone()).await };
+        Written::of(self.retry(apply).await?)
+    }
+
+    /// # Errors
+    /// As [`Session::once`].
     pub async fn patch(&self, request: rpc::PatchRequest) -> Result<Written> {
         let patch = || async { self.objects().patch(request.clone()).await };
         Written::of(self.write(request.dry_run || request.expect != 0, patch).await?)

@@ -236,8 +236,47 @@ fn force_recreates_an_object_whose_immutable_field_differs() {
     );
     assert!(
         stage
-            .refused("apply -f x --server-side")
-            .contains("--server-side is not supported")
+            .refused("apply -f x --force-conflicts")
+            .contains("only work with --server-side")
+    );
+}
+
+#[test]
+fn managers_of_a_server_side_apply_own_their_fields() {
+    let mut server = TestServer::new();
+    let whole = server.file("whole.yaml", crate::test_server::NGINX);
+    let head = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: nginx-deployment}\n";
+    let part = server.file("part.yaml", &format!("{head}spec: {{minReadySeconds: 7}}"));
+    let apply = |file: &str, flags: &str| format!("apply --server-side -f {file} {flags}");
+    let get = "get deploy nginx-deployment -o";
+    let fields = format!("{get} jsonpath={{.spec.replicas}},{{.spec.minReadySeconds}}");
+    assert_eq!(
+        server.ok(&apply(&whole, "")),
+        "deployment.apps/nginx-deployment serverside-applied\n"
+    );
+    server.ok(&apply(&part, "--field-manager=tuner"));
+    server.until(&format!("{get} yaml --show-managed-fields"), |yaml| {
+        yaml.contains("manager: sampan-controller")
+    });
+    assert!(!server.ok(&format!("{get} yaml")).contains("managedFields"));
+    assert_eq!(server.ok(&format!("diff --server-side -f {whole}")), "");
+
+    server.ok("scale deploy nginx-deployment --replicas=1");
+    server.kill();
+    server.again();
+    let error = server.refused(&apply(&whole, ""));
+    for part in [".spec.replicas", "conflict with \"sampan-patch\"", "--force-conflicts"] {
+        assert!(error.contains(part), "{error}");
+    }
+    assert_eq!(server.ok(&fields), "1,7");
+    server.ok(&apply(&whole, "--force-conflicts"));
+    server.ok(&apply(&server.file("part.yaml", head), "--field-manager=tuner"));
+    assert_eq!(server.ok(&fields), "3,");
+    let misspelt = server.file("part.yaml", &format!("{head}spec: {{replica: 7}}"));
+    assert!(
+        server
+            .refused(&apply(&misspelt, ""))
+            .contains("field not declared in schema")
     );
 }
 

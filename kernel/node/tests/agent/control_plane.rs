@@ -479,6 +479,13 @@ impl rpc::objects_server::Objects for Service {
         Err(Status::unimplemented("not of this test"))
     }
 
+    async fn server_side_apply(
+        &self,
+        _: Request<rpc::ServerSideApplyRequest>,
+    ) -> Result<Response<rpc::WriteResponse>, Status> {
+        Err(Status::unimplemented("not of this test"))
+    }
+
     async fn patch(&self, _: Request<rpc::PatchRequest>) -> Result<Response<rpc::WriteResponse>, Status> {
         Err(Status::unimplemented("not of this test"))
     }

@@ -3,6 +3,7 @@ mod authentication;
 mod authorization;
 mod certificates;
 mod cluster;
+mod field_manager;
 mod join;
 mod listener;
 mod liveness;

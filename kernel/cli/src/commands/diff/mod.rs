@@ -1,7 +1,7 @@
 //! `diff`: shows what `apply` would change, from the server's dry run.
 mod unified;
 
-use super::apply::{Ready, sort};
+use super::apply::{Ready, ServerSideArgs, sort};
 use crate::{
     cli::Global,
     doc::{Doc, LAST_APPLIED},
@@ -9,7 +9,7 @@ use crate::{
     kustomize,
     manifest::Files,
     print::yaml,
-    session::{Session, WriteOptions, Written},
+    session::{Session, WriteOptions},
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -48,6 +48,8 @@ pub struct DiffArgs {
     /// Selector (label query) to filter on, as in app=web,tier!=db
     #[arg(short = 'l', long)]
     selector: Option<String>,
+    #[command(flatten)]
+    mode: ServerSideArgs,
 }
 
 /// An object as it is and as `apply` would make it, as YAML.
@@ -72,6 +74,7 @@ pub async fn run(args: &DiffArgs, global: &Global) -> ExitCode {
 
 /// Prints the differences, and returns whether there are some.
 async fn differs(args: &DiffArgs, global: &Global) -> Result<bool> {
+    args.mode.check(FieldValidation::Strict)?;
     let session = global.session()?;
     let manifests = match &args.kustomize {
         Some(directory) => kustomize::build(directory)?,
@@ -82,7 +85,7 @@ async fn differs(args: &DiffArgs, global: &Global) -> Result<bool> {
     let mut tally = ErrorTracker::default();
     let mut objects = Vec::new();
     for ready in &sorted.ready {
-        let compared = compare(ready, &session).await;
+        let compared = compare(ready, &args.mode, &session).await;
         objects.extend(tally.note(compared.map_err(|error| ready.manifest.locate_any(error))));
     }
     sorted.unknown.iter().for_each(|error| tally.fail(error));
@@ -95,10 +98,14 @@ async fn differs(args: &DiffArgs, global: &Global) -> Result<bool> {
     Ok(differs)
 }
 
-async fn compare(ready: &Ready, session: &Session) -> Result<Difference> {
+async fn compare(ready: &Ready, mode: &ServerSideArgs, session: &Session) -> Result<Difference> {
+    let dry_run = WriteOptions {
+        dry_run: true,
+        unknown: FieldValidation::Strict,
+    };
     let mut attempt = 1;
     loop {
-        let written = dry_run(ready, session).await?;
+        let written = mode.apply(&ready.doc, dry_run, session).await?;
         let merged = written.object.context("the server returned no object")?;
         let live = match session.get(&merged.key()).await {
             Ok(live) => Some(live),
@@ -113,14 +120,6 @@ async fn compare(ready: &Ready, session: &Session) -> Result<Difference> {
         }
         attempt += 1;
     }
-}
-
-async fn dry_run(ready: &Ready, session: &Session) -> Result<Written> {
-    let options = WriteOptions {
-        dry_run: true,
-        unknown: FieldValidation::Strict,
-    };
-    session.apply(&ready.doc.value, options).await
 }
 
 impl Difference {
@@ -144,7 +143,8 @@ impl Difference {
 }
 
 /// Formats an object without the annotation that repeats the manifest.
-fn shown(mut doc: Doc) -> Result<String> {
+fn shown(doc: Doc) -> Result<String> {
+    let mut doc = doc.without_managed_fields();
     if let Some(metadata) = doc.value["metadata"].as_object_mut()
         && let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut)
     {

@@ -60,11 +60,6 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
         "`sampan apply --prune --dry-run=server` lists what would be deleted",
     ),
     (
-        "--force-conflicts --server-side",
-        &["diff"],
-        "leave it out: `diff` shows what `apply` would change",
-    ),
-    (
         "-o --output --output-patch",
         &["edit"],
         "`sampan get TYPE/NAME -o yaml` prints the object",
@@ -206,7 +201,7 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
     (
         "--field-manager --show-managed-fields",
         &[],
-        "leave it out: the servers do not record who manages a field",
+        "`sampan apply --server-side` names a field manager, and `sampan get --show-managed-fields` shows them",
     ),
     (
         "--save-config",

@@ -162,6 +162,7 @@ fn secret_texts(secret: &mut Object) {
 /// Prepares a manifest for creation: removes fields that only the cluster sets.
 pub fn as_new(object: &mut Object) {
     object.fields.remove("status");
+    object.metadata.managed_fields.clear();
     object.metadata.deletion_timestamp = None;
     object.metadata.deletion_grace_period_seconds = None;
     if object.kind == "Namespace" {

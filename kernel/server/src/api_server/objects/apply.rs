@@ -2,17 +2,18 @@
 use super::{
     super::{
         authorization::{self, Verb},
+        field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},
         merge::{Lists, three_way},
     },
     ATTEMPTS, ApiServer, admission,
     write::Change,
 };
 use crate::pki::Identity;
-use sampan_api::{ApiError, Object, Reason, rpc};
+use sampan_api::{ApiError, Key, Object, Reason, rpc};
 use serde_json::Value;
 
-/// Annotation with the last applied manifest; kubectl's, so that both can be used on one object.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub const NEEDS_NAME: &str = "apply needs metadata.name: with generateName there is nothing to merge with; use create";
+pub const KEEPS_CHANGING: &str = "the object keeps being created and deleted: try again";
 
 impl ApiServer {
     pub(super) async fn apply(
@@ -23,8 +24,7 @@ impl ApiServer {
         for _ in 0..ATTEMPTS {
             let manifest = admission::read(&request.json, &request.default_namespace, request.field_validation())?;
             if manifest.key.name.is_empty() {
-                let message = "apply needs metadata.name: with generateName there is nothing to merge with; use create";
-                return Err(ApiError::bad_request(message));
+                return Err(ApiError::bad_request(NEEDS_NAME));
             }
             let stored = self.replica.snapshot().get(&manifest.key);
             let was_there = stored.is_some();
@@ -32,17 +32,11 @@ impl ApiServer {
                 None => self.apply_new(who, manifest, request.dry_run).await,
                 Some(stored) => self.apply_on(who, manifest, &stored, request.dry_run).await,
             };
-            match result {
-                // The object was created or deleted since it was read: retry.
-                Err(error) if error.reason == Reason::AlreadyExists => {}
-                Err(error) if error.reason == Reason::NotFound && was_there => {}
-                other => return other,
+            if !lost_race(&result, was_there) {
+                return result;
             }
         }
-        Err(ApiError::new(
-            Reason::Conflict,
-            "the object keeps being created and deleted: try again",
-        ))
+        Err(ApiError::new(Reason::Conflict, KEEPS_CHANGING))
     }
 
     async fn apply_new(
@@ -52,7 +46,7 @@ impl ApiServer {
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
         authorization::check(who, Verb::Create, &manifest.key, &self.replica.snapshot())?;
-        let wanted = wanted(&manifest.object);
+        let wanted = without_server_fields(&manifest.object).to_value();
         manifest.object.metadata.resource_version = 0;
         manifest
             .object
@@ -70,15 +64,8 @@ impl ApiServer {
         stored: &Object,
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let wanted = wanted(&manifest.object);
-        let (uid, its) = (&manifest.object.metadata.uid, &stored.metadata.uid);
-        if !uid.is_empty() && uid != its {
-            let message = format!(
-                "{} is another object now: its uid is {its}, and the manifest says {uid}",
-                manifest.key
-            );
-            return Err(ApiError::new(Reason::Conflict, message));
-        }
+        let wanted = without_server_fields(&manifest.object).to_value();
+        check_uid(&manifest.key, &manifest.object, stored)?;
         if !stored.metadata.annotations.contains_key(LAST_APPLIED) {
             let message = format!(
                 "{} was not created by apply: fields that the manifest does not set stay as they are",
@@ -91,6 +78,7 @@ impl ApiServer {
         let change = Change {
             key: manifest.key,
             verb: Verb::Patch,
+            manager: Some(CLIENT_SIDE_APPLY),
             expect,
             dry_run,
             warnings: manifest.warnings,
@@ -99,8 +87,24 @@ impl ApiServer {
     }
 }
 
+/// Returns whether a write failed because the object was created or deleted since it was read.
+pub fn lost_race(result: &Result<rpc::WriteResponse, ApiError>, existed: bool) -> bool {
+    let reason = result.as_ref().err().map(|error| error.reason);
+    reason == Some(Reason::AlreadyExists) || (existed && reason == Some(Reason::NotFound))
+}
+
+/// Checks that a manifest with a uid means the stored object.
+pub fn check_uid(key: &Key, manifest: &Object, stored: &Object) -> Result<(), ApiError> {
+    let (given, actual) = (&manifest.metadata.uid, &stored.metadata.uid);
+    if given.is_empty() || given == actual {
+        return Ok(());
+    }
+    let message = format!("{key} is another object now: its uid is {actual}, and the manifest says {given}");
+    Err(ApiError::new(Reason::Conflict, message))
+}
+
 /// Returns the manifest without fields that only the cluster sets.
-fn wanted(object: &Object) -> Value {
+pub fn without_server_fields(object: &Object) -> Object {
     let mut object = object.clone();
     object.metadata.annotations.remove(LAST_APPLIED);
     object.metadata.uid = String::new();
@@ -109,8 +113,9 @@ fn wanted(object: &Object) -> Value {
     object.metadata.creation_timestamp = None;
     object.metadata.deletion_timestamp = None;
     object.metadata.deletion_grace_period_seconds = None;
+    object.metadata.managed_fields.clear();
     object.fields.remove("status");
-    object.to_value()
+    object
 }
 
 fn merged(lists: Lists, wanted: &Value, stored: &Object) -> Result<Object, ApiError> {

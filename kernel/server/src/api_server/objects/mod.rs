@@ -12,6 +12,7 @@ mod policies;
 mod ranges;
 mod read;
 mod scheduling;
+mod server_side_apply;
 mod services;
 mod watch;
 mod write;
@@ -85,6 +86,11 @@ impl rpc::objects_server::Objects for Objects {
     async fn apply(&self, request: Request<rpc::ApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         answer(self.0.apply(&who, &request.into_inner()).await)
+    }
+
+    async fn server_side_apply(&self, request: Request<rpc::ServerSideApplyRequest>) -> RpcResult<rpc::WriteResponse> {
+        let who = caller(&request)?;
+        answer(self.0.server_side_apply(&who, &request.into_inner()).await)
     }
 
     async fn patch(&self, request: Request<rpc::PatchRequest>) -> RpcResult<rpc::WriteResponse> {

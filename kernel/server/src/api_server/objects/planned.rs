@@ -10,10 +10,11 @@ use super::{
     pod_specs, scheduling,
 };
 use crate::{
-    api_server::merge::difference,
+    api_server::{field_manager, merge::difference},
+    clock,
     features::{self, Feature},
 };
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Reason, Write, kinds, validate};
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Reason, Write, kinds, time::Timestamp, validate};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{
@@ -96,6 +97,17 @@ impl<'a> PlanAdmission<'a> {
             Operation::Delete(options) => deletion(key, options.propagation)?,
             Operation::Bind(_) => {}
         }
+        // Managed fields are written as a whole, so they must not have changed since they were read.
+        let writes_managers = match &write.operation {
+            Operation::Replace(object) => {
+                !object.metadata.managed_fields.is_empty() && object.metadata.resource_version == 0
+            }
+            Operation::Merge(patch) => patch["metadata"].get("managedFields").is_some(),
+            _ => false,
+        };
+        if writes_managers && write.expect == 0 {
+            write.expect = self.state.get(key).map_or(0, |stored| stored.metadata.resource_version);
+        }
         Ok(())
     }
 
@@ -145,6 +157,9 @@ impl<'a> PlanAdmission<'a> {
             scheduling::keep_priority(stored, &mut manifest.object);
         }
         check(key, stored.as_deref(), &mut manifest.object, self.state)?;
+        if let Some(stored) = &stored {
+            record_update(stored, &mut manifest.object)?;
+        }
         *object = manifest.object;
         Ok(())
     }
@@ -158,7 +173,8 @@ impl<'a> PlanAdmission<'a> {
         };
         let merged = patched::merged(&stored, patch)?;
         // A namespace has a label that must stay.
-        if patched::names_only_metadata(patch) && &*key.resource != "namespaces" {
+        let has_managers = !stored.metadata.managed_fields.is_empty();
+        if patched::names_only_metadata(patch) && !has_managers && &*key.resource != "namespaces" {
             patched::check_metadata(&stored, &merged)?;
             self.remember(key, &merged);
             return Ok(());
@@ -166,6 +182,7 @@ impl<'a> PlanAdmission<'a> {
         let mut next = merged.clone();
         complete(&mut next);
         check(key, Some(&stored), &mut next, self.state)?;
+        record_update(&stored, &mut next)?;
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {
             *patch = difference(&stored.to_value(), &next.to_value());
@@ -173,6 +190,15 @@ impl<'a> PlanAdmission<'a> {
         self.remember(key, &next);
         Ok(())
     }
+}
+
+fn record_update(stored: &Object, next: &mut Object) -> Result<(), ApiError> {
+    field_manager::record_update(
+        stored,
+        next,
+        "sampan-controller",
+        Timestamp::from_millis(clock::now_millis()),
+    )
 }
 
 /// Checks that a key has the full name of a resource, and a namespace if the resource has namespaces.

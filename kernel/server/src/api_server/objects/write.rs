@@ -2,6 +2,7 @@
 use super::{
     super::{
         authorization::{self, Verb},
+        field_manager,
         merge::Patch,
     },
     ATTEMPTS, ApiServer, admission, key_of, scheduling, services,
@@ -11,6 +12,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Revision, Write,
     plan::Deletion,
     rpc::{self, write_response::Outcome},
+    time::Timestamp,
 };
 use sampan_state::{Committed, would_admit};
 use std::sync::Arc;
@@ -105,6 +107,7 @@ impl ApiServer {
         let change = Change {
             key: manifest.key,
             verb,
+            manager: Some("sampan-replace"),
             expect,
             dry_run: request.dry_run,
             warnings: manifest.warnings,
@@ -137,6 +140,7 @@ impl ApiServer {
         let change = Change {
             key,
             verb,
+            manager: Some("sampan-patch"),
             expect: request.expect,
             dry_run: request.dry_run,
             warnings: Vec::new(),
@@ -155,6 +159,7 @@ impl ApiServer {
         let Change {
             key,
             verb,
+            manager,
             expect,
             dry_run,
             warnings,
@@ -176,6 +181,10 @@ impl ApiServer {
             }
             scheduling::keep_priority(&stored, &mut next);
             admission::check(&key, Some(&stored), &mut next, &state)?;
+            if let Some(manager) = manager {
+                let now = Timestamp::from_millis(self.replica.now_millis());
+                field_manager::record_update(&stored, &mut next, manager, now)?;
+            }
             self.try_policy(&key, Some(&stored), &next).await?;
             if dry_run {
                 let same = *stored == next;
@@ -256,6 +265,8 @@ pub fn deleted(key: &Key, stored: &Object, left: Option<&Arc<Object>>) -> rpc::W
 pub struct Change {
     pub key: Key,
     pub verb: Verb,
+    /// The manager that takes over the changed fields. A server-side apply has none here: it records its own.
+    pub manager: Option<&'static str>,
     /// The expected revision; 0 is any.
     pub expect: Revision,
     pub dry_run: bool,

@@ -1,0 +1,257 @@
+//! Server-side apply: records which manager owns which fields of an object, in `metadata.managedFields`.
+//!
+//! The record begins with an object's first server-side apply, so that all other objects pay nothing for it. The rules are
+//! those of Kubernetes:
+//! - an apply owns the fields of its manifest, and conflicts if it changes a field that another manager owns;
+//! - a field that an apply no longer has is removed, unless another manager owns it;
+//! - any other write takes over the fields that it changes.
+mod field_set;
+mod merge;
+mod shape;
+#[cfg(test)]
+mod tests;
+
+use field_set::FieldSet;
+use sampan_api::{
+    ApiError, Cause, Object, Reason,
+    meta::{ManagedFieldsEntry, ManagedOperation},
+    schema::{self, Schema},
+    time::Timestamp,
+};
+use serde_json::Value;
+use shape::Shape;
+
+/// Annotation with the manifest of the last client-side apply; kubectl's, so that both can be used on one object.
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The manager of a client-side apply.
+pub const CLIENT_SIDE_APPLY: &str = "sampan-client-side-apply";
+
+/// The manager of the fields that an object had before its record began.
+const BEFORE_FIRST_APPLY: &str = "before-first-apply";
+
+/// The default managers of the command line tools, which inherit the fields of a client-side apply.
+const COMMAND_LINE_MANAGERS: [&str; 2] = ["sampan", "kubectl"];
+
+/// Limit of the conflicts in an error, which must fit into the trailers of a response.
+const MAX_CONFLICTS: usize = 16;
+
+/// A server-side apply.
+pub struct Apply<'a> {
+    pub manifest: &'a Object,
+    pub manager: &'a str,
+    /// Take over the fields of other managers instead of reporting conflicts.
+    pub force: bool,
+    pub now: Timestamp,
+}
+
+impl Apply<'_> {
+    /// Returns the object with the manifest applied, or a new one if there is none.
+    ///
+    /// # Errors
+    /// `Conflict` with the fields that other managers own; `BadRequest` if two items of a list have the same key.
+    pub fn to(&self, stored: Option<&Object>) -> Result<Object, ApiError> {
+        let shape = shape_of(self.manifest)?;
+        let manifest = self.manifest.to_value();
+        if let Some(path) = merge::find_duplicate(shape, &manifest) {
+            return Err(ApiError::bad_request(format!("{path}: duplicate entries for this key")));
+        }
+        let claimed = FieldSet::of_manifest(shape, &manifest);
+        let Some(stored) = stored else {
+            let mut object = self.manifest.clone();
+            let mut owners = Owners::default();
+            owners
+                .entry(self.manager, ManagedOperation::Apply)
+                .set(claimed, self.now);
+            owners.store(&mut object);
+            return Ok(object);
+        };
+        let live = completed(stored.clone()).to_value();
+        let mut owners = Owners::of(&stored.metadata.managed_fields);
+        if owners.0.is_empty() {
+            let first = owners.entry(BEFORE_FIRST_APPLY, ManagedOperation::Update);
+            first.set(FieldSet::all(shape, &live), self.now);
+        }
+        let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
+        let claims_the_same = applied == claimed;
+        let last_applied = stored.metadata.annotations.get(LAST_APPLIED);
+        let last_applied = last_applied.filter(|_| COMMAND_LINE_MANAGERS.contains(&self.manager));
+        if let Some(json) = last_applied {
+            applied.extend(&owners.take_client_side(shape, json, &live));
+        }
+
+        let mut owned = claimed.clone();
+        owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
+        let mut merged = live.clone();
+        merge::merge(shape, &mut merged, &manifest);
+        merge::prune(shape, &mut merged, &applied, &owned);
+        let mut next = completed(Object::from_value(&merged)?);
+        let merged = next.to_value();
+        if !self.force {
+            owners.check(&FieldSet::changed(shape, Some(&live), &merged).intersection(&claimed))?;
+        }
+        owners.release_changed(shape, &live, &merged);
+        let owner = owners.entry(self.manager, ManagedOperation::Apply);
+        // A repeated apply keeps its time, so that it writes nothing.
+        let time = owner.time.filter(|_| claims_the_same && merged == live);
+        owner.set(claimed, time.unwrap_or(self.now));
+        owners.store(&mut next);
+        if last_applied.is_some() {
+            // A later client-side apply removes fields by this annotation.
+            let annotations = &mut next.metadata.annotations;
+            annotations.insert(LAST_APPLIED.to_owned(), manifest.to_string());
+        }
+        Ok(next)
+    }
+}
+
+/// Records a write other than a server-side apply, if the object has a record. A write may replace the record, and ends it
+/// with `managedFields: [{}]`.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn record_update(stored: &Object, next: &mut Object, manager: &str, now: Timestamp) -> Result<(), ApiError> {
+    let given = std::mem::take(&mut next.metadata.managed_fields);
+    let recorded = &stored.metadata.managed_fields;
+    if recorded.is_empty() {
+        return Ok(());
+    }
+    let mut owners = Owners::of(if given.is_empty() { recorded } else { &given });
+    if owners.0.is_empty() {
+        return Ok(());
+    }
+    let (shape, before, after) = (shape_of(stored)?, stored.to_value(), next.to_value());
+    let mut changed = owners.release_changed(shape, &before, &after);
+    if !changed.is_empty() {
+        let owner = owners.entry(manager, ManagedOperation::Update);
+        changed.extend(&owner.fields);
+        owner.set(changed, now);
+    }
+    owners.store(next);
+    Ok(())
+}
+
+fn shape_of(object: &Object) -> Result<Shape, ApiError> {
+    let of = Schema::get().of_kind(object.kind_info()?);
+    of.map(Shape::Object)
+        .ok_or_else(|| ApiError::internal(format!("the table of types lacks {}", object.kind)))
+}
+
+fn completed(mut object: Object) -> Object {
+    schema::complete(&mut object);
+    object
+}
+
+/// A manager with its fields.
+struct Owner {
+    manager: String,
+    operation: ManagedOperation,
+    time: Option<Timestamp>,
+    fields: FieldSet,
+}
+
+impl Owner {
+    fn set(&mut self, fields: FieldSet, time: Timestamp) {
+        self.fields = fields;
+        // JSON has whole seconds, and the order of the managers must be the same after a restart.
+        self.time = Some(Timestamp::from_millis(time.as_millis() / 1000 * 1000));
+    }
+}
+
+/// The managers of an object.
+#[derive(Default)]
+struct Owners(Vec<Owner>);
+
+impl Owners {
+    fn of(entries: &[ManagedFieldsEntry]) -> Self {
+        let owner = |entry: &ManagedFieldsEntry| Owner {
+            manager: entry.manager.clone(),
+            operation: entry.operation,
+            time: entry.time,
+            fields: FieldSet::from_json(&serde_json::from_str(&entry.fields_v1).unwrap_or_default()),
+        };
+        let owners = entries.iter().map(owner);
+        Owners(owners.filter(|owner| !owner.fields.is_empty()).collect())
+    }
+
+    fn entry(&mut self, manager: &str, operation: ManagedOperation) -> &mut Owner {
+        let is_it = |owner: &Owner| owner.manager == manager && owner.operation == operation;
+        let at = self.0.iter().position(is_it).unwrap_or_else(|| {
+            self.0.push(Owner {
+                manager: manager.to_owned(),
+                operation,
+                time: None,
+                fields: FieldSet::default(),
+            });
+            self.0.len() - 1
+        });
+        &mut self.0[at]
+    }
+
+    /// Removes and returns the fields that still have the values of the last client-side apply.
+    fn take_client_side(&mut self, shape: Shape, last_applied: &str, live: &Value) -> FieldSet {
+        let mut taken = FieldSet::default();
+        let Ok(last) = Object::from_json(last_applied.as_bytes()) else {
+            return taken;
+        };
+        let last = completed(last).to_value();
+        let mut unchanged = FieldSet::all(shape, &last);
+        unchanged.subtract(&FieldSet::changed(shape, Some(live), &last));
+        for owner in &mut self.0 {
+            if [BEFORE_FIRST_APPLY, CLIENT_SIDE_APPLY].contains(&&*owner.manager) {
+                taken.extend(&owner.fields.intersection(&unchanged));
+                owner.fields.subtract(&unchanged);
+            }
+        }
+        taken
+    }
+
+    /// Checks that no manager owns one of these fields.
+    fn check(&self, changed: &FieldSet) -> Result<(), ApiError> {
+        let mut causes = Vec::new();
+        for owner in &self.0 {
+            let mut paths = Vec::new();
+            let contested = owner.fields.intersection(changed);
+            contested.list("", MAX_CONFLICTS - causes.len(), &mut paths);
+            causes.extend(paths.into_iter().map(|field| Cause {
+                field,
+                message: format!("conflict with {:?}", owner.manager),
+            }));
+        }
+        let message = match causes.len() {
+            0 => return Ok(()),
+            1 => "Apply failed with 1 conflict".to_owned(),
+            MAX_CONFLICTS => format!("Apply failed with {MAX_CONFLICTS} or more conflicts"),
+            count => format!("Apply failed with {count} conflicts"),
+        };
+        Err(ApiError {
+            causes,
+            ..ApiError::new(Reason::Conflict, message)
+        })
+    }
+
+    /// Takes the fields that a write adds, changes or removes from all managers. Returns the added and changed ones.
+    fn release_changed(&mut self, shape: Shape, before: &Value, after: &Value) -> FieldSet {
+        let changed = FieldSet::changed(shape, Some(before), after);
+        let removed = FieldSet::changed(shape, Some(after), before);
+        for owner in &mut self.0 {
+            owner.fields.subtract(&changed);
+            owner.fields.subtract(&removed);
+        }
+        changed
+    }
+
+    fn store(mut self, object: &mut Object) {
+        self.0.retain(|owner| !owner.fields.is_empty());
+        self.0.sort_by_key(|owner| (owner.operation, owner.time));
+        let entry = |owner: Owner| ManagedFieldsEntry {
+            manager: owner.manager,
+            operation: owner.operation,
+            api_version: object.api_version.clone(),
+            time: owner.time,
+            fields_type: "FieldsV1".to_owned(),
+            fields_v1: owner.fields.to_json().to_string(),
+        };
+        object.metadata.managed_fields = self.0.into_iter().map(entry).collect();
+    }
+}

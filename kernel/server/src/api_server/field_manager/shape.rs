@@ -1,0 +1,131 @@
+//! Divides values into the parts that managers own one by one: fields, entries of maps, and items of lists with keys.
+use sampan_api::schema::{Field, FieldType, ListMerge, Schema, Type};
+use serde_json::{Map, Value};
+
+/// Types that have one owner as a whole (`+structType=atomic` in Kubernetes).
+const ATOMIC_TYPES: [&str; 12] = [
+    "ConfigMapKeySelector",
+    "LabelSelector",
+    "LocalObjectReference",
+    "NodeSelector",
+    "NodeSelectorTerm",
+    "ObjectFieldSelector",
+    "ObjectReference",
+    "OwnerReference",
+    "ResourceFieldSelector",
+    "SecretKeySelector",
+    "ServiceBackendPort",
+    "TypedLocalObjectReference",
+];
+
+/// Maps that have one owner as a whole (`+mapType=atomic`).
+const ATOMIC_MAPS: [&str; 2] = ["nodeSelector", "selector"];
+
+/// Types of list items that have a second key beside the merge key of patches (`+listMapKey`).
+const SECOND_KEYS: [(&str, &str); 3] = [
+    ("ContainerPort", "protocol"),
+    ("ServicePort", "protocol"),
+    ("TopologySpreadConstraint", "whenUnsatisfiable"),
+];
+
+/// The fields of an object's own metadata that have owners. The others identify the object, or the server sets them.
+const OWNED_METADATA: [&str; 4] = ["annotations", "finalizers", "labels", "ownerReferences"];
+
+/// The way in which a value is divided.
+#[derive(Clone, Copy)]
+pub enum Shape {
+    /// A whole object of this type.
+    Object(&'static Type),
+    /// The metadata of a whole object.
+    Metadata(&'static Type),
+    Struct(&'static Type),
+    Map(&'static FieldType),
+    /// A list whose items are identified by a field.
+    KeyedList(&'static Type, &'static str),
+    /// A list of unique values.
+    Set,
+    Atomic,
+}
+
+/// A part of a value.
+pub struct Part<'a> {
+    /// Its name in `fieldsV1`: `f:NAME`, `k:KEYS` or `v:VALUE`.
+    pub element: String,
+    pub shape: Shape,
+    pub value: &'a Value,
+}
+
+impl Shape {
+    fn of_type(of: &'static Type) -> Self {
+        if ATOMIC_TYPES.contains(&of.name) {
+            Shape::Atomic
+        } else {
+            Shape::Struct(of)
+        }
+    }
+
+    fn of_value(value: &'static FieldType) -> Self {
+        match value {
+            FieldType::Struct(_) => Schema::get().fields_of(value).map_or(Shape::Atomic, Shape::of_type),
+            FieldType::Map(entry) => Shape::Map(entry),
+            _ => Shape::Atomic,
+        }
+    }
+
+    fn of_field(field: &'static Field) -> Self {
+        match (field.merge, Schema::get().fields_of(&field.value)) {
+            (ListMerge::Key(key), Some(item)) => Shape::KeyedList(item, key),
+            (ListMerge::Set, _) => Shape::Set,
+            (_, None) if ATOMIC_MAPS.contains(&field.name) => Shape::Atomic,
+            _ => Shape::of_value(&field.value),
+        }
+    }
+
+    /// Returns the element and the shape of a field or map entry. `None` if it is absent, or nobody can own it.
+    pub fn field(self, name: &str, value: &Value) -> Option<(String, Shape)> {
+        let shape = match self {
+            Shape::Map(entry) => Shape::of_value(entry),
+            _ if value.is_null() => return None,
+            Shape::Object(_) if matches!(name, "apiVersion" | "kind" | "status") => return None,
+            Shape::Object(of) if name == "metadata" => {
+                Shape::Metadata(Schema::get().fields_of(&of.field(name)?.value)?)
+            }
+            Shape::Metadata(_) if !OWNED_METADATA.contains(&name) => return None,
+            Shape::Object(of) | Shape::Metadata(of) | Shape::Struct(of) => Shape::of_field(of.field(name)?),
+            Shape::KeyedList(..) | Shape::Set | Shape::Atomic => return None,
+        };
+        Some((format!("f:{name}"), shape))
+    }
+
+    /// Returns the element and the shape of a list item. `None` if the list is not divided.
+    pub fn item(self, item: &Value) -> Option<(String, Shape)> {
+        match self {
+            Shape::Set => Some((format!("v:{item}"), Shape::Atomic)),
+            Shape::KeyedList(of, key) => {
+                let second = SECOND_KEYS.iter().find(|(name, _)| *name == of.name);
+                let names = [key].into_iter().chain(second.map(|(_, key)| *key));
+                let with_value = |name: &str| {
+                    let given = item.get(name).filter(|value| !value.is_null() && **value != "");
+                    let value = given.or_else(|| of.field(name)?.default.as_ref())?;
+                    Some((name.to_owned(), value.clone()))
+                };
+                let keys: Map<String, Value> = names.filter_map(with_value).collect();
+                Some((format!("k:{}", Value::Object(keys)), Shape::of_type(of)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the parts of a value, in their order.
+    pub fn parts(self, value: &Value) -> Vec<Part<'_>> {
+        let part = |found: Option<(String, Shape)>, value| found.map(|(element, shape)| Part { element, shape, value });
+        match value {
+            Value::Object(fields) => fields
+                .iter()
+                .filter_map(|(name, value)| part(self.field(name, value), value))
+                .collect(),
+            Value::Array(items) => items.iter().filter_map(|item| part(self.item(item), item)).collect(),
+            _ => Vec::new(),
+        }
+    }
+}

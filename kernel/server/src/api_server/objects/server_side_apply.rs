@@ -1,0 +1,87 @@
+//! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
+use super::{ATTEMPTS, ApiServer, admission, apply, write::Change};
+use crate::{
+    api_server::{
+        authorization::{self, Verb},
+        field_manager::Apply,
+    },
+    features::{self, Feature},
+    pki::Identity,
+};
+use sampan_api::{ApiError, Object, Reason, rpc, schema, time::Timestamp, validate};
+
+/// Limit of a manager's name in bytes, as in Kubernetes.
+const MAX_MANAGER_BYTES: usize = 128;
+
+impl ApiServer {
+    pub(super) async fn server_side_apply(
+        &self,
+        who: &Identity,
+        request: &rpc::ServerSideApplyRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
+        let admission::Manifest { key, object, .. } = read(request)?;
+        let apply = Apply {
+            manifest: &apply::without_server_fields(&object),
+            manager: &request.field_manager,
+            force: request.force,
+            now: Timestamp::from_millis(self.replica.now_millis()),
+        };
+        for _ in 0..ATTEMPTS {
+            let stored = self.replica.snapshot().get(&key);
+            let result = if let Some(stored) = &stored {
+                apply::check_uid(&key, &object, stored)?;
+                let change = Change {
+                    key: key.clone(),
+                    verb: Verb::Patch,
+                    manager: None,
+                    expect: object.metadata.resource_version,
+                    dry_run: request.dry_run,
+                    warnings: Vec::new(),
+                };
+                self.change(who, change, |stored| apply.to(Some(stored))).await
+            } else {
+                authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
+                let mut manifest = admission::read(&request.json, &key.namespace, rpc::FieldValidation::Strict)?;
+                admission::as_new(&mut manifest.object);
+                manifest.object.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
+                self.create_object(manifest, request.dry_run).await
+            };
+            if !apply::lost_race(&result, stored.is_some()) {
+                return result;
+            }
+        }
+        Err(ApiError::new(Reason::Conflict, apply::KEEPS_CHANGING))
+    }
+}
+
+/// Reads a manifest by its types alone: required fields may come from other managers.
+fn read(request: &rpc::ServerSideApplyRequest) -> Result<admission::Manifest, ApiError> {
+    let manager = &request.field_manager;
+    if manager.is_empty() || manager.len() > MAX_MANAGER_BYTES || manager.contains(char::is_control) {
+        return Err(ApiError::bad_request(format!(
+            "the name of the field manager must have 1 to {MAX_MANAGER_BYTES} printable characters"
+        )));
+    }
+    admission::check_depth(&request.json)?;
+    let object = Object::from_json(&request.json)?;
+    if object.metadata.name.is_empty() {
+        return Err(ApiError::bad_request(apply::NEEDS_NAME));
+    }
+    if !object.metadata.managed_fields.is_empty() {
+        return Err(ApiError::bad_request(
+            "metadata.managedFields must be nil: remove it from the manifest",
+        ));
+    }
+    let value = serde_json::from_slice(&request.json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let report = schema::check(object.kind_info()?, &value);
+    let unknown = report.unknown.into_iter().map(|field| sampan_api::Cause {
+        field,
+        message: "field not declared in schema".to_owned(),
+    });
+    let causes: Vec<_> = unknown.chain(report.wrong_types).chain(report.refused).collect();
+    if !causes.is_empty() {
+        return Err(validate::invalid(&object, causes));
+    }
+    admission::let_in(object, &request.default_namespace, Vec::new())
+}
