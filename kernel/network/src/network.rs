@@ -288,6 +288,16 @@ impl Network {
         self.comparer.compare(spec, most).await
     }
 
+    /// Returns if this node has switched to a plugin that was activated at `revision`.
+    ///
+    /// # Errors
+    /// If the network has stopped.
+    pub async fn activation(&self, name: String, revision: u64) -> Result<sampan_api::rpc::Activation, String> {
+        self.comparer
+            .inspect(move |controller| controller.activation(&name, revision))
+            .await
+    }
+
     /// Returns the path of a packet from here on.
     pub async fn trace(&self, packet: Packet, at: PacketLocation) -> Vec<TraceStep> {
         let (answer, wait) = oneshot::channel();

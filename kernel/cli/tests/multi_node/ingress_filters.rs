@@ -98,10 +98,11 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
         };
         load("gate", "{}");
         for host in NODES {
-            until(group, "the filter passes the request", || {
-                status(host, "gated.example", "/", TOKEN) == 200
-            })
-            .await;
+            assert_eq!(
+                status(host, "gated.example", "/", TOKEN),
+                200,
+                "activation waits for all nodes"
+            );
             let (status, told) = ask(host, "gated.example", "/", TOKEN).unwrap();
             assert!(status == 200 && told.to_lowercase().contains("x-gated: yes"), "{told}");
             let (status, told) = ask(host, "gated.example", "/", "").unwrap();

@@ -18,6 +18,7 @@ use runtime::FilterRuntime;
 use sampan_api::{
     Key, Object,
     plugin::{self, Mode, PluginSpec, World},
+    rpc::Activation,
 };
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference, unix_millis};
 use sampan_sandbox::{
@@ -72,7 +73,9 @@ pub struct FilterPlugins {
 
 /// The proxy's side: the filters in use.
 struct FilterRegistry {
-    seats: RwLock<HashMap<String, ActiveFilter>>,
+    by_slot: RwLock<HashMap<String, ActiveFilter>>,
+    /// The filters that cannot be loaded, by slot.
+    invalid: Mutex<HashMap<String, FilterSpec>>,
     writer: BatchWriter,
     told: Mutex<HashMap<String, Instant>>,
 }
@@ -88,7 +91,8 @@ impl FilterPlugins {
     pub fn new(plane: ControlPlane, writer: BatchWriter, compiler: Compiler, cache: PathBuf) -> Self {
         let (wanted, receiver) = watch::channel(BTreeMap::new());
         let known = Arc::new(FilterRegistry {
-            seats: RwLock::default(),
+            by_slot: RwLock::default(),
+            invalid: Mutex::default(),
             writer,
             told: Mutex::default(),
         });
@@ -108,6 +112,23 @@ impl FilterPlugins {
     /// Returns the filters for the proxy.
     pub fn filters(&self) -> Arc<dyn Filters> {
         Arc::new(self.known.clone())
+    }
+
+    pub fn activation(&self, slot: &str, key: &PluginKey) -> Activation {
+        let is_it = |spec: &FilterSpec| spec.make == *key;
+        if self
+            .known
+            .by_slot
+            .read()
+            .get(slot)
+            .is_some_and(|active| is_it(&active.wanted))
+        {
+            Activation::Active
+        } else if self.known.invalid.lock().get(slot).is_some_and(is_it) {
+            Activation::Failed
+        } else {
+            Activation::Pending
+        }
     }
 
     /// Applies a change of an object of any resource.
@@ -224,9 +245,9 @@ impl Filters for Arc<FilterRegistry> {
         request: Request<Body>,
         onward: Onward,
     ) -> Option<BoxFuture<'static, Response<Body>>> {
-        let seats = self.seats.read();
-        let seat = seats.get(name)?;
-        let (filter, wanted, known) = (seat.filter.clone(), seat.wanted.clone(), self.clone());
+        let by_slot = self.by_slot.read();
+        let active = by_slot.get(name)?;
+        let (filter, wanted, known) = (active.filter.clone(), active.wanted.clone(), self.clone());
         Some(Box::pin(async move {
             match filter
                 .answer(request_target, request.map(Body::for_filter), onward)
@@ -250,15 +271,18 @@ async fn keep(
     mut wanted: watch::Receiver<BTreeMap<String, FilterSpec>>,
 ) {
     let mut machine = None;
-    let mut unfit: HashMap<String, FilterSpec> = HashMap::new();
     loop {
         let all = wanted.borrow_and_update().clone();
-        known.seats.write().retain(|slot, _| all.contains_key(slot));
-        unfit.retain(|slot, was| all.get(slot) == Some(was));
+        known.by_slot.write().retain(|slot, _| all.contains_key(slot));
+        known.invalid.lock().retain(|slot, was| all.get(slot) == Some(was));
         let mut away = false;
         for (slot, wanted) in &all {
-            let is_here = known.seats.read().get(slot).is_some_and(|seat| seat.wanted == *wanted);
-            if is_here || unfit.contains_key(slot) {
+            let is_here = known
+                .by_slot
+                .read()
+                .get(slot)
+                .is_some_and(|active| active.wanted == *wanted);
+            if is_here || known.invalid.lock().contains_key(slot) {
                 continue;
             }
             match bring(&mut machine, &plane, &make, wanted).await {
@@ -269,24 +293,24 @@ async fn keep(
                         digest = wanted.make.digest,
                         "activated a filter"
                     );
-                    let seat = ActiveFilter {
+                    let active = ActiveFilter {
                         wanted: wanted.clone(),
                         filter: Arc::new(filter),
                     };
-                    known.seats.write().insert(slot.clone(), seat);
+                    known.by_slot.write().insert(slot.clone(), active);
                 }
                 Err(FilterError::Unavailable(why)) => {
                     tracing::debug!(slot, why, "cannot load a filter now");
                     away = true;
                 }
                 Err(FilterError::Invalid(why)) => {
-                    let stays = if known.seats.read().contains_key(slot) {
+                    let stays = if known.by_slot.read().contains_key(slot) {
                         "the previous one remains active on this node"
                     } else {
                         "this node answers requests of Ingresses that name it with 503"
                     };
                     known.failed(wanted, &format!("cannot run the filter: {why}; {stays}"));
-                    unfit.insert(slot.clone(), wanted.clone());
+                    known.invalid.lock().insert(slot.clone(), wanted.clone());
                 }
             }
         }

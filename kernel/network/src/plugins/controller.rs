@@ -160,15 +160,15 @@ impl NetworkController {
                 self.take(input);
             }
             let ops = self.reconcile();
-            for look in std::mem::take(&mut self.looks) {
-                look(&self);
-            }
             if Instant::now() >= look {
                 self.host_network.verify();
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
             self.settle(&ops);
+            for look in std::mem::take(&mut self.looks) {
+                look(&self);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Selects the plugin of a slot: the active one, or the last good one if the active one fails too often. Delays the
 //! next attempt after a failure.
 use super::{backoff::PluginBackoff, failures::PluginFailure, registry::SlotAssignment, slot::LoadedPlugin};
+use sampan_api::rpc::Activation;
 use sampan_sandbox::{CallError, CircuitBreaker};
 use std::time::Instant;
 
@@ -35,6 +36,17 @@ impl Failover {
         }
         self.backoff.began();
         wanted
+    }
+
+    /// Returns the state of a plugin in a slot in which `running` decides.
+    pub fn activation(&self, plugin: &LoadedPlugin, running: Option<&LoadedPlugin>) -> Activation {
+        if self.given_up_plugins.contains(plugin) {
+            Activation::Failed
+        } else if running == Some(plugin) {
+            Activation::Active
+        } else {
+            Activation::Pending
+        }
     }
 
     /// Records a successful call.

@@ -14,7 +14,10 @@ use super::{
 };
 use crate::interfaces::{AddressPool, Addresses, PodCidr};
 use parking_lot::Mutex;
-use sampan_api::plugin::{self, World};
+use sampan_api::{
+    plugin::{self, World},
+    rpc::Activation,
+};
 use sampan_sandbox::{
     CallError,
     ipam::{Holder, Identity, IpamPlugin, Pod},
@@ -81,6 +84,12 @@ impl Ipam {
         self.known
             .send_if_modified(|before| std::mem::replace(before, known) != known);
         failure
+    }
+
+    pub fn activation(&self, plugin: &LoadedPlugin) -> Activation {
+        let state = self.state.lock();
+        let running = state.instance.as_ref().map(|(running, _)| running);
+        state.failover.activation(plugin, running)
     }
 
     /// Adds a pod that existed before the agent started, with its address.

@@ -14,6 +14,7 @@
 //! - a replacement plugin only changes what differs, and existing connections continue;
 //! - a pod's containers start when the plugins' plans for it are applied, or after a timeout, which is longer until
 //!   there is a first plan.
+mod activation;
 pub(crate) mod backoff;
 pub(crate) mod cluster_bounds;
 pub mod compare;

@@ -182,6 +182,11 @@ impl PluginRegistry {
         }
     }
 
+    /// Returns whether a plugin cannot be loaded.
+    pub fn is_invalid(&self, key: &PluginKey) -> bool {
+        matches!(self.states.get(key), Some(PluginState::Invalid))
+    }
+
     /// Returns whether a plugin is being loaded.
     pub fn is_loading(&self) -> bool {
         self.states

@@ -11,6 +11,7 @@ use super::{
     planner::Planner,
     registry::SlotAssignment,
 };
+use sampan_api::rpc::Activation;
 use sampan_sandbox::{
     CallError, Loaded,
     network::{Delta, Identity},
@@ -74,6 +75,11 @@ impl<P: Planner> Slot<P> {
     /// Returns the name of the running plugin.
     pub fn decides(&self) -> Option<&str> {
         self.instance.as_ref().map(|instance| instance.member.name.as_str())
+    }
+
+    pub fn activation(&self, plugin: &LoadedPlugin) -> Activation {
+        let running = self.instance.as_ref().map(|instance| &instance.member);
+        self.failover.activation(plugin, running)
     }
 
     /// Returns the resources that the plugins watch.

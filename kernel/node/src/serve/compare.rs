@@ -1,4 +1,4 @@
-//! Reports what a plugin would change on this node compared with the active one.
+//! Reports what a plugin would change on this node, and if the node has switched to it.
 use super::authorization;
 use crate::agent::Node;
 use sampan_api::{
@@ -38,6 +38,25 @@ impl rpc::node_plugins_server::NodePlugins for NodePlugins {
         };
         diff.node.clone_from(&self.node.config.name);
         Ok(Response::new(diff))
+    }
+
+    async fn get_activation(
+        &self,
+        request: Request<rpc::ActivationRequest>,
+    ) -> Result<Response<rpc::NodeActivation>, Status> {
+        authorization::check(&request)?;
+        let rpc::ActivationRequest { name, revision } = request.into_inner();
+        let state = match &self.node.network {
+            Some(network) => network
+                .activation(name, revision)
+                .await
+                .map_err(ApiError::unavailable)?,
+            None => rpc::Activation::Active,
+        };
+        Ok(Response::new(rpc::NodeActivation {
+            state: state.into(),
+            ..rpc::NodeActivation::default()
+        }))
     }
 }
 

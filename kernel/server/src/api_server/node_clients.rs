@@ -125,6 +125,25 @@ impl Node {
         ))
     }
 
+    /// Waits for the response to a call, with its errors explained.
+    pub(super) async fn answer<T>(
+        &self,
+        timeout: Duration,
+        call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    ) -> Result<T, ApiError> {
+        match tokio::time::timeout(timeout, call).await {
+            Ok(Ok(answer)) => Ok(answer.into_inner()),
+            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err(ApiError::unavailable(
+                "its agent is of an older version, which lacks this call: upgrade it",
+            )),
+            Ok(Err(status)) => Err(self.explain(status)),
+            Err(_) => Err(ApiError::unavailable(format!(
+                "it did not answer within {} s",
+                timeout.as_secs()
+            ))),
+        }
+    }
+
     /// Returns the response stream, with its errors explained.
     pub(super) fn chunks<T: Send + 'static>(self, stream: Streaming<T>) -> ResponseStream<T> {
         Box::pin(stream.map(move |piece| piece.map_err(|status| self.explain(status).into())))

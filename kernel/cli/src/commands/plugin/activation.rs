@@ -1,14 +1,25 @@
-//! The wait for a plugin that was activated: until the servers use it, the plugin before it decides.
+//! The wait for a plugin that was activated: until the servers or nodes use it, the plugin before it decides.
 use crate::{
     doc::{Doc, number},
     print::age,
     progress,
     session::{Session, WatchEvent},
+    terminal,
 };
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::rpc;
+use sampan_api::{
+    plugin::World,
+    rpc::{self, Activation, NodeActivation},
+};
 use std::time::Duration;
+
+/// The first and the longest delay between two questions to the nodes.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Limit of the nodes that a message names.
+const MAX_NAMED: usize = 5;
 
 /// Flags of commands that activate a plugin.
 #[derive(Clone, Copy, Debug, Args)]
@@ -27,11 +38,16 @@ impl ActivationArgs {
     /// # Errors
     /// If it fails, if another plugin is activated, or after the timeout.
     pub async fn wait(self, plugin: Doc, session: &Session) -> Result<Doc> {
-        if self.no_wait || decides(&plugin)? {
+        if self.no_wait {
             return Ok(plugin);
         }
         let spinner = progress::spinner(&format!("waiting until {} decides", plugin.name()));
-        let waiting = until_decides(&plugin, session);
+        let mut pending = "the servers".to_owned();
+        let waiting = async {
+            let latest = until_decides(&plugin, session).await?;
+            until_nodes_switch(&latest, session, &mut pending).await?;
+            Ok(latest)
+        };
         let waited = if self.timeout.is_zero() {
             Ok(waiting.await)
         } else {
@@ -41,7 +57,7 @@ impl ActivationArgs {
         match waited {
             Ok(result) => result,
             Err(_) => bail!(
-                "timed out after {:?}: {} is active, but the servers do not use it yet (sampan plugin describe {})",
+                "timed out after {:?}: {} is active, but {pending} do not use it yet (sampan plugin describe {})",
                 self.timeout,
                 plugin.full_name(),
                 plugin.name()
@@ -51,6 +67,9 @@ impl ActivationArgs {
 }
 
 async fn until_decides(plugin: &Doc, session: &Session) -> Result<Doc> {
+    if decides(plugin)? {
+        return Ok(plugin.clone());
+    }
     let selection = rpc::Selection {
         resource: plugin.kind.resource.to_owned(),
         field_selector: format!("metadata.name={}", plugin.name()),
@@ -71,8 +90,70 @@ async fn until_decides(plugin: &Doc, session: &Session) -> Result<Doc> {
     }
 }
 
+/// Waits until all nodes that answer use a plugin, if it runs on nodes. `pending` names those that do not yet.
+async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut String) -> Result<()> {
+    let (name, world) = (plugin.name(), plugin.text("/spec/world"));
+    if !World::ALL
+        .iter()
+        .any(|known| known.as_str() == world && known.runs_on_nodes())
+    {
+        return Ok(());
+    }
+    let request = rpc::ActivationRequest {
+        name: name.to_owned(),
+        revision: plugin.revision(),
+    };
+    let list = || async {
+        match session.plugins().list_activations(request.clone()).await {
+            // An older server cannot ask its nodes.
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(rpc::NodeActivations::default().into()),
+            result => result,
+        }
+    };
+    let mut interval = MIN_POLL_INTERVAL;
+    loop {
+        let nodes = session.retry(list).await?.nodes;
+        if let Some(failed) = names(&nodes, Activation::Failed) {
+            bail!(
+                "the plugin {name} has failed on {failed}, where the last good one decides: `sampan plugin describe {name}` \
+                 says why, and `sampan plugin rollback {name}` takes it back everywhere"
+            );
+        }
+        let Some(waiting) = names(&nodes, Activation::Pending) else {
+            if let Some(unknown) = names(&nodes, Activation::Unknown) {
+                terminal::warn(&format!(
+                    "cannot ask {unknown} about {name}: a node switches when it reaches a server"
+                ));
+            }
+            return Ok(());
+        };
+        *pending = format!("some nodes ({waiting})");
+        tokio::time::sleep(interval).await;
+        interval = (interval * 3 / 2).min(MAX_POLL_INTERVAL);
+        decides(&session.get(&plugin.key()).await?)?;
+    }
+}
+
+/// Returns the names of the nodes in a state, if there are some.
+fn names(nodes: &[NodeActivation], state: Activation) -> Option<String> {
+    let names: Vec<&str> = nodes
+        .iter()
+        .filter(|node| node.state() == state)
+        .map(|node| &*node.node)
+        .collect();
+    match names.len() {
+        0 => None,
+        1..=MAX_NAMED => Some(names.join(", ")),
+        count => Some(format!(
+            "{} and {} more",
+            names[..MAX_NAMED].join(", "),
+            count - MAX_NAMED
+        )),
+    }
+}
+
 /// Returns whether the servers use a plugin that was activated. Without the condition `Active` this is not known, and
-/// counts as true: nodes switch to their plugins by themselves, and older servers do not report it.
+/// counts as true: plugins that run on nodes do not have it, and older servers do not report it.
 fn decides(plugin: &Doc) -> Result<bool> {
     let name = plugin.name();
     if plugin.text("/spec/mode") != "Active" {

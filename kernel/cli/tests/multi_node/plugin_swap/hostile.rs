@@ -8,9 +8,14 @@ fn failing_network_plugins_leave_the_last_good_datapath() {
         for how in ["trap", "outside", "loop"] {
             let config = format!(r#"--plugin-config {{"how":"{how}"}}"#);
             let begun = Instant::now();
-            group.ok(
+            let done = group.run(
                 0,
                 &format!("plugin load {file} --name {how} --slot routes {config} --activate"),
+            );
+            assert_eq!(done.code, Some(1), "{done:?}");
+            assert!(
+                done.err.contains(&format!("the plugin {how} has failed on n")),
+                "{done:?}"
             );
             until(group, "each node has stopped calling it", || {
                 complaints(group, how).1 == 3

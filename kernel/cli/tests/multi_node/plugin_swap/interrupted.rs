@@ -13,7 +13,7 @@ fn agents_killed_during_a_swap_end_up_with_the_new_routes() {
         load_hub(group);
         for (into_it, killed) in INTO_IT.into_iter().zip([NODES[0], HUB, NODES[1]]) {
             for (plugin, by_hub) in [("hub-and-spoke", true), ("routes", false)] {
-                group.ok(0, &format!("plugin activate {plugin}"));
+                group.ok(0, &format!("plugin activate {plugin} --no-wait"));
                 tokio::time::sleep(into_it).await;
                 group.kill(killed);
                 group.start_node(killed).await;

@@ -94,7 +94,7 @@ impl PluginComparer {
     async fn compare_in<P: ComparableWorld>(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, String> {
         let (make, slot) = (PluginKey::of(spec), spec.slot.clone());
         let (decides, here) = self
-            .look(move |controller| {
+            .inspect(move |controller| {
                 let decides = P::slots(controller).get(&slot).and_then(Slot::decides);
                 (decides.map(str::to_owned), controller.registry.loaded(&make))
             })
@@ -118,7 +118,7 @@ impl PluginComparer {
         };
         let slot = spec.slot.clone();
         let scene = self
-            .look(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
+            .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
         let scene = self.completed(scene).await?;
         let (outcome, took) = aside(move || ask(plugin, &scene, most)).await?;
@@ -126,7 +126,7 @@ impl PluginComparer {
     }
 
     /// Runs a function on the network controller's state, once the plugins have handled all changes.
-    async fn look<T: Send + 'static>(
+    pub(crate) async fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&NetworkController) -> T + Send + 'static,
     ) -> Result<T, String> {

@@ -5,6 +5,7 @@ mod grants;
 mod load;
 mod logs;
 mod modes;
+mod node_activation;
 mod node_diff;
 mod recording;
 
@@ -133,6 +134,11 @@ impl rpc::plugins_server::Plugins for Plugins {
     async fn activate(&self, request: Request<rpc::PluginRequest>) -> RpcResult<rpc::Object> {
         authorization::check_admin(&caller(&request)?, "activate plugins")?;
         Ok(Response::new(self.activate_named(&request.into_inner().name).await?))
+    }
+
+    async fn list_activations(&self, request: Request<rpc::ActivationRequest>) -> RpcResult<rpc::NodeActivations> {
+        authorization::check_admin(&caller(&request)?, "ask nodes about plugins")?;
+        Ok(Response::new(self.activation_on_nodes(request.get_ref()).await))
     }
 
     async fn shadow(&self, request: Request<rpc::PluginRequest>) -> RpcResult<rpc::Object> {

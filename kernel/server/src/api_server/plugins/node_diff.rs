@@ -78,15 +78,5 @@ impl Plugins {
 
 async fn compared(node: Node, ask: CompareHereRequest) -> Result<NodeDiff, ApiError> {
     let mut client = NodePluginsClient::new(node.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
-    match tokio::time::timeout(NODE_TIMEOUT, client.compare(ask)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err(ApiError::unavailable(
-            "its agent is of an older version, which cannot compare plugins: upgrade it",
-        )),
-        Ok(Err(status)) => Err(node.explain(status)),
-        Err(_) => Err(ApiError::unavailable(format!(
-            "it did not answer within {} s",
-            NODE_TIMEOUT.as_secs()
-        ))),
-    }
+    node.answer(NODE_TIMEOUT, client.compare(ask)).await
 }
