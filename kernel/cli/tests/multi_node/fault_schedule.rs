@@ -1,6 +1,7 @@
 //! Test of a cluster at work that meets one fault after the other and heals by itself. Clients write all the time, and
 //! during each fault an administrator rolls out a Deployment.
 mod record;
+mod sync_faults;
 
 use crate::{
     disk_faults::{fill, free, write_much},
@@ -106,11 +107,17 @@ async fn move_leadership(group: &Group, node: usize) {
 }
 
 /// Drops all packets between a server and the other servers for a while. Nodes and clients still reach it.
-fn cut_off(group: &Group, server: usize, fault: &str) {
+async fn cut_off(group: &Group, server: usize, fault: &str) {
+    let before = group.output(server).len();
     for other in others(server) {
         group.network.drop_packets(server, other);
     }
     roll_out(group, &format!("env deployment/web FAULT={fault}"));
+    until(group, "the server logs that it is cut off", || {
+        let log = group.output_since(server, before);
+        log.contains("this server has no leader") || log.contains("hears nothing from its leader")
+    })
+    .await;
     for other in others(server) {
         group.network.pass_packets(server, other);
     }
@@ -164,14 +171,23 @@ fn a_cluster_at_work_heals_after_each_of_several_faults() {
         move_leadership(group, node).await;
         healed(group, &record).await;
         // The server of the node is a follower now.
-        cut_off(group, group.servers_of(node)[0], "follower-cut-off");
+        cut_off(group, group.servers_of(node)[0], "follower-cut-off").await;
         healed(group, &record).await;
-        cut_off(group, group.leader().await, "leader-cut-off");
+        cut_off(group, group.leader().await, "leader-cut-off").await;
         healed(group, &record).await;
 
         // The server that the administrator's context names first.
         group.kill(0);
         roll_out(group, "env deployment/web FAULT=server-killed");
+        sync_faults::prepare(group, 0);
+        group.start_without_flags(0).await;
+        healed(group, &record).await;
+
+        group.ok(ADMIN, "member lead s0");
+        sync_faults::slow_down_leader(group, 0).await;
+        sync_faults::break_log(group, 0).await;
+        roll_out(group, "env deployment/web FAULT=sync-failed");
+        group.kill(0);
         group.start_without_flags(0).await;
         healed(group, &record).await;
 
@@ -191,6 +207,7 @@ fn a_cluster_at_work_heals_after_each_of_several_faults() {
         assert!(most <= REPLICAS + SURGE, "{most} pods ran at a time");
         let dead = BTreeSet::from([format!("n{node}")]);
         assert_eq!(record.ever_unready(), dead, "nodes that were not ready at any time");
+        sync_faults::lose_snapshot(group, ADMIN).await;
         load.end(group).await;
     });
 }

@@ -79,6 +79,8 @@ pub struct Group {
     binaries: Vec<PathBuf>,
     /// The offset of each host's clock, as `faketime` takes it.
     clocks: Vec<Option<&'static str>>,
+    /// Further environment variables of each host's processes.
+    variables: Vec<Vec<(&'static str, PathBuf)>>,
     mounts: Vec<PathBuf>,
     /// The time without contact after which a node counts as lost.
     grace: Duration,
@@ -141,6 +143,7 @@ impl Group {
             addresses: (0..HOSTS).map(address).collect(),
             binaries: vec![env!("CARGO_BIN_EXE_sampan").into(); HOSTS],
             clocks: vec![None; HOSTS],
+            variables: vec![Vec::new(); HOSTS],
             mounts: Vec::new(),
             grace,
             access: Access::default(),
@@ -233,6 +236,11 @@ impl Group {
     /// Sets the binary that a host uses from its next start on.
     pub fn install(&mut self, host: usize, binary: PathBuf) {
         self.binaries[host] = binary;
+    }
+
+    /// Sets environment variables of a host's processes from its next start on.
+    pub fn set_variables(&mut self, host: usize, variables: Vec<(&'static str, PathBuf)>) {
+        self.variables[host] = variables;
     }
 
     /// Sets the offset of a host's clock from its next start on.

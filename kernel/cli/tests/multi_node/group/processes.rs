@@ -45,6 +45,7 @@ impl Group {
         }
         command
             .args(args.split_whitespace())
+            .envs(self.variables[host].clone())
             .env("SAMPAN_CONFIG", self.home(host).join("config"))
             .env("RUST_LOG", "warn,sampan_server=info,sampan_network=info")
             .env("NO_COLOR", "1");
@@ -70,7 +71,8 @@ impl Group {
         done.out.trim().to_owned()
     }
 
-    fn spawn(&mut self, host: usize, args: &str) {
+    /// Starts a host's server or node, and does not wait until it is ready.
+    pub fn spawn(&mut self, host: usize, args: &str) {
         let path = self.home(host).join("output");
         let output = OpenOptions::new().create(true).append(true).open(path).unwrap();
         let mut command = self.command(host, args);
