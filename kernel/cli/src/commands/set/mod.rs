@@ -115,13 +115,15 @@ fn containers(doc: &Doc) -> Result<Vec<(&'static str, &Value)>> {
 
 /// Returns whether a name matches a pattern, in which `*` stands for any text.
 fn matches(pattern: &str, name: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == name,
-        Some((start, rest)) => name.strip_prefix(start).is_some_and(|name| {
-            let mut ends = name.char_indices().map(|(at, _)| &name[at..]).chain([""]);
-            ends.any(|end| matches(rest, end))
-        }),
-    }
+    let mut parts = pattern.split('*');
+    let Some(rest) = name.strip_prefix(parts.next().unwrap_or_default()) else {
+        return false;
+    };
+    let Some(last) = parts.next_back() else {
+        return rest.is_empty();
+    };
+    let rest = parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1));
+    rest.is_some_and(|rest| rest.ends_with(last))
 }
 
 /// Returns the part of a pod spec with changed containers.
@@ -174,6 +176,8 @@ mod tests {
         for pattern in ["", "we", "*x", "b*", "w*x*b"] {
             assert!(!matches(pattern, "web"), "{pattern}");
         }
+        // A matcher that goes back would not end.
+        assert!(!matches(&("*a".repeat(30) + "b"), &"a".repeat(63)));
     }
 
     #[test]
