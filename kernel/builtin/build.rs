@@ -310,7 +310,8 @@ impl Nested {
         command
     }
 
-    /// Installs the target's standard library if it is missing. rustup does so according to rust-toolchain.toml.
+    /// Installs the target's standard library if it is missing. `rustup toolchain install` could replace the compiler
+    /// while cargo uses it.
     fn need_target(&self, target: &str) -> Result<()> {
         let present = || -> Result<bool> {
             let mut rustc = self.clean(Command::new("rustc"));
@@ -328,7 +329,7 @@ impl Nested {
         let fetched = self
             .clean(Command::new("rustup"))
             .current_dir(&self.root)
-            .args(["toolchain", "install"])
+            .args(["target", "add", target])
             .status();
         if !fetched.is_ok_and(|status| status.success()) || !present()? {
             bail!(

@@ -24,7 +24,8 @@ pub fn guests() -> PathBuf {
 pub fn projects() -> (PathBuf, MutexGuard<'static, ()>) {
     static ONE: Mutex<()> = Mutex::new(());
     let guard = ONE.lock().unwrap_or_else(PoisonError::into_inner);
-    (guests().join("projects"), guard)
+    // The built-in plugins have the same dependencies, which are built already.
+    (guests(), guard)
 }
 
 /// Returns a command without the environment variables that cargo set for the host and for these tests.
