@@ -16,6 +16,7 @@ mod pagination;
 mod plugins;
 mod removed;
 mod runtime;
+mod send_sync;
 mod snapshot;
 mod status;
 mod trace;
