@@ -156,6 +156,7 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "Job" => jobs::job(object, spec, causes),
         "ConfigMap" => config::config_map(value, causes),
         "Secret" => config::secret(value, causes),
+        "Lease" => config::lease(spec, causes),
         "Service" => services::service(object, spec, causes),
         "NetworkPolicy" => network::policy(spec, causes),
         "Node" => {

@@ -6,6 +6,7 @@ use crate::{
     builtins, features, new_object,
     peers::{self, LocalMember, members},
     replica::ReplicaHandle,
+    system_objects,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
 use sampan_state::Snapshot;
@@ -18,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this time a server that has joined starts without the cluster's state.
 const STATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates missing objects, in one entry of the log.
+/// Creates missing objects.
 ///
 /// # Errors
 /// If they cannot be written.
@@ -61,6 +62,11 @@ pub async fn bootstrap(replica: &ReplicaHandle, config: &ServerConfig, own: &Loc
             Err(error) if matches!(error.reason, Reason::AlreadyExists | Reason::Conflict) => {}
             other => drop(other?),
         }
+    }
+    // They depend on the objects above. A server at its quota must start without them; its loop tries again.
+    let plans = system_objects::plans(&replica.snapshot())?;
+    if let Err(error) = replica.commit(plans).await {
+        tracing::warn!(%error, "cannot create the system's objects yet");
     }
     Ok(())
 }

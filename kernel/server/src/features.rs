@@ -107,6 +107,9 @@ pub enum Feature {
     Filters,
     /// Plugins of the world `ipam`. A server of level 5 cannot read them, with the same effects as for `filter`.
     Ipam,
+    /// Leases, and the other objects that the servers keep in each cluster. A server of level 7 refuses Leases when it applies
+    /// them, so its state would diverge.
+    SystemObjects,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
     GeneratedNames,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
@@ -139,6 +142,7 @@ impl Feature {
             Feature::Scheduling => priority::LEVEL,
             Feature::Ranges | Feature::Filters => 5,
             Feature::Ipam => 6,
+            Feature::SystemObjects => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
@@ -189,6 +193,7 @@ pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
 /// As [`require`].
 pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
     match resource {
+        "leases.coordination.k8s.io" => require(state, Feature::SystemObjects),
         "endpointslices.discovery.k8s.io"
         | "networkpolicies.networking.k8s.io"
         | "ingresses.networking.k8s.io"

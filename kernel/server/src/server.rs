@@ -19,9 +19,10 @@ use crate::{
     policies::{EventRecorder, Policies},
     ranges,
     replica::{OpenError, ReplicaConfig, ReplicaHandle, holds_state},
+    restart_on_change,
     shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
-    storage_migration,
+    storage_migration, system_objects,
 };
 use sampan_api::{ApiError, dual_stack::ClusterRanges};
 use sampan_sandbox::PluginEngine;
@@ -331,6 +332,9 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let (_, replica, closing) = parts();
     let events = api.events.of("ingress");
     tasks.push(tokio::spawn(ingress_events::report_problems(replica, events, closing)));
+    for leader_loop in [system_objects::LOOP, restart_on_change::LOOP] {
+        tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
+    }
     if let Some(schedule) = config.snapshots.clone() {
         let (_, replica, closing) = parts();
         let taking = take_snapshots(replica, schedule, config.cluster_name.clone(), closing);

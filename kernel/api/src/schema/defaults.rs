@@ -48,7 +48,12 @@ fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
 }
 
 fn pull_policy(container: &mut Map<String, Value>) -> Defaults {
-    let image = text(container, "image");
+    vec![("imagePullPolicy", default_pull_policy(text(container, "image")).into())]
+}
+
+/// Returns the pull policy of a container that sets none: `Always` for the tag `latest`, and for a name with neither tag nor
+/// digest, else `IfNotPresent`.
+pub fn default_pull_policy(image: &str) -> &'static str {
     let (name, digest) = image
         .split_once('@')
         .map_or((image, ""), |(name, digest)| (name, digest));
@@ -59,8 +64,7 @@ fn pull_policy(container: &mut Map<String, Value>) -> Defaults {
         .and_then(|last| last.split_once(':'))
         .map(|(_, tag)| tag);
     let is_latest = tag == Some("latest") || (tag.is_none() && digest.is_empty());
-    let policy = if is_latest { "Always" } else { "IfNotPresent" };
-    vec![("imagePullPolicy", policy.into())]
+    if is_latest { "Always" } else { "IfNotPresent" }
 }
 
 fn rolling_update(strategy: &mut Map<String, Value>) -> Defaults {

@@ -6,6 +6,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub use defaults::default_pull_policy;
 pub use read::{SchemaReport, check, complete};
 
 use crate::KindInfo;

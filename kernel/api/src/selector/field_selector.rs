@@ -70,6 +70,12 @@ impl FieldSelector {
         Ok(())
     }
 
+    /// Returns the name that all selected objects have, if the selector demands one.
+    pub fn name(&self) -> Option<&str> {
+        let mut demanded = self.requirements.iter().filter(|wanted| wanted.equal);
+        Some(&demanded.find(|wanted| wanted.path == "metadata.name")?.value)
+    }
+
     pub fn matches(&self, object: &Object) -> bool {
         self.requirements.iter().all(|wanted| {
             let text = field_text(object, &wanted.path);

@@ -1,4 +1,4 @@
-//! Rules of ConfigMaps and Secrets.
+//! Rules of ConfigMaps, Secrets and Leases.
 use super::{
     add,
     names::{bad_data_key, is_data_key},
@@ -28,6 +28,15 @@ pub(super) fn secret(secret: &Value, causes: &mut Vec<Cause>) {
              empty; leave it out, or use the type Opaque for a token of your own"
         );
         add("type".to_owned(), message, causes);
+    }
+}
+
+/// Checks the spec of a Lease.
+pub(super) fn lease(spec: &Value, causes: &mut Vec<Cause>) {
+    for (field, least) in [("leaseDurationSeconds", 1), ("leaseTransitions", 0)] {
+        if spec[field].as_i64().is_some_and(|number| number < least) {
+            add(format!("spec.{field}"), format!("must be at least {least}"), causes);
+        }
     }
 }
 

@@ -22,7 +22,7 @@ fn a_deployment_is_exposed_as_a_service() {
         let said = stage.ok(&format!("expose svc web --name=other --port=81 --dry-run={how}"));
         assert_eq!(said, format!("service/other exposed {suffix}\n"));
     }
-    assert_eq!(stage.ok("get svc -o name"), "service/web\n");
+    assert_eq!(stage.ok("get svc -o name"), "service/kubernetes\nservice/web\n");
     let refused = stage.refused("expose deploy/none --port=80");
     assert!(refused.contains("deployments.apps \"none\" not found"), "{refused}");
 }

@@ -2,6 +2,7 @@
 use crate::{
     features,
     pki::{Identity, MASTERS},
+    pod_references,
 };
 use sampan_api::{ApiError, Key, Object, Operation, Reason, Write};
 use sampan_state::Snapshot;
@@ -88,7 +89,7 @@ const AGENTS: &[(&[Verb], &[&str], Which)] = &[
         ],
         Which::All,
     ),
-    (&[Verb::Get], &["secrets"], Which::NamedByOwnPods),
+    (&[Verb::Get, Verb::Watch], &["secrets"], Which::NamedByOwnPods),
     (&[Verb::Get], &["secrets"], Which::NamedByIngresses),
     (
         &[Verb::Create, Verb::Update, Verb::Patch, Verb::UpdateStatus],
@@ -193,31 +194,16 @@ fn is_among(which: Which, node: &str, key: &Key, state: &Snapshot) -> bool {
 }
 
 fn bound_to(pod: &Object, node: &str) -> bool {
-    pod.field_value("spec")["nodeName"] == *node
+    // The pods of most other nodes are not parsed. A name may be written with escapes.
+    let text = pod.fields.get("spec").map_or("", |spec| spec.get());
+    (text.contains(node) || text.contains('\\')) && pod.field_value("spec")["nodeName"] == *node
 }
 
 /// Returns whether a pod's spec names a Secret: in a volume, in the environment, or for pulling images.
 fn names_secret(pod: &Object, name: &str) -> bool {
     let spec = pod.field_value("spec");
-    let items = |list: &serde_json::Value| list.as_array().cloned().unwrap_or_default();
-    let pulls = items(&spec["imagePullSecrets"])
-        .iter()
-        .any(|secret| secret["name"] == *name);
-    let volumes = items(&spec["volumes"]).iter().any(|volume| {
-        let projected = items(&volume["projected"]["sources"]);
-        volume["secret"]["secretName"] == *name || projected.iter().any(|source| source["secret"]["name"] == *name)
-    });
-    let containers = ["containers", "initContainers"].map(|list| items(&spec[list])).concat();
-    pulls
-        || volumes
-        || containers.iter().any(|container| {
-            items(&container["envFrom"])
-                .iter()
-                .any(|from| from["secretRef"]["name"] == *name)
-                || items(&container["env"])
-                    .iter()
-                    .any(|var| var["valueFrom"]["secretKeyRef"]["name"] == *name)
-        })
+    let mut pulls = spec["imagePullSecrets"].as_array().into_iter().flatten();
+    pulls.any(|secret| secret["name"] == *name) || pod_references::secrets(&spec).any(|secret| secret == name)
 }
 
 /// Returns whether an Ingress names a Secret for TLS.

@@ -1,5 +1,7 @@
-//! Tracks which nodes are alive. Heartbeats are kept in memory; only a missing node is written to the state.
+//! Tracks which nodes are alive. Heartbeats are kept in memory; only a new node's Lease and a missing node are written
+//! to the state.
 mod contacts;
+pub mod leases;
 
 use crate::{
     metrics,
@@ -15,7 +17,7 @@ use sampan_api::{
 };
 use serde_json::{Value, json};
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -35,6 +37,8 @@ pub struct NodeLiveness {
     came: Notify,
     /// Time without a heartbeat after which a node's status becomes unknown.
     grace: Duration,
+    /// The wall clock at each node's last heartbeat, for its Lease.
+    renewals: Mutex<HashMap<String, jiff::Timestamp>>,
 }
 
 impl NodeLiveness {
@@ -43,6 +47,7 @@ impl NodeLiveness {
             contacts: Mutex::new(Contacts::new(grace)),
             came: Notify::new(),
             grace,
+            renewals: Mutex::default(),
         }
     }
 
@@ -53,6 +58,7 @@ impl NodeLiveness {
         let now = Instant::now();
         let before = contacts.record(node, now);
         drop(contacts);
+        self.renewals.lock().insert(node.to_owned(), jiff::Timestamp::now());
         if before.is_none_or(|before| now.duration_since(before) > self.interval() * 2) {
             self.came.notify_one();
         }
@@ -134,12 +140,12 @@ impl NodeLiveness {
             }
             // If a node has changed meanwhile, its plan fails and is decided again in the next round.
             if let Err(error) = replica.commit_in(term, plans).await {
-                tracing::warn!(%error, "cannot update the status of missing nodes");
+                tracing::warn!(%error, "cannot write the status or the Leases of nodes");
             }
         }
     }
 
-    /// Returns the updates for lost nodes. `begins` is set if earlier heartbeats may be unknown here.
+    /// Returns the updates for new and lost nodes. `begins` is set if earlier heartbeats may be unknown here.
     fn news(&self, replica: &ReplicaHandle, peers: &Peers, begins: bool) -> Vec<Plan> {
         let state = replica.snapshot();
         let selection = Selection::of("nodes");
@@ -151,9 +157,17 @@ impl NodeLiveness {
             let status = unknown(node, Timestamp::from_millis(replica.now_millis()))?;
             tracing::warn!(node = &*key.name, "a node has stopped sending heartbeats");
             let write = Write::new(key.clone(), Operation::MergeStatus(json!({ "status": status })));
-            Some(Plan::from(write.expecting(node.metadata.resource_version)))
+            let mut writes = vec![write.expecting(node.metadata.resource_version)];
+            writes.extend(self.last_renewal(&key.name, &state));
+            Some(Plan::from(writes))
         };
-        lost.into_iter().filter_map(update).collect()
+        let updates: Vec<Plan> = lost.into_iter().filter_map(update).collect();
+        // The quota refuses an entry with new objects as a whole, so the updates get their own.
+        if updates.is_empty() {
+            self.missing_leases(&nodes, &state)
+        } else {
+            updates
+        }
     }
 
     /// Returns the nodes that have missed their deadline. They have more than the grace period after a change of the leader
@@ -171,6 +185,7 @@ impl NodeLiveness {
         let mut contacts = self.contacts.lock();
         let names: HashSet<&str> = nodes.iter().map(|(key, _)| &*key.name).collect();
         contacts.follow(&names, now + period, begins);
+        self.renewals.lock().retain(|node, _| names.contains(node.as_str()));
         // Servers send messages more often than nodes send heartbeats.
         for silence in silences.into_iter().filter(|silence| *silence >= self.interval()) {
             if let Some(lost) = now.checked_sub(silence) {

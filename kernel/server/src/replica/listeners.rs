@@ -57,6 +57,10 @@ impl Listeners {
     pub fn add(&mut self, resources: &[String], listener: &Arc<Listener>) {
         for resource in resources {
             let listeners = self.by_resource.entry(resource.clone()).or_default();
+            // Watches come and go with pods, also of resources that never change.
+            if listeners.len() == listeners.capacity() {
+                listeners.retain(|listener| listener.strong_count() > 0);
+            }
             listeners.push(Arc::downgrade(listener));
         }
     }

@@ -74,9 +74,22 @@ async fn silence_is_written_down_and_heartbeats_are_not() {
     assert_eq!(ready(&client.get("nodes", "loud").await.unwrap()), Some("True"));
     assert_eq!(
         bench.server().replica().snapshot().revision(),
-        before + 1,
-        "one write in all"
+        before + 2,
+        "the status of one node, and the Lease of the other"
     );
+    let mut lease = async || {
+        let request = rpc::ListRequest {
+            selection: crate::test_server::selection("leases"),
+            ..Default::default()
+        };
+        crate::test_server::json_of(&client.list(request).await.unwrap().objects[0])
+    };
+    let first = lease().await;
+    assert_eq!(first["metadata"]["namespace"], "kube-node-lease");
+    assert_eq!(first["spec"]["holderIdentity"], "loud");
+    let renewed = async { while lease().await["spec"]["renewTime"] == first["spec"]["renewTime"] {} };
+    tokio::time::timeout(Duration::from_secs(30), renewed).await.unwrap();
+    assert_eq!(lease().await["metadata"], first["metadata"], "a renewal is no write");
     bench.stop().await;
 }
 

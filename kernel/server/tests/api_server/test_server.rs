@@ -147,6 +147,20 @@ impl Client {
         Ok(json_of(&self.0.get(request).await?.into_inner()))
     }
 
+    /// Waits until an object exists and meets a condition.
+    pub async fn until(&mut self, resource: &str, name: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        for _ in 0..1500 {
+            if let Some(object) = self.get(resource, name).await.ok().filter(&wanted) {
+                return object;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        panic!(
+            "{resource}/{name} is not as expected: {:?}",
+            self.get(resource, name).await
+        );
+    }
+
     pub async fn list(&mut self, request: rpc::ListRequest) -> Result<rpc::ListResponse, ApiError> {
         Ok(self.0.list(request).await?.into_inner())
     }

@@ -21,6 +21,7 @@ pub fn differences() -> Vec<String> {
             $(compare::<$module::$kind>(stringify!($kind), &found);)*
         };
     }
+    compare::<k8s_openapi::api::coordination::v1::Lease>("Lease", &found);
     compare!(
         Pod in core, Node in core, Namespace in core, Service in core, ConfigMap in core, Secret in core,
         ServiceAccount in core, Event in core, Deployment in apps, ReplicaSet in apps, Job in batch,

@@ -122,6 +122,12 @@ static SERVICE_ACCOUNTS: &[Column] = &[
     AGE,
 ];
 
+static LEASES: &[Column] = &[
+    NAME,
+    plainly("HOLDER", |o, _| text(o, "/spec/holderIdentity").to_owned()),
+    AGE,
+];
+
 static EVENTS: &[Column] = &[
     plainly("LAST SEEN", |o, now| now.since(last_seen(o))),
     plainly("TYPE", |o, _| text(o, "/type").to_owned()),
@@ -172,6 +178,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "Secret" => SECRETS,
         "Namespace" => NAMESPACES,
         "ServiceAccount" => SERVICE_ACCOUNTS,
+        "Lease" => LEASES,
         "Event" => EVENTS,
         "Plugin" => PLUGINS,
         _ => OTHERS,

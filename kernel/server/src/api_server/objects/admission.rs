@@ -1,11 +1,11 @@
 //! Admission of manifests: parses them within limits, completes them, and validates them.
 use super::{
-    immutable, nodes, policies, scheduling,
+    immutable, nodes, policies, scheduling, service_accounts,
     services::{self, ServiceRanges},
 };
 use crate::{
     features::{self, Feature},
-    ranges,
+    ranges, restart_on_change, system_objects,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{
@@ -224,6 +224,10 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     if let (Some(stored), Some(completed)) = (stored, &completed) {
         keep_template(stored, completed, next);
     }
+    restart_on_change::admit(key, next, state)?;
+    if &*key.resource == "pods" && stored.is_none() {
+        service_accounts::add_pull_secrets(key, next, state);
+    }
     if &*key.resource == "namespaces" {
         label_with_name(next);
     }
@@ -332,7 +336,8 @@ pub fn deletion(key: &Key, propagation: Propagation) -> Result<(), ApiError> {
         let message = format!("{key} can only be deleted with --cascade=background");
         return Err(ApiError::bad_request(message));
     }
-    if &*key.resource == "namespaces" && PROTECTED_NAMESPACES.contains(&&*key.name) {
+    let mut protected = PROTECTED_NAMESPACES.iter().chain(&system_objects::NAMESPACES);
+    if &*key.resource == "namespaces" && protected.any(|name| **name == *key.name) {
         let message = format!("{key} cannot be deleted: the cluster needs it");
         return Err(ApiError::new(sampan_api::Reason::Forbidden, message));
     }

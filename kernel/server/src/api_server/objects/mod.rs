@@ -13,6 +13,7 @@ mod ranges;
 mod read;
 mod scheduling;
 mod server_side_apply;
+mod service_accounts;
 mod services;
 mod watch;
 mod write;

@@ -7,7 +7,7 @@ mod tests;
 use super::{
     ApiServer,
     admission::{as_new, check, check_depth, complete, deletion, let_in, text_of},
-    pod_specs, scheduling,
+    pod_specs, scheduling, service_accounts,
 };
 use crate::{
     api_server::{field_manager, merge::difference},
@@ -130,6 +130,7 @@ impl<'a> PlanAdmission<'a> {
         if object.kind == "Pod" {
             let has_defaults = || features::enabled(self.state, Feature::Defaults);
             pod_specs::complete(object, json, *self.has_defaults.get_or_init(has_defaults))?;
+            service_accounts::add_pull_secrets(key, object, self.state);
         } else {
             validate::planned(object, &text_of(object, json))?;
             let mut manifest = let_in(std::mem::take(object), &key.namespace, Vec::new())?;

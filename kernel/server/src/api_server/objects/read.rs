@@ -1,7 +1,11 @@
 //! Gets and lists objects.
 use super::{super::authorization, super::authorization::Verb, super::pagination, ApiServer, key_of};
-use crate::pki::Identity;
-use sampan_api::{ApiError, Key, Selection, kinds, rpc};
+use crate::{api_server::liveness::leases, pki::Identity};
+use sampan_api::{
+    ApiError, Key, Selection, kinds,
+    rpc::{self, objects_client::ObjectsClient},
+};
+use tonic::transport::Channel;
 
 /// Maximum number of objects in a page.
 const MAX_PAGE: usize = 5_000;
@@ -32,6 +36,15 @@ pub fn whole(selection: &Selection) -> Key {
 }
 
 impl ApiServer {
+    /// Returns a client of the leader if a read may include Leases of nodes: only the leader has all heartbeats.
+    async fn leader_for_leases(&self, read: &Key, stale: bool) -> Result<Option<ObjectsClient<Channel>>, ApiError> {
+        if stale || !leases::are_among(read) {
+            return Ok(None);
+        }
+        let client = self.leader().await?.map(ObjectsClient::new);
+        Ok(client.map(|client| client.max_decoding_message_size(MAX_LIST_BYTES)))
+    }
+
     pub(super) async fn get(&self, who: &Identity, request: &rpc::GetRequest) -> Result<rpc::Object, ApiError> {
         let key = key_of(request.key.as_ref())?;
         if !request.stale {
@@ -39,7 +52,11 @@ impl ApiServer {
         }
         let state = self.replica.snapshot();
         authorization::check(who, Verb::Get, &key, &state)?;
+        if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
+            return Ok(leader.get(request.clone()).await?.into_inner());
+        }
         let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+        let object = self.liveness.renewed(&key, object);
         Ok(rpc::Object::new(&key, &object))
     }
 
@@ -51,6 +68,9 @@ impl ApiServer {
         }
         let now = self.replica.snapshot();
         authorization::check(who, Verb::List, &whole(&selection), &now)?;
+        if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
+            return Ok(leader.list(request.clone()).await?.into_inner());
+        }
         let (state, after) = match request.continue_token.as_str() {
             "" => (now, None),
             token => {
@@ -79,6 +99,7 @@ impl ApiServer {
                 self.pages.hold(&state);
                 break;
             }
+            let object = self.liveness.renewed(&key, object);
             let message = rpc::Object::new(&key, &object);
             bytes += message.json.len();
             if bytes > MAX_LIST_BYTES {

@@ -1,9 +1,7 @@
 //! Watches objects: sends the current ones, then the changes that match a selection.
-use super::{
-    super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::selection_of, read::whole,
-};
+use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::selection_of};
 use crate::{pki::Identity, replica::Changes};
-use sampan_api::{ApiError, Object, Reason, Revision, Selection, rpc};
+use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
 use sampan_state::{Event, EventKind, Snapshot};
 use std::time::Duration;
 use tokio::{sync::mpsc, time::MissedTickBehavior};
@@ -26,7 +24,7 @@ impl ApiServer {
         let selection = selection_of(request.selection.as_ref())?;
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
-        authorization::check(who, Verb::Watch, &whole(&selection), &state)?;
+        authorize(who, &selection, &state)?;
         let from = if request.revision == 0 {
             state.revision()
         } else {
@@ -42,6 +40,7 @@ impl ApiServer {
         let changes = self.replica.watch_only(from, vec![selection.resource.clone()])?;
         let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let watcher = Watcher {
+            who: who.clone(),
             selection,
             events,
             told: from,
@@ -54,10 +53,18 @@ impl ApiServer {
     }
 }
 
-/// The client has disconnected.
+/// Checks the right to watch a selection. The right to one object suffices if the selection names it.
+fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<(), ApiError> {
+    let name = selection.fields.name().filter(|_| !selection.namespace.is_empty());
+    let key = Key::new(&selection.resource, &selection.namespace, name.unwrap_or_default());
+    authorization::check(who, Verb::Watch, &key, state)
+}
+
+/// The client has disconnected, or has lost its right to watch.
 struct Gone;
 
 struct Watcher {
+    who: Identity,
     selection: Selection,
     events: mpsc::Sender<Result<rpc::WatchEvent, Status>>,
     /// The revision up to which the client has missed nothing.
@@ -101,7 +108,7 @@ impl Watcher {
                     };
                     for event in &batch.events {
                         if let Some(event) = seen(&self.selection, event)
-                            && self.send(event).await.is_err()
+                            && self.send_change(event).await.is_err()
                         {
                             return;
                         }
@@ -110,6 +117,16 @@ impl Watcher {
                 }
             }
         }
+    }
+
+    /// Sends a change, or ends the watch: a node's right to a Secret ends with its last pod that names it.
+    async fn send_change(&self, event: rpc::WatchEvent) -> Result<(), Gone> {
+        let may_end = self.selection.resource == "secrets";
+        if let Some(Err(error)) = may_end.then(|| authorize(&self.who, &self.selection, &self.replica.snapshot())) {
+            let _ = self.events.send(Err(error.into())).await;
+            return Err(Gone);
+        }
+        self.send(event).await
     }
 
     async fn send(&self, event: rpc::WatchEvent) -> Result<(), Gone> {

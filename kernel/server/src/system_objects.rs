@@ -1,0 +1,148 @@
+//! Keeps the objects that every Kubernetes cluster has: the namespaces `kube-*`, a ServiceAccount `default` in each
+//! namespace, and the Service `kubernetes` with the servers as its endpoints.
+use crate::{
+    api_server::{ApiServer, namespace},
+    features::{self, Feature},
+    leader_loop::LeaderLoop,
+    peers, ranges,
+};
+use sampan_api::{ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write, plan::Deletion};
+use sampan_state::{Event, Snapshot, claims::Claim};
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddrV4},
+    time::Duration,
+};
+
+/// The namespace of the nodes' Leases.
+pub const LEASE_NAMESPACE: &str = "kube-node-lease";
+
+/// The namespaces of Kubernetes besides `default`.
+pub const NAMESPACES: [&str; 3] = ["kube-system", "kube-public", LEASE_NAMESPACE];
+
+/// The ServiceAccount of pods that name none.
+pub const DEFAULT_ACCOUNT: &str = "default";
+
+const SERVICE: &str = "kubernetes";
+const SLICES: &str = "endpointslices.discovery.k8s.io";
+
+/// The label, with its value, of the EndpointSlices that list the servers.
+const MANAGED_BY: (&str, &str) = ("endpointslice.kubernetes.io/managed-by", "servers.sampan.dev");
+
+pub const LOOP: LeaderLoop = LeaderLoop {
+    name: "system objects",
+    resources: &[
+        "namespaces",
+        "serviceaccounts",
+        "services",
+        SLICES,
+        peers::RESOURCE,
+        features::RESOURCE,
+    ],
+    is_relevant,
+    debounce: Duration::from_millis(5),
+    plans,
+};
+
+fn is_relevant(event: &Event) -> bool {
+    match &*event.key.resource {
+        "serviceaccounts" => *event.key.name == *DEFAULT_ACCOUNT,
+        "services" | SLICES => event.key.name.starts_with(SERVICE),
+        _ => true,
+    }
+}
+
+/// Returns a plan for each object that is missing or outdated.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
+    if !features::enabled(state, Feature::SystemObjects) {
+        return Ok(Vec::new());
+    }
+    let mut writes = Vec::new();
+    for name in NAMESPACES {
+        let key = Key::new("namespaces", "", name);
+        if state.get(&key).is_none() {
+            writes.extend([Write::new(key, Operation::Create(namespace(name))), account(name)?]);
+        }
+    }
+    for (key, namespace) in state.list(&Selection::of("namespaces")) {
+        let has_account = state
+            .get(&Key::new("serviceaccounts", &key.name, DEFAULT_ACCOUNT))
+            .is_some();
+        if !has_account && namespace.metadata.deletion_timestamp.is_none() {
+            writes.push(account(&key.name)?);
+        }
+    }
+    if state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE)).is_none() {
+        match service(state) {
+            Ok(write) => writes.push(write),
+            Err(error) => tracing::warn!(%error, "cannot create the Service {SERVICE}"),
+        }
+    }
+    writes.extend(slices(state)?);
+    Ok(writes.into_iter().map(Plan::from).collect())
+}
+
+fn create(manifest: &Value) -> Result<Write, ApiError> {
+    let object = Object::from_value(manifest)?;
+    Ok(Write::new(object.key()?, Operation::Create(object)))
+}
+
+fn account(namespace: &str) -> Result<Write, ApiError> {
+    let metadata = json!({"name": DEFAULT_ACCOUNT, "namespace": namespace});
+    create(&json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}))
+}
+
+/// Creates the Service at the first address of the range, unless another Service has that.
+fn service(state: &Snapshot) -> Result<Write, ApiError> {
+    let first = Ipv4Addr::from(u32::from(ranges::of(state).services.v4.0) + 1);
+    let mut spec = json!({"ports": [{"name": "https", "port": 443, "targetPort": "https"}]});
+    if state.holder(&Claim::Address(first.into())).is_none() {
+        spec["clusterIP"] = json!(first);
+    }
+    let labels = json!({"component": "apiserver", "provider": "kubernetes"});
+    let metadata = json!({"name": SERVICE, "namespace": DEFAULT_NAMESPACE, "labels": labels});
+    let mut write = create(&json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}))?;
+    ApiServer::admit_controller_plan(std::slice::from_mut(&mut write), state)?;
+    Ok(write)
+}
+
+/// Returns the writes for one EndpointSlice for each port of the servers. A pod cannot reach a loopback address of a server.
+fn slices(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
+    let mut by_port: BTreeMap<u16, Vec<Value>> = BTreeMap::new();
+    let members = peers::members(state).into_iter();
+    let addresses = members.filter_map(|peer| peer.address.parse::<SocketAddrV4>().ok());
+    for address in addresses.filter(|address| !address.ip().is_loopback()) {
+        let endpoint = json!({"addresses": [address.ip()], "conditions": {"ready": true}});
+        by_port.entry(address.port()).or_default().push(endpoint);
+    }
+    let selection = Selection {
+        namespace: DEFAULT_NAMESPACE.to_owned(),
+        ..Selection::of(SLICES)
+    };
+    let (label, servers) = MANAGED_BY;
+    let is_ours = |slice: &Object| slice.metadata.labels.get(label).is_some_and(|by| by == servers);
+    let mut unneeded: BTreeMap<_, _> = state.list(&selection).filter(|(_, slice)| is_ours(slice)).collect();
+    let mut writes = Vec::new();
+    for (port, endpoints) in by_port {
+        let labels = json!({"kubernetes.io/service-name": SERVICE, label: servers});
+        let slice = Object::from_value(&json!({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+            "metadata": {"name": format!("{SERVICE}-{port}"), "namespace": DEFAULT_NAMESPACE, "labels": labels},
+            "addressType": "IPv4", "endpoints": endpoints, "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
+        }))?;
+        let key = slice.key()?;
+        unneeded.remove(&key);
+        match state.get(&key) {
+            None => writes.push(Write::new(key, Operation::Create(slice))),
+            Some(stored) if stored.fields.same(&slice.fields, |_| true) => {}
+            Some(_) => writes.push(Write::new(key, Operation::Replace(slice))),
+        }
+    }
+    let delete = |key| Write::new(key, Operation::Delete(Deletion::default()));
+    writes.extend(unneeded.into_keys().map(delete));
+    Ok(writes)
+}

@@ -1,0 +1,72 @@
+//! Tests of the objects that every cluster has.
+use crate::test_server::{TestServer, config, pod, written};
+use sampan_api::{Key, Reason, rpc::PatchType};
+use sampan_server::{Server, ServerConfig};
+use serde_json::json;
+
+#[tokio::test]
+async fn they_are_there_from_the_start_and_come_back() {
+    let dir = tempfile::tempdir().unwrap();
+    // A lone server does not connect to its advertised address.
+    let config = ServerConfig {
+        advertise: "192.0.2.7:7443".to_owned(),
+        ..config(dir.path())
+    };
+    let bench = TestServer {
+        server: Some(Server::start(config).await.unwrap()),
+        dir,
+    };
+    let mut client = bench.objects();
+    let has_account = |namespace| {
+        let key = Key::new("serviceaccounts", namespace, "default");
+        bench.server().replica().snapshot().get(&key).is_some()
+    };
+    for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
+        assert!(has_account(name), "{name}");
+        assert_eq!(
+            client.delete("namespaces", name).await.unwrap_err().reason,
+            Reason::Forbidden
+        );
+    }
+    let shop = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
+    client.create(shop).await.unwrap();
+    client.until("namespaces", "shop", |_| has_account("shop")).await;
+    for (resource, name, field, value) in [
+        ("sa", "default", "/kind", "ServiceAccount"),
+        ("svc", "kubernetes", "/spec/clusterIP", "10.96.0.1"),
+        (
+            "endpointslices",
+            "kubernetes-7443",
+            "/endpoints/0/addresses/0",
+            "192.0.2.7",
+        ),
+    ] {
+        client.delete(resource, name).await.unwrap();
+        let again = client.until(resource, name, |_| true).await;
+        assert_eq!(again.pointer(field).unwrap(), value);
+    }
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn new_pods_get_the_pull_secrets_of_their_account() {
+    let bench = TestServer::start().await;
+    let mut client = bench.objects();
+    let secrets = |name: &str| json!([{"name": name}]);
+    let patch = json!({"imagePullSecrets": secrets("usual")});
+    client.patch("sa", "default", PatchType::Merge, patch).await.unwrap();
+    let builder = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "builder"},
+        "imagePullSecrets": secrets("special")});
+    client.create(builder).await.unwrap();
+    for (field, value, gets) in [
+        ("imagePullSecrets", json!([]), "usual"),
+        ("serviceAccount", json!("builder"), "special"),
+        ("imagePullSecrets", secrets("own"), "own"),
+    ] {
+        let mut pod = pod(gets, "");
+        pod["spec"][field] = value;
+        let created = written(&client.create(pod).await.unwrap());
+        assert_eq!(created["spec"]["imagePullSecrets"], secrets(gets));
+    }
+    bench.stop().await;
+}
