@@ -102,12 +102,17 @@ impl PodController {
                     Some(input) => self.take(input),
                     None => return,
                 },
-                () = tokio::time::sleep(wait) => {
-                    let now = self.node.clock.now();
-                    let due = self.pods.iter().filter(|(_, entry)| entry.wake_at.is_some_and(|at| at <= now));
-                    let due: Vec<String> = due.map(|(uid, _)| uid.clone()).collect();
-                    due.iter().for_each(|uid| self.turn(uid));
-                }
+                () = tokio::time::sleep(wait) => {}
+            }
+            // Also after an input, so that a stream of inputs cannot delay probes.
+            let now = self.node.clock.now();
+            if wake.is_some_and(|at| at <= now) {
+                let due = self
+                    .pods
+                    .iter()
+                    .filter(|(_, entry)| entry.wake_at.is_some_and(|at| at <= now));
+                let due: Vec<String> = due.map(|(uid, _)| uid.clone()).collect();
+                due.iter().for_each(|uid| self.turn(uid));
             }
             if self.pods.is_empty()
                 && let Some(done) = self.shutting_down.take()

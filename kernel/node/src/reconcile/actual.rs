@@ -139,8 +139,10 @@ pub enum Stopping {
     Pending,
     /// Its `preStop` hook is running.
     PreStop,
+    /// It is a sidecar, and waits for the end of the containers that started after it.
+    Queued,
     Signalled,
-    /// The hook used up the grace period, and the signal was sent at its end.
+    /// The hook or the other containers used up the grace period, and the signal was sent at its end.
     SignalledLate,
 }
 
@@ -204,6 +206,7 @@ pub struct Terminated {
 /// State of one probe of a running container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probing {
+    /// Start of the next probe, or of the one under way.
     pub due: Millis,
     pub under_way: bool,
     pub successes: u32,

@@ -275,6 +275,9 @@ fn started(
     );
 }
 
+/// Failures to create a container after which its image is requested again: about five minutes.
+const TRIES_PER_PULL: u32 = 30;
+
 fn not_created(
     actual: &mut Actual,
     (index, attempt): (Index, u32),
@@ -289,6 +292,9 @@ fn not_created(
     }
     let not_before = now + retry_delay(container.create_tries);
     container.create_tries += 1;
+    // The image is rarely the cause, but it may have been removed here or mended in its registry.
+    let asks_again = container.create_tries.is_multiple_of(TRIES_PER_PULL);
+    container.pull = if asks_again { Pull::Unknown } else { Pull::Ready };
     step.event(Some(index), true, "Failed", format!("Error: {message}"));
     container.state = State::Waiting(Waiting {
         reason: reason.to_owned(),

@@ -232,23 +232,13 @@ impl ContainerSpec {
     }
 }
 
-/// Returns the pull policy, with Kubernetes' default: `Always` for an image without a tag or with the tag `latest`,
-/// else `IfNotPresent`.
+/// Returns the pull policy. Pods that an older server has stored lack the default.
 pub fn pull_policy(container: &core::Container) -> &str {
-    if let Some(policy) = container
+    let set = container
         .image_pull_policy
         .as_deref()
-        .filter(|policy| !policy.is_empty())
-    {
-        return policy;
-    }
-    let image = container.image.as_deref().unwrap_or_default();
-    let last = image.rsplit('/').next().unwrap_or_default();
-    match last.split_once(':') {
-        _ if image.contains('@') => "IfNotPresent",
-        None | Some((_, "latest")) => "Always",
-        Some(_) => "IfNotPresent",
-    }
+        .filter(|policy| !policy.is_empty());
+    set.unwrap_or_else(|| sampan_api::schema::default_pull_policy(container.image.as_deref().unwrap_or_default()))
 }
 
 impl Probe {

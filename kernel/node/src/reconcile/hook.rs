@@ -1,6 +1,6 @@
 //! Applies the results of lifecycle hooks. As in Kubernetes, events do not contain the output of hooks, which could
 //! reveal secrets.
-use super::{Actual, Desired, Hook, Index, Millis, ReconcileOutcome, actual::Stopping, probe, stop};
+use super::{Actual, Desired, Hook, Index, Millis, Pull, ReconcileOutcome, State, actual::Stopping, probe, stop};
 
 /// Applies the result of a hook of a container that still runs.
 pub(super) fn ended(
@@ -30,4 +30,25 @@ pub(super) fn ended(
             stop::stop_one(desired, actual, index, kill_at, now, why, step);
         }
     }
+}
+
+/// Returns whether the first start of a container waits for the `postStart` hook of an earlier one. The kubelet starts
+/// containers one after the other, and proxies use such a hook to be ready before the application.
+pub(super) fn holds_back(desired: &Desired, actual: &Actual, index: Index) -> bool {
+    let own = &actual.containers[index];
+    let mut earlier = desired.containers.iter().zip(&actual.containers).take(index);
+    own.attempt == 0
+        && !own.ran
+        && earlier.any(|(spec, container)| {
+            spec.post_start
+                && match container.state {
+                    State::Waiting(_) => container.pull == Pull::UnderWay,
+                    State::Starting(_) => true,
+                    // The end of the hook begins the probes, or stops the container.
+                    State::Running { .. } => {
+                        !container.started && container.probes.is_empty() && container.kill_at.is_none()
+                    }
+                    State::Terminated(_) => false,
+                }
+        })
 }

@@ -43,6 +43,8 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
                 continue;
             }
             probing.under_way = true;
+            // The period counts from here, so that slow answers do not stretch it.
+            probing.due = now;
             step.act(Action::Probe {
                 index,
                 kind: *kind,
@@ -68,7 +70,7 @@ pub(super) fn answered(
     };
     probing.under_way = false;
     if let ProbeResult::Unknown(message) = result {
-        probing.due = now + probe.period;
+        probing.due += probe.period;
         let title = kind.title();
         let message = format!("{title} probe errored and resulted in unknown state: {message}");
         return step.event(Some(index), true, "Unhealthy", message);
@@ -98,17 +100,16 @@ fn record(probing: &mut Probing, probe: &Probe, kind: ProbeKind, good: bool, now
         probing.was_good = true;
         probing.successes += 1;
         probing.failures = 0;
-        probing.due = now + probe.period;
+        probing.due += probe.period;
         return false;
     }
     probing.successes = 0;
     let quick = !probing.was_good && kind != ProbeKind::Liveness;
-    probing.due = now
-        + if quick {
-            (FIRST_PROBE_INTERVAL << probing.tries.min(12)).min(probe.period)
-        } else {
-            probe.period
-        };
+    probing.due += if quick {
+        (FIRST_PROBE_INTERVAL << probing.tries.min(12)).min(probe.period)
+    } else {
+        probe.period
+    };
     let counts = !quick || now >= probing.counted_at + probe.period;
     if counts {
         probing.failures += 1;

@@ -3,7 +3,7 @@ use super::{
     Action, Actual, Container, ContainerSpec, Deletion, Desired, Index, Millis, Pull, ReconcileOutcome, Restart, Role,
     Sandbox, State, StopCause, Waiting,
     actual::{Stop, Terminal},
-    periodic, probe, stop,
+    hook, periodic, probe, stop,
 };
 
 /// Returns what to do now for a pod. Started actions are recorded in `actual`, so that they are not started twice.
@@ -126,6 +126,7 @@ fn start(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconci
             // Earlier init containers have not finished.
             Role::Init | Role::Sidecar if !initialized && !actual.initialized => break,
             Role::Init if actual.initialized => continue,
+            Role::Main if hook::holds_back(desired, actual, index) => continue,
             _ => {}
         }
         start_one(desired, actual, index, now, step);

@@ -18,7 +18,7 @@ const MAX_ENDPOINT_WAIT: Millis = 2_000;
 /// Time in which the datapaths of all nodes follow a change of the EndpointSlices.
 const DATAPATH_DELAY: Millis = 500;
 
-/// Time between signal and kill of a container whose `preStop` hook has used up the grace period.
+/// Time between signal and kill of a container that got its signal only at the end of the grace period.
 const MIN_GRACE: Millis = 2_000;
 
 impl Stop {
@@ -93,7 +93,7 @@ pub(super) fn pursue(desired: &Desired, actual: &mut Actual, now: Millis, step: 
     if let Some(stop) = actual.stop.clone() {
         stop_containers(desired, actual, &stop, now, step);
     }
-    send_signals(actual, now, step);
+    send_signals(desired, actual, now, step);
     kill_overdue(actual, now, step);
     if let Some(stop) = &actual.stop {
         let overdue = now >= stop.deadline.saturating_add(KILL_TIMEOUT);
@@ -106,29 +106,13 @@ pub(super) fn pursue(desired: &Desired, actual: &mut Actual, now: Millis, step: 
     }
 }
 
-/// Stops each running container once. Sidecars are stopped after the others.
+/// Begins to stop each running container. As in Kubernetes, the `preStop` hooks of sidecars run at once, too.
 fn stop_containers(desired: &Desired, actual: &mut Actual, stop: &Stop, now: Millis, step: &mut ReconcileOutcome) {
-    let of_role = |actual: &Actual, role: Role| {
-        let alive = |(index, _): &(Index, _)| actual.containers[*index].state.is_alive();
-        desired
-            .containers
-            .iter()
-            .enumerate()
-            .filter(|(_, spec)| spec.role == role)
-            .any(|pair| alive(&pair))
-    };
-    let others_run = of_role(actual, Role::Main) || of_role(actual, Role::Init);
     for (index, spec) in desired.containers.iter().enumerate() {
-        if !actual.containers[index].state.is_running()
-            || (spec.role == Role::Sidecar && others_run && now < stop.deadline)
-        {
-            continue;
+        if actual.containers[index].state.is_running() {
+            let message = format!("Stopping container {}", spec.name);
+            stop_one(desired, actual, index, stop.deadline, now, message, step);
         }
-        let message = format!("Stopping container {}", spec.name);
-        stop_one(desired, actual, index, stop.deadline, now, message, step);
-    }
-    if others_run && now < stop.deadline {
-        step.wake(stop.deadline);
     }
 }
 
@@ -173,17 +157,27 @@ fn signal_time(actual: &Actual) -> Millis {
     }
 }
 
-/// Sends the stop signals that are due.
-fn send_signals(actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
+/// Sends the stop signals that are due. The sidecars of a pod that stops get theirs last, in reverse order.
+fn send_signals(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
     let due = signal_time(actual);
+    let mut containers = desired.containers.iter().zip(&actual.containers);
+    let last_alive = containers.rposition(|(spec, container)| {
+        matches!(spec.role, Role::Init | Role::Sidecar | Role::Main) && container.state.is_alive()
+    });
     for (index, container) in actual.containers.iter_mut().enumerate() {
         let Some(kill_at) = container.kill_at.filter(|_| container.state.is_running()) else {
             continue;
         };
+        let waits =
+            actual.stop.is_some() && desired.containers[index].role == Role::Sidecar && Some(index) < last_alive;
         container.stopping = match container.stopping {
-            Stopping::PreStop if now >= kill_at => Stopping::SignalledLate,
-            Stopping::Pending if now < kill_at && now >= due => Stopping::Signalled,
-            Stopping::Pending if now < kill_at => {
+            Stopping::PreStop | Stopping::Queued if now >= kill_at => Stopping::SignalledLate,
+            Stopping::Pending | Stopping::Queued if now < kill_at && waits => {
+                container.stopping = Stopping::Queued;
+                continue;
+            }
+            Stopping::Pending | Stopping::Queued if now < kill_at && now >= due => Stopping::Signalled,
+            Stopping::Pending | Stopping::Queued if now < kill_at => {
                 step.wake(due);
                 continue;
             }

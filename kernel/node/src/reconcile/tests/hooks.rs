@@ -91,3 +91,40 @@ fn a_container_whose_post_start_hook_fails_starts_again() {
     assert!(ended(&mut play, Hook::PostStart, true).is_empty());
     assert!(!play.condition("Ready"));
 }
+
+#[test]
+fn later_containers_start_after_a_post_start_hook() {
+    let proxy = json!({"name": "proxy", "image": "p:1", "lifecycle": {"postStart": {"sleep": {"seconds": 1}}}});
+    let mut play = Play::new(json!({"containers": [proxy, {"name": "web", "image": "web:1"}]}));
+    play.turn();
+    play.report(Report::SandboxReady { ips: Vec::new() });
+    assert!(play.report(play.image(1)).is_empty());
+    assert_eq!(play.report(play.image(0)), [Action::Start { index: 0, attempt: 0 }]);
+    assert_eq!(play.settle_start(0), run(Hook::PostStart));
+    assert_eq!(
+        ended(&mut play, Hook::PostStart, true),
+        [Action::Start { index: 1, attempt: 0 }]
+    );
+}
+
+#[test]
+fn sidecars_run_their_hooks_at_once_and_get_their_signals_in_reverse_order() {
+    let sidecar = |name| json!({"name": name, "image": "s:1", "restartPolicy": "Always"});
+    let mut sidecars = ["a", "b", "c"].map(sidecar);
+    sidecars[0]["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 1}}});
+    let mut play = Play::new(json!({"initContainers": sidecars, "containers": [{"name": "web", "image": "web:1"}]}));
+    play.settle();
+    assert_eq!(
+        play.delete(30),
+        [run(Hook::PreStop), [Action::Stop { index: 3 }]].concat()
+    );
+    assert!(ended(&mut play, Hook::PreStop, true).is_empty());
+    assert_eq!(play.exit(3, 0), [Action::Stop { index: 2 }]);
+    assert_eq!(play.exit(2, 0), [Action::Stop { index: 1 }]);
+    // This one uses up the grace period, and the first still gets its signal.
+    assert_eq!(
+        play.after(30_000),
+        [Action::Stop { index: 0 }, Action::Kill { index: 1 }]
+    );
+    assert_eq!(play.after(2000), [Action::Kill { index: 0 }]);
+}

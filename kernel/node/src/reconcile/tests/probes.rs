@@ -179,3 +179,15 @@ fn a_probe_that_could_not_be_made_changes_nothing() {
         assert!(play.said("probe errored and resulted in unknown state: no shell"));
     }
 }
+
+#[test]
+fn slow_answers_do_not_stretch_the_period() {
+    let mut play = probed("livenessProbe", http());
+    run(&mut play);
+    for good in [true, false] {
+        play.now += 900;
+        answer(&mut play, ProbeKind::Liveness, good);
+        assert!(play.after(9099).is_empty());
+        assert_eq!(play.after(1).len(), 1);
+    }
+}

@@ -235,8 +235,33 @@ fn pull_policies_default_as_kubernetes_does() {
     assert_eq!(of_image("localhost:5000/nginx"), "Always");
     assert_eq!(of_image("localhost:5000/nginx:1.27"), "IfNotPresent");
     assert_eq!(of_image("nginx@sha256:00"), "IfNotPresent");
+    assert_eq!(of_image("nginx:latest@sha256:00"), "Always");
     assert_eq!(
         policy(json!({"name": "c", "image": "nginx", "imagePullPolicy": "Never"})),
         "Never"
     );
+}
+
+#[test]
+fn a_container_that_cannot_be_created_asks_the_registry_only_after_minutes() {
+    let mut play = Play::new(json!({"containers": [{"name": "web", "image": "web"}]}));
+    play.settle();
+    play.exit(0, 0);
+    let mut actions = play.report(play.image(0));
+    let begun = play.now;
+    while actions == [Action::Start { index: 0, attempt: 1 }] && play.now < begun + 600_000 {
+        let (reason, message) = ("CreateContainerConfigError", String::new());
+        assert!(
+            play.report(Report::NotCreated {
+                index: 0,
+                attempt: 1,
+                reason,
+                message
+            })
+            .is_empty()
+        );
+        actions = play.after(play.wake_at.unwrap() - play.now);
+    }
+    assert_eq!(actions, [Action::EnsureImage { index: 0 }]);
+    assert!(play.now - begun > 240_000);
 }
