@@ -9,6 +9,7 @@ mod objects;
 mod pod_controller;
 mod record;
 mod sandbox;
+mod source_watches;
 mod start;
 mod view;
 mod volumes;

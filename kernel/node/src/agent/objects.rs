@@ -38,12 +38,20 @@ impl ObjectCache {
         is_current.then(|| known.object.clone())
     }
 
-    fn set(&self, key: Key, object: Option<&Object>, now: Millis) {
+    /// Stores an object unless a newer version is there, or removes it.
+    pub(super) fn set(&self, key: Key, object: Option<&Object>, now: Millis) {
         let mut known = self.0.lock();
         let Some(object) = object else {
             known.remove(&key);
             return;
         };
+        let revision = object.metadata.resource_version;
+        if known
+            .get(&key)
+            .is_some_and(|known| known.object.metadata.resource_version > revision)
+        {
+            return;
+        }
         if known.len() >= MAX_CACHED_OBJECTS {
             known.clear();
         }

@@ -3,6 +3,7 @@ use super::{
     actions, admission,
     node::{Node, is_uid},
     record::PodRecord,
+    source_watches::SourceWatches,
     view::PodView,
 };
 use crate::{
@@ -39,6 +40,8 @@ pub enum AgentEvent {
     },
     /// The uids of the node's pods that EndpointSlices list as ready.
     Endpoints(Arc<BTreeSet<String>>),
+    /// A ConfigMap or Secret that pods name has changed.
+    SourceChanged(Key),
     /// Stop all pods of the node.
     Shutdown {
         grace: Millis,
@@ -74,6 +77,7 @@ pub struct PodController {
     inputs: mpsc::UnboundedReceiver<AgentEvent>,
     pods: HashMap<String, PodEntry>,
     endpoints: Arc<BTreeSet<String>>,
+    sources: SourceWatches,
     /// Set while the node stops all its pods; notified when none is left.
     shutting_down: Option<oneshot::Sender<()>>,
 }
@@ -85,6 +89,7 @@ impl PodController {
             inputs,
             pods,
             endpoints: Arc::default(),
+            sources: SourceWatches::default(),
             shutting_down: None,
         }
     }
@@ -138,6 +143,11 @@ impl PodController {
                 let changed: Vec<String> = self.pods.keys().filter(is_other).cloned().collect();
                 changed.iter().for_each(|uid| self.turn(uid));
             }
+            AgentEvent::SourceChanged(key) => {
+                for uid in self.sources.pods_of(&key) {
+                    self.apply_report(&uid, Report::SourceChanged);
+                }
+            }
             AgentEvent::Shutdown { grace, done } => {
                 self.shutting_down = Some(done);
                 let now = self.node.clock.now();
@@ -176,6 +186,10 @@ impl PodController {
                 let names = |desired: &Desired| desired.containers.iter().map(|c| c.name.clone()).collect::<Vec<_>>();
                 // The containers of a pod never change.
                 if names(&entry.desired) == names(&desired) && entry.desired.deletion != Deletion::Gone {
+                    let (before, after) = (&entry.desired.pod.metadata, &desired.pod.metadata);
+                    if before.labels != after.labels || before.annotations != after.annotations {
+                        entry.actual.volumes.expedite();
+                    }
                     if was_called_unready(&desired) {
                         entry.shown = None;
                     }
@@ -263,6 +277,10 @@ impl PodController {
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
         entry.wake_at = step.wake_at;
+        match entry.actual.stop {
+            None => self.sources.add(&self.node, &entry.desired),
+            Some(_) => self.sources.remove(&self.node, uid),
+        }
         self.show(uid, now);
         self.perform(uid, step.actions);
         if self.pods.get(uid).is_some_and(|entry| entry.actual.forgotten) {

@@ -8,27 +8,34 @@ use crate::{
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// Brings the files of ConfigMaps, Secrets and the downward API up to date, and reports that it has ended. What fails
-/// is tried again the next time.
+/// Brings the files of ConfigMaps, Secrets and the downward API up to date, and reports the result.
 pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
     let uid = desired.uid.clone();
-    match node.volume_sources(&desired).await {
+    let updated = match node.volume_sources(&desired).await {
         Ok(sources) => {
             let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
             let work = move || {
                 // The first container sets them up.
-                if !dir.exists() {
-                    return;
-                }
-                if let Err(error) = volumes::update(&desired.pod, &facts, &sources, &dir) {
-                    tracing::warn!(pod = desired.name, %error, "cannot update a volume");
-                }
+                !dir.exists()
+                    || volumes::update(&desired.pod, &facts, &sources, &dir)
+                        .inspect_err(|error| tracing::warn!(pod = desired.name, %error, "cannot update a volume"))
+                        .is_ok()
             };
-            let _ = spawn_blocking(work).await;
+            spawn_blocking(work).await.unwrap_or(false)
         }
-        Err(error) => tracing::debug!(pod = desired.name, %error, "cannot fetch the objects of volumes"),
-    }
-    node.report(&uid, Report::VolumesUpdated);
+        Err(error) => {
+            tracing::debug!(pod = desired.name, %error, "cannot fetch the objects of volumes");
+            false
+        }
+    };
+    node.report(
+        &uid,
+        if updated {
+            Report::VolumesUpdated
+        } else {
+            Report::VolumesFailed
+        },
+    );
 }
 
 /// Compares the pod's local storage with its limits, and reports the result.

@@ -86,7 +86,33 @@ pub fn set_up_memory(pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
     for volume in volumes_of(pod).filter(|volume| in_memory(volume)) {
         set_up_one(pod, &DownwardApiContext::default(), &Sources::default(), dir, volume)?;
     }
+    for volume in volumes_of(pod).filter(|volume| has_secret(volume)) {
+        if let Some(name) = relative(&volume.name) {
+            mount_for_secrets(&dir.join(name)).map_err(|error| ConfigError::mount(&volume.name, error))?;
+        }
+    }
     Ok(())
+}
+
+fn has_secret(volume: &core::Volume) -> bool {
+    let mut parts = volume
+        .projected
+        .iter()
+        .flat_map(|projected| projected.sources.iter().flatten());
+    volume.secret.is_some() || parts.any(|part| part.secret.is_some())
+}
+
+/// Mounts a tmpfs, so that no Secret is written to the node's disk.
+fn mount_for_secrets(place: &Path) -> io::Result<()> {
+    if place.exists() {
+        if is_mounted(place) {
+            return Ok(());
+        }
+        // An older agent may have written the files there.
+        fs::remove_dir_all(place)?;
+    }
+    fs::create_dir_all(place)?;
+    mount_memory(place, None, 0o755, None)
 }
 
 /// Returns the group of the volumes' files, `fsGroup`.

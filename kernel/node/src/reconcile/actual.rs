@@ -219,6 +219,13 @@ pub struct Probing {
     pub was_good: bool,
 }
 
+impl Periodic {
+    /// Makes the work due now, or as soon as the current run has ended.
+    pub fn expedite(&mut self) {
+        self.due = 0;
+    }
+}
+
 impl Default for State {
     fn default() -> Self {
         State::Waiting(Waiting::default())

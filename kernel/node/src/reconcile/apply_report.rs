@@ -16,7 +16,9 @@ pub fn apply_report(desired: &Desired, actual: &mut Actual, report: Report, now:
             actual.sandbox = Sandbox::Removed;
             end_all(actual, now, "the pod's sandbox was removed");
         }
-        Report::VolumesUpdated => periodic::volumes_updated(actual, now),
+        Report::VolumesUpdated => periodic::volumes_updated(actual, true, now),
+        Report::VolumesFailed => periodic::volumes_updated(actual, false, now),
+        Report::SourceChanged => periodic::source_changed(actual, now),
         Report::StorageMeasured { excess } => periodic::storage_measured(desired, actual, excess, now, &mut step),
         Report::Note {
             container,
@@ -251,6 +253,8 @@ fn started(
     container.ran = true;
     container.create_tries = 0;
     container.state = State::Running { since: at };
+    // The start has written the volumes, maybe after an update with newer objects.
+    actual.volumes.expedite();
     if spec.post_start {
         // The probes begin when the hook has succeeded.
         step.act(Action::RunHook {

@@ -139,6 +139,10 @@ pub enum Report {
         succeeded: bool,
     },
     VolumesUpdated,
+    /// The volumes could not be updated.
+    VolumesFailed,
+    /// A ConfigMap or Secret of the pod has changed.
+    SourceChanged,
     /// `excess` says which limit the pod exceeds, if it does.
     StorageMeasured {
         excess: Option<String>,

@@ -1,12 +1,17 @@
 //! Schedules the periodic work of pods: updates of the files in their volumes, and checks of their local storage.
 use super::{
-    Action, Actual, Desired, Millis, ReconcileOutcome, Sandbox, StopCause,
+    Action, Actual, Desired, Millis, ReconcileOutcome, Sandbox, State, StopCause,
     actual::{Periodic, Stop},
     stop,
 };
 
-/// Interval at which the files of ConfigMaps, Secrets and the downward API are brought up to date.
-const VOLUMES_PERIOD: Millis = 40_000;
+/// Interval at which volumes are updated without a known change, for objects that the node cannot watch.
+const VOLUMES_PERIOD: Millis = 300_000;
+
+const VOLUMES_RETRY_DELAY: Millis = 10_000;
+
+/// Longest time that a container which has failed still waits after a change of its configuration.
+const CHANGE_DELAY: Millis = 1_000;
 
 /// Shortest interval at which a pod's local storage is measured.
 const STORAGE_PERIOD: Millis = 10_000;
@@ -28,7 +33,11 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
     if actual.sandbox != Sandbox::Ready {
         return;
     }
-    if desired.has_api_volumes && begins(&mut actual.volumes, now, step) {
+    // The start of a container writes the volumes itself.
+    if desired.has_api_volumes
+        && actual.containers.iter().any(|container| container.state.is_running())
+        && begins(&mut actual.volumes, now, step)
+    {
         step.act(Action::UpdateVolumes);
     }
     if desired.limits_storage && begins(&mut actual.storage, now, step) {
@@ -45,14 +54,26 @@ fn begins(work: &mut Periodic, now: Millis, step: &mut ReconcileOutcome) -> bool
         return false;
     }
     work.begun = Some(now);
+    work.due = Millis::MAX;
     true
 }
 
-pub(super) fn volumes_updated(actual: &mut Actual, now: Millis) {
+pub(super) fn volumes_updated(actual: &mut Actual, succeeded: bool, now: Millis) {
+    let delay = if succeeded { VOLUMES_PERIOD } else { VOLUMES_RETRY_DELAY };
     actual.volumes = Periodic {
-        due: now + VOLUMES_PERIOD,
+        due: actual.volumes.due.min(now + delay),
         begun: None,
     };
+}
+
+/// Updates the volumes, and shortens the backoff of containers: the change may be what they lacked.
+pub(super) fn source_changed(actual: &mut Actual, now: Millis) {
+    actual.volumes.expedite();
+    for container in &mut actual.containers {
+        if let State::Waiting(waiting) = &mut container.state {
+            waiting.not_before = waiting.not_before.min(now + CHANGE_DELAY);
+        }
+    }
 }
 
 /// Evicts the pod if it exceeds a limit.

@@ -55,9 +55,14 @@ async fn files_of_running_and_of_restarted_containers_are_current() {
     }
     assert_eq!(bench.log(&crashes, 1), "wild\n");
 
-    // A new agent updates volumes at once. A file that is mounted by itself stays.
-    bench.agent.take().unwrap().shutdown(false).await;
-    bench.start_agent().await;
+    // A file that is mounted by itself stays.
     bench.until_log(&stays, "wildwild\ncalm\n").await;
+
+    // A new agent catches up on changes.
+    bench.agent.take().unwrap().shutdown(false).await;
+    replace(&bench, "Secret", "secrets", &old);
+    replace(&bench, "ConfigMap", "configmaps", &json!({"now": "late"}));
+    bench.start_agent().await;
+    bench.until_log(&stays, "latecalm\ncalm\n").await;
     bench.finish().await;
 }

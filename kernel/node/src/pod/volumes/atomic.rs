@@ -20,7 +20,7 @@ use std::{
     collections::BTreeSet,
     fs,
     io::{self, ErrorKind},
-    os::unix::fs::{PermissionsExt, chown, symlink},
+    os::unix::fs::{DirBuilderExt, PermissionsExt, chown, symlink},
     path::{Component, Path, PathBuf},
 };
 
@@ -35,6 +35,9 @@ const FORMER: &str = "..former-";
 
 /// Name of a link before it replaces another.
 const NEW_LINK: &str = "..new";
+
+/// Name of the directory in which the next files of a volume in memory are written.
+const STAGING: &str = "..staging";
 
 /// Gives the volume at `place` these files, and creates it if needed. `group` may read them.
 ///
@@ -108,11 +111,16 @@ fn digest(files: &Files, boot: &str) -> String {
 }
 
 /// Writes the files into a new directory of the volume. It is written outside of the volume first, where no container
-/// can reach it.
+/// can reach it. A volume in memory cannot be left for that, and containers have never had it writable.
 fn write_data(place: &Path, name: &str, files: &Files, group: Option<u32>) -> io::Result<()> {
     let mut aside = place.file_name().unwrap_or_default().to_owned();
     aside.push(".new");
-    let (aside, data) = (place.with_file_name(aside), place.join(name));
+    let aside = if super::is_mounted(place) {
+        place.join(STAGING)
+    } else {
+        place.with_file_name(aside)
+    };
+    let data = place.join(name);
     remove(&aside)?;
     remove(&data)?;
     let written = write_files(&aside, files, group).and_then(|()| fs::rename(&aside, &data));
@@ -123,8 +131,8 @@ fn write_data(place: &Path, name: &str, files: &Files, group: Option<u32>) -> io
 }
 
 fn write_files(dir: &Path, files: &Files, group: Option<u32>) -> io::Result<()> {
-    fs::create_dir(dir)?;
-    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+    // Closed to others until the files have their modes.
+    fs::DirBuilder::new().mode(0o700).create(dir)?;
     for (path, content, mode) in files {
         let path = dir.join(path);
         fs::create_dir_all(path.parent().unwrap_or(dir))?;
@@ -133,6 +141,7 @@ fn write_files(dir: &Path, files: &Files, group: Option<u32>) -> io::Result<()> 
         chown(&path, None, group)?;
         fs::set_permissions(&path, fs::Permissions::from_mode(readable))?;
     }
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
     chown(dir, None, group)
 }
 

@@ -11,13 +11,27 @@ fn with_volume(volume: Value) -> Play {
 }
 
 #[test]
-fn volumes_are_updated_within_a_minute_while_the_pod_runs() {
+fn a_changed_source_ends_the_backoff_of_a_crashing_container() {
+    let mut play = Play::new(simple("Always"));
+    play.settle();
+    play.exit(0, 1);
+    play.settle_start(0);
+    play.exit(0, 1);
+    assert_eq!(play.waits(0), "CrashLoopBackOff");
+    play.report(Report::SourceChanged);
+    assert_eq!(play.after(1000), [Action::Start { index: 0, attempt: 2 }]);
+}
+
+#[test]
+fn volumes_are_updated_after_each_change_while_the_pod_runs() {
     let mut play = with_volume(json!({"name": "v", "configMap": {"name": "conf"}}));
-    assert_eq!(play.wake_at, Some(play.now + 40_000));
-    assert_eq!(play.after(40_000), [Action::UpdateVolumes]);
-    assert!(play.after(60_000).is_empty(), "one update at a time");
+    assert_eq!(play.report(Report::SourceChanged), [Action::UpdateVolumes]);
+    assert!(play.report(Report::SourceChanged).is_empty(), "one update at a time");
+    assert_eq!(play.report(Report::VolumesUpdated), [Action::UpdateVolumes]);
+    assert!(play.report(Report::VolumesFailed).is_empty());
+    assert_eq!(play.after(10_000), [Action::UpdateVolumes]);
     assert!(play.report(Report::VolumesUpdated).is_empty());
-    assert_eq!(play.wake_at, Some(play.now + 40_000));
+    assert_eq!(play.wake_at, Some(play.now + 300_000));
     play.delete(30);
     assert!(play.after(20_000).is_empty());
 

@@ -1,0 +1,109 @@
+//! Watches the ConfigMaps and Secrets of the node's pods, each by its name: the servers show a node no other Secrets.
+use super::{node::Node, pod_controller::AgentEvent};
+use crate::{pod::sources::SourceNames, reconcile::Desired};
+use sampan_api::{Key, rpc};
+use sampan_client::{WatchEvent, list_and_watch};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+use tokio::{sync::mpsc, task::JoinHandle};
+
+/// Limit of watches, half of the streams that a server allows on one connection. Further objects are only polled.
+const MAX_WATCHES: usize = 1024;
+
+/// The watches, which pods share.
+#[derive(Default)]
+pub struct SourceWatches {
+    watches: HashMap<Key, Watch>,
+    /// The objects of each pod, by its uid.
+    of_pods: HashMap<String, Vec<Key>>,
+}
+
+struct Watch {
+    pods: HashSet<String>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl SourceWatches {
+    /// Watches the objects of a pod, unless that is done already.
+    pub fn add(&mut self, node: &Arc<Node>, desired: &Desired) {
+        if self.of_pods.contains_key(&desired.uid) {
+            return;
+        }
+        let names = SourceNames::of(&desired.pod);
+        let config_maps = names.config_maps.iter().map(|name| ("configmaps", name));
+        let all = config_maps.chain(names.secrets.iter().map(|name| ("secrets", name)));
+        let keys: Vec<Key> = all
+            .map(|(resource, name)| Key::new(resource, &desired.namespace, name))
+            .collect();
+        for key in &keys {
+            if self.watches.len() < MAX_WATCHES || self.watches.contains_key(key) {
+                let watch = self.watches.entry(key.clone()).or_insert_with(|| Watch {
+                    pods: HashSet::new(),
+                    task: tokio::spawn(watch(node.clone(), key.clone())),
+                });
+                watch.pods.insert(desired.uid.clone());
+            }
+        }
+        self.of_pods.insert(desired.uid.clone(), keys);
+    }
+
+    /// Ends the watches that only this pod needed, and drops their objects from the cache.
+    pub fn remove(&mut self, node: &Node, uid: &str) {
+        for key in self.of_pods.remove(uid).unwrap_or_default() {
+            let Some(watch) = self.watches.get_mut(&key) else {
+                continue;
+            };
+            watch.pods.remove(uid);
+            if watch.pods.is_empty() {
+                self.watches.remove(&key);
+                node.object_cache.set(key, None, node.clock.now());
+            }
+        }
+    }
+
+    /// Returns the uids of the pods that name an object.
+    pub fn pods_of(&self, key: &Key) -> Vec<String> {
+        self.watches
+            .get(key)
+            .into_iter()
+            .flat_map(|watch| watch.pods.clone())
+            .collect()
+    }
+}
+
+/// Keeps an object current in the cache, and tells the pod controller when its content has changed.
+async fn watch(node: Arc<Node>, key: Key) {
+    let selection = rpc::Selection {
+        resource: key.resource.to_string(),
+        namespace: key.namespace.to_string(),
+        field_selector: format!("metadata.name={}", key.name),
+        ..rpc::Selection::default()
+    };
+    let (changes, mut receiver) = mpsc::channel(1);
+    let pass_on = async {
+        let mut known = None;
+        while let Some(change) = receiver.recv().await {
+            let object = match change {
+                WatchEvent::Applied(object) => Some(*object),
+                WatchEvent::Synced(uids) if !uids.is_empty() => continue,
+                WatchEvent::Synced(_) | WatchEvent::Deleted(_) => None,
+            };
+            node.object_cache.set(key.clone(), object.as_ref(), node.clock.now());
+            // Labels and annotations do not change the generation.
+            let version = object.map(|object| (object.metadata.uid, object.metadata.generation));
+            if known.as_ref() != Some(&version) {
+                known = Some(version);
+                let _ = node.inputs.send(AgentEvent::SourceChanged(key.clone()));
+            }
+        }
+    };
+    tokio::join!(list_and_watch(node.plane.clone(), selection, changes), pass_on);
+}
