@@ -130,7 +130,7 @@ impl Store {
         let (store, name) = (self.clone(), reference.clone());
         let image = blocking(move || {
             store.inner.blobs.put(&bytes)?;
-            store.adopt(&name, top, &descriptor)
+            store.adopt_pulled(&name, top, &descriptor)
         });
         let image = image.await?;
         drop(lease);

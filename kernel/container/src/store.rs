@@ -74,6 +74,9 @@ pub struct Image {
     /// `linux/amd64`, `wasip2/wasm`.
     pub platform: String,
     pub kind: Kind,
+    /// Whether it came only from a registry. An image that was built or loaded may exist nowhere else.
+    #[serde(default)]
+    pub pulled: bool,
 }
 
 /// The image store. Clones share it.
@@ -151,6 +154,22 @@ impl Store {
         blocking(move || inner.collect(&used)).await
     }
 
+    /// Removes the name of an image that was pulled and is not in `used`. [`Store::collect`] then frees its content.
+    ///
+    /// # Errors
+    /// If the index cannot be written.
+    pub async fn forget_pulled(&self, name: &str, used: &HashSet<Digest>) -> Result<()> {
+        let (inner, name, used) = (self.inner.clone(), name.to_owned(), used.clone());
+        blocking(move || {
+            let mut names = inner.names.lock();
+            let is_spare = names
+                .all()
+                .any(|image| image.name == name && image.pulled && !used.contains(&image.manifest));
+            if is_spare { names.remove(&name) } else { Ok(()) }
+        })
+        .await
+    }
+
     /// Creates a lease, which protects its digests from collection.
     pub(crate) fn lease(&self) -> Lease {
         Lease::new(self.inner.clone())
@@ -158,6 +177,18 @@ impl Store {
 
     /// Stores the name of a manifest whose blobs are all present. Blocks.
     pub(crate) fn adopt(&self, reference: &Reference, top: Digest, manifest: &Descriptor) -> Result<Image> {
+        self.put_name(reference, top, manifest, false)
+    }
+
+    /// As [`Store::adopt`], for an image from a registry. One that was also built or loaded here stays marked as such.
+    pub(crate) fn adopt_pulled(&self, reference: &Reference, top: Digest, manifest: &Descriptor) -> Result<Image> {
+        let is_local = self
+            .resolve(reference)
+            .is_some_and(|known| !known.pulled && known.manifest == manifest.digest);
+        self.put_name(reference, top, manifest, !is_local)
+    }
+
+    fn put_name(&self, reference: &Reference, top: Digest, manifest: &Descriptor, pulled: bool) -> Result<Image> {
         let inspected = Inspected::read(&self.inner.blobs, &manifest.digest)?;
         if !inspected.platform.runs_here() {
             return Err(platform::wrong(reference, inspected.platform.to_string()));
@@ -171,6 +202,7 @@ impl Store {
             digest: top,
             manifest: manifest.digest,
             size,
+            pulled,
             created: inspected.created,
             platform: inspected.platform.to_string(),
             kind: match inspected.content {

@@ -1,4 +1,5 @@
 //! Configuration of an agent.
+use crate::pressure::PressureConfig;
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_network::{IngressAddresses, NetworkConfig, interfaces::PodCidr};
 use sampan_sandbox::Compiler;
@@ -59,6 +60,8 @@ pub struct AgentConfig {
     pub api: Option<SocketAddr>,
     /// Most pods on this node. The address range may allow fewer.
     pub max_pods: u32,
+    /// When pods are evicted and images are collected.
+    pub pressure: PressureConfig,
     /// Parent cgroup of the pods' cgroups, without a leading slash: `sampan`.
     pub cgroup: String,
     /// Longest time to stop pods when the node shuts down with them.
@@ -95,6 +98,7 @@ impl AgentConfig {
             control_plane: false,
             api: None,
             max_pods: 250,
+            pressure: PressureConfig::default(),
             cgroup: "sampan".to_owned(),
             shutdown_grace: Duration::from_secs(2),
         }

@@ -10,6 +10,13 @@ pub fn boot_id() -> String {
         .to_owned()
 }
 
+/// Reads a number from a file with lines such as `MemTotal: 123 kB`.
+pub fn proc_value(path: &str, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(path).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
 /// Returns the lowest `oom_score_adj` that this process may set on its children: its own, unless it may lower it.
 pub fn oom_floor() -> i32 {
     const CAP_SYS_RESOURCE: u64 = 1 << 24;

@@ -232,6 +232,21 @@ impl Images {
         self.used.lock().remove(uid);
     }
 
+    /// Removes the pulled image of that name, if any, and content without a name. Returns the freed bytes.
+    ///
+    /// # Errors
+    /// Those of the image store.
+    pub async fn collect(&self, name: Option<&str>, needed: &HashSet<Digest>) -> Result<u64, ImageError> {
+        if let Some(name) = name {
+            self.store.forget_pulled(name, needed).await?;
+        }
+        let removed = self.store.collect(needed).await?;
+        self.ready
+            .lock()
+            .retain(|manifest| !removed.manifests.contains(manifest));
+        Ok(removed.freed_bytes)
+    }
+
     /// Returns the manifests that any pod uses.
     pub fn used(&self) -> HashSet<Digest> {
         self.used.lock().values().flatten().copied().collect()

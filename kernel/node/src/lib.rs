@@ -3,8 +3,8 @@
 //! [`reconcile`] decides and does no I/O: desired state, actual state and the time go in, actions come out. The modules
 //! around it do the I/O: `agent` keeps the table of pods and runs the actions, `runtime` calls the pods' shims,
 //! `images` provides images, `pod` evaluates pod specs, `probing` and `hooks` run probes and lifecycle hooks, `control`
-//! registers the node and sends its heartbeats, and `serve` answers requests for logs and images. The network of pods
-//! is in the crate `sampan-network`.
+//! registers the node and sends its heartbeats, `pressure` frees scarce resources, and `serve` answers requests for logs
+//! and images. The network of pods is in the crate `sampan-network`.
 //!
 //! Invariants:
 //! - a pod's directory is created before anything else of the pod and removed last, so that after a crash everything
@@ -20,6 +20,7 @@ mod images;
 mod logs;
 mod metrics;
 mod pod;
+pub mod pressure;
 mod probing;
 pub mod reconcile;
 mod runtime;

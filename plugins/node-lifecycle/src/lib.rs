@@ -1,5 +1,5 @@
-//! The controller `node-lifecycle`: taints nodes that are not ready, and evicts the pods that do not tolerate the
-//! taints.
+//! The controller `node-lifecycle`: taints nodes that are not ready or under pressure, and evicts the pods that do not
+//! tolerate the taints.
 use sampan_sdk::{
     Value, check_keys,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
@@ -10,6 +10,13 @@ use sampan_sdk::{
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+
+/// Conditions that keep new pods away while they are true, with their taints.
+const PRESSURES: [(&str, &str); 3] = [
+    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
+    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
+    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
+];
 
 /// The fields to read of each pod.
 const POD: &[&str] = &[
@@ -113,6 +120,11 @@ fn taints(node: &Object, now_ms: u64) -> Vec<Value> {
     if node.spec()["unschedulable"] == true {
         wanted.push((UNSCHEDULABLE, "NoSchedule"));
     }
+    for (condition, key) in PRESSURES {
+        if node.has_condition(condition, "True") {
+            wanted.push((key, "NoSchedule"));
+        }
+    }
     let away = match ready {
         "True" => None,
         "False" => Some(NOT_READY),
@@ -127,6 +139,7 @@ fn taints(node: &Object, now_ms: u64) -> Vec<Value> {
     let ours = |taint: &Value| {
         [NOT_READY, UNREACHABLE, UNSCHEDULABLE]
             .iter()
+            .chain(PRESSURES.iter().map(|(_, key)| key))
             .any(|key| taint["key"] == *key)
     };
     let mut taints: Vec<Value> = known

@@ -3,6 +3,7 @@ use super::{Settings, data_dir, ranges, saved_flags::SavedFlags};
 use crate::print::age;
 use anyhow::Result;
 use clap::Args;
+use sampan_node::pressure::{PressureConfig, Thresholds};
 use sampan_server::{enroll::enrolled, snapshot_schedule::SnapshotSchedule};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -74,6 +75,16 @@ pub struct UpArgs {
     /// Serve Prometheus metrics of the node at http://ADDRESS/metrics; must be a loopback address
     #[arg(long, value_name = "ADDRESS", value_parser = loopback_address)]
     metrics: Option<SocketAddr>,
+    /// Evict pods below these thresholds, as in 'memory.available<500Mi,nodefs.available<10%'; further signals are
+    /// nodefs.inodesFree and pid.available. An empty list turns eviction off
+    #[arg(long, value_name = "THRESHOLDS")]
+    eviction_hard: Option<Thresholds>,
+    /// Time that a pressure condition of the node stays true after the shortage
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = age::parse_duration)]
+    eviction_pressure_transition_period: Duration,
+    /// Disk usage above which unused pulled images are removed [default: 85, once less than 5Gi are free]
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
+    image_gc_high_threshold: Option<u8>,
     /// Run as without root, even if started as root: Wasm workloads only
     #[arg(long)]
     rootless: bool,
@@ -179,6 +190,11 @@ impl UpArgs {
             rootless: self.rootless || !rustix::process::geteuid().is_root(),
             ingress_ports: (self.ingress_http, self.ingress_https),
             metrics: self.metrics,
+            pressure: PressureConfig {
+                thresholds: self.eviction_hard.unwrap_or_default(),
+                transition_period: self.eviction_pressure_transition_period,
+                image_gc_threshold: self.image_gc_high_threshold,
+            },
             agent: !self.no_agent,
             quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),

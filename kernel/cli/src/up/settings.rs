@@ -4,7 +4,7 @@ use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result};
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_network::IngressAddresses;
-use sampan_node::AgentConfig;
+use sampan_node::{AgentConfig, pressure::PressureConfig};
 use sampan_sandbox::Compiler;
 use sampan_server::{
     BuiltinPlugin, KeyPair, Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule,
@@ -43,6 +43,7 @@ pub struct Settings {
     pub ingress_ports: (u16, u16),
     /// Address of the node's Prometheus metrics.
     pub metrics: Option<SocketAddr>,
+    pub pressure: PressureConfig,
     /// Whether to run a node.
     pub agent: bool,
     /// Maximum size of the state. Bytes.
@@ -79,6 +80,7 @@ impl Settings {
             rootless: !rustix::process::geteuid().is_root(),
             ingress_ports: (0, 0),
             metrics: None,
+            pressure: PressureConfig::default(),
             agent: true,
             quota_bytes: sampan_server::QUOTA,
             node_grace: sampan_server::NODE_GRACE,
@@ -145,6 +147,7 @@ impl Settings {
         config.cgroup.clone_from(&self.cgroup);
         config.rootless = self.rootless;
         config.compiler = self.compiler.clone();
+        config.pressure = self.pressure.clone();
         config.metrics = self.metrics;
         config.insecure_registries.clone_from(&self.insecure_registries);
         config.registry_ca.clone_from(&self.registry_ca);

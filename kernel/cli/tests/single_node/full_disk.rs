@@ -73,7 +73,7 @@ fn a_node_recovers_from_a_full_disk() {
     registry.push_busybox("2");
     let dir = tempfile::tempdir().unwrap();
     let disk = Disk::mount(dir.path().join("data/node"), "24m");
-    let mut cluster = Cluster::start(dir, &["--insecure-registry", &registry.host]);
+    let mut cluster = Cluster::start(dir, &["--insecure-registry", &registry.host, "--eviction-hard="]);
     cluster.load_busybox("busybox:1");
     let speaks = "trap 'exit 0' TERM; i=0; while :; do i=$((i+1)); echo line $i; sleep 0.1 & wait; done";
     cluster.feed("apply -f -", &pod("speaks", "busybox:1", speaks, "}"));
@@ -126,6 +126,48 @@ fn a_node_recovers_from_a_full_disk() {
     cluster.ok("delete pods --all");
     cluster.until("get pods -o name", str::is_empty);
     assert_eq!(count(&tmp), 0);
+    cluster.finish();
+}
+
+#[test]
+fn disk_pressure_takes_pulled_images_first_and_then_the_pod_that_fills_the_disk() {
+    if !have(&TOOLS) || !is_root() {
+        return;
+    }
+    let registry = Registry::start();
+    registry.push_busybox("2");
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(dir.path().join("data/node"), "64m");
+    let flags = [
+        "--insecure-registry",
+        &registry.host,
+        "--eviction-hard=nodefs.available<50%",
+        "--eviction-pressure-transition-period=1s",
+    ];
+    let cluster = Cluster::start(dir, &flags);
+    cluster.load_busybox("busybox:1");
+    fs::write(cluster.dir.path().join("busybox/more"), "differs").unwrap();
+    cluster.load_busybox("unused:1");
+    let built = cluster.ok("image ls -q");
+    cluster.ok(&format!("image pull {}/busybox:2", registry.host));
+    let writes = format!("dd if=/dev/zero of=/large bs=1M count=4; echo written; {SLEEP}");
+    cluster.feed("apply -f -", &pod("small", "busybox:1", SLEEP, "}"));
+    cluster.feed("apply -f -", &pod("large", "busybox:1", &writes, "}"));
+    cluster.ok("wait --for=condition=Ready pod/small --timeout=60s");
+    cluster.until("logs large", |log| log.contains("written"));
+
+    fs::write(disk.filler(), vec![1; 34 << 20]).unwrap();
+    let evicted = cluster.until("get pod large -o yaml", |pod| pod.contains("reason: Evicted"));
+    assert!(evicted.contains("low on resource: ephemeral-storage"), "{evicted}");
+    assert!(evicted.contains("TerminationByKubelet"), "{evicted}");
+    assert_eq!(cluster.ok("image ls -q"), built);
+    cluster.until("get node n1 -o jsonpath={.spec.taints}", |taints| {
+        taints.contains("disk-pressure")
+    });
+    cluster.feed("apply -f -", &pod("later", "busybox:1", SLEEP, "}"));
+    cluster.until("get pod later -o yaml", |pod| pod.contains("Unschedulable"));
+    disk.free();
+    cluster.ok("wait --for=condition=Ready pod/later pod/small --timeout=60s");
     cluster.finish();
 }
 

@@ -24,7 +24,7 @@ use crate::{
     control::{NodeInfo, keep_certificate, keep_registered},
     host::{self, Clock},
     images::Images,
-    metrics, serve,
+    metrics, pressure, serve,
 };
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
@@ -142,6 +142,7 @@ impl Agent {
             inputs,
             config,
         });
+        pressure::measure(&node);
         let pods = adopt::adopt(&node).await;
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
         tokio::spawn(collect(node.clone()));
@@ -249,6 +250,7 @@ fn spawn_control_plane_tasks(
     let endpoints = node.network.as_ref().map(Network::ready_pods);
     let endpoints = endpoints.map(|ready| tokio::spawn(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
+        tokio::spawn(pressure::relieve(node.clone())),
         tokio::spawn(list_and_watch_pods(
             plane.clone(),
             config.name.clone(),

@@ -6,7 +6,7 @@ use crate::{
     host::Clock,
     images::Images,
     pod::DownwardApiContext,
-    reconcile::{Desired, NodeFacts, Report},
+    reconcile::{Actual, Desired, NodeFacts, Report},
 };
 use parking_lot::Mutex;
 use sampan_client::{BatchWriter, ControlPlane};
@@ -19,7 +19,7 @@ use sampan_network::{
 use sampan_sandbox::ipam;
 use sampan_tls::{Credentials, Renewer};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// The node.
 pub struct Node {
@@ -157,6 +157,13 @@ impl Node {
         NodeFacts {
             addresses: self.node_address.texts(),
         }
+    }
+
+    /// Returns a copy of the state of all pods; `None` if the agent is ending.
+    pub async fn pods(&self) -> Option<Vec<(Desired, Actual)>> {
+        let (reply, pods) = oneshot::channel();
+        self.inputs.send(AgentEvent::List(reply)).ok()?;
+        pods.await.ok()
     }
 
     pub fn report(&self, uid: &str, report: Report) {

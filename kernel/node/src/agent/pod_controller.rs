@@ -42,6 +42,8 @@ pub enum AgentEvent {
     Endpoints(Arc<BTreeSet<String>>),
     /// A ConfigMap or Secret that pods name has changed.
     SourceChanged(Key),
+    /// Reply with the state of all pods.
+    List(oneshot::Sender<Vec<(Desired, Actual)>>),
     /// Stop all pods of the node.
     Shutdown {
         grace: Millis,
@@ -147,6 +149,13 @@ impl PodController {
                 for uid in self.sources.pods_of(&key) {
                     self.apply_report(&uid, Report::SourceChanged);
                 }
+            }
+            AgentEvent::List(reply) => {
+                let pods = self
+                    .pods
+                    .values()
+                    .map(|entry| (entry.desired.clone(), entry.actual.clone()));
+                let _ = reply.send(pods.collect());
             }
             AgentEvent::Shutdown { grace, done } => {
                 self.shutting_down = Some(done);
@@ -258,7 +267,20 @@ impl PodController {
                 None => return,
             },
         };
+        let exited = if let Report::Exited { index, .. } = report {
+            Some(index)
+        } else {
+            None
+        };
         self.apply_report(uid, report);
+        if let Some((entry, index)) = self.pods.get(uid).zip(exited)
+            && entry.actual.stop.is_none()
+            && reconcile::has_finished(&entry.desired, &entry.actual, index)
+        {
+            // Nothing reads the writable layer any more. What cannot be removed now goes with the sandbox.
+            let layer = self.node.rootfs_dir(uid).join(&entry.desired.containers[index].name);
+            tokio::task::spawn_blocking(move || std::fs::remove_dir_all(layer));
+        }
     }
 
     fn apply_report(&mut self, uid: &str, report: Report) {

@@ -33,6 +33,8 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     if dir.exists() {
         // The pod existed before, and its processes and mounts may still exist.
         clear_remains(node, uid).await.map_err(|error| error.to_string())?;
+    } else {
+        node.identity.pressure.borrow().admit(&desired.pod)?;
     }
     let host_network = desired.is_on_host();
     if host_network && node.config.rootless {

@@ -1,5 +1,4 @@
 //! Keeps the node registered and ready at the control plane, and its certificate valid.
-mod disk_pressure;
 mod heartbeats;
 mod known_servers;
 mod register;

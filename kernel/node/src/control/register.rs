@@ -1,6 +1,6 @@
 //! Registers the node, and keeps it registered.
-use super::{disk_pressure::DiskPressure, heartbeats::send_heartbeats, known_servers::KnownServers};
-use crate::config::AgentConfig;
+use super::{heartbeats::send_heartbeats, known_servers::KnownServers};
+use crate::{config::AgentConfig, host::proc_value, pressure::Conditions};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_network::{NodeAddress, PreparedNetwork, interfaces::PodCidr};
@@ -26,7 +26,8 @@ pub struct NodeInfo {
     /// CPU in milli-CPUs, and memory in bytes.
     pub milli_cpu: u64,
     pub memory: u64,
-    disk_pressure: DiskPressure,
+    /// The conditions about scarce resources. Clones share them.
+    pub pressure: watch::Sender<Conditions>,
     known_servers: KnownServers,
 }
 
@@ -93,7 +94,7 @@ impl NodeInfo {
             lacking: network.map(|network| network.problems().join("; ")).unwrap_or_default(),
             milli_cpu: cpus * 1000,
             memory,
-            disk_pressure: DiskPressure::new(config.data.clone(), sampan_client::unix_millis()),
+            pressure: watch::Sender::new(Conditions::new(sampan_client::unix_millis())),
             known_servers: KnownServers::new(&config.data),
         }
     }
@@ -121,31 +122,12 @@ impl NodeInfo {
                 "lastHeartbeatTime": Timestamp::from_millis(now), "lastTransitionTime": Timestamp::from_millis(since),
             })
         };
-        let mut disk = match self.disk_pressure.shortage() {
-            None => condition(
-                "DiskPressure",
-                false,
-                "KubeletHasNoDiskPressure",
-                "the node has no disk pressure",
-            ),
-            Some(shortage) => condition("DiskPressure", true, "KubeletHasDiskPressure", shortage),
-        };
-        disk["lastTransitionTime"] = json!(Timestamp::from_millis(self.disk_pressure.since()));
+        let [memory, disk, pids] = self.pressure.borrow().status(now);
         let mut status = self.status.clone();
         status["conditions"] = json!([
-            condition(
-                "MemoryPressure",
-                false,
-                "KubeletHasSufficientMemory",
-                "the node has sufficient memory available"
-            ),
+            memory,
             disk,
-            condition(
-                "PIDPressure",
-                false,
-                "KubeletHasSufficientPID",
-                "the node has sufficient PID available"
-            ),
+            pids,
             match self.lacking.as_str() {
                 "" => condition("NetworkUnavailable", false, "NetworkIsUp", "pods have their network"),
                 lacking => condition("NetworkUnavailable", true, "NetworkIsLacking", lacking),
@@ -174,13 +156,6 @@ fn architecture() -> &'static str {
 
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default().trim().to_owned()
-}
-
-/// Reads a number from a file with lines such as `MemTotal: 123 kB`.
-fn proc_value(path: &str, name: &str) -> Option<u64> {
-    let text = fs::read_to_string(path).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_whitespace().next()?.parse().ok()
 }
 
 fn os_image() -> String {
@@ -223,7 +198,7 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
 /// Keeps the node registered and sends heartbeats, forever. `ready` is notified of each registration.
 pub async fn keep_registered(
     plane: ControlPlane,
-    mut identity: NodeInfo,
+    identity: NodeInfo,
     node_address: NodeAddress,
     ready: watch::Sender<bool>,
 ) {
@@ -231,10 +206,11 @@ pub async fn keep_registered(
     let mut address = node_address.changes();
     let mut retry = Backoff::default();
     let mut interval = Duration::MAX;
+    let mut pressure = identity.pressure.subscribe();
     identity.known_servers.add_to(plane.servers());
     loop {
         address.mark_unchanged();
-        identity.disk_pressure.update(sampan_client::unix_millis());
+        pressure.mark_unchanged();
         let identity = identity.at(&node_address);
         let line = plane.connection();
         let registering = async {
@@ -248,7 +224,7 @@ pub async fn keep_registered(
             result = send_heartbeats(&plane, &identity.name, &identity.known_servers, &mut interval) => result,
             result = registering => result,
             Ok(()) = address.changed() => Ok(()),
-            () = identity.disk_pressure.changed() => Ok(()),
+            Ok(()) = pressure.changed() => Ok(()),
             () = node_address.listening.others_than(&identity.status["daemonEndpoints"]["ports"]) => Ok(()),
         };
         if let Err(error) = result {
@@ -317,21 +293,5 @@ mod tests {
         assert_eq!(status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port, 4711);
         assert_eq!(status.addresses.unwrap()[0].address, "127.0.0.1");
         assert!(!status.node_info.unwrap().os_image.is_empty());
-    }
-
-    #[test]
-    fn a_full_disk_is_a_condition_of_the_node() {
-        let dir = tempfile::tempdir().unwrap();
-        let config = AgentConfig::new(dir.path().to_owned(), "n1", "https://127.0.0.1:1");
-        let mut identity = NodeInfo::detect(&config, "127.0.0.1:4711".parse().unwrap(), None);
-        let condition = |identity: &NodeInfo| identity.status_now(1, 2)["conditions"][1].clone();
-        assert_eq!(condition(&identity)["status"], "False");
-        identity.disk_pressure = DiskPressure::full("0 % of the space is free");
-        let full = condition(&identity);
-        assert_eq!(
-            (&full["type"], &full["status"]),
-            (&json!("DiskPressure"), &json!("True"))
-        );
-        assert_eq!(full["message"], "0 % of the space is free");
     }
 }

@@ -7,7 +7,7 @@ use k8s_openapi::{
 };
 use rustix::{
     fd::BorrowedFd,
-    fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat},
+    fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, ResolveFlags, openat2, statat},
     path::Arg,
 };
 use sampan_api::quantity;
@@ -104,15 +104,26 @@ fn pod_limit(spec: &PodSpec) -> Option<u64> {
     init.into_iter().filter_map(limit).chain(beside).max()
 }
 
-/// Returns the disk usage below a directory in bytes. Containers may change everything there meanwhile, so no link is
-/// followed, and the memory that this takes does not depend on the number of files.
+/// What the files below a directory take of its file system.
+pub struct DiskUsage {
+    pub bytes: u64,
+    pub inodes: u64,
+}
+
 fn usage(dir: &Path) -> u64 {
-    let mut total = 0;
-    let mut open: Vec<Dir> = open_dir(CWD, dir).into_iter().collect();
+    disk_usage(dir).bytes
+}
+
+/// Measures a directory without its mounts. Blocks. Containers may change everything there meanwhile, so no link is
+/// followed, and the memory that this takes does not depend on the number of files.
+pub fn disk_usage(dir: &Path) -> DiskUsage {
+    let (mut total, mut inodes) = (0, 0);
+    let mut open: Vec<Dir> = open_dir(CWD, dir, ResolveFlags::empty()).into_iter().collect();
     loop {
         let depth = open.len();
         let Some(dir) = open.last_mut() else {
-            return u64::try_from(total).unwrap_or(u64::MAX);
+            let bytes = u64::try_from(total).unwrap_or(u64::MAX);
+            return DiskUsage { bytes, inodes };
         };
         let Some(Ok(entry)) = dir.read() else {
             open.pop();
@@ -127,10 +138,13 @@ fn usage(dir: &Path) -> u64 {
         let Ok(found) = statat(at, name, AtFlags::SYMLINK_NOFOLLOW) else {
             continue;
         };
+        inodes += 1;
         let size = u128::try_from(found.st_blocks).unwrap_or(0) * 512;
         if FileType::from_raw_mode(found.st_mode).is_dir() {
             total += size;
-            let below = (depth < MAX_DEPTH).then(|| open_dir(at, name)).flatten();
+            let below = (depth < MAX_DEPTH)
+                .then(|| open_dir(at, name, ResolveFlags::NO_XDEV))
+                .flatten();
             open.extend(below);
         } else {
             // A file with several names counts once: each name has its share.
@@ -140,9 +154,9 @@ fn usage(dir: &Path) -> u64 {
 }
 
 /// Opens a directory, and no link to one.
-fn open_dir(at: BorrowedFd<'_>, name: impl Arg) -> Option<Dir> {
+fn open_dir(at: BorrowedFd<'_>, name: impl Arg, resolve: ResolveFlags) -> Option<Dir> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Dir::new(openat(at, name, flags, Mode::empty()).ok()?).ok()
+    Dir::new(openat2(at, name, flags, Mode::empty(), resolve).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -24,6 +24,8 @@ pub struct Actual {
     pub stop: Option<Stop>,
     /// The final result. Phase, reason and message no longer change.
     pub terminal: Option<Terminal>,
+    /// Why the node's pressure has ended the pod, for the condition `DisruptionTarget`.
+    pub disruption: Option<String>,
     /// Value and time of the last transition of each condition.
     pub conditions: BTreeMap<String, (bool, Millis)>,
     /// Whether [`super::Action::Forget`] was emitted.

@@ -20,6 +20,7 @@ pub fn apply_report(desired: &Desired, actual: &mut Actual, report: Report, now:
         Report::VolumesFailed => periodic::volumes_updated(actual, false, now),
         Report::SourceChanged => periodic::source_changed(actual, now),
         Report::StorageMeasured { excess } => periodic::storage_measured(desired, actual, excess, now, &mut step),
+        Report::Evicted { message } => periodic::evict(desired, actual, message, true, now, &mut step),
         Report::Note {
             container,
             warning,

@@ -26,7 +26,7 @@ pub use desired::{
 };
 pub use restore::{RestoredContainer, restore};
 pub use status::{NodeFacts, qos_class, status};
-pub use step::reconcile;
+pub use step::{has_finished, reconcile};
 
 /// Milliseconds of Unix time. The agent's clock is monotonic within one run.
 pub type Millis = u64;
@@ -146,6 +146,10 @@ pub enum Report {
     /// `excess` says which limit the pod exceeds, if it does.
     StorageMeasured {
         excess: Option<String>,
+    },
+    /// The node is short of a resource, and has chosen this pod.
+    Evicted {
+        message: String,
     },
     /// An event that changes nothing.
     Note {

@@ -19,7 +19,7 @@ const STORAGE_PERIOD: Millis = 10_000;
 /// The interval is at least this many times as long as a measurement, so that pods with many files cost little.
 const STORAGE_REST: Millis = 50;
 
-/// Grace period of a pod that exceeds a limit of local storage.
+/// Grace period of an evicted pod.
 const EVICTION_GRACE: Millis = 2_000;
 
 /// Begins the schedules with a new sandbox, whose volumes are up to date.
@@ -89,10 +89,27 @@ pub(super) fn storage_measured(
         due: now + STORAGE_PERIOD.max(took.saturating_mul(STORAGE_REST)),
         begun: None,
     };
-    let Some(message) = excess.filter(|_| actual.stop.is_none() && actual.terminal.is_none()) else {
-        return;
-    };
-    step.event(None, true, "Evicted", message.clone());
+    if let Some(message) = excess.filter(|_| actual.stop.is_none()) {
+        evict(desired, actual, message, false, now, step);
+    }
+}
+
+/// Fails the pod, or shortens the grace period of one that is stopping. `by_pressure` is false if the pod exceeds a limit
+/// of its own.
+pub(super) fn evict(
+    desired: &Desired,
+    actual: &mut Actual,
+    message: String,
+    by_pressure: bool,
+    now: Millis,
+    step: &mut ReconcileOutcome,
+) {
     let stop = Stop::new(StopCause::Evicted, now, EVICTION_GRACE.min(desired.grace));
+    if let Some(earlier) = &mut actual.stop {
+        earlier.deadline = earlier.deadline.min(stop.deadline);
+        return;
+    }
+    step.event(None, true, "Evicted", message.clone());
+    actual.disruption = by_pressure.then(|| message.clone());
     stop::fail(actual, stop, "Evicted", message);
 }

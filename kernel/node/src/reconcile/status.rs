@@ -234,6 +234,11 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         .collect();
     list.push(scheduled);
     list.extend(foreign(desired));
+    if let Some(message) = actual.disruption.clone() {
+        list.retain(|condition| condition.type_ != "DisruptionTarget");
+        let value = (true, because("TerminationByKubelet", message));
+        list.push(condition(actual, "DisruptionTarget", value, now));
+    }
     list
 }
 

@@ -203,6 +203,12 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
     });
 }
 
+/// Returns whether a container has ended and will not run again in this sandbox.
+pub fn has_finished(desired: &Desired, actual: &Actual, index: Index) -> bool {
+    let ended = actual.containers[index].state.ended();
+    ended.is_some_and(|ended| restarts(desired, &desired.containers[index], ended.code) != RestartDecision::Run)
+}
+
 /// Returns whether the pod has succeeded, once all containers that had to run have ended.
 pub(super) fn result(desired: &Desired, actual: &Actual) -> Option<bool> {
     let mut succeeded = true;

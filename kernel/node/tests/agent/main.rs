@@ -6,6 +6,7 @@ mod control_plane;
 mod ending;
 mod heartbeats;
 mod networking;
+mod pressure;
 mod reboots;
 mod renewing;
 mod restarts;

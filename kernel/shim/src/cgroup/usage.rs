@@ -10,6 +10,8 @@ pub struct Usage {
     pub cpu_micros: Option<u64>,
     /// Memory without inactive file caches, in bytes. Kubernetes calls it the working set.
     pub memory: Option<u64>,
+    /// Number of threads, each of which takes a process id.
+    pub threads: Option<u64>,
 }
 
 /// Returns the usage of each of these cgroups, such as `sampan/<uid>/<container>`.
@@ -28,6 +30,7 @@ fn usage_of(hierarchy: &Hierarchy, name: &str) -> Usage {
     Usage {
         cpu_micros: cpu.and_then(|mount| cpu_micros(mount, name)),
         memory: with("memory").and_then(|mount| memory(mount, name)),
+        threads: with("pids").and_then(|mount| number(&mount.path.join(name).join("pids.current"))),
     }
 }
 

@@ -1,0 +1,119 @@
+//! Chooses the pod to evict, in the kubelet's order: pods that use more than they request, then by lowest priority, then by
+//! largest excess.
+use super::thresholds::{Shortage, Signal};
+use crate::{
+    agent::Node,
+    pod::storage,
+    reconcile::{Desired, Role},
+};
+use k8s_openapi::api::core::v1::Pod;
+use std::cmp::Reverse;
+
+/// Priority of `system-cluster-critical`.
+const CRITICAL_PRIORITY: i32 = 2_000_000_000;
+
+/// Pods with less on disk are not evicted: if something else has filled the disk, their end would free nothing.
+const MIN_BYTES: u64 = 1 << 20;
+const MIN_INODES: u64 = 200;
+
+fn priority(pod: &Pod) -> i32 {
+    pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0)
+}
+
+/// Returns whether a pod is exempt from pressure.
+pub fn is_critical(pod: &Pod) -> bool {
+    priority(pod) >= CRITICAL_PRIORITY
+}
+
+/// Returns the uid of the pod to evict, and the message for it. Blocks.
+pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Option<(String, String)> {
+    let signal = shortage.signal;
+    let (pod, used) = first(pods.iter().zip(usage(node, pods, signal)), signal)?;
+    let [threshold, available, used, requested] =
+        [shortage.threshold, shortage.available, used, request(pod, signal)].map(|amount| signal.quantity(amount));
+    let message = format!(
+        "The node was low on resource: {}. Threshold quantity: {threshold}, available: {available}. The pod was using \
+         {used}, request is {requested}.",
+        signal.resource()
+    );
+    Some((pod.uid.clone(), message))
+}
+
+fn first<'a>(pods: impl Iterator<Item = (&'a Desired, u64)>, signal: Signal) -> Option<(&'a Desired, u64)> {
+    let least = match signal {
+        Signal::Space => MIN_BYTES,
+        Signal::Inodes => MIN_INODES,
+        Signal::Memory | Signal::Pids => 0,
+    };
+    let candidates = pods.filter(|(desired, used)| *used >= least && !is_critical(&desired.pod));
+    candidates.min_by_key(|(desired, used)| {
+        let excess = i128::from(*used) - i128::from(request(desired, signal));
+        (excess <= 0, priority(&desired.pod), Reverse(excess))
+    })
+}
+
+/// Returns what the containers that run side by side request, or an init container if that is more.
+fn request(desired: &Desired, signal: Signal) -> u64 {
+    let of_container = |index| {
+        let resources = desired.container(index)?.resources.as_ref()?;
+        // A missing request equals the limit.
+        let mut lists = resources.requests.iter().chain(&resources.limits);
+        let quantity = lists.find_map(|list| list.get(signal.resource()))?;
+        u64::try_from(sampan_api::quantity::units(&quantity.0).ok()?).ok()
+    };
+    let (mut together, mut alone) = (0_u64, 0);
+    for (index, spec) in desired.containers.iter().enumerate() {
+        let with_it = together.saturating_add(of_container(index).unwrap_or(0));
+        if spec.role == Role::Init {
+            alone = with_it.max(alone)
+        } else {
+            together = with_it
+        }
+    }
+    together.max(alone)
+}
+
+/// Returns what each pod uses. Without cgroups, memory and processes count as 0.
+fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
+    let on_disk = pods.iter().map(|pod| storage::disk_usage(&node.pod_dir(&pod.uid)));
+    let cgroups: Vec<String> = pods.iter().map(|pod| node.cgroup(&pod.uid)).collect();
+    let in_cgroups = || sampan_shim::measure_cgroups(&cgroups).into_iter();
+    match signal {
+        Signal::Memory => in_cgroups().map(|usage| usage.memory.unwrap_or(0)).collect(),
+        Signal::Pids => in_cgroups().map(|usage| usage.threads.unwrap_or(0)).collect(),
+        Signal::Space => on_disk.map(|usage| usage.bytes).collect(),
+        Signal::Inodes => on_disk.map(|usage| usage.inodes).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::sync::Arc;
+
+    #[test]
+    fn pods_above_their_requests_go_first_and_critical_ones_never() {
+        let pod = |(name, priority, request, used): (&str, i32, &str, u64)| {
+            let container = json!({"name": "c", "resources": {"limits": {"memory": request}}});
+            let pod = json!({"metadata": {"name": name}, "spec": {"priority": priority, "containers": [container]}});
+            (Desired::new(Arc::new(serde_json::from_value(pod).unwrap())), used)
+        };
+        let mut pods = Vec::from(
+            [
+                ("critical", CRITICAL_PRIORITY, "0", 900),
+                ("within", -1, "900", 800),
+                ("important", 5, "0", 700),
+                ("slightly", 0, "500", 510),
+                ("greatly", 0, "0", 100),
+            ]
+            .map(pod),
+        );
+        let mut order = Vec::new();
+        while let Some((next, _)) = first(pods.iter().map(|(pod, used)| (pod, *used)), Signal::Memory) {
+            order.push(next.name.clone());
+            pods.retain(|(pod, _)| !order.contains(&pod.name));
+        }
+        assert_eq!(order, ["greatly", "slightly", "important", "within"]);
+    }
+}

@@ -1,0 +1,114 @@
+//! Frees disk space without harm to pods: images that can be pulled again, and old logs.
+use crate::{agent::Node, reconcile::Millis};
+use sampan_container::{Digest, Image};
+use std::{
+    collections::{HashMap, HashSet},
+    fs,
+    path::Path,
+};
+
+/// The time at which each manifest was last needed by a pod, or first seen.
+#[derive(Default)]
+pub(super) struct ImageCollector(HashMap<Digest, Millis>);
+
+impl ImageCollector {
+    /// Removes pulled images that no pod has needed for `min_age`, the least recently needed first, while `is_full`.
+    pub async fn collect(&mut self, node: &Node, min_age: Millis, is_full: impl Fn() -> bool) {
+        let Some(in_use) = needed(node).await else { return };
+        let (now, mut images) = (node.clock.now(), node.images.store.list());
+        let last_needed = |image: &Image| {
+            let known = self
+                .0
+                .get(&image.manifest)
+                .filter(|_| !in_use.contains(&image.manifest));
+            (image.manifest, known.copied().unwrap_or(now))
+        };
+        self.0 = images.iter().map(last_needed).collect();
+        if !is_full() {
+            return;
+        }
+        // Earlier versions of tags that were pulled or built again.
+        if let Err(error) = node.images.collect(None, &in_use).await {
+            tracing::debug!(%error, "cannot remove images without a name");
+        }
+        images.retain(|image| !in_use.contains(&image.manifest) && now - self.0[&image.manifest] >= min_age);
+        images.sort_by_key(|image| self.0[&image.manifest]);
+        for image in images.into_iter().filter(|image| image.pulled) {
+            // A pod may have come during the last removal.
+            let Some(in_use) = needed(node).await.filter(|_| is_full()) else {
+                return;
+            };
+            match node.images.collect(Some(&image.name), &in_use).await {
+                Ok(bytes) => tracing::info!(image = image.name, bytes, "collected an unused image"),
+                Err(error) => tracing::debug!(image = image.name, %error, "cannot collect an image"),
+            }
+        }
+    }
+}
+
+/// Returns the manifests that pods run from or will start from; `None` if the agent is ending.
+async fn needed(node: &Node) -> Option<HashSet<Digest>> {
+    let pods = node.pods().await?;
+    let active = pods.iter().filter(|(_, actual)| !actual.has_ended());
+    let containers = active.flat_map(|(desired, _)| &desired.containers);
+    let named = containers.filter_map(|container| node.images.store.resolve(&container.image.parse().ok()?));
+    Some(named.map(|image| image.manifest).chain(node.images.used()).collect())
+}
+
+/// Logs up to this size are kept: they free little, and often say why a container ended.
+const SMALL_LOG: u64 = 64 << 10;
+
+/// Removes large logs that are no longer written: rotated files, and those of runs that have ended.
+pub(super) async fn logs(node: &Node) {
+    let mut dirs = Vec::new();
+    for (desired, actual) in node.pods().await.unwrap_or_default() {
+        for (spec, container) in desired.containers.iter().zip(&actual.containers) {
+            let first_open = container.attempt + u32::from(actual.has_ended());
+            dirs.push((node.logs_dir(&desired.uid).join(&spec.name), first_open));
+        }
+    }
+    let work = move || {
+        dirs.iter()
+            .for_each(|(dir, first_open)| remove_closed_logs(dir, *first_open))
+    };
+    let _ = tokio::task::spawn_blocking(work).await;
+}
+
+fn remove_closed_logs(dir: &Path, first_open: u32) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let attempt = name
+            .to_str()
+            .and_then(|name| name.strip_suffix(".log")?.parse::<u32>().ok());
+        if attempt.is_none_or(|attempt| attempt < first_open)
+            && entry.metadata().is_ok_and(|file| file.len() > SMALL_LOG)
+        {
+            // The shim may have rotated it meanwhile.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn open_and_small_logs_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let logs = [
+            ("0.log", 10),
+            ("1.log", 1 << 20),
+            ("2.log.1", 1 << 20),
+            ("2.log", 1 << 20),
+        ];
+        for (name, size) in logs {
+            fs::File::create(dir.path().join(name)).unwrap().set_len(size).unwrap();
+        }
+        remove_closed_logs(dir.path(), 2);
+        assert_eq!(
+            logs.map(|(name, _)| dir.path().join(name).exists()),
+            [true, false, false, true]
+        );
+    }
+}
