@@ -13,6 +13,7 @@ mod manifests;
 #[path = "../multi_node/network.rs"]
 mod network;
 mod nginx;
+mod pod_life;
 mod registry;
 mod restarts;
 mod rootless;
