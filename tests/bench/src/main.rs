@@ -7,6 +7,7 @@ mod figure;
 mod footprint;
 mod overlay;
 mod placement;
+mod probes;
 mod restart;
 mod scheduler;
 mod service;
@@ -28,6 +29,8 @@ enum Bench {
     Start,
     /// Memory and CPU of an idle cluster, and the size of the binary
     Footprint,
+    /// Punctuality of all kinds of probes with 200 pods on a node (needs root and a static busybox)
+    Probes,
     /// Time per pod in the scheduler plugin, compared with the same code natively
     Placement,
     /// Pause without bindings while the scheduler is swapped under load
@@ -69,7 +72,7 @@ struct Args {
     /// Number of nodes [default: 5000 for `scheduler` and `swap`, 100000 for `scale`]
     #[arg(long)]
     nodes: Option<usize>,
-    /// Number of pods [default: at most 10000 for `scheduler`, 1000000 for `scale`]
+    /// Number of pods [default: at most 10000 for `scheduler`, 1000000 for `scale`, 200 for `probes`]
     #[arg(long)]
     pods: Option<usize>,
     /// MTU of the link between the hosts, in bytes (`overlay`)
@@ -92,6 +95,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Start => start::run().await?,
         Bench::Footprint => tokio::task::spawn_blocking(footprint::run).await??,
         Bench::Placement => tokio::task::spawn_blocking(placement::run).await??,
+        Bench::Probes => probes::run(args.pods.unwrap_or(probes::PODS)).await?,
         Bench::Swap => swap::run(args.nodes.unwrap_or(scheduler::NODES)).await?,
         Bench::Up => up::run().await?,
         Bench::Wasm => tokio::task::spawn_blocking(wasm::run).await??,

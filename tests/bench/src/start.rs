@@ -280,7 +280,8 @@ async fn until_runs(watcher: &mut sampan_cli::session::Watcher, name: &str) -> R
     }
 }
 
-async fn load_image(session: &Session, home: &Path) -> Result<()> {
+/// Loads the directory `rootfs` in `home` as the image `bench/web:1`.
+pub async fn load_image(session: &Session, home: &Path) -> Result<()> {
     let archive = home.join("image.tar");
     let config = BuildConfig {
         entrypoint: vec!["/web".to_owned()],
