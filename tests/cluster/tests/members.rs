@@ -1,7 +1,13 @@
 //! Tests of several servers as one group: joining by token, writing at any server, and failures without loss.
 #![allow(clippy::expect_used)] // A panic is the test failing.
 use cluster::group::{Group, namespace};
-use sampan_api::{Key, Operation, Plan, Reason, Write, rpc::TransferLeadershipRequest};
+use sampan_api::{
+    Key, Object, Operation, Plan, Reason, Write,
+    rpc::{
+        GetRequest, HeartbeatRequest, TransferLeadershipRequest, nodes_client::NodesClient,
+        objects_client::ObjectsClient,
+    },
+};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -301,5 +307,51 @@ async fn a_surviving_server_forms_a_new_cluster_that_others_join() {
     for name in ["kept-0", "kept-8", "alone", "undisturbed", "by-the-new-one"] {
         assert!(state.get(&key(name)).is_some(), "{name}");
     }
+    group.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_shows_the_heartbeats_of_other_servers_in_a_nodes_lease() {
+    let group = Group::of(2).await;
+    let leader = group.leader();
+    let node = Object::from_value(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}}));
+    let write = Write::new(Key::new("nodes", "", "n"), Operation::Create(node.expect("a node")));
+    group
+        .server(leader)
+        .replica()
+        .commit_one(write.into())
+        .await
+        .expect("it is created");
+    let heartbeat = async || {
+        let beats = futures::stream::iter([HeartbeatRequest { node: "n".to_owned() }]);
+        let answers = NodesClient::new(group.channel(leader)).heartbeat(beats).await;
+        answers
+            .expect("a stream")
+            .into_inner()
+            .message()
+            .await
+            .expect("an answer");
+    };
+    let lease = Key::new("leases.coordination.k8s.io", "kube-node-lease", "n");
+    let renew_time = async || {
+        let request = GetRequest {
+            key: Some((&lease).into()),
+            stale: false,
+        };
+        let found = ObjectsClient::new(group.channel(1 - leader))
+            .get(request)
+            .await
+            .expect("the Lease");
+        found.into_inner().object().expect("an object").field_value("spec")["renewTime"].to_string()
+    };
+    heartbeat().await;
+    group
+        .until("the Lease exists", |group| {
+            group.server(leader).replica().snapshot().get(&lease).is_some()
+        })
+        .await;
+    let before = renew_time().await;
+    heartbeat().await;
+    assert!(renew_time().await > before);
     group.end().await;
 }
