@@ -41,6 +41,7 @@ static KINDS: &[KindInfo] = kinds! {
     "v1" "Node" "nodes" "nodes" "node" ["no"] false;
     "v1" "Namespace" "namespaces" "namespaces" "namespace" ["ns"] false;
     "v1" "Service" "services" "services" "service" ["svc"] true;
+    "v1" "Endpoints" "endpoints" "endpoints" "endpoints" ["ep"] true;
     "v1" "ConfigMap" "configmaps" "configmaps" "configmap" ["cm"] true;
     "v1" "Secret" "secrets" "secrets" "secret" [] true;
     "v1" "ServiceAccount" "serviceaccounts" "serviceaccounts" "serviceaccount" ["sa"] true;

@@ -4,6 +4,7 @@
 pub mod dual_stack;
 pub mod error;
 pub mod fields;
+pub mod ingress_annotations;
 pub mod key;
 pub mod kinds;
 pub mod meta;

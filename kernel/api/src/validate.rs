@@ -4,6 +4,7 @@ use serde_json::Value;
 
 mod config;
 mod containers;
+mod endpoints;
 mod hosts;
 mod ingress;
 mod jobs;
@@ -158,6 +159,7 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "Secret" => config::secret(value, causes),
         "Lease" => config::lease(spec, causes),
         "Service" => services::service(object, spec, causes),
+        "Endpoints" => endpoints::endpoints(value, causes),
         "NetworkPolicy" => network::policy(spec, causes),
         "Node" => {
             network::node(spec, causes);

@@ -95,6 +95,8 @@ pub enum Feature {
     /// EndpointSlices, NetworkPolicies, Ingresses, IngressClasses, and plugins of the worlds `network` and `ingress`. A
     /// server of level 2 refuses such objects when it applies them, so its state would diverge.
     Networking,
+    /// Endpoints, and `healthCheckNodePort` of Services. A server of level 7 refuses both.
+    Endpoints,
     /// PriorityClasses, PodDisruptionBudgets and PodGroups; priorities and scheduling gates of new pods, and extended
     /// resources when a pod is bound. A server of level 3 refuses such objects when it applies them, and accepts bindings
     /// that others refuse.
@@ -139,6 +141,7 @@ impl Feature {
         match self {
             Feature::Standbys => 2,
             Feature::Networking => sampan_state::claims::LEVEL,
+            Feature::Endpoints => 8,
             Feature::Scheduling => priority::LEVEL,
             Feature::Ranges | Feature::Filters => 5,
             Feature::Ipam => 6,
@@ -198,6 +201,7 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         | "networkpolicies.networking.k8s.io"
         | "ingresses.networking.k8s.io"
         | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
+        "endpoints" => require(state, Feature::Endpoints),
         priority::CLASSES | "poddisruptionbudgets.policy" | "podgroups.scheduling.x-k8s.io" => {
             require(state, Feature::Scheduling)
         }

@@ -8,8 +8,6 @@ use std::net::IpAddr;
 /// An endpoint of a slice.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Endpoint {
-    /// The uid of the pod.
-    pub uid: String,
     pub json: Value,
 }
 
@@ -40,10 +38,7 @@ impl Endpoint {
         if !hostname.is_empty() && pod.spec()["subdomain"] == service.name() {
             json["hostname"] = json!(hostname);
         }
-        Endpoint {
-            uid: pod.uid().to_owned(),
-            json,
-        }
+        Endpoint { json }
     }
 }
 
@@ -61,7 +56,7 @@ fn pod_addresses(pod: &Object) -> Vec<IpAddr> {
     found
 }
 
-fn family(address: IpAddr) -> &'static str {
+pub fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
@@ -130,4 +125,14 @@ fn named(pod: &Object, name: &str, protocol: &str) -> Option<u64> {
     let mut ports = containers.flat_map(|container| container["ports"].as_array().into_iter().flatten());
     let found = ports.find(|port| port["name"] == name && port["protocol"].as_str().unwrap_or("TCP") == protocol);
     found?["containerPort"].as_u64()
+}
+
+/// Adds the fields that an endpoint has in the same form in a slice and in an Endpoints object.
+pub fn with_shared_fields(mut to: Value, from: &Value) -> Value {
+    for field in ["hostname", "nodeName", "targetRef"] {
+        if !from[field].is_null() {
+            to[field] = from[field].clone();
+        }
+    }
+    to
 }

@@ -1,10 +1,13 @@
-//! The controller `endpoints`: maintains the EndpointSlices of Services with selectors, with up to a hundred endpoints
-//! each.
+//! The controller `endpoints`: maintains the EndpointSlices of Services, with up to a hundred endpoints each. A Service
+//! with a selector has its pods as endpoints, and gets an Endpoints object, too. A Service without one has the
+//! endpoints of the Endpoints object that a user writes.
 //!
 //! A changed pod triggers the Services whose selector matches it, or matched it before. If many pods of a Service
 //! change at once, the Service is reconciled once.
 mod endpoint;
+mod mirroring;
 mod slices;
+mod subsets;
 
 use endpoint::Endpoint;
 use sampan_sdk::controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description};
@@ -12,6 +15,9 @@ use std::collections::BTreeMap;
 
 /// The resource of EndpointSlices.
 const SLICES: &str = "endpointslices.discovery.k8s.io";
+
+/// The resource of Endpoints objects.
+const ENDPOINTS: &str = "endpoints";
 
 /// The label with the name of a slice's Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -36,30 +42,38 @@ pub struct Endpoints;
 
 impl Controller for Endpoints {
     fn describe() -> Description {
-        let summary = "Keeps the EndpointSlices of Services.";
+        let summary = "Keeps the EndpointSlices and Endpoints of Services.";
         description("endpoints", env!("CARGO_PKG_VERSION"), summary)
     }
 
     fn watches() -> Vec<Watch> {
-        vec![Watch::For("services"), Watch::Owns(SLICES), Watch::Selected("pods")]
+        vec![
+            Watch::For("services"),
+            Watch::Owns(SLICES),
+            Watch::Owns(ENDPOINTS),
+            Watch::For(ENDPOINTS),
+            Watch::Selected("pods"),
+        ]
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        if let Some(service) = snapshot.get(key)
-            && is_ours(&service)
+        if key.resource == ENDPOINTS {
+            // Only the Service's key writes, so that no call writes an object twice. `Owns` reports owned objects.
+            let key_of_service = Key::new("services", &key.namespace, &key.name);
+            if let Some(service) = snapshot.get(&key_of_service)
+                && snapshot.count(&Query::owned(ENDPOINTS, &service)) == 0
+            {
+                plan.requeue_after(&key_of_service, 0);
+            }
+        } else if let Some(service) = snapshot.get(key)
+            && service.spec()["type"] != "ExternalName"
+            && !service.is_deleting()
         {
             reconcile(&mut plan, &service, snapshot);
         }
         Ok(plan)
     }
-}
-
-/// Returns whether this controller maintains the endpoints of a Service, which is so if it has a selector.
-fn is_ours(service: &Object) -> bool {
-    let selector = service.spec()["selector"].as_object();
-    let selects = selector.is_some_and(|labels| !labels.is_empty());
-    selects && service.spec()["type"] != "ExternalName" && !service.is_deleting()
 }
 
 /// A group of endpoints that may share slices: they have the same address family and ports.
@@ -70,10 +84,29 @@ struct Alike {
     ports: String,
 }
 
+/// The endpoints of a Service.
+type Groups = BTreeMap<Alike, Vec<Endpoint>>;
+
 fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
+    let object = snapshot.get(&Key::new(ENDPOINTS, &service.key.namespace, service.name()));
+    let selector = service.spec()["selector"].as_object();
+    let wanted = if selector.is_some_and(|labels| !labels.is_empty()) {
+        let wanted = of_pods(service, snapshot);
+        subsets::write(plan, service, &wanted, object.as_ref());
+        wanted
+    } else {
+        object.as_ref().map(mirroring::endpoints).unwrap_or_default()
+    };
+    let mut existing = snapshot.list(&Query::owned(SLICES, service));
+    existing.retain(|slice| slice.labels().get(MANAGED_BY).is_some_and(|by| by == OWN_NAME) && !slice.is_deleting());
+    slices::arrange(plan, service, wanted, existing);
+}
+
+/// Returns the endpoints of the pods that a Service selects.
+fn of_pods(service: &Object, snapshot: &dyn Snapshot) -> Groups {
     let taken = Query::in_namespace("pods", &service.key.namespace).matching_labels(&service.spec()["selector"]);
     let mut zones = BTreeMap::new();
-    let mut wanted: BTreeMap<Alike, Vec<Endpoint>> = BTreeMap::new();
+    let mut wanted = Groups::new();
     for pod in snapshot.list(&taken.only(POD)) {
         if !endpoint::belongs(&pod) {
             continue;
@@ -87,9 +120,7 @@ fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
             wanted.entry(Alike { family, ports }).or_default().push(endpoint);
         }
     }
-    let mut existing = snapshot.list(&Query::owned(SLICES, service));
-    existing.retain(|slice| slice.labels().get(MANAGED_BY).is_some_and(|by| by == OWN_NAME) && !slice.is_deleting());
-    slices::arrange(plan, service, wanted, existing);
+    wanted
 }
 
 fn zone_of(node: &str, snapshot: &dyn Snapshot) -> Option<String> {

@@ -1,6 +1,6 @@
 //! Distributes endpoints over slices with few writes. Endpoints stay in their slice; new ones are added to slices that
 //! change anyway, then to those with space, then to new ones.
-use crate::{Alike, MANAGED_BY, OWN_NAME, SERVICE_NAME, SLICES, endpoint::Endpoint};
+use crate::{Alike, Groups, MANAGED_BY, OWN_NAME, SERVICE_NAME, SLICES, endpoint::Endpoint};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan},
@@ -22,7 +22,7 @@ struct Held {
 }
 
 /// Brings the slices of a Service to the desired state.
-pub fn arrange(plan: &mut Plan, service: &Object, mut wanted: BTreeMap<Alike, Vec<Endpoint>>, existing: Vec<Object>) {
+pub fn arrange(plan: &mut Plan, service: &Object, mut wanted: Groups, existing: Vec<Object>) {
     let mut held: BTreeMap<Alike, Vec<Object>> = BTreeMap::new();
     for slice in existing {
         match alike(&slice).filter(|alike| wanted.contains_key(alike)) {
@@ -59,8 +59,8 @@ fn fill(
     slices: Vec<Object>,
 ) {
     let needed = wanted.len().div_ceil(MAX_ENDPOINTS);
-    let order: Vec<String> = wanted.iter().map(|endpoint| endpoint.uid.clone()).collect();
-    let mut missing: BTreeMap<String, Value> = wanted.into_iter().map(|one| (one.uid, one.json)).collect();
+    let order: Vec<String> = wanted.iter().map(|endpoint| identity(&endpoint.json)).collect();
+    let mut missing: BTreeMap<String, Value> = wanted.into_iter().map(|one| (identity(&one.json), one.json)).collect();
     let mut held: Vec<Held> = slices.into_iter().map(|slice| hold(slice, &mut missing)).collect();
     // The fullest slices come first. If many are nearly empty, only as many as necessary are kept.
     held.sort_by_key(|held| {
@@ -75,12 +75,12 @@ fn fill(
                 sparse
                     .endpoints
                     .iter()
-                    .map(|endpoint| (uid(endpoint).to_owned(), endpoint.clone())),
+                    .map(|endpoint| (identity(endpoint), endpoint.clone())),
             );
             plan.delete(&sparse.slice);
         }
     }
-    let mut rest = order.iter().filter_map(|uid| missing.remove(uid)).peekable();
+    let mut rest = order.iter().filter_map(|one| missing.remove(one)).peekable();
     held.sort_by_key(|held| !held.changed);
     for held in &mut held {
         while held.endpoints.len() < MAX_ENDPOINTS
@@ -112,10 +112,7 @@ fn update(plan: &mut Plan, held: &Held, labels: &Map<String, Value>) {
     if held.endpoints.is_empty() {
         return plan.delete(&held.slice);
     }
-    let mut labels = labels.clone();
-    for name in held.slice.labels().keys() {
-        labels.entry(name.clone()).or_insert(Value::Null);
-    }
+    let labels = replacing(&held.slice, labels.clone());
     plan.patch(
         &held.slice,
         json!({"metadata": {"labels": labels}, "endpoints": held.endpoints}),
@@ -128,7 +125,7 @@ fn hold(slice: Object, missing: &mut BTreeMap<String, Value>) -> Held {
     let before: Vec<Value> = slice.json["endpoints"].as_array().cloned().unwrap_or_default();
     let endpoints: Vec<Value> = before
         .iter()
-        .filter_map(|endpoint| missing.remove(uid(endpoint)))
+        .filter_map(|endpoint| missing.remove(&identity(endpoint)))
         .collect();
     Held {
         changed: endpoints != before,
@@ -137,16 +134,31 @@ fn hold(slice: Object, missing: &mut BTreeMap<String, Value>) -> Held {
     }
 }
 
-/// Returns the uid of an endpoint's pod.
-fn uid(endpoint: &Value) -> &str {
-    endpoint["targetRef"]["uid"].as_str().unwrap_or_default()
+/// Returns what distinguishes an endpoint from others: its pod, if it has one, and its address.
+fn identity(endpoint: &Value) -> String {
+    let parts = [&endpoint["targetRef"]["uid"], &endpoint["addresses"][0]];
+    parts.map(|part| part.as_str().unwrap_or_default()).join(" ")
 }
 
 /// Returns the labels for a slice: the Service's own, and those that identify the slice.
 fn labels(service: &Object) -> Map<String, Value> {
-    let mut labels = service.labels().clone();
+    let mut labels = inherited_labels(service);
     labels.insert(SERVICE_NAME.to_owned(), json!(service.name()));
     labels.insert(MANAGED_BY.to_owned(), json!(OWN_NAME));
+    labels
+}
+
+/// Returns the merge patch that replaces the labels of an object with these.
+pub fn replacing(object: &Object, mut labels: Map<String, Value>) -> Map<String, Value> {
+    for name in object.labels().keys() {
+        labels.entry(name.clone()).or_insert(Value::Null);
+    }
+    labels
+}
+
+/// Returns the labels that slices and Endpoints have from their Service.
+pub fn inherited_labels(service: &Object) -> Map<String, Value> {
+    let mut labels = service.labels().clone();
     labels.remove(HEADLESS);
     if service.spec()["clusterIP"] == "None" {
         labels.insert(HEADLESS.to_owned(), json!(""));

@@ -53,7 +53,7 @@ impl Cluster {
     fn reconcile(&mut self) -> Plan {
         let mut memory = self.memory();
         let key = Key::new("services", "default", "web");
-        let plan = Endpoints.reconcile(&key, &memory, 0).unwrap();
+        let mut plan = Endpoints.reconcile(&key, &memory, 0).unwrap();
         // The names of earlier slices must not be reused.
         memory.apply(&plan);
         assert_eq!(Endpoints.reconcile(&key, &memory, 0).unwrap(), Plan::default());
@@ -61,6 +61,7 @@ impl Cluster {
         for (number, slice) in self.slices.iter_mut().enumerate() {
             slice["metadata"]["name"] = json!(format!("web-{number:05}"));
         }
+        plan.writes.retain(|write| write.key.resource == SLICES);
         plan
     }
 
@@ -148,4 +149,19 @@ fn one_pod_of_a_thousand_is_one_write() {
     assert_eq!(cluster.reconcile().writes.len(), 1, "a new one takes the place");
     assert_eq!(cluster.reconcile().writes.len(), 0);
     cluster.check();
+}
+
+#[test]
+fn an_endpoints_object_has_a_thousand_addresses_and_prefers_ready_ones() {
+    let pods = (0..1010).map(|number| pod(number, number >= 20, 80));
+    let mut memory = FakeSnapshot::from_json(&pods.chain([service()]).collect());
+    let plan = Endpoints.reconcile(&Key::new("services", "default", "web"), &memory, 0);
+    memory.apply(&plan.unwrap());
+    let object = memory.get(&Key::new("endpoints", "default", "web")).unwrap();
+    let count = |field: &str| object.json["subsets"][0][field].as_array().unwrap().len();
+    assert_eq!((count("addresses"), count("notReadyAddresses")), (990, 10));
+    assert_eq!(
+        object.annotation("endpoints.kubernetes.io/over-capacity"),
+        Some("truncated")
+    );
 }

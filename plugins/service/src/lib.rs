@@ -2,6 +2,8 @@
 //! connections.
 //!
 //! It follows the documentation of kube-proxy: <https://kubernetes.io/docs/reference/networking/virtual-ips/>.
+mod distribution;
+
 use sampan_sdk::network::{
     Address, Backend, Change, Description, Destination, Endpoints, Entry, Fallback, Family, Frontend, FrontendKey,
     NamespacedName, Network, Pool, Range, Scope, Service as Object, ServicePort, Table, TrafficPolicy, View,
@@ -24,19 +26,26 @@ impl Network for Service {
     }
 
     fn watches() -> &'static [&'static str] {
-        &["services", "endpointslices.discovery.k8s.io"]
+        &["services", "endpointslices.discovery.k8s.io", "nodes"]
     }
 
     fn tables() -> &'static [Table] {
         &[Table::Frontends]
     }
 
-    fn touched(&self, change: &Change<'_>, _: &View, keys: &mut BTreeSet<NamespacedName>) {
+    fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<NamespacedName>) {
         match change {
             Change::Service(pair) => drop(keys.insert(pair.name.clone())),
             Change::EndpointSlice(pair) => {
                 let services = pair.both().filter_map(|slice| slice.service());
                 keys.extend(services.map(|service| NamespacedName::new(&pair.name.namespace, service)));
+            }
+            Change::Node(pair)
+                if pair.before.and_then(distribution::zone) != pair.after.and_then(distribution::zone) =>
+            {
+                let services = view.services.iter();
+                let affected = services.filter(|(_, service)| !service.spec.traffic_distribution.is_empty());
+                keys.extend(affected.map(|(name, _)| name.clone()));
             }
             _ => {}
         }
@@ -81,12 +90,13 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
                 outside: outside.cloned(),
             })
         };
-        let policy = if local_inside {
-            TrafficPolicy::Local
+        let mut anywhere = pool(&endpoints, TrafficPolicy::Cluster);
+        distribution::keep_preferred(&mut anywhere.backends, key, service, view);
+        let inside = if local_inside {
+            pool(&endpoints, TrafficPolicy::Local)
         } else {
-            TrafficPolicy::Cluster
+            anywhere.clone()
         };
-        let inside = pool(&endpoints, policy);
         let at = Destination::Address;
         entries.extend(
             cluster
@@ -95,7 +105,6 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
         );
         // `externalTrafficPolicy` applies only to clients outside of the cluster. Others are balanced over all
         // endpoints.
-        let anywhere = pool(&endpoints, TrafficPolicy::Cluster);
         let here = local_outside.then(|| pool(&endpoints, TrafficPolicy::Local));
         let external = service.external_addresses().into_iter().filter(of_family);
         let external = external.map(|one| (at(one), port.port, Scope::External, Vec::new()));

@@ -54,7 +54,6 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "ValidatingAdmissionPolicyBinding" [] ADMISSION;
     "MutatingAdmissionPolicy" ["mutatingadmissionpolicies"] ADMISSION;
     "MutatingAdmissionPolicyBinding" [] ADMISSION;
-    "Endpoints" ["ep"] "use an EndpointSlice";
     "RuntimeClass" [] "leave it out, and runtimeClassName in the pods, too";
     "PodSecurityPolicy" ["psp", "podsecuritypolicies"] "set the securityContext of the pods";
     "CertificateSigningRequest" ["csr"] "`sampan certificate` lists and renews the cluster's certificates";

@@ -1,6 +1,9 @@
 //! Kubernetes' rules of Ingresses and IngressClasses.
 use super::is_name;
-use crate::{Cause, Object};
+use crate::{
+    Cause, Object,
+    ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
+};
 use ::core::net::IpAddr;
 use serde_json::Value;
 
@@ -26,6 +29,7 @@ impl Causes<'_> {
 
 pub fn ingress(object: &Object, spec: &Value, causes: &mut Vec<Cause>) {
     let mut causes = Causes(causes);
+    annotations(object, &mut causes);
     let rules = items(&spec["rules"]);
     if rules.is_empty() && spec["defaultBackend"].is_null() {
         causes.add("spec".to_owned(), "required: defaultBackend or rules");
@@ -66,6 +70,17 @@ pub fn ingress(object: &Object, spec: &Value, causes: &mut Vec<Cause>) {
         {
             causes.add(format!("spec.tls[{at}].secretName"), super::bad_name(name));
         }
+    }
+}
+
+fn annotations(object: &Object, causes: &mut Causes<'_>) {
+    let annotations = &object.metadata.annotations;
+    if let Some(text) = annotations.get(SSL_REDIRECT) {
+        let field = format!("metadata.annotations.{SSL_REDIRECT}");
+        super::one_of(&field, &text.as_str().into(), &["true", "false"], causes.0);
+    }
+    if let Some(Err(message)) = annotations.get(TIMEOUT).map(|text| timeout(text)) {
+        causes.add(format!("metadata.annotations.{TIMEOUT}"), message);
     }
 }
 

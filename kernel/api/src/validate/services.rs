@@ -21,6 +21,10 @@ pub(super) fn service(object: &Object, spec: &Value, causes: &mut Vec<Cause>) {
         ("sessionAffinity", &["None", "ClientIP"]),
         ("externalTrafficPolicy", &["Cluster", "Local"]),
         ("internalTrafficPolicy", &["Cluster", "Local"]),
+        (
+            "trafficDistribution",
+            &["PreferSameZone", "PreferSameNode", "PreferClose"],
+        ),
     ] {
         one_of(&format!("spec.{field}"), &spec[field], known, causes);
     }

@@ -31,6 +31,10 @@ pub fn service(doc: &Doc, related: &Related, page: &mut Page) {
     );
     page.field_if(0, "External Traffic Policy", doc.text("/spec/externalTrafficPolicy"));
     page.field_if(0, "Internal Traffic Policy", doc.text("/spec/internalTrafficPolicy"));
+    if let Some(port) = doc.at("/spec/healthCheckNodePort").as_u64() {
+        page.field(0, "HealthCheck NodePort", port);
+    }
+    page.field_if(0, "Traffic Distribution", doc.text("/spec/trafficDistribution"));
     page.field_if(
         0,
         "LoadBalancer Source Ranges",

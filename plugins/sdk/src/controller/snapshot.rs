@@ -116,6 +116,7 @@ const RESOURCES: &[(&str, &str)] = &[
     ("ReplicaSet", "replicasets.apps"),
     ("Job", "jobs.batch"),
     ("Service", "services"),
+    ("Endpoints", "endpoints"),
     ("EndpointSlice", "endpointslices.discovery.k8s.io"),
     ("Ingress", "ingresses.networking.k8s.io"),
     ("PodDisruptionBudget", "poddisruptionbudgets.policy"),

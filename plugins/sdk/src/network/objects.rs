@@ -69,6 +69,7 @@ objects! {
         session_affinity_config: AffinityConfig,
         external_traffic_policy: String,
         internal_traffic_policy: String,
+        traffic_distribution: String,
         load_balancer_source_ranges: Vec<String>,
     }
     ServicePort { name: String, protocol: Transport, port: u16, node_port: u16, app_protocol: String, }
@@ -82,7 +83,7 @@ objects! {
     LoadBalancerAddress { ip: String, ip_mode: String, }
 
     EndpointSlice { metadata: Metadata, endpoints: Vec<Endpoint>, ports: Vec<EndpointPort>, }
-    Endpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: String, }
+    Endpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: String, zone: String, }
     EndpointConditions { ready: Option<bool>, serving: Option<bool>, terminating: Option<bool>, }
     EndpointPort { name: String, protocol: Transport, port: Option<u16>, }
 

@@ -1,4 +1,5 @@
 //! Tests the frontends of Services on the node `here`.
+mod distribution;
 mod random;
 
 use sampan_sdk::{

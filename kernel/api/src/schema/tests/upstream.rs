@@ -23,6 +23,7 @@ pub fn differences() -> Vec<String> {
     }
     compare::<k8s_openapi::api::coordination::v1::Lease>("Lease", &found);
     compare!(
+        Endpoints in core,
         Pod in core, Node in core, Namespace in core, Service in core, ConfigMap in core, Secret in core,
         ServiceAccount in core, Event in core, Deployment in apps, ReplicaSet in apps, Job in batch,
         EndpointSlice in discovery, NetworkPolicy in networking, Ingress in networking, IngressClass in networking,

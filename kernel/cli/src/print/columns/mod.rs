@@ -167,6 +167,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "Job" => JOBS,
         "Node" => NODES,
         "Service" => network::SERVICES,
+        "Endpoints" => network::ENDPOINTS,
         "EndpointSlice" => network::ENDPOINT_SLICES,
         "NetworkPolicy" => network::POLICIES,
         "Ingress" => network::INGRESSES,

@@ -1,4 +1,4 @@
-//! Columns of Services, EndpointSlices, NetworkPolicies, Ingresses and IngressClasses.
+//! Columns of Services, Endpoints, EndpointSlices, NetworkPolicies, Ingresses and IngressClasses.
 use super::{AGE, Column, NAME, joined, or_else, or_none, plainly, selector, wide};
 use crate::doc::{at, list, number, plain, text};
 use serde_json::Value;
@@ -12,6 +12,14 @@ pub static SERVICES: &[Column] = &[
     plainly("PORT(S)", |o, _| service_ports(o)),
     AGE,
     wide("SELECTOR", |o, _| or_none(&joined(at(o, "/spec/selector")))),
+];
+
+pub static ENDPOINTS: &[Column] = &[
+    NAME,
+    plainly("ENDPOINTS", |o, _| {
+        first(list(o, "/subsets").iter().flat_map(ready_sockets), "<none>")
+    }),
+    AGE,
 ];
 
 pub static ENDPOINT_SLICES: &[Column] = &[
@@ -62,6 +70,25 @@ pub fn first(all: impl Iterator<Item = String>, none: &str) -> String {
 
 fn addresses(endpoint: &Value) -> impl Iterator<Item = String> {
     list(endpoint, "/addresses").iter().map(plain)
+}
+
+/// Returns each ready address of a subset with each of its ports.
+fn ready_sockets(subset: &Value) -> Vec<String> {
+    let addresses = || list(subset, "/addresses").iter().map(|address| text(address, "/ip"));
+    let with_port = |port: &Value| {
+        let port = number(port, "/port");
+        addresses().map(move |ip| {
+            if ip.contains(':') {
+                format!("[{ip}]:{port}")
+            } else {
+                format!("{ip}:{port}")
+            }
+        })
+    };
+    match list(subset, "/ports") {
+        [] => addresses().map(str::to_owned).collect(),
+        ports => ports.iter().flat_map(with_port).collect(),
+    }
 }
 
 /// Returns the number or name of a port. A port without either means all ports.

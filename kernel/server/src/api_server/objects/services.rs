@@ -1,5 +1,7 @@
 //! Completes Services before they are written: cluster IPs, node ports, and the defaults of Kubernetes' API server. They are
 //! chosen on a state that may be outdated. If a choice is taken by then, the write is refused and a new choice is made.
+mod health_check;
+
 pub use super::ranges::ServiceRanges;
 use super::{
     ip_families::{self, Wanted},
@@ -67,6 +69,7 @@ pub fn complete(
         // It was a default of the Service's earlier type, and is removed, as in Kubernetes.
         spec.remove("externalTrafficPolicy");
     }
+    health_check::check(&service.metadata.name, &mut spec, &before, ranges)?;
     let wanted = check(service, &spec, &before, &kind, ranges)?;
     let Some(wanted) = wanted else {
         for field in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
@@ -84,6 +87,8 @@ pub fn complete(
         }
         service.set_field("spec", &spec);
         ports(&mut spec, &before, claims::of(service), state, ranges)?;
+        service.set_field("spec", &spec);
+        health_check::assign(&mut spec, claims::of(service), state, ranges)?;
     }
     service.set_field("spec", &spec);
     Ok(())

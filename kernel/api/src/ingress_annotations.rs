@@ -1,0 +1,24 @@
+//! Annotations of Ingresses that configure the nodes' proxies: redirects and timeouts.
+use ::core::time::Duration;
+
+/// `true`: requests by HTTP are redirected to HTTPS.
+pub const SSL_REDIRECT: &str = "ingress.sampan.dev/ssl-redirect";
+
+/// The seconds for which a backend may be silent.
+pub const TIMEOUT: &str = "ingress.sampan.dev/timeout-seconds";
+
+/// One week.
+const MAX_TIMEOUT_SECONDS: u64 = 604_800;
+
+/// Parses the value of [`TIMEOUT`].
+///
+/// # Errors
+/// What is expected instead.
+pub fn timeout(text: &str) -> Result<Duration, String> {
+    match text.parse() {
+        Ok(seconds @ 1..=MAX_TIMEOUT_SECONDS) => Ok(Duration::from_secs(seconds)),
+        _ => Err(format!(
+            "\"{text}\" is not a valid timeout: expected 1 to {MAX_TIMEOUT_SECONDS} seconds"
+        )),
+    }
+}

@@ -1,0 +1,50 @@
+//! Reads the endpoints of a Service without a selector from its Endpoints object.
+use crate::{
+    Alike, Groups,
+    endpoint::{Endpoint, family, with_shared_fields},
+};
+use sampan_sdk::{Value, controller::Object, serde_json::json};
+use std::net::IpAddr;
+
+/// The label of Endpoints whose author writes the slices, too.
+const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
+
+pub fn endpoints(object: &Object) -> Groups {
+    let mut groups = Groups::new();
+    if object.labels().get(SKIP).is_some_and(|value| value == "true") {
+        return groups;
+    }
+    for subset in items(&object.json["subsets"]) {
+        let ports = items(&subset["ports"]).map(port).collect::<Value>().to_string();
+        for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
+            for address in items(&subset[field]) {
+                let Some(Ok(ip)) = address["ip"].as_str().map(str::parse::<IpAddr>) else {
+                    continue;
+                };
+                let json = json!({"addresses": [ip.to_string()], "conditions": {"ready": ready}});
+                let json = with_shared_fields(json, address);
+                let (family, ports) = (family(ip), ports.clone());
+                groups
+                    .entry(Alike { family, ports })
+                    .or_default()
+                    .push(Endpoint { json });
+            }
+        }
+    }
+    groups
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Returns a port with the defaults of a slice, so that it equals the stored one.
+fn port(port: &Value) -> Value {
+    let (name, protocol) = (port["name"].as_str(), port["protocol"].as_str());
+    let mut json =
+        json!({"name": name.unwrap_or_default(), "port": port["port"], "protocol": protocol.unwrap_or("TCP")});
+    if let Some(application) = port["appProtocol"].as_str() {
+        json["appProtocol"] = json!(application);
+    }
+    json
+}
