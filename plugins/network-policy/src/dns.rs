@@ -1,8 +1,7 @@
 //! The cluster's DNS as a peer of egress rules.
 //!
 //! Policies name DNS by the labels that its pods have in other clusters. Here each node answers its own pods, at its
-//! address towards them. So a rule that would select such a pod allows port 53 of that address, and nothing else there,
-//! since the node's other sockets have the same address.
+//! address towards them. So a rule that would select such a pod allows port 53 of that address.
 use crate::{peers, rules};
 use sampan_sdk::network::{
     Address, Labels, NamespacedName, PolicyPort, PolicyRule, Ports, Protocol, Range, Rule, View,
@@ -13,10 +12,10 @@ pub const NAMESPACE: &str = "kube-system";
 const LABEL: (&str, &str) = ("k8s-app", "kube-dns");
 
 /// The port of DNS, and the names that those pods give to it.
-const PORT: u16 = 53;
+pub const PORT: u16 = 53;
 const NAMED: [(&str, Protocol); 2] = [("dns", Protocol::Udp), ("dns-tcp", Protocol::Tcp)];
 
-/// The name of the set with the addresses of DNS, which all policies share. The names of all other sets have a slash.
+/// The name of the set with the addresses of DNS, which all policies share. The names of a policy's own sets have a slash.
 pub const SET: &str = "dns";
 
 /// Returns the addresses at which a node answers its pods: the first of each of their ranges.

@@ -4,12 +4,13 @@
 //! <https://kubernetes.io/docs/concepts/services-networking/network-policies/>. The peers of a rule are a separate set
 //! of addresses, so that a pod that starts or stops on another node changes a set, but no rule.
 mod dns;
+mod nodes;
 mod peers;
 mod rules;
 
 use peers::Direction;
 use sampan_sdk::network::{
-    Change, Description, Entry, Namespace, NamespacedName, Network, NetworkPolicy as Object, Pair, Pod, PodKey,
+    Change, Description, Entry, Namespace, NamespacedName, Network, NetworkPolicy as Object, Node, Pair, Pod, PodKey,
     PodRules, Table, View, description,
 };
 use std::collections::BTreeSet;
@@ -35,7 +36,7 @@ impl Network for NetworkPolicy {
     }
 
     fn watches() -> &'static [&'static str] {
-        &["networkpolicies.networking.k8s.io", "namespaces", "pods"]
+        &["networkpolicies.networking.k8s.io", "namespaces", "pods", "nodes"]
     }
 
     fn tables() -> &'static [Table] {
@@ -51,6 +52,9 @@ impl Network for NetworkPolicy {
             }
             Change::Pod(pair) => by_pod(pair, view, keys),
             Change::Namespace(pair) => by_namespace(pair, view, keys),
+            Change::Node(pair) if pair.before.map(Node::address_ranges) != pair.after.map(Node::address_ranges) => {
+                keys.extend(view.policies.keys().cloned().map(Key::Peers));
+            }
             _ => {}
         }
     }
@@ -165,9 +169,11 @@ fn of_pod(name: &NamespacedName, pod: &Pod, view: &View) -> Option<Entry> {
             .filter(|(_, policy)| isolates(policy, direction))
             .peekable();
         isolating.peek()?;
+        let to_node = (direction == Direction::Egress).then(nodes::egress_rules);
         Some(
             isolating
                 .flat_map(|(policy, object)| rules::of(policy, object, direction, pod, view))
+                .chain(to_node.into_iter().flatten())
                 .collect(),
         )
     };

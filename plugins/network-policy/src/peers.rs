@@ -1,6 +1,6 @@
 //! Computes the addresses of the peers that the rules of a policy select.
 use crate::{
-    dns,
+    isolates, nodes,
     rules::{self, NamedPort},
 };
 use sampan_sdk::network::{
@@ -49,6 +49,9 @@ pub fn name_of_port(set: &str, port: &NamedPort<'_>, number: u16) -> String {
 /// Returns all sets that the rules of a policy refer to.
 pub fn sets(policy: &NamespacedName, object: &NetworkPolicy, view: &View) -> Vec<Entry> {
     let mut sets = Vec::new();
+    if isolates(object, Direction::Egress) {
+        sets.extend(nodes::sets(view));
+    }
     for direction in [Direction::Ingress, Direction::Egress] {
         for (number, rule) in direction.rules(object).iter().enumerate() {
             let name = name_of(policy, direction, number);
@@ -58,19 +61,20 @@ pub fn sets(policy: &NamespacedName, object: &NetworkPolicy, view: &View) -> Vec
                     let set = |(number, members)| set(name_of_port(&name, &port, number), members);
                     sets.extend(by_number.into_iter().map(set));
                 }
-                if dns::rule(policy, rule, view).is_some() {
-                    sets.push(set(dns::SET.to_owned(), dns::addresses(&view.pod_ranges)));
-                }
             }
             if !rule.peers.is_empty() {
-                sets.push(set(name, members(policy, rule, view)));
+                let mut members = members(policy, rule, view);
+                if direction == Direction::Ingress {
+                    members.extend(nodes::proxies(policy, rule, view));
+                }
+                sets.push(set(name, members));
             }
         }
     }
     sets
 }
 
-fn set(name: String, members: Vec<Range>) -> Entry {
+pub fn set(name: String, members: Vec<Range>) -> Entry {
     Entry::Peers(PeerSet {
         name,
         members: dedup_ranges(members),
@@ -170,7 +174,8 @@ fn labels<'a>(namespace: &str, view: &'a View) -> Cow<'a, Labels> {
     match found {
         Some(labels) if labels.contains_key(NAME_LABEL) => Cow::Borrowed(labels),
         found => {
-            let mut labels = found.cloned().unwrap_or_default();
+            let assumed = || (namespace == nodes::INGRESS_NAMESPACE).then(nodes::ingress_namespace_labels);
+            let mut labels = found.cloned().or_else(assumed).unwrap_or_default();
             labels.insert(NAME_LABEL.to_owned(), namespace.to_owned());
             Cow::Owned(labels)
         }

@@ -42,7 +42,10 @@ fn rules_allow(objects: &[Value], policy: &Value, pod: &Value, packet: &Packet<'
         ("egress", "to")
     };
     let dns = dns();
-    // All other ports at its address are those of the node, which no policy selects.
+    // All other ports at its address are those of the node, which its pods always reach.
+    if !packet.ingress && packet.other == DNS && packet.port != 53 && packet.protocol != "SCTP" {
+        return true;
+    }
     let is_dns = !packet.ingress && packet.other == DNS && packet.port == 53;
     let mut pods = objects.iter();
     let other = if is_dns {

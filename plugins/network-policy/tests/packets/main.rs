@@ -299,7 +299,7 @@ fn rules_for_the_pods_of_dns_allow_the_nodes_own() {
         };
         let allowed: Vec<&str> = ["TCP", "UDP"].into_iter().filter(|by| is_allowed(by, 53)).collect();
         assert_eq!(allowed, expected, "{spec}: {entries:?}");
-        assert!(!is_allowed("TCP", 22) && !is_allowed("TCP", 80), "{spec}: {entries:?}");
+        assert!(is_allowed("TCP", 80), "the node itself: {spec}: {entries:?}");
     }
 }
 
