@@ -155,7 +155,7 @@ impl Request {
         message.additionals.clear();
         match message.to_vec() {
             Ok(bytes) if bytes.len() <= limit => (bytes, false),
-            _ => (message.truncate().to_vec().unwrap_or_else(|_| self.failed()), true),
+            _ => (truncated(message, limit).unwrap_or_else(|| self.failed()), true),
         }
     }
 
@@ -175,6 +175,22 @@ impl Request {
             answers.rotate_left(by);
         }
     }
+}
+
+/// Encodes a message with as many of its answers as fit: musl before 1.2.4 uses them, and does not ask again by TCP.
+fn truncated(mut message: Message, limit: usize) -> Option<Vec<u8>> {
+    /// A compressed name, type, class, TTL and length, in bytes.
+    const MIN_RECORD: usize = 12;
+    message.metadata.truncation = true;
+    message.authorities.clear();
+    let answers = std::mem::take(&mut message.answers);
+    let mut encode = |count: usize| {
+        message.answers = answers[..count].to_vec();
+        message.to_vec().ok().filter(|bytes| bytes.len() <= limit)
+    };
+    let counts: Vec<usize> = (1..=answers.len().min(limit / MIN_RECORD)).collect();
+    let fitting = counts.partition_point(|count| encode(*count).is_some());
+    encode(fitting)
 }
 
 /// Returns a header without records.

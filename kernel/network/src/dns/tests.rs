@@ -169,7 +169,8 @@ fn answers_fit_or_say_so() {
     let plain = query("big.prod.svc.cluster.local.", RecordType::A);
     for (message, limit) in [(plain.clone(), 512), (with_size(plain.clone(), 65535), 1232)] {
         let (length, answer) = answer(&message.to_vec().unwrap(), DnsTransport::Udp).unwrap();
-        assert!(answer.metadata.truncation && length <= limit && answer.answers.is_empty());
+        assert!(answer.metadata.truncation && length <= limit && answer.answers.len() > 25);
+        assert!(length + 16 > limit, "one more address would fit: {length}");
         assert_eq!(answer.edns.is_some(), message.edns.is_some());
     }
     let (_, whole) = answer(&plain.to_vec().unwrap(), DnsTransport::Tcp).unwrap();

@@ -5,7 +5,7 @@
 //! of ([`facts`]).
 //!
 //! Where the specification leaves a choice: a namespace has a name while it contains a Service; an SRV question for a
-//! Service itself returns all its ports; only endpoints of headless Services have names.
+//! Service itself returns all its ports; endpoints have names below every Service, and reverse names if it is headless.
 mod facts;
 mod reverse;
 mod services;

@@ -1,4 +1,4 @@
-//! Names below `svc`: Services, their ports, and endpoints of headless Services.
+//! Names below `svc`: Services, their ports, and their endpoints.
 use super::{
     AddressOwner, LookupResult, ServiceAddressing, ServiceEntry, TTL, Zone, address_records,
     facts::{Endpoint, Port, ServiceFacts, SliceFacts},
@@ -100,7 +100,7 @@ impl Zone {
                     _ => LookupResult::NoData,
                 }
             }
-            [label] if facts.face == ServiceAddressing::Headless => {
+            [label] if !matches!(facts.face, ServiceAddressing::Alias(_)) => {
                 let named = entry
                     .endpoints(facts)
                     .map(|(_, endpoint)| endpoint)

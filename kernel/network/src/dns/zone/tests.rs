@@ -90,7 +90,7 @@ fn services_with_addresses() {
     assert_eq!(ask(&zone, "pending.prod.svc", Type::A), NO_DATA);
     assert_eq!(ask(&zone, "none.prod.svc", Type::A), NO_NAME);
     assert_eq!(ask(&zone, "web.other.svc", Type::A), NO_NAME);
-    assert_eq!(ask(&zone, "10-42-9-9.web.prod.svc", Type::A), NO_NAME);
+    assert_eq!(ask(&zone, "10-42-9-8.web.prod.svc", Type::A), NO_NAME);
     assert_eq!(ask(&zone, "a.b.c.web.prod.svc", Type::A), NO_NAME);
 }
 
@@ -159,6 +159,11 @@ fn odd_labels_are_no_names() {
     for first in [&b"we\0b"[..], b"\xff\xfe", b"web.prod", b"*", b" ", &[b'w'; 63]] {
         assert!(matches!(odd(first), DnsAnswer::NoName { .. }), "{first:?}");
     }
+}
+
+#[test]
+fn endpoints_of_a_service_with_an_address_have_names() {
+    assert_eq!(ask(&zone(), "10-42-9-9.web.prod.svc", Type::A), ["10.42.9.9"]);
 }
 
 #[test]
