@@ -12,7 +12,7 @@ use std::net::IpAddr;
 /// Maximum number of endpoints in an error message.
 const EXAMPLES: usize = 3;
 
-const EXPECTED: &str = "svc/NAME[:PORT], pod/NAME:PORT or ADDRESS:PORT";
+const EXPECTED: &str = "svc/NAME[.NAMESPACE][:PORT], pod/NAME:PORT or ADDRESS:PORT";
 
 #[derive(Debug)]
 pub struct To {
@@ -23,7 +23,7 @@ pub struct To {
 
 /// # Errors
 /// If the destination is malformed, does not exist or has no address; suggests what to use instead.
-pub async fn find(text: &str, session: &Session) -> Result<To> {
+pub async fn find(text: &str, namespace: &str, session: &Session) -> Result<To> {
     let (name, port) = split(text);
     if let Ok(address) = name.trim_matches(['[', ']']).parse() {
         return Ok(To {
@@ -35,14 +35,21 @@ pub async fn find(text: &str, session: &Session) -> Result<To> {
     let Some(targets::Target { kind, name: Some(name) }) = targets::parse(&[name.to_owned()])?.pop() else {
         bail!("cannot read \"{text}\": expected {EXPECTED}");
     };
-    let found = session.get(&targets::key(kind, &session.namespace, &name)).await?;
+    // The name of a Service has no dot, so it may be written as in DNS. That of a pod may have one.
+    let mut labels = name.split('.');
+    let (name, namespace) = match (kind.kind, labels.next(), labels.next()) {
+        ("Service", Some(name), Some(namespace)) => (name, namespace),
+        _ => (name.as_str(), namespace),
+    };
+    let found = session.get(&targets::key(kind, namespace, name)).await?;
     match kind.kind {
         "Service" if found.text("/spec/clusterIP") == "None" => {
             let scope = Scope {
                 labels: format!("kubernetes.io/service-name={name}"),
                 ..Scope::default()
             };
-            let slices = scope.selection(targets::kind("endpointslices")?, session);
+            let mut slices = scope.selection(targets::kind("endpointslices")?, session);
+            slices.namespace = namespace.to_owned();
             bail!(headless(&found, &session.list(&slices).await?.objects));
         }
         "Service" => of_service(&found, port),

@@ -16,6 +16,8 @@ const EXAMPLES: &str = "Examples:
   sampan net trace client-5d9c svc/web               # the first port of the Service
   sampan net trace client-5d9c svc/web:http -o json
   sampan net trace client-5d9c pod/db-0:5432
+  sampan net trace client-5d9c svc/web.shop          # in the namespace shop
+  sampan net trace client-5d9c pod/db-0:5432 --to-namespace shop
   sampan net trace client-5d9c 10.96.0.10:53 --protocol udp
   sampan net peers -o wide";
 
@@ -33,9 +35,12 @@ enum What {
     Trace {
         /// Pod that sends the packet
         pod: String,
-        /// Destination: svc/NAME[:PORT], pod/NAME:PORT or ADDRESS:PORT
+        /// Destination: svc/NAME[.NAMESPACE][:PORT], pod/NAME:PORT or ADDRESS:PORT
         #[arg(value_name = "DEST")]
         destination: String,
+        /// Namespace of the destination [default: that of the pod]
+        #[arg(long, value_name = "NAMESPACE")]
+        to_namespace: Option<String>,
         /// Protocol: tcp, udp or sctp [default: that of the Service's port, else tcp]
         #[arg(long, default_value = "", hide_default_value = true)]
         protocol: String,
@@ -58,10 +63,12 @@ pub async fn run(args: NetArgs, session: &Session) -> Result<()> {
         What::Trace {
             pod,
             destination,
+            to_namespace,
             protocol,
             output,
         } => {
-            let to = destination::find(&destination, session).await?;
+            let namespace = to_namespace.as_ref().unwrap_or(&session.namespace);
+            let to = destination::find(&destination, namespace, session).await?;
             let request = rpc::TraceRequest {
                 namespace: session.namespace.clone(),
                 pod: pod.strip_prefix("pod/").unwrap_or(&pod).to_owned(),
