@@ -30,6 +30,10 @@ const MAX_READ_BYTES: usize = 256 << 10;
 const MAX_REBIND_ATTEMPTS: u32 = 50;
 const REBIND_RETRY_DELAY: Duration = Duration::from_millis(5);
 
+/// The thread's nice value. It does the work that Linux does in interrupts for other interfaces: while it waits for a
+/// processor, all traffic between nodes waits.
+const NICE: i32 = -15;
+
 /// A command for the thread.
 pub(crate) enum Command {
     SetPeers(Vec<Peer>),
@@ -100,6 +104,10 @@ impl Driver {
 
     /// Runs until a command to leave.
     pub fn run(mut self) {
+        // On Linux each thread has a nice value of its own: setpriority(2).
+        if let Err(error) = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE) {
+            tracing::debug!(%error, "the overlay runs at the usual priority");
+        }
         loop {
             let ready = match self.sleep() {
                 Ok(ready) => ready,

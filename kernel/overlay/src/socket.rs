@@ -49,7 +49,9 @@ impl UdpPort {
         if sockopt::set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
             state.set_recv_buffer_size((&socket).into(), SOCKET_BUFFER)?;
         }
-        state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER)?;
+        if sockopt::set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
+            state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER)?;
+        }
         Ok(UdpPort {
             socket,
             state,

@@ -22,9 +22,11 @@ pub enum Reason {
     Astray,
     /// Linux did not accept it.
     Refused,
+    /// The device's queue was full, so the overlay never read it. Linux counts these.
+    QueueFull,
 }
 
-const REASONS: [(Reason, &str); 9] = [
+const REASONS: [(Reason, &str); 10] = [
     (Reason::Malformed, "malformed"),
     (Reason::NotOurs, "not-ours"),
     (Reason::NoRoute, "no-route"),
@@ -34,6 +36,7 @@ const REASONS: [(Reason, &str); 9] = [
     (Reason::Spoofed, "spoofed"),
     (Reason::Astray, "astray"),
     (Reason::Refused, "refused"),
+    (Reason::QueueFull, "queue-full"),
 ];
 
 impl fmt::Display for Reason {
@@ -61,7 +64,7 @@ impl Drops {
         self.0[reason as usize] += 1;
     }
 
-    pub(crate) fn add(&mut self, reason: Reason, count: u64) {
+    pub fn add(&mut self, reason: Reason, count: u64) {
         self.0[reason as usize] += count;
     }
 }

@@ -75,9 +75,8 @@ struct Args {
     /// Number of pods [default: at most 10000 for `scheduler`, 1000000 for `scale`, 200 for `probes`]
     #[arg(long)]
     pods: Option<usize>,
-    /// MTU of the link between the hosts, in bytes (`overlay`)
-    #[arg(long, default_value_t = testbed::MTU)]
-    mtu: u16,
+    #[command(flatten)]
+    overlay: overlay::Options,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -112,7 +111,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Failover => failover::run().await?,
         Bench::Restart => restart::run().await?,
         Bench::Snapshot => snapshot::run().await?,
-        Bench::Overlay => tokio::task::spawn_blocking(move || overlay::run(args.mtu)).await??,
+        Bench::Overlay => tokio::task::spawn_blocking(move || overlay::run(&args.overlay)).await??,
         Bench::Service => tokio::task::spawn_blocking(service::run).await??,
         Bench::Dns => tokio::task::spawn_blocking(dns::run).await??,
     };

@@ -4,13 +4,13 @@ use crate::{
     baseline::{Process, have},
     figure::{Figure, beside, percentile, perhaps_beside},
     testbed::{
-        HOSTS, Place, Testbed,
+        HOSTS, Hosts, MTU, Place, Testbed,
         iperf::{self, Run, Traffic},
         said, until,
     },
 };
 use anyhow::{Result, ensure};
-use std::{fs, process::Command};
+use std::{fs, process::Command, sync::Arc};
 
 /// Target for TCP in Gb/s.
 const TARGET: f64 = 6.0;
@@ -31,9 +31,36 @@ const TRAFFIC: [(Traffic, &str); 3] = [
     (Traffic::Udp, "UDP"),
 ];
 
-pub fn run(mtu: u16) -> Result<Vec<Figure>> {
+/// The conditions of the benchmark.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// MTU of the link between the hosts, in bytes (`overlay`)
+    #[arg(long, default_value_t = MTU)]
+    mtu: u16,
+    /// Connect the hosts by a bridge instead of a veth pair (`overlay`)
+    #[arg(long)]
+    bridge: bool,
+    /// Number of threads that compute meanwhile; they count in the processor time (`overlay`)
+    #[arg(long, value_name = "THREADS", default_value_t = 0)]
+    cpu_load: usize,
+    /// TCP's congestion control (`overlay`)
+    #[arg(long, value_name = "NAME", default_value = "cubic")]
+    congestion: String,
+}
+
+/// Starts threads that compute until the result is dropped.
+fn cpu_load(threads: usize) -> Arc<()> {
+    let running = Arc::new(());
+    for _ in 0..threads {
+        let running = Arc::downgrade(&running);
+        std::thread::spawn(move || while running.strong_count() > 0 {});
+    }
+    running
+}
+
+pub fn run(options: &Options) -> Result<Vec<Figure>> {
     ensure!(have("iperf3"), "iperf3 is not installed: run `apt-get install iperf3`");
-    let lab = Testbed::start(mtu)?;
+    let lab = Testbed::on(Hosts::make(options.mtu, options.bridge)?)?;
     let (a, b, beside_a) = (lab.pod("a", 0)?, lab.pod("b", 1)?, lab.pod("beside", 0)?);
     let reached = || iperf::round_trips(&a, &b.address).is_ok_and(|trips| !trips.is_empty());
     until("pods of two nodes reach each other", reached)?;
@@ -44,19 +71,21 @@ pub fn run(mtu: u16) -> Result<Vec<Figure>> {
     } else {
         None
     };
+    let _load = cpu_load(options.cpu_load);
     let mut figures = Vec::new();
     let (ours, cable) = ((&a, &b), (&cable.0, &cable.1));
     for (traffic, name) in TRAFFIC {
         let ways = [ours, cable, (&vxlan.0, &vxlan.1)];
         let encrypted = wireguard.iter().map(|wg| (&wg.from, &wg.to));
         let ways: Vec<(&Place, &Place)> = ways.into_iter().chain(encrypted).collect();
-        let runs = in_turn(&ways, traffic)?;
+        let runs = in_turn(&ways, traffic, options)?;
         figures.extend(of(name, runs[0], runs[1], runs[2], runs.get(3).copied()));
+        eprintln!("after {name}:\n{}", lab.run(&["get", "peers", "-o", "wide"])?);
     }
-    let runs = in_turn(&[(&a, &beside_a), cable], Traffic::Tcp(1))?;
+    let runs = in_turn(&[(&a, &beside_a), cable], Traffic::Tcp(1), options)?;
     let (same, plain) = (runs[0], runs[1]);
     figures.push(Figure {
-        peer: beside("a veth pair", plain.speed),
+        peer: beside(if options.bridge { "a bridge" } else { "a veth pair" }, plain.speed),
         target: Some(plain.speed * TARGET_SAME_NODE),
         ..speed("two pods of one node, TCP, 1 flow", same.speed)
     });
@@ -65,11 +94,11 @@ pub fn run(mtu: u16) -> Result<Vec<Figure>> {
 }
 
 /// Returns the median run of each path.
-fn in_turn(ways: &[(&Place, &Place)], traffic: Traffic) -> Result<Vec<Run>> {
+fn in_turn(ways: &[(&Place, &Place)], traffic: Traffic, options: &Options) -> Result<Vec<Run>> {
     let mut runs: Vec<Vec<Run>> = vec![Vec::new(); ways.len()];
     for _ in 0..ROUNDS {
         for (way, runs) in ways.iter().zip(&mut runs) {
-            runs.push(iperf::run(way.0, way.1, traffic)?);
+            runs.push(iperf::run(way.0, way.1, traffic, &options.congestion)?);
         }
     }
     let median = |mut runs: Vec<Run>| {

@@ -11,9 +11,6 @@ use std::{
 /// Duration of a run in seconds.
 const SECONDS: f64 = 5.0;
 
-/// TCP's congestion control, which is Linux's default.
-const CONGESTION_CONTROL: &str = "cubic";
-
 /// The result of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Run {
@@ -45,7 +42,7 @@ impl Drop for Server {
 ///
 /// # Errors
 /// Returns iperf3's output if it fails.
-pub fn run(from: &Place, to: &Place, traffic: Traffic) -> Result<Run> {
+pub fn run(from: &Place, to: &Place, traffic: Traffic, congestion_control: &str) -> Result<Run> {
     let mut server = to.command("iperf3");
     let server = server.args(["-s", "-1"]).stdout(Stdio::null()).stderr(Stdio::null());
     let _server = Server(server.spawn().context("iperf3")?);
@@ -54,7 +51,7 @@ pub fn run(from: &Place, to: &Place, traffic: Traffic) -> Result<Run> {
     let seconds = SECONDS.to_string();
     client.args(["-c", &to.address, "-J", "-t", &seconds]);
     match traffic {
-        Traffic::Tcp(flows) => client.args(["-C", CONGESTION_CONTROL, "-P", &flows.to_string()]),
+        Traffic::Tcp(flows) => client.args(["-C", congestion_control, "-P", &flows.to_string()]),
         Traffic::Udp => client.args(["-u", "-b", "0"]),
     };
     let before = busy()?;

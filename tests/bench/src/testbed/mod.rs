@@ -1,5 +1,5 @@
-//! A two-node cluster for the network benchmarks: two hosts made of network namespaces, connected by a veth pair.
-//! Everything is removed when it is dropped.
+//! A two-node cluster for the network benchmarks: two hosts made of network namespaces, connected by a veth pair or a
+//! bridge. Everything is removed when it is dropped.
 pub mod iperf;
 
 use crate::baseline::Process;
@@ -21,6 +21,9 @@ pub const MTU: u16 = 1500;
 /// The hosts' addresses on the link.
 pub const HOSTS: [&str; 2] = ["10.77.0.1", "10.77.0.2"];
 
+/// The number of the bridge's namespace.
+const BRIDGE: usize = HOSTS.len();
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A pod with a web server, in whose network namespace benchmarks run programs.
@@ -33,14 +36,18 @@ pub struct Hosts(String);
 impl Hosts {
     /// # Errors
     /// Fails if this machine cannot create network namespaces, which needs root and `ip`.
-    pub fn make(mtu: u16) -> Result<Self> {
+    pub fn make(mtu: u16, bridged: bool) -> Result<Self> {
         let hosts = Hosts(format!("sampan-bench-{}", std::process::id()));
         for host in 0..HOSTS.len() {
             ip(&format!("netns add {}", hosts.name(host)))?;
             ip(&format!("-n {} link set lo up", hosts.name(host)))?;
         }
         let (a, b) = (hosts.name(0), hosts.name(1));
-        ip(&format!("-n {a} link add eth0 type veth peer name eth0 netns {b}"))?;
+        if bridged {
+            hosts.bridge(mtu)?;
+        } else {
+            ip(&format!("-n {a} link add eth0 type veth peer name eth0 netns {b}"))?;
+        }
         for (host, address) in HOSTS.iter().enumerate() {
             let name = hosts.name(host);
             ip(&format!("-n {name} addr add {address}/24 dev eth0"))?;
@@ -49,6 +56,20 @@ impl Hosts {
             ip(&format!("-n {name} route add default dev eth0"))?;
         }
         Ok(hosts)
+    }
+
+    /// Connects the hosts by a bridge in a namespace of its own.
+    fn bridge(&self, mtu: u16) -> Result<()> {
+        ip(&format!("netns add {}", self.name(BRIDGE)))?;
+        self.ip(BRIDGE, "link add br0 up type bridge")?;
+        for host in 0..HOSTS.len() {
+            self.ip(
+                BRIDGE,
+                &format!("link add p{host} type veth peer name eth0 netns {}", self.name(host)),
+            )?;
+            self.ip(BRIDGE, &format!("link set p{host} mtu {mtu} master br0 up"))?;
+        }
+        Ok(())
     }
 
     fn name(&self, host: usize) -> String {
@@ -75,7 +96,7 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        for host in 0..HOSTS.len() {
+        for host in 0..=BRIDGE {
             let _ = ip(&format!("netns del {}", self.name(host)));
         }
     }
@@ -148,13 +169,18 @@ impl Testbed {
     /// # Errors
     /// Fails if the binary does not exist or the cluster does not start.
     pub fn start(mtu: u16) -> Result<Self> {
+        Testbed::on(Hosts::make(mtu, false)?)
+    }
+
+    /// Like [`Testbed::start`], on these hosts.
+    pub fn on(hosts: Hosts) -> Result<Self> {
         let binary = std::env::current_exe()?.with_file_name("sampan");
         let built = "run `cargo build --release -p sampan -p bench`";
         ensure!(binary.exists(), "{} does not exist: {built}", binary.display());
         let mut lab = Testbed {
             nodes: Vec::new(),
             binary,
-            hosts: Hosts::make(mtu)?,
+            hosts,
             home: tempfile::tempdir()?,
         };
         let listen = format!("{}:7443", HOSTS[0]);
