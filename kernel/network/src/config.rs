@@ -1,5 +1,6 @@
 //! Configuration of a node's network.
 use crate::IngressAddresses;
+use ipnet::IpNet;
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_sandbox::Compiler;
 use std::{net::SocketAddr, path::PathBuf};
@@ -19,4 +20,6 @@ pub struct NetworkConfig {
     pub overlay: SocketAddr,
     /// Addresses on which the node serves Ingresses.
     pub ingress: IngressAddresses,
+    /// Proxies in front of the ingress, which may name the client of a request.
+    pub trusted_proxies: Vec<IpNet>,
 }

@@ -2,12 +2,13 @@
 use crate::{
     NetworkConfig,
     datapath::{DatapathError, KernelDatapath, Listener, PodLink, Settings},
+    firewall::HostFirewall,
     host_ports::HostPort,
-    interfaces::{self, Addresses, Gateway, InterfaceError, PodCidr},
+    interfaces::{self, Addresses, Gateway, InterfaceError, PodCidr, netlink::Netlink},
     plugins::peers::cidr,
 };
 use sampan_api::dual_stack::{ClusterRanges, DualStackRange};
-use sampan_overlay::{Drops, Overlay, OverlayError, Peer, PeerStatus};
+use sampan_overlay::{Drops, Overlay, OverlayError, Peer, PeerStatus, Reason};
 use sampan_sandbox::network::{Address, Datapath, FrontendKey, Op, PodKey, Range};
 use sampan_tls::Credentials;
 use std::{
@@ -50,6 +51,7 @@ pub enum HostNetworkError {
 pub struct HostNetwork {
     overlay_instance: OverlayInstance,
     kernel: Option<KernelDatapath>,
+    firewall: HostFirewall,
     pods: BTreeMap<String, LocalPod>,
     /// The datapath in the kernel may differ from the wanted one.
     stale: bool,
@@ -88,7 +90,7 @@ impl HostNetwork {
     /// Sets up the overlay and the datapath. Never fails: see [`HostNetwork::problems`].
     pub fn start(config: &NetworkConfig, range: PodCidr, credentials: Arc<Credentials>) -> Self {
         let owner = config.data.to_string_lossy();
-        let tun = interfaces::owned_name("so", &owner, "overlay");
+        let tun = overlay_name(&owner);
         let mut overlay_instance = OverlayInstance {
             config: sampan_overlay::Config {
                 name: config.name.clone(),
@@ -114,7 +116,10 @@ impl HostNetwork {
         for problem in &problems {
             tracing::error!(problem, "the pod network is incomplete");
         }
+        let mut firewall = firewall(&owner, range);
+        firewall.allow();
         HostNetwork {
+            firewall,
             overlay_instance,
             kernel,
             pods: BTreeMap::new(),
@@ -225,7 +230,26 @@ impl HostNetwork {
     /// Returns the number of dropped packets that belong to no peer.
     pub fn drops(&self) -> Drops {
         let drops = self.overlay_instance.overlay.as_ref().map(Overlay::drops);
-        drops.and_then(Result::ok).unwrap_or_default()
+        let mut drops = drops.and_then(Result::ok).unwrap_or_default();
+        drops.add(Reason::QueueFull, self.dropped_by_device());
+        drops
+    }
+
+    /// Returns the peers for users. Linux does not know for which peer the device has dropped a packet, so each peer
+    /// has the device's number.
+    pub fn peers_with_device_drops(&self) -> Vec<PeerStatus> {
+        let (mut peers, dropped) = (self.peers(), self.dropped_by_device());
+        for peer in &mut peers {
+            peer.drops.add(Reason::QueueFull, dropped);
+        }
+        peers
+    }
+
+    fn dropped_by_device(&self) -> u64 {
+        let device = &self.overlay_instance.config.tun;
+        Netlink::open()
+            .and_then(|mut node| node.dropped_by(device))
+            .unwrap_or(0)
     }
 
     /// Returns the number of connections from each frontend to backends. Empty if the kernel does not report them.
@@ -256,6 +280,7 @@ impl HostNetwork {
 
     /// Checks whether other programs have changed our resources, and repairs them.
     pub fn verify(&mut self) {
+        self.firewall.allow();
         match self.kernel.as_mut().map(KernelDatapath::mend) {
             Some(Ok(done)) if done.mended => {
                 tracing::warn!("another program had changed the datapath: it was restored")
@@ -280,6 +305,7 @@ impl HostNetwork {
 
     /// Removes everything from this machine.
     pub fn clear(&mut self) {
+        self.firewall.clear();
         if let Some(kernel) = self.kernel.take()
             && let Err(error) = kernel.clear()
         {
@@ -289,6 +315,18 @@ impl HostNetwork {
             Gateway::clear(self.overlay_instance.range);
         }
     }
+}
+
+fn overlay_name(owner: &str) -> String {
+    interfaces::owned_name("so", owner, "overlay")
+}
+
+fn firewall(owner: &str, range: PodCidr) -> HostFirewall {
+    HostFirewall::new(
+        &interfaces::pod_prefix(owner),
+        &overlay_name(owner),
+        range.ranges().is_dual(),
+    )
 }
 
 /// Returns the datapath's settings. The names in them are derived from the node's directory, `owner`.
@@ -311,6 +349,7 @@ pub fn sweep(config: &NetworkConfig, range: PodCidr) {
     if let Ok(kernel) = KernelDatapath::open(settings(&owner, range, config.ranges, None)) {
         let _ = kernel.clear();
     }
+    firewall(&owner, range).clear();
     Gateway::clear(range);
 }
 

@@ -1,4 +1,8 @@
 //! Host ports: a container's `hostPort` is a frontend of the node, which no plugin decides about.
+mod conflicts;
+
+pub use conflicts::HostPortConflicts;
+
 use crate::host_network::LocalPod;
 use k8s_openapi::api::core::v1::Pod;
 use sampan_sandbox::network::{

@@ -7,6 +7,7 @@
 mod config;
 pub mod datapath;
 pub mod dns;
+pub mod firewall;
 mod host_network;
 mod host_ports;
 pub mod ingress;
@@ -16,6 +17,7 @@ pub mod listening;
 mod metrics;
 mod network;
 mod node_address;
+mod node_ports;
 pub mod plugins;
 pub mod trace;
 

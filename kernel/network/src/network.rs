@@ -3,9 +3,11 @@ use crate::{
     NetworkConfig, NodeAddress,
     dns::{Dns, DnsConfig, IpNet},
     host_network::{self, HostNetwork, LocalPod},
-    ingress::{filter_plugins::FilterPlugins, server::IngressServer},
+    host_ports::HostPortConflicts,
+    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, server::IngressServer},
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{Listening, Part},
+    node_ports::{HealthChecks, LoopbackPorts},
     plugins::{
         cluster_bounds::ClusterBounds,
         compare::{PluginComparer, PluginComparison},
@@ -60,6 +62,7 @@ pub struct PreparedNetwork {
     host_network: HostNetwork,
     dns: Option<Arc<Dns>>,
     range: PodCidr,
+    established: watch::Sender<bool>,
 }
 
 /// The running network.
@@ -92,12 +95,18 @@ impl PreparedNetwork {
             host_network,
             dns: dns.ok().map(Arc::new),
             range,
+            established: watch::Sender::new(false),
         }
     }
 
     /// Returns the UDP address of the overlay.
     pub fn listens(&self) -> Option<SocketAddr> {
         self.host_network.listens()
+    }
+
+    /// Returns a receiver whose value is true once the node has plans of the plugins, now or from before the last start.
+    pub fn established(&self) -> watch::Receiver<bool> {
+        self.established.subscribe()
     }
 
     pub fn problems(&self) -> &[String] {
@@ -140,11 +149,12 @@ impl PreparedNetwork {
         let informers = Informers::start(plane.clone(), told);
         let file = config.data.join("network.json");
         let (slots, ingresses, peers) = persist::restore(&file);
-        let (establishes, established) = watch::channel(slots.sums().next().is_some());
+        self.established.send_replace(slots.sums().next().is_some());
         let cluster_bounds = ClusterBounds::new(&config.name, config.ranges.services);
         self.add_sockets(&node_address.listening);
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
         let filter_plugins = FilterPlugins::new(plane.clone(), writer.clone(), compiler, cache);
+        let stored = slots.sums().flat_map(|(_, datapath)| datapath.entries());
         let controller = NetworkController {
             me: Identity {
                 node: config.name.clone(),
@@ -156,10 +166,14 @@ impl PreparedNetwork {
             objects: ObjectIndex::default(),
             cluster_bounds,
             registry: PluginRegistry::new(engine, plane.clone(), Handle::current(), inputs.clone()),
+            loopback_ports: LoopbackPorts::new(self.range.gateway(), &config.ingress, stored),
+            health_checks: HealthChecks::new(&config.name, config.ranges.is_dual()),
+            host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
+            ingress_options: IngressOptions::default(),
             slots,
             ingresses,
             ipam: ipam.clone(),
-            ingress_server: IngressServer::new(&config.ingress, node_address, plane, filter_plugins.filters()),
+            ingress_server: IngressServer::new(config, node_address, plane, filter_plugins.filters()),
             filter_plugins,
             resuming: true,
             host_ports: Datapath::default(),
@@ -171,7 +185,7 @@ impl PreparedNetwork {
             failures: BTreeMap::new(),
             waiting: Vec::new(),
             looks: Vec::new(),
-            established: establishes,
+            established: self.established.clone(),
             adopting: true,
             adopted: None,
             listeners: Listeners::new(plane, &node_address.listening),
@@ -188,7 +202,7 @@ impl PreparedNetwork {
             ready_pods,
             dns,
             synced,
-            established,
+            established: self.established.subscribe(),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Configuration of an agent.
 use crate::pressure::PressureConfig;
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_network::{IngressAddresses, NetworkConfig, interfaces::PodCidr};
+use sampan_network::{IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
 use sampan_sandbox::Compiler;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -52,6 +52,8 @@ pub struct AgentConfig {
     pub overlay: SocketAddr,
     /// Addresses for Ingresses.
     pub ingress: IngressAddresses,
+    /// Proxies in front of the ingress, which may name the client of a request.
+    pub trusted_proxies: Vec<IpNet>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
     pub metrics: Option<SocketAddr>,
     /// Whether a server of the control plane also runs on this machine.
@@ -94,6 +96,7 @@ impl AgentConfig {
             address: None,
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             ingress: IngressAddresses::default(),
+            trusted_proxies: Vec::new(),
             metrics: None,
             control_plane: false,
             api: None,
@@ -118,6 +121,7 @@ impl AgentConfig {
             ranges: self.ranges,
             overlay: self.overlay,
             ingress: self.ingress.clone(),
+            trusted_proxies: self.trusted_proxies.clone(),
         }
     }
 

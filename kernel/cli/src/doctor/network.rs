@@ -70,6 +70,31 @@ pub fn nft(root: bool) -> Finding {
     }
 }
 
+/// Looks for firewalls that drop the packets of pods.
+pub fn firewall(root: bool) -> Finding {
+    let check = "firewall";
+    if !root {
+        return Finding::warn(check, "not checked: needs root", "sudo sampan doctor");
+    }
+    let found = sampan_network::firewall::find();
+    if found.is_empty() {
+        return Finding::ok(check, "drops no packets by default");
+    }
+    let chains: Vec<&str> = found.iter().map(|firewall| firewall.chain.as_str()).collect();
+    let itself =
+        "a node adds rules for its pods to iptables; open its ports (7443/tcp, 7444/udp, the agent's) to other nodes";
+    let mut remedies: Vec<&str> = found
+        .iter()
+        .map(|firewall| firewall.remedy.as_deref().unwrap_or(itself))
+        .collect();
+    remedies.dedup();
+    Finding::warn(
+        check,
+        format!("drops packets by default: {}", chains.join(", ")),
+        remedies.join("; "),
+    )
+}
+
 /// Checks that the overlay network can create its device.
 pub fn tun(root: bool) -> Finding {
     let check = "tun";

@@ -3,6 +3,7 @@ use super::{Settings, data_dir, ranges, saved_flags::SavedFlags};
 use crate::print::age;
 use anyhow::Result;
 use clap::Args;
+use sampan_network::dns::IpNet;
 use sampan_node::pressure::{PressureConfig, Thresholds};
 use sampan_server::{enroll::enrolled, snapshot_schedule::SnapshotSchedule};
 use std::{
@@ -72,6 +73,9 @@ pub struct UpArgs {
     /// Port of the node for HTTPS to Ingresses; 0 disables it
     #[arg(long, value_name = "PORT", default_value_t = 443)]
     ingress_https: u16,
+    /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    ingress_trusted_proxies: Vec<IpNet>,
     /// Serve Prometheus metrics of the node at http://ADDRESS/metrics; must be a loopback address
     #[arg(long, value_name = "ADDRESS", value_parser = loopback_address)]
     metrics: Option<SocketAddr>,
@@ -189,6 +193,7 @@ impl UpArgs {
             registry_auth: self.registry_auth,
             rootless: self.rootless || !rustix::process::geteuid().is_root(),
             ingress_ports: (self.ingress_http, self.ingress_https),
+            trusted_proxies: self.ingress_trusted_proxies,
             metrics: self.metrics,
             pressure: PressureConfig {
                 thresholds: self.eviction_hard.unwrap_or_default(),

@@ -24,6 +24,9 @@ use std::{
 /// Time after which a warning says that the node is not ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The same, while the node waits for its network plugins, which a first start may have to compile.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// The server and node agent of this machine.
 pub struct Cluster {
     /// `None` on machines that joined as a node.
@@ -221,26 +224,24 @@ impl Cluster {
             ..rpc::Selection::default()
         };
         let mut watcher = session.watch(selection, 0);
-        let ready = async {
-            loop {
-                match watcher.next().await? {
-                    WatchEvent::Added(node) | WatchEvent::Modified(node) if is_true(&node.value, "Ready") => {
-                        return Ok(());
-                    }
-                    _ => {}
-                }
+        let (begun, mut limit) = (tokio::time::Instant::now(), READY_TIMEOUT);
+        while let Ok(event) = tokio::time::timeout_at(begun + limit, watcher.next()).await {
+            let (WatchEvent::Added(node) | WatchEvent::Modified(node)) = event? else {
+                continue;
+            };
+            if is_true(&node.value, "Ready") {
+                return Ok(());
             }
-        };
-        match tokio::time::timeout(READY_TIMEOUT, ready).await {
-            Ok(result) => result,
-            Err(_) => {
-                terminal::warn(&format!(
-                    "node {} is not ready after {READY_TIMEOUT:?}: see `sampan describe node`",
-                    self.node
-                ));
-                Ok(())
+            let conditions = crate::doc::list(&node.value, "/status/conditions");
+            if conditions.iter().any(|one| one["reason"] == "NetworkPluginNotReady") {
+                limit = NETWORK_TIMEOUT;
             }
         }
+        terminal::warn(&format!(
+            "node {} is not ready after {limit:?}: see `sampan describe node`",
+            self.node
+        ));
+        Ok(())
     }
 
     /// Returns the access to the cluster.
@@ -266,7 +267,7 @@ impl Cluster {
         let address = addresses::of_node_ports(&self.pod_cidr)?;
         Some(format!(
             "this machine reaches Services at their cluster IPs, and node ports at {address} or any other of its \
-             addresses, except 127.0.0.1"
+             addresses, by TCP also at localhost"
         ))
     }
 

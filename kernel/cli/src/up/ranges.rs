@@ -20,6 +20,7 @@ pub fn check(settings: &Settings) -> Result<()> {
     let Some(ranges) = ranges.filter(|_| settings.agent && !settings.rootless) else {
         return Ok(());
     };
+    sampan_network::interfaces::check_service_range(ranges.services).map_err(Error::msg)?;
     if ranges.is_dual() {
         sampan_network::interfaces::has_ipv6().map_err(Error::msg)?;
     }

@@ -3,7 +3,7 @@ use super::{data_dir, saved_flags::SavedFlags};
 use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result};
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_network::IngressAddresses;
+use sampan_network::{IngressAddresses, dns::IpNet};
 use sampan_node::{AgentConfig, pressure::PressureConfig};
 use sampan_sandbox::Compiler;
 use sampan_server::{
@@ -41,6 +41,8 @@ pub struct Settings {
     pub rootless: bool,
     /// Ports of the node for HTTP and HTTPS to Ingresses; 0 disables them.
     pub ingress_ports: (u16, u16),
+    /// Proxies in front of the ingress, which may name the client of a request.
+    pub trusted_proxies: Vec<IpNet>,
     /// Address of the node's Prometheus metrics.
     pub metrics: Option<SocketAddr>,
     pub pressure: PressureConfig,
@@ -79,6 +81,7 @@ impl Settings {
             registry_auth: None,
             rootless: !rustix::process::geteuid().is_root(),
             ingress_ports: (0, 0),
+            trusted_proxies: Vec::new(),
             metrics: None,
             pressure: PressureConfig::default(),
             agent: true,
@@ -145,6 +148,7 @@ impl Settings {
         config.pod_cidr.clone_from(&self.pod_cidr);
         config.ranges = self.ranges.unwrap_or_default();
         config.cgroup.clone_from(&self.cgroup);
+        config.trusted_proxies.clone_from(&self.trusted_proxies);
         config.rootless = self.rootless;
         config.compiler = self.compiler.clone();
         config.pressure = self.pressure.clone();

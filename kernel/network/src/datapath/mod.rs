@@ -42,6 +42,7 @@ mod state;
 pub use error::DatapathError;
 pub use kernel::{ChangeResult, KernelDatapath};
 pub use listeners::Listener;
+pub(crate) use nft::{DroppingChain, dropping_chains};
 pub use pods::PodLink;
 pub use settings::Settings;
 

@@ -2,9 +2,9 @@
 use super::{
     nft::{Expression, Register, Verdict, expression::*},
     registers::{FAMILIES, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},
-    settings::{Settings, interface},
+    settings::{Settings, interface, octets},
 };
-use sampan_sandbox::network::Family;
+use sampan_sandbox::network::{Family, Range};
 
 const ICMP_V6: u8 = 58;
 
@@ -207,8 +207,31 @@ fn is_hairpin(family: Family) -> Vec<Expression> {
     ])
 }
 
+/// Drops packets of pods that conntrack cannot assign to a connection, such as those outside of TCP's window. They would
+/// pass untranslated, and their receiver would answer with a reset that ends the real connection.
+fn drop_invalid(family: Family) -> [Vec<Expression>; 2] {
+    let registers = PacketRegisters(family);
+    let ends = [
+        (registers.load_source(), registers.source()),
+        (registers.load_destination(), registers.destination()),
+    ];
+    ends.map(|(load, address)| {
+        rule([
+            bits(Expression::State(SCRATCH), STATE_INVALID, false),
+            registers.is_family(),
+            vec![
+                load,
+                Expression::In(named("cluster", family), address),
+                Expression::Counter,
+            ],
+            verdict(Verdict::Drop),
+        ])
+    })
+}
+
 pub(super) fn forwarding() -> Vec<Vec<Expression>> {
     let mut rules = vec![answers_pass()];
+    rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
     rules.extend(FAMILIES.map(|family| rule([is_hairpin(family), verdict(Verdict::Accept)])));
     rules.extend(FAMILIES.map(|family| rules_of("rules-out", family)));
     rules.extend(FAMILIES.map(|family| rules_of("rules-in", family)));
@@ -219,8 +242,29 @@ pub(super) fn entering() -> Vec<Vec<Expression>> {
     let mut rules = vec![answers_pass()];
     let of_v6 = PacketRegisters(Family::V6).is_family();
     rules.push(rule([of_v6, neighbours(), verdict(Verdict::Accept)]));
+    rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
     rules.extend(FAMILIES.map(|family| rules_of("rules-out", family)));
     rules
+}
+
+/// Gives connections from outside a source that peers accept: the lowest address of the node's pod range, which no pod
+/// has. It differs from the node's own address there, so that policies can admit the node's proxy and no other client.
+fn entering_overlay(overlay: &[u8], pods: &Range) -> Vec<Expression> {
+    let family = pods.address.family();
+    let registers = PacketRegisters(family);
+    let address = registers.source();
+    let translate = vec![
+        Expression::Meta(Meta::OutputName, Register(8)),
+        Expression::Equal(Register(8), overlay.to_vec()),
+        registers.load_source(),
+        Expression::NotIn(named("own", family), address),
+        Expression::Value(address, octets(pods.address)),
+        Expression::Source {
+            v6: family == Family::V6,
+            address,
+        },
+    ];
+    rule([registers.is_family(), translate])
 }
 
 /// Returns the rules for packets that leave with an address of this node (masquerading).
@@ -233,26 +277,22 @@ pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, Strin
         Expression::SetMark(SCRATCH),
     ];
     let masquerade = || vec![Expression::Masquerade];
-    let mut rules = vec![rule([marked, unmark, masquerade()])];
-    let through = |compare: fn(Register, Vec<u8>) -> Expression, name: Vec<u8>| {
+    let mut rules = Vec::new();
+    if let Some(overlay) = &settings.overlay_interface {
+        let overlay = interface(overlay)?;
+        rules.extend(settings.pod_ranges.iter().map(|pods| entering_overlay(&overlay, pods)));
+    }
+    rules.push(rule([marked, unmark, masquerade()]));
+    let not_through = |name: Vec<u8>| {
         vec![
             Expression::Meta(Meta::OutputName, Register(8)),
-            compare(Register(8), name),
+            Expression::Unequal(Register(8), name),
         ]
     };
     for family in FAMILIES {
         let registers = PacketRegisters(family);
         let translated = bits(Expression::Status(SCRATCH), STATUS_DNAT, false);
         rules.push(rule([translated, is_hairpin(family), masquerade()]));
-        if let Some(overlay) = &settings.overlay_interface {
-            // Peers accept only packets from addresses of this node's pods, or from the node's address among them.
-            let others = vec![
-                registers.load_source(),
-                Expression::NotIn(named("own", family), registers.source()),
-            ];
-            let out = through(Expression::Equal, interface(overlay)?);
-            rules.push(rule([registers.is_family(), out, others, masquerade()]));
-        }
         if settings.masquerade {
             let outward = vec![
                 registers.load_source(),
@@ -261,8 +301,8 @@ pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, Strin
                 Expression::NotIn(named("cluster", family), registers.destination()),
             ];
             let prefix = settings.pod_interface_prefix.as_bytes().to_vec();
-            let no_pod = through(Expression::Unequal, prefix);
-            let no_loopback = through(Expression::Unequal, interface("lo")?);
+            let no_pod = not_through(prefix);
+            let no_loopback = not_through(interface("lo")?);
             rules.push(rule([
                 registers.is_family(),
                 outward,

@@ -1,5 +1,5 @@
 //! Bodies of requests and responses: short texts of the proxy, or streams that are passed on without buffering.
-use super::activity::ActivityTimer;
+use super::{activity::ActivityTimer, h2c::StreamPermit};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
@@ -16,6 +16,7 @@ pub struct Body {
     content: Content,
     /// Records each piece as progress.
     activity: Option<Arc<ActivityTimer>>,
+    _stream: Option<StreamPermit>,
 }
 
 #[derive(Debug)]
@@ -36,6 +37,7 @@ impl Body {
         Body {
             content: Content::Own((!text.is_empty()).then(|| text.into())),
             activity: None,
+            _stream: None,
         }
     }
 
@@ -44,7 +46,13 @@ impl Body {
         Body {
             content: Content::Filtered(body),
             activity: None,
+            _stream: None,
         }
+    }
+
+    /// Keeps a stream of HTTP/2 counted until the body is dropped.
+    pub(super) fn on_stream(self, _stream: Option<StreamPermit>) -> Self {
+        Body { _stream, ..self }
     }
 
     /// Converts the body to the type that filters use.
@@ -57,6 +65,7 @@ impl Body {
         Body {
             content: Content::Passed(incoming),
             activity,
+            _stream: None,
         }
     }
 }

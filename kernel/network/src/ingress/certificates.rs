@@ -43,8 +43,26 @@ pub fn read(pairs: &BTreeMap<Secret, KeyPair>, before: &CertifiedKeys) -> (Certi
     (keys, errors)
 }
 
-/// Selects the current certificate for the requested host name. Without one the handshake fails.
-struct Resolver(Weak<Proxy>);
+/// Selects the current certificate for the requested host name.
+struct Resolver {
+    proxy: Weak<Proxy>,
+    /// For names without a certificate. Clients then report an untrusted certificate, not a failed handshake.
+    fallback: Arc<CertifiedKey>,
+}
+
+/// Returns a self-signed certificate that is valid for no real host.
+fn fallback() -> Result<CertifiedKey, Box<dyn std::error::Error>> {
+    let key = rcgen::KeyPair::generate()?;
+    let mut params = rcgen::CertificateParams::new(["ingress.invalid".to_owned()])?;
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "Sampan ingress fallback certificate");
+    let pair = KeyPair {
+        cert_pem: params.self_signed(&key)?.pem(),
+        key_pem: key.serialize_pem(),
+    };
+    Ok(pair.certified()?)
+}
 
 impl fmt::Debug for Resolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -55,7 +73,8 @@ impl fmt::Debug for Resolver {
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().unwrap_or_default().to_ascii_lowercase();
-        self.0.upgrade()?.certificate(name.trim_end_matches('.'))
+        let own = self.proxy.upgrade()?.certificate(name.trim_end_matches('.'));
+        Some(own.unwrap_or_else(|| self.fallback.clone()))
     }
 }
 
@@ -64,10 +83,15 @@ impl ResolvesServerCert for Resolver {
 /// # Errors
 /// If TLS cannot be set up.
 pub fn server_config(proxy: &Arc<Proxy>) -> Result<Arc<ServerConfig>, rustls::Error> {
+    let fallback = fallback().map_err(|error| rustls::Error::General(error.to_string()))?;
+    let resolver = Resolver {
+        proxy: Arc::downgrade(proxy),
+        fallback: Arc::new(fallback),
+    };
     let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(Resolver(Arc::downgrade(proxy))));
+        .with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

@@ -1,6 +1,6 @@
 //! Responses of the proxy itself: a status and a short explanation.
 use super::body::Body;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{HeaderValue, Response, StatusCode, Uri, header};
 use sampan_sandbox::workload::Failed;
 
 /// Returns a response in plain text. `words` never contains parts of the request.
@@ -11,6 +11,24 @@ pub fn text_response(status: StatusCode, words: &str) -> Response<Body> {
     let plain = HeaderValue::from_static("text/plain; charset=utf-8");
     headers.insert(header::CONTENT_TYPE, plain);
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// Redirects a request to HTTPS. With 308 a client keeps its method and body (RFC 9110, 15.4.9).
+pub fn to_https(host: Option<&str>, port: Option<u16>, uri: &Uri) -> Response<Body> {
+    let port = port
+        .filter(|port| *port != 443)
+        .map(|port| format!(":{port}"))
+        .unwrap_or_default();
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let Some(Ok(location)) = host.map(|host| HeaderValue::try_from(format!("https://{host}{port}{path}"))) else {
+        return text_response(
+            StatusCode::BAD_REQUEST,
+            "this path needs HTTPS, and the request names no host",
+        );
+    };
+    let mut response = text_response(StatusCode::PERMANENT_REDIRECT, "this path needs HTTPS");
+    response.headers_mut().insert(header::LOCATION, location);
     response
 }
 

@@ -99,6 +99,7 @@ fn prepared(request: Request<FilterBody>, context: &RequestContext) -> Request<B
         client.https,
         None,
     );
+    context.forwarded.restore(&mut parts.headers);
     let path = parts.uri.path_and_query().cloned();
     parts.uri = Uri::from(path.unwrap_or(PathAndQuery::from_static("/")));
     Request::from_parts(parts, Body::filtered(body))

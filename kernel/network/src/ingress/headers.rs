@@ -102,6 +102,39 @@ pub fn request(
     set_upgrade(headers, upgrade);
 }
 
+/// The headers with which a trusted proxy in front names the client. Empty for all other senders.
+#[derive(Default)]
+pub struct Forwarded(HeaderMap);
+
+impl Forwarded {
+    pub fn of(headers: &HeaderMap) -> Self {
+        // A proxy does not set the spellings with `_`, and may pass on those of its client.
+        let named = headers
+            .iter()
+            .filter(|(name, _)| says_who(name.as_str()) && !name.as_str().contains('_'));
+        Forwarded(named.map(|(name, value)| (name.clone(), value.clone())).collect())
+    }
+
+    /// Returns whether the client used HTTPS, if the proxy says so. The first of several values is the client's.
+    pub fn is_https(&self) -> Option<bool> {
+        let first = self.0.get(FORWARDED_PROTO)?.to_str().ok()?.split(',').next()?;
+        Some(first.trim().eq_ignore_ascii_case("https"))
+    }
+
+    /// Puts the headers in place of those that [`request`] has set. The proxy's address follows those that it names.
+    pub fn restore(&self, headers: &mut HeaderMap) {
+        if self.0.is_empty() {
+            return;
+        }
+        let hops = self.0.get_all(FORWARDED_FOR).iter().chain(headers.get(FORWARDED_FOR));
+        let hops = hops.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b", "[..]);
+        headers.extend(self.0.clone());
+        if let Ok(hops) = HeaderValue::from_bytes(&hops) {
+            headers.insert(FORWARDED_FOR, hops);
+        }
+    }
+}
+
 /// Returns the host as the client wrote it.
 pub fn host_value(request_target: &RequestTarget) -> Option<HeaderValue> {
     HeaderValue::try_from(request_target.authority.as_ref()?.as_str()).ok()

@@ -15,9 +15,11 @@ mod certificates;
 mod error_response;
 mod filter;
 pub(crate) mod filter_plugins;
+mod h2c;
 mod headers;
 mod listener;
 mod metrics;
+pub mod options;
 mod proxy;
 mod request_target;
 mod routing;
@@ -30,8 +32,10 @@ pub use body::Body;
 pub use certificates::CertificateError;
 pub use error_response::failed_filter;
 pub use filter::{Filters, NoFilters, Onward};
+pub(crate) use listener::bind;
 pub use table::Table;
 
+use ipnet::IpNet;
 use metrics::IngressMetrics;
 use parking_lot::{Mutex, RwLock};
 use proxy::Proxy;
@@ -103,6 +107,8 @@ pub struct IngressConfig {
     pub limits: IngressLimits,
     /// The filters that routes may name.
     pub filters: Arc<dyn Filters>,
+    /// Proxies in front of the ingress, which may name the client of a request.
+    pub trusted_proxies: Vec<IpNet>,
 }
 
 impl IngressConfig {
@@ -114,6 +120,7 @@ impl IngressConfig {
             timeouts: IngressTimeouts::default(),
             limits: IngressLimits::default(),
             filters: Arc::new(NoFilters),
+            trusted_proxies: Vec::new(),
         }
     }
 }
@@ -160,6 +167,8 @@ impl Ingress {
             metrics: IngressMetrics::default(),
             timeouts: config.timeouts,
             filters: config.filters,
+            trusted_proxies: config.trusted_proxies,
+            https_port: config.https.first().map(SocketAddr::port),
             tasks: TaskTracker::new(),
             tunnels: TaskTracker::new(),
             closing: CancellationToken::new(),

@@ -6,7 +6,7 @@ use super::{
     certificates::CertifiedKeys,
     error_response,
     filter::{self, Backends, Filters},
-    headers,
+    headers::{self, Forwarded},
     metrics::{IngressCounter, IngressMetrics},
     request_target::{self, RequestTarget},
     routing::RoutingState,
@@ -16,10 +16,11 @@ use super::{
 };
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
+use ipnet::IpNet;
 use parking_lot::RwLock;
 use rustls::sign::CertifiedKey;
 use sampan_sandbox::ingress::Protocol;
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -30,6 +31,8 @@ pub struct Proxy {
     pub metrics: IngressMetrics,
     pub timeouts: IngressTimeouts,
     pub filters: Arc<dyn Filters>,
+    pub trusted_proxies: Vec<IpNet>,
+    pub https_port: Option<u16>,
     /// Tasks of connections.
     pub tasks: TaskTracker,
     /// Tasks of upgraded connections.
@@ -53,6 +56,9 @@ pub struct ClientInfo {
 pub struct RequestContext {
     pub request_target: RequestTarget,
     pub client: ClientInfo,
+    pub forwarded: Forwarded,
+    /// Limit of the wait for the response.
+    timeout: Duration,
     upgrade: Option<HeaderValue>,
     /// Progress of the request's body.
     activity: Arc<ActivityTimer>,
@@ -87,7 +93,21 @@ impl Proxy {
             self.metrics.count(IngressCounter::NoRoute);
             return error_response::no_route();
         };
+        let forwarded = self.forwarded(&request, &client);
+        if found.options.redirects && !forwarded.is_https().unwrap_or(client.https) {
+            let authority = request_target.authority.as_ref();
+            // A client that names no port may come through a load balancer, which has the usual ports.
+            let port = authority
+                .and_then(|authority| authority.port_u16())
+                .and(self.https_port);
+            return error_response::to_https(authority.map(|authority| authority.host()), port, request.uri());
+        }
+        if let Some(timeout) = found.options.timeout {
+            client.activity.outlast(timeout);
+        }
         let context = RequestContext {
+            forwarded,
+            timeout: found.options.timeout.unwrap_or(self.timeouts.answer),
             request_target,
             client,
             upgrade: headers::upgrade(request.headers(), request.version()),
@@ -111,6 +131,15 @@ impl Proxy {
         match self.forward(&routing, found.pool, request, &context).await {
             Ok(response) => self.finish_response(response, &context, ours),
             Err(response) => response,
+        }
+    }
+
+    fn forwarded(&self, request: &Request<Incoming>, client: &ClientInfo) -> Forwarded {
+        let address = client.address.to_canonical();
+        if self.trusted_proxies.iter().any(|range| range.contains(&address)) {
+            Forwarded::of(request.headers())
+        } else {
+            Forwarded::default()
         }
     }
 
@@ -153,7 +182,7 @@ impl Proxy {
             }
             context.address(&mut request, backend.protocol, backend.address);
             let answered = backend.send(request, &self.timeouts);
-            let Some(result) = context.activity.within(self.timeouts.answer, answered).await else {
+            let Some(result) = context.activity.within(context.timeout, answered).await else {
                 self.metrics.count(IngressCounter::Late);
                 tracing::debug!(pool = name(), backend = %backend.address, "a backend did not answer in time");
                 return Err(error_response::late());
@@ -196,12 +225,13 @@ impl Proxy {
             tunnel::spawn(self, ours, theirs, context.client.activity.clone());
         }
         let (mut parts, incoming) = response.into_parts();
+        let stream = parts.extensions.remove();
         parts.extensions.clear();
         headers::response(&mut parts.headers, to.as_ref());
         let body = if upgraded {
             Body::empty()
         } else {
-            Body::passed(incoming, None)
+            Body::passed(incoming, None).on_stream(stream)
         };
         Response::from_parts(parts, body)
     }
@@ -219,6 +249,7 @@ impl RequestContext {
             self.client.https,
             self.upgrade.as_ref(),
         );
+        self.forwarded.restore(&mut parts.headers);
         let path = match found.rewritten(parts.uri.path()) {
             Some(path) => {
                 let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();

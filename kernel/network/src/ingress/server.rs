@@ -1,6 +1,6 @@
 //! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
-use super::{Filters, Ingress, IngressConfig, IngressError, Table};
-use crate::{NodeAddress, listening::Part};
+use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions};
+use crate::{NetworkConfig, NodeAddress, listening::Part};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
@@ -55,7 +55,8 @@ impl IngressAddresses {
 pub struct IngressServer {
     places: IngressAddresses,
     node_address: NodeAddress,
-    filters: Arc<dyn Filters>,
+    /// The configuration without addresses.
+    config: IngressConfig,
     runtime: Handle,
     ingress: Arc<Mutex<Option<Ingress>>>,
     /// The Secrets that the table names.
@@ -69,16 +70,20 @@ pub struct IngressServer {
 impl IngressServer {
     /// Creates a closed ingress. Must be called within a tokio runtime.
     pub fn new(
-        places: &IngressAddresses,
+        config: &NetworkConfig,
         node_address: &NodeAddress,
         plane: &ControlPlane,
         filters: Arc<dyn Filters>,
     ) -> Self {
         let (secrets, wanted) = watch::channel(BTreeSet::new());
         let ingress_server = IngressServer {
-            places: places.clone(),
+            places: config.ingress.clone(),
             node_address: node_address.clone(),
-            filters,
+            config: IngressConfig {
+                filters,
+                trusted_proxies: config.trusted_proxies.clone(),
+                ..IngressConfig::new(Vec::new(), Vec::new())
+            },
             runtime: Handle::current(),
             ingress: Arc::default(),
             secrets,
@@ -91,7 +96,7 @@ impl IngressServer {
     }
 
     /// Sets the routing table, and opens the ingress if needed. If it cannot be opened, the next call tries again.
-    pub fn set(&mut self, routing: &Routing) {
+    pub fn set(&mut self, routing: &Routing, options: &IngressOptions) {
         let open = self.ingress.lock().is_some();
         if !open && (routing.count(InTable::Hosts) == 0 || self.end.is_cancelled()) {
             return;
@@ -100,7 +105,7 @@ impl IngressServer {
             self.open();
         }
         if let Some(ingress) = &*self.ingress.lock() {
-            let table = Table::of(routing);
+            let table = Table::with_options(routing, options);
             let secrets: BTreeSet<Secret> = table.secrets().cloned().collect();
             ingress.set_table(Arc::new(table));
             self.secrets.send_if_modified(|known| {
@@ -163,7 +168,7 @@ impl IngressServer {
     fn open(&mut self) {
         let _runtime = self.runtime.enter();
         let all = self.places.with_both_families(&self.node_address.all());
-        match start(&self.places, &all, &self.filters) {
+        match start(&self.places, &all, &self.config) {
             Ok(ingress) => {
                 tracing::info!(http = ?ingress.http_addresses(), https = ?ingress.https_addresses(), "the ingress is open");
                 self.told = None;
@@ -184,11 +189,13 @@ impl IngressServer {
 
 /// Listens on all addresses, or on `few` of them if that fails, so that a problem with one family does not affect the
 /// other.
-fn start(few: &IngressAddresses, all: &IngressAddresses, filters: &Arc<dyn Filters>) -> Result<Ingress, IngressError> {
+fn start(few: &IngressAddresses, all: &IngressAddresses, config: &IngressConfig) -> Result<Ingress, IngressError> {
     let at = |places: &IngressAddresses| {
-        let mut config = IngressConfig::new(places.http.clone(), places.https.clone());
-        config.filters = filters.clone();
-        Ingress::start(config)
+        Ingress::start(IngressConfig {
+            http: places.http.clone(),
+            https: places.https.clone(),
+            ..config.clone()
+        })
     };
     at(all).or_else(|error| {
         if all == few {

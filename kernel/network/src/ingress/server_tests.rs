@@ -1,6 +1,5 @@
 //! Tests of opening and closing the ingress.
 use super::*;
-use crate::ingress::NoFilters;
 use sampan_sandbox::ingress::{Backend, Entry, HostName, Pool, VirtualHost};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -14,18 +13,18 @@ async fn where_one_family_cannot_be_had_the_other_is_served() {
         http: texts.iter().map(|text| text.parse().unwrap()).collect(),
         https: Vec::new(),
     };
-    let filters: Arc<dyn Filters> = Arc::new(NoFilters);
+    let config = IngressConfig::new(Vec::new(), Vec::new());
     // This machine does not have the address.
     let (few, all) = (places(&["127.0.0.1:0"]), places(&["127.0.0.1:0", "[2001:db8::1]:0"]));
-    let ingress = start(&few, &all, &filters).unwrap();
+    let ingress = start(&few, &all, &config).unwrap();
     assert_eq!(ingress.http_addresses().len(), 1);
     assert!(ingress.http_addresses()[0].is_ipv4());
     let taken = IngressAddresses {
         http: ingress.http_addresses().to_vec(),
         https: Vec::new(),
     };
-    assert!(start(&taken, &all, &filters).is_err());
-    let error = start(&taken, &taken, &filters).err().unwrap().to_string();
+    assert!(start(&taken, &all, &config).is_err());
+    let error = start(&taken, &taken, &config).err().unwrap().to_string();
     assert!(error.contains("cannot listen on 127.0.0.1"), "{error}");
     ingress.shutdown().await;
 }
@@ -40,7 +39,7 @@ async fn shutdown_waits_for_current_requests() {
             https: Vec::new(),
         },
         node_address: NodeAddress::new(to.ip(), to.ip(), false, None),
-        filters: Arc::new(NoFilters),
+        config: IngressConfig::new(Vec::new(), Vec::new()),
         runtime: Handle::current(),
         ingress: Arc::default(),
         secrets: watch::channel(BTreeSet::new()).0,
@@ -62,14 +61,14 @@ async fn shutdown_waits_for_current_requests() {
         otherwise: Some("web".to_owned()),
     };
     let routing = Routing::with([Entry::Pool(pool), Entry::Host(host)]);
-    server.set(&routing);
+    server.set(&routing, &IngressOptions::default());
     let at = server.ingress.lock().as_ref().unwrap().http_addresses()[0];
     let mut client = TcpStream::connect(at).await.unwrap();
     client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
     let (mut request, _) = backend.accept().await.unwrap();
     let (done, mut closed) = oneshot::channel();
     server.shutdown(done);
-    server.set(&routing);
+    server.set(&routing, &IngressOptions::default());
     assert!(server.ingress.lock().is_none(), "it does not open again");
     // Once it refuses connections, the shutdown has begun.
     while TcpStream::connect(at).await.is_ok() {

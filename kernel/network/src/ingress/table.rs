@@ -1,4 +1,5 @@
 //! The routing table, converted for fast matching of requests. It is equivalent to the plugins' entries.
+use super::options::{IngressOptions, RouteKey, RouteOptions, route_key};
 use sampan_sandbox::ingress::{
     Backend, Certificate, Entry, HostName, Path, Pool, Protocol, Routing, Secret, VirtualHost,
 };
@@ -32,7 +33,7 @@ struct HostRoutes {
     prefixes: HashMap<String, usize>,
     longest: usize,
     routes: Vec<RouteTarget>,
-    otherwise: Option<usize>,
+    otherwise: Option<(usize, RouteOptions)>,
 }
 
 #[derive(Debug)]
@@ -40,6 +41,7 @@ struct RouteTarget {
     pool: usize,
     rewrite: Option<String>,
     filter: Option<String>,
+    options: RouteOptions,
 }
 
 /// The route of a request.
@@ -48,6 +50,7 @@ pub struct RouteMatch<'a> {
     /// Index of the pool.
     pub pool: usize,
     pub filter: Option<&'a str>,
+    pub options: RouteOptions,
     rewrite: Option<&'a str>,
     /// Length of the matched part of the path, in bytes.
     matched: usize,
@@ -56,6 +59,13 @@ pub struct RouteMatch<'a> {
 impl Table {
     /// Converts the entries of plugins.
     pub fn of(routing: &Routing) -> Self {
+        Table::with_options(routing, &IngressOptions::default())
+    }
+
+    /// Like [`Table::of`], with the options of Ingresses.
+    pub fn with_options(routing: &Routing, options: &IngressOptions) -> Self {
+        let by_route = options.by_route();
+        let options = |route: RouteKey| by_route.get(&route).copied().unwrap_or_default();
         let mut table = Table::default();
         let mut numbers = HashMap::new();
         for entry in routing.entries() {
@@ -68,7 +78,7 @@ impl Table {
             match entry {
                 Entry::Pool(_) => {}
                 Entry::Host(host) => {
-                    let site = HostRoutes::of(host, &numbers);
+                    let site = HostRoutes::of(host, &numbers, options);
                     match &host.host {
                         HostName::Exact(name) => drop(table.exact.insert(name.clone(), site)),
                         HostName::Wildcard(name) => drop(table.wildcard.insert(name.clone(), site)),
@@ -96,10 +106,11 @@ impl Table {
             exact.into_iter().chain(wildcard).chain(&self.any)
         };
         let otherwise = || {
-            let pool = sites().find_map(|site| site.otherwise)?;
+            let (pool, options) = sites().find_map(|site| site.otherwise)?;
             Some(RouteMatch {
                 pool,
                 filter: None,
+                options,
                 rewrite: None,
                 matched: 0,
             })
@@ -137,7 +148,7 @@ fn place(pool: &Pool) -> BackendPool {
 }
 
 impl HostRoutes {
-    fn of(host: &VirtualHost, pools: &HashMap<&str, usize>) -> Self {
+    fn of(host: &VirtualHost, pools: &HashMap<&str, usize>, options: impl Fn(RouteKey) -> RouteOptions) -> Self {
         let mut site = HostRoutes::default();
         for route in &host.routes {
             // The check of plans ensures that the pool exists.
@@ -159,10 +170,12 @@ impl HostRoutes {
                 pool: *pool,
                 rewrite: route.rewrite.clone(),
                 filter: route.filter.clone(),
+                options: options(route_key(&host.host, &route.path)),
             });
         }
         let otherwise = host.otherwise.as_ref();
-        site.otherwise = otherwise.and_then(|pool| pools.get(pool.as_str()).copied());
+        site.otherwise =
+            otherwise.and_then(|pool| Some((*pools.get(pool.as_str())?, options((host.host.clone(), None)))));
         site
     }
 
@@ -182,6 +195,7 @@ impl HostRoutes {
         Some(RouteMatch {
             pool: target.pool,
             filter: target.filter.as_deref(),
+            options: target.options,
             rewrite: target.rewrite.as_deref(),
             matched,
         })

@@ -1,11 +1,8 @@
 //! The connections to one backend, which are reused, and whether it was reachable recently.
-use super::{IngressTimeouts, body::Body};
+use super::{IngressTimeouts, body::Body, h2c};
 use http::{Request, Response};
-use hyper::{
-    body::Incoming,
-    client::conn::{http1, http2},
-};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::{body::Incoming, client::conn::http1};
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use sampan_sandbox::ingress::Protocol;
 use std::{
@@ -26,12 +23,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time for which an unreachable backend is avoided, if there are others.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Interval and timeout of pings on HTTP/2 connections.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Maximum size of the head of a response, in bytes, and maximum number of its headers.
-const MAX_HEAD_SIZE: usize = 64 << 10;
+pub const MAX_HEAD_SIZE: usize = 64 << 10;
 const MAX_HEADERS: usize = 256;
 
 /// A backend and its protocol.
@@ -39,8 +32,7 @@ pub struct Upstream {
     pub address: SocketAddr,
     pub protocol: Protocol,
     idle: Mutex<Vec<(http1::SendRequest<Body>, Instant)>>,
-    /// All HTTP/2 requests share this connection. It is locked while it is opened.
-    shared: tokio::sync::Mutex<Option<http2::SendRequest<Body>>>,
+    h2c: h2c::Connections,
     failed: Mutex<Option<Instant>>,
 }
 
@@ -58,7 +50,7 @@ impl Upstream {
             address,
             protocol,
             idle: Mutex::default(),
-            shared: tokio::sync::Mutex::default(),
+            h2c: h2c::Connections::default(),
             failed: Mutex::default(),
         })
     }
@@ -140,39 +132,22 @@ impl Upstream {
         request: Request<Body>,
         timeouts: &IngressTimeouts,
     ) -> Result<Response<Incoming>, UpstreamError> {
-        let mut sender = match self.shared(timeouts).await {
-            Ok(sender) => sender,
+        let (mut sender, permit) = match self.h2c.stream(self.connect(timeouts)).await {
+            Ok(stream) => stream,
             Err(error) => return Err(UpstreamError::Unsent(request.into(), error.to_string())),
         };
         if let Err(error) = sender.ready().await {
             return Err(UpstreamError::Unsent(request.into(), error.to_string()));
         }
-        sender
+        let mut response = sender
             .try_send_request(request)
             .await
             .map_err(|mut error| match error.take_message() {
                 Some(request) => UpstreamError::Unsent(request.into(), error.error().to_string()),
                 None => UpstreamError::Sent(error.into_error()),
-            })
-    }
-
-    async fn shared(&self, timeouts: &IngressTimeouts) -> io::Result<http2::SendRequest<Body>> {
-        let mut shared = self.shared.lock().await;
-        if let Some(sender) = shared.as_ref().filter(|sender| !sender.is_closed()) {
-            return Ok(sender.clone());
-        }
-        let stream = self.connect(timeouts).await?;
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder
-            .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .max_header_list_size(MAX_HEAD_SIZE as u32);
-        let handshake = builder.handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = handshake.map_err(io::Error::other)?;
-        tokio::spawn(connection);
-        *shared = Some(sender.clone());
-        Ok(sender)
+            })?;
+        response.extensions_mut().insert(permit);
+        Ok(response)
     }
 
     async fn connect(&self, timeouts: &IngressTimeouts) -> io::Result<TcpStream> {
@@ -204,6 +179,7 @@ impl Upstream {
 
     /// Closes connections that were unused for too long.
     pub fn sweep(&self) {
+        self.h2c.sweep(IDLE_TIMEOUT);
         self.idle
             .lock()
             .retain(|(sender, since)| since.elapsed() < IDLE_TIMEOUT && sender.is_ready());

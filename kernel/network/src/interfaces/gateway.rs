@@ -8,6 +8,10 @@ use super::{
 use sampan_api::dual_stack::DualStackRange;
 use std::{fs, io, net::IpAddr};
 
+/// Packets that may wait for the overlay's thread. A TUN device drops what exceeds its queue, and its default of 500
+/// holds 6 ms of unjoined packets at 1 Gb/s: less than a busy machine may keep a thread waiting.
+const QUEUE_LENGTH: u32 = 4096;
+
 /// The interface that leads to other nodes.
 #[derive(Clone, Debug)]
 pub struct Gateway {
@@ -30,6 +34,8 @@ impl Gateway {
         let mut node = Netlink::open().context("open a netlink socket")?;
         let index = node.index_of(&self.interface).context("find the overlay's interface")?;
         node.set_mtu(index, self.mtu).context("set the overlay's MTU")?;
+        node.set_queue_length(index, QUEUE_LENGTH)
+            .context("set the overlay's queue length")?;
         if self.range.ranges().is_dual() {
             ipv6::enable(&self.interface).context("enable IPv6 on the overlay's interface")?;
         }

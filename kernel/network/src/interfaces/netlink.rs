@@ -171,6 +171,23 @@ impl Netlink {
         self.request(RouteNetlinkMessage::SetLink(link), 0)
     }
 
+    /// Sets the number of packets that may wait to be sent.
+    pub(crate) fn set_queue_length(&mut self, index: u32, packets: u32) -> io::Result<()> {
+        let mut link = LinkMessage::default();
+        link.header.index = index;
+        link.attributes.push(LinkAttribute::TxQueueLen(packets));
+        self.request(RouteNetlinkMessage::SetLink(link), 0)
+    }
+
+    /// Returns the number of packets that an interface has dropped instead of sending them.
+    pub(crate) fn dropped_by(&mut self, name: &str) -> io::Result<u64> {
+        let dropped = |attribute| match attribute {
+            LinkAttribute::Stats64(counters) => Some(counters.tx_dropped),
+            _ => None,
+        };
+        Ok(self.link(name)?.attributes.into_iter().find_map(dropped).unwrap_or(0))
+    }
+
     pub(crate) fn set_alias(&mut self, index: u32, alias: &str) -> io::Result<()> {
         let mut link = LinkMessage::default();
         link.header.index = index;
@@ -254,7 +271,7 @@ fn family(of: IpAddr) -> AddressFamily {
 }
 
 /// Returns the prefix length of a single address.
-fn whole(address: IpAddr) -> u8 {
+pub(super) fn whole(address: IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 

@@ -1,6 +1,9 @@
 //! Checks that the cluster's ranges do not overlap with the machine's own networks: an address in both could be reached
 //! in only one of them.
-use super::{address::PodCidr, netlink::Netlink};
+use super::{
+    address::PodCidr,
+    netlink::{Netlink, whole},
+};
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -14,12 +17,32 @@ use sampan_api::{
 };
 use std::{io, net::IpAddr};
 
-/// Checks this node's pod ranges against the machine's own networks, and warns if those of Services overlap. Blocks for
-/// microseconds.
+/// Checks that the machine has no address in the ranges of Services: the datapath would refuse all connections to it.
+///
+/// # Errors
+/// Which address it has, and what to do. If the kernel does not list the addresses, the check passes.
+pub fn check_service_range(services: DualStackRange) -> Result<(), String> {
+    for (_, address) in networks().unwrap_or_default() {
+        if let Some(range) = services
+            .iter()
+            .find(|range| ranges::overlap(*range, (address, whole(address))))
+        {
+            return Err(format!(
+                "this machine's address {address} is within {}, the range of Services, so it could not be reached: \
+                 create the cluster with another --service-cidr, or change the address",
+                ranges::text(range)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the ranges of this node's pods and of Services against the machine's own networks. Blocks for microseconds.
 ///
 /// # Errors
 /// Which network overlaps, and what to do. If the kernel does not list the networks, the check passes.
 pub fn check_overlap(range: PodCidr, services: DualStackRange) -> Result<(), String> {
+    check_service_range(services)?;
     let networks = match networks() {
         Ok(networks) => networks,
         Err(error) => {
@@ -49,16 +72,17 @@ pub fn check_overlap(range: PodCidr, services: DualStackRange) -> Result<(), Str
 /// A network of this machine, and the machine's address in it.
 type HostNetworkRange = (Range, IpAddr);
 
-/// Returns a network and a range that overlap.
+/// Returns a network and a range that overlap. Networks of a single address are left out, since pods' interfaces have
+/// them.
 fn clash(networks: &[HostNetworkRange], ranges: DualStackRange) -> Option<(&HostNetworkRange, Range)> {
     let mut pairs = networks
         .iter()
+        .filter(|((_, prefix), address)| *prefix < whole(*address))
         .flat_map(|own| ranges.iter().map(move |range| (own, range)));
     pairs.find(|((own, _), range)| ranges::overlap(*own, *range))
 }
 
-/// Returns the networks of the machine's interfaces. Networks of a single address are left out, since pods' interfaces
-/// have them.
+/// Returns the networks of the machine's interfaces.
 fn networks() -> io::Result<Vec<HostNetworkRange>> {
     let mut netlink = Netlink::open()?;
     let mut found = Vec::new();
@@ -83,12 +107,9 @@ fn network(message: &AddressMessage) -> Option<HostNetworkRange> {
         }
         _ => None,
     })?;
-    let (whole, of_link) = match address {
-        IpAddr::V4(_) => (32, false),
-        IpAddr::V6(address) => (128, address.is_unicast_link_local()),
-    };
+    let of_link = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
     let base = ranges::base((address, prefix));
-    (prefix < whole && !of_link && !address.is_loopback()).then_some(((base, prefix), address))
+    (!of_link && !address.is_loopback()).then_some(((base, prefix), address))
 }
 
 #[cfg(test)]
@@ -130,6 +151,12 @@ mod tests {
             for apart in ["10.42.1.0/24", "10.42.32.0/24"] {
                 check_overlap(apart).unwrap();
             }
+            netlink.add_address(lo, Ipv4Addr::new(10, 100, 0, 7).into()).unwrap();
+            let refused = check_overlap("10.42.1.0/24").unwrap_err();
+            assert!(
+                refused.contains("10.100.0.7 is within 10.96.0.0/12") && refused.contains("--service-cidr"),
+                "{refused}"
+            );
         };
         std::thread::spawn(in_namespace).join().unwrap();
     }

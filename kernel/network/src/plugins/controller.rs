@@ -14,9 +14,10 @@ use super::{
 };
 use crate::{
     host_network::{HostNetwork, LocalPod},
-    host_ports,
-    ingress::{filter_plugins::FilterPlugins, server::IngressServer},
+    host_ports::{self, HostPortConflicts},
+    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, server::IngressServer},
     metrics::{self, NetworkMetrics},
+    node_ports::{HealthChecks, LoopbackPorts},
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
 };
 use sampan_api::{Key, plugin};
@@ -106,11 +107,15 @@ pub struct NetworkController {
     pub ingresses: Slots<IngressPlugin>,
     pub ipam: Arc<Ipam>,
     pub ingress_server: IngressServer,
+    pub ingress_options: IngressOptions,
     pub filter_plugins: FilterPlugins,
     /// The ingress must be given the routing table again, even if nothing has changed.
     pub resuming: bool,
     /// The frontends of host ports, which no plugin decides about.
     pub host_ports: Datapath,
+    pub host_port_conflicts: HostPortConflicts,
+    pub loopback_ports: LoopbackPorts,
+    pub health_checks: HealthChecks,
     pub informers: Informers,
     pub host_network: HostNetwork,
     pub peers: Peers,
@@ -181,6 +186,8 @@ impl NetworkController {
                     self.slots.update(&change);
                     self.ingresses.update(&change);
                     self.filter_plugins.update(&change);
+                    self.health_checks.update(&change);
+                    self.resuming |= self.ingress_options.update(&change);
                 }
             }
             ControllerEvent::Loaded { name, make, result } => {
@@ -202,7 +209,7 @@ impl NetworkController {
             ControllerEvent::Trace { packet, at, answer } => drop(answer.send(self.trace(packet, &at))),
             ControllerEvent::Inspection(look) => self.looks.push(look),
             ControllerEvent::Metrics(asks) => drop(asks.send(self.metrics())),
-            ControllerEvent::Peers(asks) => drop(asks.send(self.host_network.peers())),
+            ControllerEvent::Peers(asks) => drop(asks.send(self.host_network.peers_with_device_drops())),
             ControllerEvent::Moved(address) => {
                 self.host_network.moved(address);
                 self.ingress_server.moved(address);
@@ -269,6 +276,8 @@ impl NetworkController {
         onward.extend(more);
         failures.extend(failed);
         failures.iter().for_each(|failure| self.failed(failure));
+        self.health_checks.reconcile(&self.objects);
+        self.loopback_ports.apply(&ops);
         let host_ports = host_ports::datapath(self.host_network.pods());
         ops.extend(self.host_ports.changes_to(&host_ports));
         self.host_ports = host_ports;
@@ -276,9 +285,10 @@ impl NetworkController {
             self.persister.changed();
         }
         if !onward.is_empty() || self.ingress_server.has_failed() || std::mem::take(&mut self.resuming) {
-            self.ingress_server
-                .set(&Routing::sum(self.ingresses.sums().map(|(_, routing)| routing)));
+            let routing = Routing::sum(self.ingresses.sums().map(|(_, routing)| routing));
+            self.ingress_server.set(&routing, &self.ingress_options);
         }
+        self.host_port_conflicts.report(self.host_network.pods());
         ops
     }
 

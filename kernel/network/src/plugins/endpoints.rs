@@ -89,7 +89,7 @@ impl ReadyPods {
 
 /// Returns whether new connections are meant for an endpoint. A terminating one may still be called ready: that of a
 /// Service that publishes addresses which are not ready.
-fn is_ready(endpoint: &Endpoint) -> bool {
+pub fn is_ready(endpoint: &Endpoint) -> bool {
     let conditions = endpoint.conditions.as_ref();
     conditions.is_none_or(|conditions| conditions.ready != Some(false) && conditions.terminating != Some(true))
 }

@@ -8,7 +8,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use sampan_network::ingress::{Ingress, IngressConfig, IngressTimeouts, Table};
+use sampan_network::ingress::{Ingress, IngressConfig, IngressTimeouts, Table, options::IngressOptions};
 use sampan_sandbox::ingress::{
     Backend as Entry, Certificate, Entry as TableEntry, HostName, Path, Pool, Protocol, Route, Routing, Secret,
     VirtualHost,
@@ -235,6 +235,10 @@ impl TableBuilder {
             secret: secret(of),
         }));
         self
+    }
+
+    pub fn with_options(self, options: &IngressOptions) -> Table {
+        Table::with_options(&Routing::with(self.0), options)
     }
 
     pub fn done(self) -> Table {

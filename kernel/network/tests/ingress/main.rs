@@ -4,7 +4,9 @@
 mod backends;
 mod fixtures;
 mod hostile;
+mod options;
 mod reloads;
 mod routing;
 mod secure;
+mod streams;
 mod upgrades;

@@ -89,12 +89,24 @@ async fn the_certificate_is_that_of_the_name() {
         get(&ingress, "one.shop.example", &wild).await.is_err(),
         "the exact one comes first"
     );
-    // Without a certificate for the name, the handshake fails. No other certificate is used.
+    // Without a certificate for the name, the client gets the fallback, and no other host's.
     for name in ["shop.other", "a.b.shop.example", "example"] {
         let error = get(&ingress, name, &shop).await.unwrap_err();
-        assert!(error.contains("alert"), "{name}: {error}");
+        assert!(error.contains("UnknownIssuer"), "{name}: {error}");
     }
     assert!(figure(&ingress, "sampan_ingress_handshake_failures_total") >= 4);
+    let unchecked = TlsConnector::from(Arc::new(sampan_tls::unverified(&[]).unwrap()));
+    let stream = TcpStream::connect(ingress.https_addresses()[0]).await.unwrap();
+    let stream = unchecked.connect("example".try_into().unwrap(), stream).await.unwrap();
+    assert_eq!(
+        TestClient::over(stream, false)
+            .await
+            .get("example", "/")
+            .await
+            .unwrap()
+            .0,
+        200
+    );
     // A default certificate is used for all other names.
     let table = TableBuilder::default().certificate("", "shop").done();
     ingress.set_table(Arc::new(table));

@@ -6,7 +6,7 @@ use crate::{
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1 as core;
-use sampan_network::{HostPort, dns, interfaces, listening};
+use sampan_network::{dns, interfaces};
 use sampan_shim::{PodSpec, Request};
 use std::{fs, io, net::Ipv4Addr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
@@ -79,7 +79,6 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         veth.connect(namespace).await.map_err(|error| error.to_string())?;
         if let Some(network) = &node.network {
             let pod = node.local_pod(desired, addresses);
-            pod.host_ports.iter().for_each(|port| report_conflict(node, uid, port));
             network.pod_up(pod).await;
         }
         Ok(())
@@ -95,25 +94,6 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         link: link.0,
     });
     Ok(addresses.texts())
-}
-
-/// Emits an event if the node itself uses a host port, since connections to it do not reach the pod.
-fn report_conflict(node: &Node, uid: &str, port: &HostPort) {
-    let (number, protocol) = (port.number, port.protocol);
-    if let Some(part) = node.node_address.listening.part_at(port.address, number, protocol) {
-        let protocol = listening::word(protocol);
-        node.report(
-            uid,
-            Report::Note {
-                container: None,
-                warning: true,
-                reason: "HostPortConflict",
-                message: format!(
-                    "hostPort {number}/{protocol} does not reach the pod, because the node's {part} uses it: choose another port"
-                ),
-            },
-        );
-    }
 }
 
 /// Connects to the pod's shim, and forwards its events to the pod controller.

@@ -23,6 +23,8 @@ pub struct NodeInfo {
     pub status: Value,
     /// Why pods have no network, or only part of it. Empty if it is complete.
     pub lacking: String,
+    /// Whether the network plugins have configured the node. None without root.
+    network_established: Option<watch::Receiver<bool>>,
     /// CPU in milli-CPUs, and memory in bytes.
     pub milli_cpu: u64,
     pub memory: u64,
@@ -92,6 +94,7 @@ impl NodeInfo {
             pod_cidr,
             status,
             lacking: network.map(|network| network.problems().join("; ")).unwrap_or_default(),
+            network_established: network.map(PreparedNetwork::established),
             milli_cpu: cpus * 1000,
             memory,
             pressure: watch::Sender::new(Conditions::new(sampan_client::unix_millis())),
@@ -132,7 +135,12 @@ impl NodeInfo {
                 "" => condition("NetworkUnavailable", false, "NetworkIsUp", "pods have their network"),
                 lacking => condition("NetworkUnavailable", true, "NetworkIsLacking", lacking),
             },
-            condition("Ready", true, "KubeletReady", "the agent is ready"),
+            if self.network_established.as_ref().is_none_or(|is| *is.borrow()) {
+                condition("Ready", true, "KubeletReady", "the agent is ready")
+            } else {
+                let message = "the network plugins have not configured the node yet: see `sampan plugin list`";
+                condition("Ready", false, "NetworkPluginNotReady", message)
+            },
         ]);
         status
     }
@@ -241,8 +249,13 @@ pub async fn keep_registered(
     }
 }
 
-/// Registers the node again if its object is deleted or marked as not ready.
+/// Registers the node again if its object is deleted or marked as not ready, as it is until its network is ready.
 async fn stay_ready(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Result<(), ApiError> {
+    if let Some(mut established) = identity.network_established.clone()
+        && established.wait_for(|is| *is).await.is_err()
+    {
+        return Err(ApiError::internal("the node's network has stopped"));
+    }
     let (changes, mut seen) = mpsc::channel(8);
     let selection = rpc::Selection {
         resource: "nodes".to_owned(),

@@ -93,6 +93,11 @@ pub(in crate::datapath) enum Expression {
         address: Register,
         port: Register,
     },
+    /// Translates the source to an address (4 or 16 bytes).
+    Source {
+        v6: bool,
+        address: Register,
+    },
     Masquerade,
     RejectReset,
     RejectUnreachable,
@@ -113,6 +118,7 @@ pub(in crate::datapath) enum Expression {
 
 /// An address of this machine, as the kernel calls it (`RTN_LOCAL`).
 pub(in crate::datapath) const LOCAL: u32 = 2;
+pub(in crate::datapath) const STATE_INVALID: u32 = 1;
 pub(in crate::datapath) const STATE_ESTABLISHED: u32 = 2;
 pub(in crate::datapath) const STATE_RELATED: u32 = 4;
 pub(in crate::datapath) const STATE_NEW: u32 = 8;
@@ -144,7 +150,7 @@ impl Expression {
             Bits(..) => "bitwise",
             In(..) | NotIn(..) | Map(..) | VerdictMap(..) => "lookup",
             Random(..) => "numgen",
-            Destination { .. } => "nat",
+            Destination { .. } | Source { .. } => "nat",
             Masquerade => "masq",
             RejectReset | RejectUnreachable => "reject",
             Note { .. } | Forget { .. } => "dynset",
@@ -262,6 +268,12 @@ impl Expression {
                 bytes.u32(2, if *v6 { 10 } else { 2 });
                 bytes.u32(3, address.number());
                 bytes.u32(5, port.number());
+            }
+            Expression::Source { v6, address } => {
+                bytes.u32(1, 0);
+                bytes.u32(2, if *v6 { 10 } else { 2 });
+                bytes.u32(3, address.number());
+                bytes.u32(7, RANDOM_FULLY);
             }
             Expression::Masquerade => bytes.u32(1, RANDOM_FULLY),
             Expression::RejectReset => bytes.u32(1, 1),

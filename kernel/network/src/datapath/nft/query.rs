@@ -7,8 +7,8 @@ use super::{
 use std::{collections::HashMap, io};
 
 const GET_TABLE: u16 = 1;
-const GET_CHAIN: u16 = 4;
-const GET_RULE: u16 = 7;
+pub(super) const GET_CHAIN: u16 = 4;
+pub(super) const GET_RULE: u16 = 7;
 const GET_ELEMENTS: u16 = 13;
 const GET_GENERATION: u16 = 16;
 
@@ -176,7 +176,7 @@ fn finish(received: &Received<'_>) -> Option<io::Result<()>> {
     }
 }
 
-fn number(bytes: &[u8], kind: u16) -> Option<u32> {
+pub(super) fn number(bytes: &[u8], kind: u16) -> Option<u32> {
     Some(u32::from_be_bytes(attribute(bytes, kind)?.try_into().ok()?))
 }
 

@@ -1,0 +1,136 @@
+//! Firewalls of the host that drop packets by default, as those of Docker, ufw and firewalld do: pods would reach
+//! neither each other nor their DNS.
+//!
+//! Programs share the table `filter` of iptables, so the node adds rules for its own interfaces there. They come after
+//! the administrator's rules and overrule only the default. Every other table has one owner, and is only reported.
+mod iptables;
+
+use crate::datapath::{DroppingChain, dropping_chains};
+use iptables::Chain;
+use std::collections::BTreeSet;
+
+/// A firewall that drops packets by default.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Firewall {
+    /// Its chain, as in `iptables-nft FORWARD`.
+    pub chain: String,
+    /// What the administrator must do. None: a node adds its rules itself.
+    pub remedy: Option<String>,
+}
+
+/// Returns the firewalls for IPv4 in the thread's network namespace. Changes nothing.
+pub fn find() -> Vec<Firewall> {
+    let (shared, owned) = survey(false);
+    let shared = shared.iter().filter(|chain| chain.drops());
+    let shared = shared.map(|chain| Firewall {
+        chain: chain.to_string(),
+        remedy: None,
+    });
+    shared.chain(owned).collect()
+}
+
+/// Returns the chains of iptables that may drop by default, and the other firewalls. Starts no program on a host
+/// without a firewall.
+fn survey(with_v6: bool) -> (Vec<Chain>, Vec<Firewall>) {
+    let (mut shared, mut owned) = (Chain::legacy(with_v6), Vec::new());
+    let chains = dropping_chains().inspect_err(|error| tracing::debug!(%error, "cannot list the host's firewall"));
+    for chain in chains.iter().flatten().filter(|chain| with_v6 || chain.family != "ip6") {
+        match Chain::of_nftables(chain) {
+            Some(chain) => shared.push(chain),
+            None => owned.push(with_remedy(chain)),
+        }
+    }
+    (shared, owned)
+}
+
+fn with_remedy(DroppingChain { family, table, name }: &DroppingChain) -> Firewall {
+    let command = match table.as_str() {
+        "firewalld" => "firewall-cmd --permanent --zone=trusted --add-source=CIDR; firewall-cmd --reload".to_owned(),
+        _ => format!(
+            "nft 'insert rule {family} {table} {name} {0} saddr CIDR accept; insert rule {family} {table} {name} {0} daddr CIDR accept'",
+            if *family == "ip6" { "ip6" } else { "ip" }
+        ),
+    };
+    Firewall {
+        chain: format!("nftables {family} {table} {name}"),
+        remedy: Some(format!(
+            "unless it admits the range of pods (--cluster-cidr) already: {command}"
+        )),
+    }
+}
+
+/// A node's rules in the host's firewall.
+pub struct HostFirewall {
+    /// The rules with their chains, as `iptables -S` prints them.
+    rules: Vec<(&'static str, String)>,
+    with_v6: bool,
+    /// The chains that have the rules.
+    opened: BTreeSet<iptables::ChainName>,
+    /// The problems of the last check, which are in the log.
+    reported: Vec<Firewall>,
+}
+
+impl HostFirewall {
+    /// `pod_prefix` begins the names of the pods' interfaces, and `overlay` is the interface to other nodes.
+    pub fn new(pod_prefix: &str, overlay: &str, with_v6: bool) -> Self {
+        let mut rules = Vec::new();
+        for interface in [&format!("{pod_prefix}+"), overlay] {
+            rules.push(("FORWARD", format!("-i {interface} -j ACCEPT")));
+            // From other interfaces only replies pass, and connections to Services and host ports.
+            let known = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT";
+            rules.push(("FORWARD", format!("-o {interface} {known} -j ACCEPT")));
+        }
+        for by in ["udp", "tcp"] {
+            rules.push((
+                "INPUT",
+                format!("-i {pod_prefix}+ -p {by} -m {by} --dport 53 -j ACCEPT"),
+            ));
+        }
+        HostFirewall {
+            rules,
+            with_v6,
+            opened: BTreeSet::new(),
+            reported: Vec::new(),
+        }
+    }
+
+    fn rules_of(&self, chain: &Chain) -> Vec<&str> {
+        let rules = self.rules.iter().filter(|(name, _)| *name == chain.name.chain);
+        rules.map(|(_, rule)| rule.as_str()).collect()
+    }
+
+    /// Adds the rules that are missing, and logs each firewall once that it cannot open.
+    pub fn allow(&mut self) {
+        let (shared, mut problems) = survey(self.with_v6);
+        for chain in shared.iter().filter(|chain| chain.drops()) {
+            self.opened.insert(chain.name);
+            match chain.add(&self.rules_of(chain)) {
+                Ok(0) => {}
+                Ok(_) => tracing::info!(%chain, "the host's firewall drops packets by default: added rules for pods"),
+                Err(error) => problems.push(Firewall {
+                    chain: chain.to_string(),
+                    remedy: Some(format!("admit the range of pods there, since the node cannot: {error}")),
+                }),
+            }
+        }
+        for Firewall { chain, remedy } in problems.iter().filter(|problem| !self.reported.contains(problem)) {
+            tracing::warn!(
+                chain,
+                remedy,
+                "the host's firewall drops packets by default, which may cut pods off"
+            );
+        }
+        self.reported = problems;
+    }
+
+    /// Removes the rules, also those of an earlier start.
+    pub fn clear(&mut self) {
+        let mut names = std::mem::take(&mut self.opened);
+        names.extend(survey(self.with_v6).0.iter().map(|chain| chain.name));
+        for chain in names.into_iter().filter_map(Chain::read) {
+            if let Err(error) = chain.remove(&self.rules_of(&chain)) {
+                tracing::warn!(%chain, %error, "cannot remove the node's rules from the host's firewall");
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! What the annotations of Ingresses say about the proxy's own behaviour: redirects to HTTPS, and timeouts. The routes
+//! of plugins have no such fields, so a route has the options of the oldest Ingress with its host and path.
+use crate::plugins::objects::ObjectChange;
+use k8s_openapi::api::networking::v1::Ingress;
+use sampan_api::{
+    Key, Object,
+    ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
+};
+use sampan_sandbox::ingress::{HostName, Path};
+use std::{collections::BTreeMap, time::Duration};
+
+const RESOURCE: &str = "ingresses.networking.k8s.io";
+
+/// The same options in manifests for ingress-nginx. Its `ssl-redirect` applies only to Ingresses with `tls`.
+const NGINX_FORCE_REDIRECT: &str = "nginx.ingress.kubernetes.io/force-ssl-redirect";
+const NGINX_REDIRECT: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
+const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout";
+
+/// The options of a route.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RouteOptions {
+    pub redirects: bool,
+    /// The time for which a backend may be silent. None: the proxy's default.
+    pub timeout: Option<Duration>,
+}
+
+/// The host and the path of a route. A default backend has no path.
+pub type RouteKey = (HostName, Option<Path>);
+
+/// Returns the key of a route. Trailing slashes of a prefix have no meaning.
+pub fn route_key(host: &HostName, path: &Path) -> RouteKey {
+    let path = match path {
+        Path::Prefix(path) => Path::Prefix(path.trim_end_matches('/').to_owned()),
+        exact => exact.clone(),
+    };
+    (host.clone(), Some(path))
+}
+
+/// The options of all Ingresses.
+#[derive(Default)]
+pub struct IngressOptions(BTreeMap<Key, Annotated>);
+
+#[derive(PartialEq)]
+struct Annotated {
+    /// In seconds of Unix time.
+    created: i64,
+    routes: Vec<RouteKey>,
+    options: RouteOptions,
+}
+
+impl IngressOptions {
+    /// Returns whether a change matters to the routing table.
+    pub(crate) fn update(&mut self, change: &ObjectChange) -> bool {
+        &*change.key.resource == RESOURCE && self.set(&change.key, change.object.as_deref())
+    }
+
+    /// Sets or removes an Ingress. Returns whether its routes or options have changed.
+    pub fn set(&mut self, key: &Key, ingress: Option<&Object>) -> bool {
+        let before = match ingress.and_then(Annotated::of) {
+            Some(annotated) => self.0.insert(key.clone(), annotated),
+            None => self.0.remove(key),
+        };
+        before.as_ref() != self.0.get(key)
+    }
+
+    pub(super) fn by_route(&self) -> BTreeMap<&RouteKey, RouteOptions> {
+        let mut ingresses: Vec<&Annotated> = self.0.values().collect();
+        ingresses.sort_by_key(|ingress| ingress.created);
+        let mut found = BTreeMap::new();
+        for ingress in ingresses {
+            for route in &ingress.routes {
+                found.entry(route).or_insert(ingress.options);
+            }
+        }
+        found
+    }
+}
+
+impl Annotated {
+    fn of(object: &Object) -> Option<Self> {
+        let ingress: Ingress = object.typed().ok()?;
+        let (spec, annotations) = (ingress.spec?, ingress.metadata.annotations.unwrap_or_default());
+        let flag = |name: &str| annotations.get(name).map(|value| value == "true");
+        let has_tls = spec.tls.is_some_and(|tls| !tls.is_empty());
+        let by_nginx = flag(NGINX_FORCE_REDIRECT) == Some(true) || (has_tls && flag(NGINX_REDIRECT) == Some(true));
+        let options = RouteOptions {
+            redirects: flag(SSL_REDIRECT).unwrap_or(by_nginx),
+            timeout: [TIMEOUT, NGINX_TIMEOUT]
+                .into_iter()
+                .find_map(|name| timeout(annotations.get(name)?).ok()),
+        };
+        let (rules, has_default) = (spec.rules.unwrap_or_default(), spec.default_backend.is_some());
+        let mut routes = Vec::from_iter(rules.is_empty().then_some((HostName::Any, None)));
+        for rule in rules {
+            let host = host_name(&rule.host.unwrap_or_default());
+            for path in rule.http.into_iter().flat_map(|http| http.paths) {
+                let kind = if path.path_type == "Exact" {
+                    Path::Exact
+                } else {
+                    Path::Prefix
+                };
+                routes.push(route_key(&host, &kind(path.path.unwrap_or_default())));
+            }
+            routes.extend(has_default.then_some((host, None)));
+        }
+        let created = ingress.metadata.creation_timestamp.map_or(0, |time| time.0.as_second());
+        Some(Annotated {
+            created,
+            routes,
+            options,
+        })
+    }
+}
+
+fn host_name(text: &str) -> HostName {
+    match text.strip_prefix("*.") {
+        Some(domain) => HostName::Wildcard(domain.to_owned()),
+        None if text.is_empty() => HostName::Any,
+        None => HostName::Exact(text.to_owned()),
+    }
+}

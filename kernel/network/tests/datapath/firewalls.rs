@@ -1,0 +1,77 @@
+//! Firewalls of the host that drop packets by default.
+use crate::{entries::*, lab::*, or_skip, traffic::*};
+use sampan_network::firewall::{self, HostFirewall};
+use sampan_sandbox::network::Protocol;
+use std::process::Command;
+
+#[test]
+fn the_node_opens_iptables_for_its_pods_and_removes_its_rules() {
+    or_skip!();
+    for (program, closing) in [
+        ("iptables-nft", "-P CHAIN DROP"),
+        ("iptables-nft", "-A CHAIN -j REJECT"),
+        ("iptables-legacy", "-P CHAIN DROP"),
+    ] {
+        let mut lab = Lab::of(2);
+        lab.servers.start(&lab.node, "dns", 53);
+        let other = lab.pods[1].address();
+        lab.set(&entries([node_port(Protocol::Tcp, pool(&[other]), None)]));
+        let (node, pod) = (&lab.node, &lab.pods[0].namespace);
+        let run = |line: &str| {
+            let output = node
+                .within(|| Command::new(program).args(line.split(' ')).output())
+                .ok()?;
+            output
+                .status
+                .success()
+                .then(|| String::from_utf8(output.stdout).unwrap())
+        };
+        assert_eq!(node.within(firewall::find), []);
+        if run("-A FORWARD -p tcp --dport 9090 -j REJECT").is_none() {
+            eprintln!("SKIPPED: needs {program}");
+            continue;
+        }
+        lab.servers.start(&lab.pods[1].namespace, "forbidden", 9090);
+        for chain in ["FORWARD", "INPUT"] {
+            run(&closing.replace("CHAIN", chain)).unwrap();
+        }
+        let closed = run("-S");
+        assert_eq!(node.within(firewall::find).len(), 2, "{closed:?}");
+        refusal(pod, other, 8080);
+
+        let own = || HostFirewall::new("sp", "overlay0", false);
+        node.within(|| own().allow());
+        assert_eq!(ask(pod, other, 8080).0, "pod3");
+        assert_eq!(ask(pod, OUTSIDE, 8080).0, "outside");
+        assert_eq!(ask_udp(pod, GATEWAY, 53).0, "dns");
+        assert_eq!(ask(&lab.outside, NODE, NODE_PORT).0, "pod3");
+        // The administrator's own rule still holds.
+        refusal(pod, other, 9090);
+        let opened = run("-S");
+        node.within(|| own().allow());
+        assert_eq!(run("-S"), opened, "the next start adds nothing");
+        node.within(|| own().clear());
+        assert_eq!(run("-S"), closed);
+    }
+}
+
+#[test]
+fn tables_of_other_programs_are_reported_with_a_remedy_that_works() {
+    or_skip!();
+    let lab = Lab::of(2);
+    let table = |name: &str, end: &str| {
+        format!("table inet {name} {{ chain passing {{ type filter hook forward priority 0; {end}; }}; }}")
+    };
+    if lab.node.nft(&[&table("own", "counter drop")]).is_none() {
+        return eprintln!("SKIPPED: needs nft");
+    }
+    lab.node.nft(&[&table("harmless", "tcp dport 1 drop")]);
+    let found = lab.node.within(firewall::find);
+    let [own] = &found[..] else { panic!("{found:?}") };
+    let command = own.remedy.as_ref().unwrap().split('\'').nth(1).unwrap();
+    lab.node.nft(&[&command.replace("CIDR", "10.42.0.0/16")]);
+    assert_eq!(ask(&lab.pods[0].namespace, lab.pods[1].address(), 8080).0, "pod3");
+    lab.node
+        .nft(&[&table("firewalld", "reject with icmpx admin-prohibited")]);
+    assert!(format!("{:?}", lab.node.within(firewall::find)).contains("firewall-cmd"));
+}
