@@ -22,6 +22,7 @@ mod load;
 mod network;
 mod network_failover;
 mod network_leftovers;
+mod network_recipes;
 mod nodes;
 mod plugin_swap;
 mod pod_connectivity;

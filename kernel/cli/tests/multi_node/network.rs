@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The number of the namespace in which the test's threads run.
-const OURS: usize = 250;
+pub const OURS: usize = 250;
 
 /// The network, which is removed when it is dropped.
 pub struct Network {
@@ -88,7 +88,7 @@ impl Network {
         self.open("bridge")
     }
 
-    fn of(&self, host: usize) -> File {
+    pub fn of(&self, host: usize) -> File {
         self.open(&host.to_string())
     }
 

@@ -1,5 +1,4 @@
-//! Tests of the pod network across nodes: pods reach each other by address, by Service and by name, as far as network
-//! policies allow it.
+//! Tests of the pod network across nodes: pods reach each other by address, by Service and by name.
 use crate::{
     group::{Group, METRICS, NODES, with_group},
     leftovers,
@@ -8,7 +7,7 @@ use crate::{
     tools::have,
 };
 use serde_json::Value;
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
 /// A web server on each node that answers with its pod's name, with a Service.
 const MANIFEST: &str = r#"
@@ -70,19 +69,6 @@ spec:
     image: busybox:1
     command: [sh, -c, "echo by a host port > /tmp/index.html; exec httpd -f -p 8080 -h /tmp"]
     ports: [{containerPort: 8080, hostPort: 8090}]
-"#;
-
-/// Allows only labelled clients to reach the web servers.
-const POLICY: &str = r#"
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: web}
-spec:
-  podSelector: {matchLabels: {app: web}}
-  ingress:
-  - from:
-    - podSelector: {matchLabels: {allowed: "yes"}}
-    ports: [{port: 8080}]
 "#;
 
 /// The limit of one request in seconds, and the number of requests that surely reach every pod of a Service.
@@ -360,40 +346,4 @@ fn figures_of(group: &Group) {
     }
     let outside = from_outside(&format!("http://{}:9444/metrics", ip(NODES[0])));
     assert_eq!(outside, None, "metrics are served on loopback only");
-}
-
-#[test]
-fn policies_hold_on_all_nodes() {
-    if !have(&["busybox", "nsenter"]) {
-        return;
-    }
-    with_group(None, async |group| {
-        let (_wipe, pods) = set_up(group).await;
-        let [web, other] =
-            [&pods.web[0], &pods.web[1]].map(|pod| format!("http://{}:8080/", text(pod, "/status/podIP")));
-        let [near, far] = [&pods.clients[0], &pods.clients[1]];
-        let reached = |group: &Group, from: &Value, url: &str| fetch(group, from, url).is_some();
-        for (from, url) in [(near, &web), (near, &other), (far, &web), (far, &other)] {
-            assert!(reached(group, from, url), "{url}");
-        }
-        apply(group, POLICY);
-        for (from, url) in [(near, &web), (near, &other), (far, &web), (far, &other)] {
-            until(group, "all clients are blocked", || !reached(group, from, url)).await;
-        }
-        let name = text(near, "/metadata/name");
-        group.ok(0, &format!("label pod {name} allowed=yes"));
-        for url in [&web, &other] {
-            until(group, "the labelled client is allowed", || reached(group, near, url)).await;
-            assert!(!reached(group, far, url), "no other client is allowed: {url}");
-        }
-        assert!(reached(group, near, "http://web/"), "through the Service too");
-        group.ok(0, "delete networkpolicy web");
-        until(group, "all clients are allowed again", || {
-            reached(group, far, &web) && reached(group, far, &other)
-        })
-        .await;
-        tokio::time::sleep(Duration::from_millis(10)).await;
-        group.ok(0, "delete deployment web client");
-        ended(group).await;
-    });
 }

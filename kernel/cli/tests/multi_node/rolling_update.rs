@@ -1,11 +1,11 @@
-//! Test that a rolling update fails no request by node port, though the replaced programs end as soon as they are told
-//! to: clients must have left them before.
+//! Test that rolling updates fail no request by node port or by Ingress, though the replaced programs end as soon as
+//! they are told to: clients must have left them before.
 use crate::{
     group::{Group, NODES, with_group},
     network::ip,
     nodes::{ended, join_nodes, pods},
     pod_connectivity::{apply, names},
-    steady_clients::{Steady, pages},
+    steady_clients::{REQUEST_LIMIT, Steady, Tally, page_of},
     tools::have,
 };
 
@@ -20,6 +20,9 @@ const WEB_SERVERS: [(&str, &str, &str); 2] = [
     ),
     ("hello", "30081", "image: hello:1"),
 ];
+
+/// Updates follow each other until all clients together have sent this many requests.
+const REQUESTS: usize = 20_000;
 
 const MANIFEST: &str = r#"
 ---
@@ -47,6 +50,14 @@ spec:
   type: NodePort
   selector: {app: NAME}
   ports: [{port: 80, targetPort: 8080, nodePort: PORT}]
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: NAME}
+spec:
+  rules:
+  - host: NAME
+    http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: NAME, port: {number: 80}}}}]}
 "#;
 
 /// Starts the web servers, two pods of each.
@@ -74,9 +85,11 @@ fn streams(group: &Group) -> Vec<Steady> {
     let mut streams = Vec::new();
     for (name, port, _) in WEB_SERVERS {
         for host in NODES {
-            let address = format!("{}:{port}", ip(host)).parse().unwrap();
-            let what = format!("{name} by the node port of n{host}");
-            streams.push(Steady::begin(&outside, &what, pages(address)));
+            for (way, port) in [("node port", port), ("ingress", "80")] {
+                let address = format!("{}:{port}", ip(host)).parse().unwrap();
+                let ask = move || page_of(name, address, REQUEST_LIMIT).map(drop);
+                streams.push(Steady::begin(&outside, &format!("{name} by the {way} of n{host}"), ask));
+            }
         }
     }
     streams.iter().for_each(Steady::answered);
@@ -92,12 +105,15 @@ fn no_request_fails_when_replaced_programs_end_at_once() {
         let _wipe = join_nodes(group).await;
         start_servers(group);
         let streams = streams(group);
-        let replaced = names(&pods(group, 0, None));
-        assert_eq!(replaced.len(), 4, "{replaced:?}");
-        group.ok(0, "rollout restart deployment/web deployment/hello");
-        rolled_out(group);
-        let all = replaced.join(" ");
-        group.ok(0, &format!("wait pod {all} --for=delete --timeout=60s"));
+        let total = |count: fn(Tally) -> usize| streams.iter().map(Steady::tally).map(count).sum::<usize>();
+        while total(|tally| tally.done) < REQUESTS && total(|tally| tally.failed.len()) == 0 {
+            let replaced = names(&pods(group, 0, None));
+            assert_eq!(replaced.len(), 4, "{replaced:?}");
+            group.ok(0, "rollout restart deployment/web deployment/hello");
+            rolled_out(group);
+            let all = replaced.join(" ");
+            group.ok(0, &format!("wait pod {all} --for=delete --timeout=60s"));
+        }
         for stream in streams {
             // Some more, after the last of them has ended.
             let answered = stream.tally().done;

@@ -20,7 +20,7 @@ use std::{
 };
 
 /// Limit of one request. TCP sends a lost packet again after one second, and then after two more.
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+pub const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Time between two requests of a client.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
 /// Limit of the time that the long-lived connection may be without an answer.
@@ -41,7 +41,7 @@ pub fn address(pod: &Value) -> IpAddr {
 }
 
 /// Runs a function on a thread of its own in a network namespace.
-fn on<T: Send + 'static>(network: &File, what: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+pub fn on<T: Send + 'static>(network: &File, what: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     let network = network.try_clone().unwrap();
     std::thread::spawn(move || {
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
@@ -178,13 +178,18 @@ impl Drop for Steady {
 
 /// Fetches a page by a connection of its own.
 pub fn page(address: SocketAddr, patience: Duration) -> io::Result<()> {
+    page_of("web", address, patience).map(drop)
+}
+
+/// Returns the answer for a host name, with its head. An error contains an answer whose status is not 200.
+pub fn page_of(host: &str, address: SocketAddr, patience: Duration) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, patience)?;
     stream.set_read_timeout(Some(patience))?;
-    stream.write_all(b"GET / HTTP/1.0\r\nHost: web\r\n\r\n")?;
+    stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;
     if answer.starts_with(b"HTTP/1.0 200") || answer.starts_with(b"HTTP/1.1 200") {
-        Ok(())
+        Ok(String::from_utf8_lossy(&answer).into_owned())
     } else {
         Err(io::Error::other(format!(
             "answered {:?}",
