@@ -36,7 +36,12 @@ impl Platform {
 
     /// Returns true if images of this platform run on this node.
     pub(crate) fn runs_here(&self) -> bool {
-        self.is_wasm() || *self == Self::here()
+        self.is_wasm() || *self == Self::here() || self.is_32_bit_variant()
+    }
+
+    /// Returns true for `linux/386` on an amd64 node. Many arm64 processors run no 32-bit programs.
+    fn is_32_bit_variant(&self) -> bool {
+        cfg!(target_arch = "x86_64") && self.os == "linux" && self.architecture == "386"
     }
 }
 
@@ -55,7 +60,7 @@ impl From<&DescribedPlatform> for Platform {
     }
 }
 
-/// Selects an image from an index. The node's own platform has precedence over Wasm.
+/// Selects an image from an index. The node's own platform has precedence over Wasm, and Wasm over 32 bits.
 pub(crate) fn select<'a>(index: &'a Index, image: &Reference) -> Result<&'a Descriptor> {
     // Attestations are entries for `unknown/unknown`.
     let described = |entry: &Descriptor| {
@@ -71,13 +76,14 @@ pub(crate) fn select<'a>(index: &'a Index, image: &Reference) -> Result<&'a Desc
         .iter()
         .filter(|entry| described(entry).is_some_and(|platform| platform == here));
     let native = native.min_by_key(|entry| is_special(entry));
-    let wasm = || {
+    let first = |fits: fn(&Platform) -> bool| {
         index
             .manifests
             .iter()
-            .find(|entry| described(entry).is_some_and(|platform| platform.is_wasm()))
+            .find(|entry| described(entry).is_some_and(|platform| fits(&platform)))
     };
-    if let Some(found) = native.or_else(wasm) {
+    let other = || first(Platform::is_wasm).or_else(|| first(Platform::is_32_bit_variant));
+    if let Some(found) = native.or_else(other) {
         return Ok(found);
     }
     // A single entry without a platform: its config names it.
@@ -150,7 +156,12 @@ mod tests {
         let mut newer = entry(&here.os, &here.architecture);
         newer.digest = Digest::of(b"newer");
         newer.platform.as_mut().unwrap().variant = Some("v3".into());
-        let all = index(vec![other.clone(), wasm.clone(), newer, native.clone()]);
+        let old = entry("linux", "386");
+        assert_eq!(
+            select(&index(vec![old.clone()]), &image).is_ok(),
+            here.architecture == "amd64"
+        );
+        let all = index(vec![old, other.clone(), wasm.clone(), newer, native.clone()]);
         assert_eq!(select(&all, &image).unwrap().digest, native.digest);
         assert_eq!(
             select(&index(vec![other.clone(), wasm.clone()]), &image)

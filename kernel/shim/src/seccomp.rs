@@ -4,29 +4,24 @@
 //!
 //! The filter program finds the verdict by a binary search over ranges of call numbers. This needs a tenth of the
 //! instructions of one comparison per call, and the kernel compiles the program at every start of a container.
+mod arch;
 mod table;
 
 use crate::sys;
+use arch::Arch;
 use std::collections::BTreeMap;
 
 /// An instruction of a seccomp BPF program.
 type Step = libc::sock_filter;
 
 /// First call number that the table does not cover.
-const UNKNOWN_FROM: u32 = 463;
+const UNKNOWN_FROM: u32 = 467;
 
 /// All `CLONE_NEW…` flags: Docker forbids new namespaces.
 const NEW_NAMESPACES: u32 = 0x7e02_0000;
 
 /// Allowed personalities: Linux and 32-bit Linux, each with or without `UNAME26`, and the query of the current one.
 const PERSONALITIES: [u32; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
-
-const CAP_SYS_ADMIN: u32 = 21;
-
-#[cfg(target_arch = "x86_64")]
-const AUDIT_ARCH: u32 = 0xc000_003e;
-#[cfg(target_arch = "aarch64")]
-const AUDIT_ARCH: u32 = 0xc000_00b7;
 
 /// Offsets in `struct seccomp_data` of the call's number, the architecture, and the lower half of the first argument,
 /// the only half that the kernel reads of the arguments that are tested.
@@ -40,8 +35,8 @@ enum Verdict {
     Allow,
     Deny,
     Unknown,
-    /// Allowed unless the first argument has this value.
-    Unless(u32),
+    /// Allowed unless the socket leads to the kernel's ciphers or to the hypervisor.
+    Socket,
     /// Allowed if the first argument has none of these bits.
     Without(u32),
     /// Allowed if the first argument is one of [`PERSONALITIES`].
@@ -54,13 +49,18 @@ pub struct Filter(Vec<Step>);
 impl Filter {
     /// Creates the filter of a container with these capabilities, some of which allow more calls.
     pub fn new(capabilities: u64) -> Filter {
-        let mut steps = vec![
-            step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, ARCH, 0, 0),
-            step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, AUDIT_ARCH, 1, 0),
-            answer(libc::SECCOMP_RET_KILL_PROCESS),
-            step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, NUMBER, 0, 0),
-        ];
-        steps.extend(search(&ranges(&verdicts(capabilities))));
+        Filter::of([arch::NATIVE, arch::COMPAT], capabilities)
+    }
+
+    fn of(arches: [Arch; 2], capabilities: u64) -> Filter {
+        let mut steps = vec![load(ARCH)];
+        for arch in arches {
+            let mut calls = vec![load(NUMBER)];
+            calls.extend(search(&ranges(&verdicts(&arch, capabilities))));
+            steps.extend([equals(arch.audit, 1, 0), skip(&calls)]);
+            steps.extend(calls);
+        }
+        steps.push(answer(libc::SECCOMP_RET_KILL_PROCESS));
         Filter(steps)
     }
 
@@ -71,42 +71,39 @@ impl Filter {
 }
 
 /// Returns the verdicts of all calls that are not denied.
-fn verdicts(capabilities: u64) -> BTreeMap<u32, Verdict> {
+fn verdicts(arch: &Arch, capabilities: u64) -> BTreeMap<u32, Verdict> {
     let mut verdicts = BTreeMap::new();
-    let mut set = |call: i64, verdict| {
-        if let Ok(call) = u32::try_from(call) {
-            verdicts.insert(call, verdict);
-        }
+    let mut set = |names: &str, verdict| {
+        let calls = names.split_ascii_whitespace().filter_map(arch.number);
+        verdicts.extend(calls.map(|call| (call, verdict)));
     };
-    table::ALLOWED
-        .iter()
-        .chain(table::OF_ARCH)
-        .for_each(|call| set(*call, Verdict::Allow));
-    // Sockets to the hypervisor are denied.
-    set(libc::SYS_socket, Verdict::Unless(libc::AF_VSOCK.cast_unsigned()));
-    set(libc::SYS_personality, Verdict::Personality);
-    set(libc::SYS_clone, Verdict::Without(NEW_NAMESPACES));
+    table::ALLOWED.iter().for_each(|names| set(names, Verdict::Allow));
+    set("socket", Verdict::Socket);
+    set("personality", Verdict::Personality);
+    set("clone", Verdict::Without(NEW_NAMESPACES));
     // Its flags are in memory, which a filter cannot read. The C library falls back to `clone`.
-    set(libc::SYS_clone3, Verdict::Unknown);
-    for (capability, calls) in table::WITH_CAPABILITY {
+    set("clone3", Verdict::Unknown);
+    for (capability, names) in table::WITH_CAPABILITY {
         if capabilities & 1 << capability != 0 {
-            calls.iter().for_each(|call| set(*call, Verdict::Allow));
+            set(names, Verdict::Allow);
         }
     }
-    debug_assert!(capabilities & 1 << CAP_SYS_ADMIN == 0 || verdicts[&(libc::SYS_clone3 as u32)] == Verdict::Allow);
     verdicts
 }
 
 /// Returns the start and the verdict of each range of calls, beginning at 0.
 fn ranges(verdicts: &BTreeMap<u32, Verdict>) -> Vec<(u32, Verdict)> {
-    let mut ranges: Vec<(u32, Verdict)> = Vec::new();
-    for call in 0..=UNKNOWN_FROM {
-        let known = verdicts.get(&call).copied().unwrap_or(Verdict::Deny);
-        let verdict = if call == UNKNOWN_FROM { Verdict::Unknown } else { known };
-        if ranges.last().is_none_or(|(_, last)| *last != verdict) {
-            ranges.push((call, verdict));
-        }
-    }
+    let private = verdicts.range(UNKNOWN_FROM..).flat_map(|(call, _)| [*call, call + 1]);
+    let calls = (0..=UNKNOWN_FROM).chain(private).map(|call| {
+        let unlisted = if call < UNKNOWN_FROM {
+            Verdict::Deny
+        } else {
+            Verdict::Unknown
+        };
+        (call, verdicts.get(&call).copied().unwrap_or(unlisted))
+    });
+    let mut ranges: Vec<_> = calls.collect();
+    ranges.dedup_by_key(|(_, verdict)| *verdict);
     ranges
 }
 
@@ -118,12 +115,12 @@ fn search(ranges: &[(u32, Verdict)]) -> Vec<Step> {
         _ => {
             let (lower, upper) = ranges.split_at(ranges.len() / 2);
             let (below, above) = (search(lower), search(upper));
-            // A conditional jump reaches only 255 instructions, so an unconditional one is used for the upper half.
-            let distance = u32::try_from(below.len()).unwrap_or(u32::MAX);
-            let mut steps = vec![
-                step(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, upper[0].0, 0, 1),
-                step(libc::BPF_JMP | libc::BPF_JA, distance, 0, 0),
-            ];
+            let is_upper = |yes, no| step(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, upper[0].0, yes, no);
+            // A conditional jump reaches only 255 instructions.
+            let mut steps = match u8::try_from(below.len()) {
+                Ok(distance) => vec![is_upper(distance, 0)],
+                Err(_) => vec![is_upper(0, 1), skip(&below)],
+            };
             steps.extend(below);
             steps.extend(above);
             steps
@@ -133,13 +130,15 @@ fn search(ranges: &[(u32, Verdict)]) -> Vec<Step> {
 
 fn judge(verdict: Verdict) -> Vec<Step> {
     let (allow, deny) = (answer(libc::SECCOMP_RET_ALLOW), refuse(libc::EPERM));
-    let load = step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, ARGUMENT, 0, 0);
-    let equals = |value, yes, no| step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, value, yes, no);
+    let load = load(ARGUMENT);
     match verdict {
         Verdict::Allow => vec![allow],
         Verdict::Deny => vec![deny],
         Verdict::Unknown => vec![refuse(libc::ENOSYS)],
-        Verdict::Unless(value) => vec![load, equals(value, 0, 1), deny, allow],
+        Verdict::Socket => {
+            let [ciphers, hypervisor] = [libc::AF_ALG, libc::AF_VSOCK].map(i32::cast_unsigned);
+            vec![load, equals(ciphers, 1, 0), equals(hypervisor, 0, 1), deny, allow]
+        }
         Verdict::Without(bits) => {
             vec![
                 load,
@@ -156,6 +155,23 @@ fn judge(verdict: Verdict) -> Vec<Step> {
             [load].into_iter().chain(tests).chain([deny, allow]).collect()
         }
     }
+}
+
+fn load(offset: u32) -> Step {
+    step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0)
+}
+
+fn equals(value: u32, yes: u8, no: u8) -> Step {
+    step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, value, yes, no)
+}
+
+fn skip(steps: &[Step]) -> Step {
+    step(
+        libc::BPF_JMP | libc::BPF_JA,
+        u32::try_from(steps.len()).unwrap_or(u32::MAX),
+        0,
+        0,
+    )
 }
 
 fn answer(value: u32) -> Step {
@@ -179,6 +195,8 @@ fn step(code: u32, k: u32, jt: u8, jf: u8) -> Step {
 mod tests {
     use super::*;
 
+    const AUDIT_ARCH: u32 = arch::NATIVE.audit;
+    const CAP_SYS_ADMIN: u32 = 21;
     const DEFAULT: u64 = 0xa804_25fb;
 
     /// Interprets the instructions that this module uses.
@@ -224,25 +242,56 @@ mod tests {
     #[test]
     fn every_call_gets_the_verdict_of_the_table() {
         let filter = Filter::new(DEFAULT);
-        let verdicts = verdicts(DEFAULT);
+        let verdicts = verdicts(&arch::NATIVE, DEFAULT);
         for call in 0..600 {
             let expected = match verdicts.get(&call) {
                 _ if call >= UNKNOWN_FROM => ENOSYS,
-                Some(Verdict::Allow | Verdict::Unless(_) | Verdict::Without(_) | Verdict::Personality) => ALLOW,
+                Some(Verdict::Allow | Verdict::Socket | Verdict::Without(_) | Verdict::Personality) => ALLOW,
                 Some(Verdict::Unknown) => ENOSYS,
                 Some(Verdict::Deny) | None => EPERM,
             };
             assert_eq!(run(&filter, AUDIT_ARCH, call, 0), expected, "call {call}");
         }
-        // 32-bit system calls.
+        // The x32 ABI, and an architecture that no node has.
         assert_eq!(run(&filter, AUDIT_ARCH, 0x4000_0001, 0), ENOSYS);
-        assert_eq!(run(&filter, 0x4000_0003, 1, 0), libc::SECCOMP_RET_KILL_PROCESS);
+        assert_eq!(run(&filter, 8, 1, 0), libc::SECCOMP_RET_KILL_PROCESS);
         assert!(filter.0.len() < 500, "{} steps", filter.0.len());
+    }
+
+    #[test]
+    fn programs_of_32_bits_have_the_same_rules_under_their_numbers() {
+        let filter = Filter::of([arch::X86, arch::ARM], DEFAULT);
+        // mmap2, mount, and socket with AF_INET and AF_ALG.
+        for (arch, socket) in [(arch::X86, 359), (arch::ARM, 281)] {
+            let calls = [(192, 0), (21, 0), (socket, 2), (socket, 38)];
+            let found = calls.map(|(call, argument)| run(&filter, arch.audit, call, argument));
+            assert_eq!(found, [ALLOW, EPERM, ALLOW, EPERM]);
+        }
+        let private = [0, 1, 2, 3, 5, 6].map(|call| run(&filter, arch::ARM.audit, 0xf_0000 + call, 0));
+        assert_eq!(private, [ENOSYS, ALLOW, ALLOW, ENOSYS, ALLOW, ENOSYS]);
+    }
+
+    #[test]
+    #[cfg(target_arch = "x86_64")]
+    fn every_name_is_a_call() {
+        let lists = table::ALLOWED
+            .iter()
+            .chain(table::WITH_CAPABILITY.iter().map(|(_, names)| names));
+        let mut names: Vec<_> = lists.flat_map(|names| names.split_ascii_whitespace()).collect();
+        names.retain(|name| {
+            [arch::NATIVE, arch::X86, arch::ARM]
+                .iter()
+                .all(|arch| (arch.number)(name).is_none())
+        });
+        assert_eq!(names, ["fstatat"], "only arm64 has this one");
     }
 
     #[test]
     fn arguments_and_capabilities_count() {
         assert_eq!(on(DEFAULT, libc::SYS_socket, 2), ALLOW);
+        // fchmodat2, statmount, listmount, removexattrat
+        assert_eq!([452, 457, 458, 466].map(|call| on(DEFAULT, call, 0)), [ALLOW; 4]);
+        assert_eq!(on(DEFAULT, libc::SYS_socket, 38), EPERM);
         assert_eq!(on(DEFAULT, libc::SYS_socket, 40), EPERM);
         assert_eq!(on(DEFAULT, libc::SYS_clone, 0x003d_0f00), ALLOW);
         assert_eq!(on(DEFAULT, libc::SYS_clone, 0x1000_0000), EPERM);

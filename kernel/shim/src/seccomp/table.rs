@@ -1,155 +1,94 @@
-//! Allowed system calls, by purpose.
+//! Allowed system calls, by purpose. White space separates the names, and an architecture skips those that it lacks.
 
-/// Allowed on every architecture.
-#[rustfmt::skip]
-pub const ALLOWED: &[i64] = &[
-    // without a name in the libc crate: cachestat, map_shadow_stack, futex_wake, futex_wait, futex_requeue
-    451, 453, 454, 455, 456,
+/// Allowed for every container.
+pub const ALLOWED: &[&str] = &[
     // files and directories
-    libc::SYS_chdir, libc::SYS_close, libc::SYS_close_range, libc::SYS_copy_file_range, libc::SYS_dup, libc::SYS_dup3,
-    libc::SYS_faccessat, libc::SYS_faccessat2, libc::SYS_fadvise64, libc::SYS_fallocate, libc::SYS_fchdir,
-    libc::SYS_fchmod, libc::SYS_fchmodat, libc::SYS_fchown, libc::SYS_fchownat, libc::SYS_fcntl, libc::SYS_fdatasync,
-    libc::SYS_flock, libc::SYS_fstat, libc::SYS_fstatfs, libc::SYS_fsync, libc::SYS_ftruncate, libc::SYS_getcwd,
-    libc::SYS_getdents64, libc::SYS_ioctl, libc::SYS_linkat, libc::SYS_lseek, libc::SYS_mkdirat, libc::SYS_mknodat,
-    libc::SYS_name_to_handle_at, libc::SYS_newfstatat, libc::SYS_openat, libc::SYS_openat2, libc::SYS_pread64,
-    libc::SYS_preadv, libc::SYS_preadv2, libc::SYS_pwrite64, libc::SYS_pwritev, libc::SYS_pwritev2, libc::SYS_read,
-    libc::SYS_readahead, libc::SYS_readlinkat, libc::SYS_readv, libc::SYS_renameat2, libc::SYS_sendfile,
-    libc::SYS_splice, libc::SYS_statfs, libc::SYS_statx, libc::SYS_symlinkat, libc::SYS_sync, libc::SYS_syncfs,
-    libc::SYS_tee, libc::SYS_truncate, libc::SYS_umask, libc::SYS_unlinkat, libc::SYS_utimensat, libc::SYS_vmsplice,
-    libc::SYS_write, libc::SYS_writev,
+    "cachestat chdir close close_range copy_file_range dup dup3 faccessat faccessat2 fadvise64 fallocate fchdir
+     fchmod fchmodat fchmodat2 fchown fchownat fcntl fdatasync flock fstat fstatat fstatfs fsync ftruncate getcwd
+     getdents64 ioctl linkat listmount lseek mkdirat mknodat name_to_handle_at newfstatat openat openat2 pread64
+     preadv preadv2 pwrite64 pwritev pwritev2 read readahead readlinkat readv renameat2 sendfile splice statfs
+     statmount statx symlinkat sync sync_file_range syncfs tee truncate umask unlinkat utimensat vmsplice write
+     writev",
     // extended attributes
-    libc::SYS_fgetxattr, libc::SYS_flistxattr, libc::SYS_fremovexattr, libc::SYS_fsetxattr, libc::SYS_getxattr,
-    libc::SYS_lgetxattr, libc::SYS_listxattr, libc::SYS_llistxattr, libc::SYS_lremovexattr, libc::SYS_lsetxattr,
-    libc::SYS_removexattr, libc::SYS_setxattr,
+    "fgetxattr flistxattr fremovexattr fsetxattr getxattr getxattrat lgetxattr listxattr listxattrat llistxattr
+     lremovexattr lsetxattr removexattr removexattrat setxattr setxattrat",
     // waiting for files
-    libc::SYS_epoll_create1, libc::SYS_epoll_ctl, libc::SYS_epoll_pwait, libc::SYS_epoll_pwait2, libc::SYS_eventfd2,
-    libc::SYS_fanotify_mark, libc::SYS_inotify_add_watch, libc::SYS_inotify_init1, libc::SYS_inotify_rm_watch,
-    libc::SYS_io_cancel, libc::SYS_io_destroy, libc::SYS_io_getevents, libc::SYS_io_setup, libc::SYS_io_submit,
-    libc::SYS_ioprio_get, libc::SYS_ioprio_set, libc::SYS_pipe2, libc::SYS_ppoll, libc::SYS_pselect6,
-    libc::SYS_signalfd4,
+    "epoll_create1 epoll_ctl epoll_pwait epoll_pwait2 eventfd2 fanotify_mark inotify_add_watch inotify_init1
+     inotify_rm_watch io_cancel io_destroy io_getevents io_pgetevents io_setup io_submit ioprio_get ioprio_set
+     pipe2 ppoll pselect6 signalfd4",
     // memory
-    libc::SYS_brk, libc::SYS_madvise, libc::SYS_membarrier, libc::SYS_memfd_create, libc::SYS_memfd_secret,
-    libc::SYS_mincore, libc::SYS_mlock, libc::SYS_mlock2, libc::SYS_mlockall, libc::SYS_mmap, libc::SYS_mprotect,
-    libc::SYS_mremap, libc::SYS_mseal, libc::SYS_msync, libc::SYS_munlock, libc::SYS_munlockall, libc::SYS_munmap,
-    libc::SYS_pkey_alloc, libc::SYS_pkey_free, libc::SYS_pkey_mprotect, libc::SYS_process_mrelease,
-    libc::SYS_remap_file_pages,
+    "brk madvise map_shadow_stack membarrier memfd_create memfd_secret mincore mlock mlock2 mlockall mmap mprotect
+     mremap mseal msync munlock munlockall munmap pkey_alloc pkey_free pkey_mprotect process_mrelease
+     remap_file_pages",
     // processes, users and signals
-    libc::SYS_capget, libc::SYS_capset, libc::SYS_execve, libc::SYS_execveat, libc::SYS_exit, libc::SYS_exit_group,
-    libc::SYS_futex, libc::SYS_futex_waitv, libc::SYS_get_robust_list, libc::SYS_getcpu, libc::SYS_getegid,
-    libc::SYS_geteuid, libc::SYS_getgid, libc::SYS_getgroups, libc::SYS_getitimer, libc::SYS_getpgid, libc::SYS_getpid,
-    libc::SYS_getppid, libc::SYS_getpriority, libc::SYS_getresgid, libc::SYS_getresuid, libc::SYS_getrusage,
-    libc::SYS_getsid, libc::SYS_gettid, libc::SYS_getuid, libc::SYS_kill, libc::SYS_landlock_add_rule,
-    libc::SYS_landlock_create_ruleset, libc::SYS_landlock_restrict_self, libc::SYS_pidfd_open,
-    libc::SYS_pidfd_send_signal, libc::SYS_prctl, libc::SYS_prlimit64, libc::SYS_process_vm_readv,
-    libc::SYS_process_vm_writev, libc::SYS_ptrace, libc::SYS_restart_syscall, libc::SYS_rseq, libc::SYS_rt_sigaction,
-    libc::SYS_rt_sigpending, libc::SYS_rt_sigprocmask, libc::SYS_rt_sigqueueinfo, libc::SYS_rt_sigreturn,
-    libc::SYS_rt_sigsuspend, libc::SYS_rt_sigtimedwait, libc::SYS_rt_tgsigqueueinfo, libc::SYS_sched_get_priority_max,
-    libc::SYS_sched_get_priority_min, libc::SYS_sched_getaffinity, libc::SYS_sched_getattr, libc::SYS_sched_getparam,
-    libc::SYS_sched_getscheduler, libc::SYS_sched_rr_get_interval, libc::SYS_sched_setaffinity, libc::SYS_sched_setattr,
-    libc::SYS_sched_setparam, libc::SYS_sched_setscheduler, libc::SYS_sched_yield, libc::SYS_seccomp,
-    libc::SYS_set_robust_list, libc::SYS_set_tid_address, libc::SYS_setfsgid, libc::SYS_setfsuid, libc::SYS_setgid,
-    libc::SYS_setgroups, libc::SYS_setitimer, libc::SYS_setpgid, libc::SYS_setpriority, libc::SYS_setregid,
-    libc::SYS_setresgid, libc::SYS_setresuid, libc::SYS_setreuid, libc::SYS_setsid, libc::SYS_setuid,
-    libc::SYS_sigaltstack, libc::SYS_tgkill, libc::SYS_tkill, libc::SYS_wait4, libc::SYS_waitid,
+    "capget capset execve execveat exit exit_group futex futex_requeue futex_wait futex_waitv futex_wake
+     get_robust_list getcpu getegid geteuid getgid getgroups getitimer getpgid getpid getppid getpriority getresgid
+     getresuid getrusage getsid gettid getuid kill landlock_add_rule landlock_create_ruleset landlock_restrict_self
+     pidfd_open pidfd_send_signal prctl prlimit64 process_vm_readv process_vm_writev ptrace restart_syscall rseq
+     rt_sigaction rt_sigpending rt_sigprocmask rt_sigqueueinfo rt_sigreturn rt_sigsuspend rt_sigtimedwait
+     rt_tgsigqueueinfo sched_get_priority_max sched_get_priority_min sched_getaffinity sched_getattr sched_getparam
+     sched_getscheduler sched_rr_get_interval sched_setaffinity sched_setattr sched_setparam sched_setscheduler
+     sched_yield seccomp set_robust_list set_tid_address setfsgid setfsuid setgid setgroups setitimer setpgid
+     setpriority setregid setresgid setresuid setreuid setsid setuid sigaltstack tgkill tkill uretprobe wait4
+     waitid",
     // time
-    libc::SYS_adjtimex, libc::SYS_clock_adjtime, libc::SYS_clock_getres, libc::SYS_clock_gettime,
-    libc::SYS_clock_nanosleep, libc::SYS_gettimeofday, libc::SYS_nanosleep, libc::SYS_timer_create,
-    libc::SYS_timer_delete, libc::SYS_timer_getoverrun, libc::SYS_timer_gettime, libc::SYS_timer_settime,
-    libc::SYS_timerfd_create, libc::SYS_timerfd_gettime, libc::SYS_timerfd_settime, libc::SYS_times,
+    "adjtimex clock_adjtime clock_getres clock_gettime clock_nanosleep gettimeofday nanosleep timer_create
+     timer_delete timer_getoverrun timer_gettime timer_settime timerfd_create timerfd_gettime timerfd_settime times",
     // sockets
-    libc::SYS_accept, libc::SYS_accept4, libc::SYS_bind, libc::SYS_connect, libc::SYS_getpeername,
-    libc::SYS_getsockname, libc::SYS_getsockopt, libc::SYS_listen, libc::SYS_recvfrom, libc::SYS_recvmmsg,
-    libc::SYS_recvmsg, libc::SYS_sendmmsg, libc::SYS_sendmsg, libc::SYS_sendto, libc::SYS_setsockopt,
-    libc::SYS_shutdown, libc::SYS_socketpair,
+    "accept accept4 bind connect getpeername getsockname getsockopt listen recvfrom recvmmsg recvmsg sendmmsg
+     sendmsg sendto setsockopt shutdown socketpair",
     // inter-process communication
-    libc::SYS_mq_getsetattr, libc::SYS_mq_notify, libc::SYS_mq_open, libc::SYS_mq_timedreceive, libc::SYS_mq_timedsend,
-    libc::SYS_mq_unlink, libc::SYS_msgctl, libc::SYS_msgget, libc::SYS_msgrcv, libc::SYS_msgsnd, libc::SYS_semctl,
-    libc::SYS_semget, libc::SYS_semop, libc::SYS_semtimedop, libc::SYS_shmat, libc::SYS_shmctl, libc::SYS_shmdt,
-    libc::SYS_shmget,
+    "mq_getsetattr mq_notify mq_open mq_timedreceive mq_timedsend mq_unlink msgctl msgget msgrcv msgsnd semctl
+     semget semop semtimedop shmat shmctl shmdt shmget",
     // the system
-    libc::SYS_getrandom, libc::SYS_sysinfo, libc::SYS_uname,
+    "getrandom sysinfo uname",
+    // older variants and calls of x86
+    "access alarm arch_prctl chmod chown creat dup2 epoll_create epoll_ctl_old epoll_wait epoll_wait_old eventfd
+     fork futimesat get_thread_area getdents getpgrp getrlimit inotify_init lchown link lstat mkdir mknod
+     modify_ldt open pause pipe poll readlink rename renameat rmdir select set_thread_area setrlimit signalfd stat
+     symlink time unlink utime utimes vfork",
+    // variants for 32-bit programs
+    "_llseek _newselect arm_fadvise64_64 arm_sync_file_range breakpoint cacheflush chown32 clock_adjtime64
+     clock_getres_time64 clock_gettime64 clock_nanosleep_time64 fadvise64_64 fchown32 fcntl64 fstat64 fstatat64
+     fstatfs64 ftruncate64 futex_time64 getegid32 geteuid32 getgid32 getgroups32 getresgid32 getresuid32 getuid32
+     io_pgetevents_time64 ipc lchown32 lstat64 mmap2 mq_timedreceive_time64 mq_timedsend_time64 ppoll_time64
+     pselect6_time64 recv recvmmsg_time64 rt_sigtimedwait_time64 sched_rr_get_interval_time64 semtimedop_time64
+     send sendfile64 set_tls setfsgid32 setfsuid32 setgid32 setgroups32 setregid32 setresgid32 setresuid32
+     setreuid32 setuid32 sigprocmask sigreturn socketcall stat64 statfs64 timer_gettime64 timer_settime64
+     timerfd_gettime64 timerfd_settime64 truncate64 ugetrlimit utimensat_time64 waitpid",
 ];
-
-/// Also allowed on this architecture: older variants of calls, and io_pgetevents (333).
-#[cfg(target_arch = "x86_64")]
-#[rustfmt::skip]
-pub const OF_ARCH: &[i64] = &[
-    333,
-    libc::SYS_access, libc::SYS_alarm, libc::SYS_arch_prctl, libc::SYS_chmod, libc::SYS_chown, libc::SYS_creat,
-    libc::SYS_dup2, libc::SYS_epoll_create, libc::SYS_epoll_ctl_old, libc::SYS_epoll_wait, libc::SYS_epoll_wait_old,
-    libc::SYS_eventfd, libc::SYS_fchmodat2, libc::SYS_fork, libc::SYS_futimesat, libc::SYS_get_thread_area,
-    libc::SYS_getdents, libc::SYS_getpgrp, libc::SYS_getrlimit, libc::SYS_inotify_init, libc::SYS_lchown,
-    libc::SYS_link, libc::SYS_lstat, libc::SYS_mkdir, libc::SYS_mknod, libc::SYS_modify_ldt, libc::SYS_open,
-    libc::SYS_pause, libc::SYS_pipe, libc::SYS_poll, libc::SYS_readlink, libc::SYS_rename, libc::SYS_renameat,
-    libc::SYS_rmdir, libc::SYS_select, libc::SYS_set_thread_area, libc::SYS_setrlimit, libc::SYS_signalfd,
-    libc::SYS_stat, libc::SYS_symlink, libc::SYS_sync_file_range, libc::SYS_time, libc::SYS_unlink, libc::SYS_utime,
-    libc::SYS_utimes, libc::SYS_vfork,
-];
-
-/// Also allowed on this architecture: renameat, sync_file_range, io_pgetevents.
-#[cfg(not(target_arch = "x86_64"))]
-pub const OF_ARCH: &[i64] = &[38, 84, 292];
 
 /// Additional calls by capability number.
 #[rustfmt::skip]
-pub const WITH_CAPABILITY: &[(u32, &[i64])] = &[
+pub const WITH_CAPABILITY: &[(u32, &str)] = &[
     // CAP_DAC_READ_SEARCH
-    (2, &[
-        libc::SYS_open_by_handle_at,
-    ]),
+    (2, "open_by_handle_at"),
     // CAP_SYS_MODULE
-    (16, &[
-        libc::SYS_delete_module, libc::SYS_init_module, libc::SYS_finit_module,
-    ]),
-    // CAP_SYS_CHROOT
-    (18, &[
-        libc::SYS_chroot,
-    ]),
-    // CAP_SYS_PTRACE
-    (19, &[
-        libc::SYS_kcmp, libc::SYS_pidfd_getfd, libc::SYS_process_madvise,
-    ]),
-    // CAP_SYS_PACCT
-    (20, &[
-        libc::SYS_acct,
-    ]),
-    // CAP_SYS_ADMIN
-    (21, &[
-        libc::SYS_bpf, libc::SYS_clone, libc::SYS_clone3, libc::SYS_fanotify_init, libc::SYS_fsconfig,
-        libc::SYS_fsmount, libc::SYS_fsopen, libc::SYS_fspick, libc::SYS_mount, libc::SYS_mount_setattr,
-        libc::SYS_move_mount, libc::SYS_open_tree, libc::SYS_perf_event_open, libc::SYS_quotactl, libc::SYS_quotactl_fd,
-        libc::SYS_setdomainname, libc::SYS_sethostname, libc::SYS_setns, libc::SYS_syslog, libc::SYS_umount2,
-        libc::SYS_unshare,
-    ]),
-    // CAP_SYS_BOOT
-    (22, &[
-        libc::SYS_reboot,
-    ]),
-    // CAP_SYS_NICE
-    (23, &[
-        libc::SYS_get_mempolicy, libc::SYS_mbind, libc::SYS_set_mempolicy, libc::SYS_set_mempolicy_home_node,
-    ]),
-    // CAP_SYS_TIME
-    (25, &[
-        libc::SYS_settimeofday, libc::SYS_clock_settime,
-    ]),
-    // CAP_SYS_TTY_CONFIG
-    (26, &[
-        libc::SYS_vhangup,
-    ]),
-    // CAP_SYSLOG
-    (34, &[
-        libc::SYS_syslog,
-    ]),
-    // CAP_PERFMON
-    (38, &[
-        libc::SYS_perf_event_open,
-    ]),
-    // CAP_BPF
-    (39, &[
-        libc::SYS_bpf,
-    ]),
+    (16, "delete_module finit_module init_module"),
     // CAP_SYS_RAWIO
-    #[cfg(target_arch = "x86_64")]
-    (17, &[libc::SYS_iopl, libc::SYS_ioperm]),
+    (17, "ioperm iopl"),
+    // CAP_SYS_CHROOT
+    (18, "chroot"),
+    // CAP_SYS_PTRACE
+    (19, "kcmp pidfd_getfd process_madvise"),
+    // CAP_SYS_PACCT
+    (20, "acct"),
+    // CAP_SYS_ADMIN
+    (21, "bpf clone clone3 fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie lsm_get_self_attr
+          lsm_list_modules lsm_set_self_attr mount mount_setattr move_mount open_tree perf_event_open quotactl
+          quotactl_fd setdomainname sethostname setns syslog umount umount2 unshare"),
+    // CAP_SYS_BOOT
+    (22, "reboot"),
+    // CAP_SYS_NICE
+    (23, "get_mempolicy mbind set_mempolicy set_mempolicy_home_node"),
+    // CAP_SYS_TIME
+    (25, "clock_settime clock_settime64 settimeofday stime"),
+    // CAP_SYS_TTY_CONFIG
+    (26, "vhangup"),
+    // CAP_SYSLOG
+    (34, "syslog"),
+    // CAP_PERFMON
+    (38, "perf_event_open"),
+    // CAP_BPF
+    (39, "bpf"),
 ];
