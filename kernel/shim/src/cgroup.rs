@@ -39,10 +39,19 @@ struct Dir {
 
 impl Cgroup {
     /// Creates the cgroup `name` with its limits. Returns warnings for what is unavailable but not required.
-    pub fn create(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> Result<(Cgroup, Vec<String>), SetupError> {
+    pub fn create(
+        hierarchy: &Hierarchy,
+        name: &str,
+        limits: &Limits,
+        privileged: bool,
+    ) -> Result<(Cgroup, Vec<String>), SetupError> {
         let mut cgroup = Cgroup::default();
         let mut warnings = hierarchy.missing(limits)?;
-        for mount in &hierarchy.mounts {
+        for mount in hierarchy
+            .mounts
+            .iter()
+            .filter(|mount| privileged || !mount.is_privileged())
+        {
             let path = mount.path.join(name);
             let made = mount.make(name).and_then(|()| {
                 cgroup.dirs.push(Dir {
@@ -83,8 +92,14 @@ impl Cgroup {
         let Some(dir) = self.dirs.iter().find(|dir| dir.v2) else {
             return Ok(None);
         };
+        let mut path = dir.path.clone();
+        // A cgroup takes no process once a privileged container has enabled controllers for cgroups below it.
+        if !fs::read(path.join("cgroup.subtree_control"))?.trim_ascii().is_empty() {
+            path.push("exec");
+            fs::create_dir_all(&path)?;
+        }
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        Ok(Some(openat(CWD, &dir.path, flags, Mode::empty())?))
+        Ok(Some(openat(CWD, &path, flags, Mode::empty())?))
     }
 
     /// Opens the `tasks` files of version 1 for [`CgroupEntry::enter`], while their paths are still visible.
@@ -223,7 +238,7 @@ mod tests {
         };
         let name = format!("sampan-unit-{}/pod/web", std::process::id());
         let hierarchy = Hierarchy::parse(unified, |_| "pids".to_owned());
-        let (mut cgroup, _) = Cgroup::create(&hierarchy, &name, &Limits::default()).unwrap();
+        let (mut cgroup, _) = Cgroup::create(&hierarchy, &name, &Limits::default(), false).unwrap();
         let target = cgroup.clone_target().unwrap().unwrap();
         let Forked::Parent(pid) = sys::clone(0, Some(std::os::fd::AsFd::as_fd(&target))).unwrap() else {
             // Do nothing that could need a lock: the test's other threads do not exist here.

@@ -5,7 +5,8 @@
 //! opened, and the few devices that a container needs are bind mounts from the node.
 use crate::{
     error::{ErrorContext, SetupError},
-    paths::{self, attach, clone_tree},
+    paths::{self, FileKind, Root, attach, clone_tree},
+    protocol::{ContainerSpec, SHARED_MEMORY_DIR},
     rootfs::{Filesystem, mounted},
 };
 use rustix::{
@@ -28,9 +29,38 @@ const LINKS: [(&str, &str); 5] = [
 /// Default size of `/dev/shm`, in bytes.
 const SHM_SIZE: u64 = 64 << 20;
 
+/// Entries of the node's `/dev` that a container has of its own, or that belong to the node's init system.
+const NOT_INHERITED: [&str; 9] = [
+    "console",
+    "fd",
+    "mqueue",
+    "ptmx",
+    "pts",
+    "shm",
+    ".lxc",
+    ".lxd-mounts",
+    ".udev",
+];
+
+/// Mounts the shared memory of a pod in its directory. It lasts as long as the shim's mount namespace.
+pub fn mount_shared_memory(pod: &Path) -> Result<(), SetupError> {
+    let place = Root::open(pod)?.make(SHARED_MEMORY_DIR, FileKind::Directory)?;
+    shared_memory(place.as_fd(), 0)
+}
+
+fn shared_memory(place: BorrowedFd<'_>, size: u64) -> Result<(), SetupError> {
+    let size = if size == 0 { SHM_SIZE } else { size }.to_string();
+    let memory = mounted(&Filesystem {
+        kind: "tmpfs",
+        options: &[("mode", "1777"), ("size", &size)],
+        flags: MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NOEXEC | MountAttrFlags::MOUNT_ATTR_NODEV,
+    })?;
+    attach(&memory, place).doing(|| "cannot mount /dev/shm".to_owned())
+}
+
 /// Mounts `/dev` and the filesystems below it at `place`.
-pub fn mount(place: BorrowedFd<'_>, privileged: bool, shm_size: u64) -> Result<(), SetupError> {
-    let nodev = if privileged {
+pub fn mount(place: BorrowedFd<'_>, spec: &ContainerSpec) -> Result<(), SetupError> {
+    let nodev = if spec.privileged {
         MountAttrFlags::empty()
     } else {
         MountAttrFlags::MOUNT_ATTR_NODEV
@@ -45,23 +75,19 @@ pub fn mount(place: BorrowedFd<'_>, privileged: bool, shm_size: u64) -> Result<(
     attach(&dev, place).doing(|| "cannot mount /dev".to_owned())?;
     let dev = dev.as_fd();
 
-    if privileged {
-        for name in all_devices() {
-            bind(dev, &name)?;
-        }
+    let of_node = Path::new("/dev");
+    if spec.privileged {
+        bind_all(of_node, dev)?;
     } else {
-        DEVICES.iter().try_for_each(|name| bind(dev, name))?;
+        DEVICES.iter().try_for_each(|name| bind(of_node, dev, name))?;
     }
     for (target, name) in LINKS {
         symlinkat(target, dev, name).doing(|| format!("cannot make /dev/{name}"))?;
     }
-    let size = if shm_size == 0 { SHM_SIZE } else { shm_size }.to_string();
-    let safe = own | MountAttrFlags::MOUNT_ATTR_NODEV;
-    let shm = Filesystem {
-        kind: "tmpfs",
-        options: &[("mode", "1777"), ("size", &size)],
-        flags: safe,
-    };
+    if !spec.mounts.iter().any(|mount| mount.target == "/dev/shm") {
+        let place = paths::create(dev, "shm", true).doing(|| "cannot make /dev/shm".to_owned())?;
+        shared_memory(place.as_fd(), spec.shm_size)?;
+    }
     let pts = [("ptmxmode", "0666"), ("mode", "0620"), ("gid", "5")];
     let pts = Filesystem {
         kind: "devpts",
@@ -71,9 +97,9 @@ pub fn mount(place: BorrowedFd<'_>, privileged: bool, shm_size: u64) -> Result<(
     let queues = Filesystem {
         kind: "mqueue",
         options: &[],
-        flags: safe,
+        flags: own | MountAttrFlags::MOUNT_ATTR_NODEV,
     };
-    for (name, filesystem, needed) in [("shm", shm, true), ("pts", pts, true), ("mqueue", queues, false)] {
+    for (name, filesystem, needed) in [("pts", pts, true), ("mqueue", queues, false)] {
         let below = paths::create(dev, name, true).doing(|| format!("cannot make /dev/{name}"))?;
         match mounted(&filesystem) {
             Ok(mount) => attach(&mount, below.as_fd()).doing(|| format!("cannot mount /dev/{name}"))?,
@@ -85,21 +111,31 @@ pub fn mount(place: BorrowedFd<'_>, privileged: bool, shm_size: u64) -> Result<(
     Ok(())
 }
 
-fn bind(dev: BorrowedFd<'_>, name: &str) -> Result<(), SetupError> {
-    let what = || format!("cannot bind the device /dev/{name}");
-    let device = clone_tree(CWD, &Path::new("/dev").join(name), false).doing(what)?;
-    let place = paths::create(dev, name, false).doing(what)?;
+fn bind(from: &Path, to: BorrowedFd<'_>, name: &str) -> Result<(), SetupError> {
+    let path = from.join(name);
+    let what = || format!("cannot bind the device {}", path.display());
+    let device = clone_tree(CWD, &path, false).doing(what)?;
+    let place = paths::create(to, name, false).doing(what)?;
     attach(&device, place.as_fd()).doing(what)
 }
 
-/// Returns the names of all devices directly below the node's `/dev`.
-fn all_devices() -> Vec<String> {
-    let entries = fs::read_dir("/dev").into_iter().flatten().flatten();
-    let devices = entries.filter(|entry| {
-        entry
-            .file_type()
-            .is_ok_and(|kind| kind.is_char_device() || kind.is_block_device())
-    });
-    let names = devices.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| name != "ptmx" && name != "console").collect()
+/// Binds all devices in and below a directory of the node.
+fn bind_all(from: &Path, to: BorrowedFd<'_>) -> Result<(), SetupError> {
+    for entry in fs::read_dir(from).into_iter().flatten().flatten() {
+        let (Ok(name), Ok(kind)) = (entry.file_name().into_string(), entry.file_type()) else {
+            continue;
+        };
+        if NOT_INHERITED.contains(&name.as_str()) {
+            continue;
+        }
+        let path = entry.path();
+        if kind.is_dir() {
+            let below = paths::create(to, &name, true).doing(|| format!("cannot make {}", path.display()))?;
+            bind_all(&path, below.as_fd())?;
+        } else if kind.is_char_device() || kind.is_block_device() {
+            // A device may be unplugged meanwhile.
+            bind(from, to, &name).or_else(|error| if path.exists() { Err(error) } else { Ok(()) })?;
+        }
+    }
+    Ok(())
 }

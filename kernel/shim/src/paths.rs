@@ -6,11 +6,14 @@ use crate::{
 };
 use rustix::{
     fd::{AsFd, BorrowedFd, OwnedFd},
-    fs::{CWD, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2},
+    fs::{CWD, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2, readlinkat},
     io::Errno,
     mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree},
 };
 use std::path::Path;
+
+/// Most links in one path, as in Linux.
+const MAX_LINKS: usize = 40;
 
 /// Kind of file at the end of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,38 +59,43 @@ impl Root {
         Err(Errno::AGAIN)
     }
 
-    /// Opens a path, and creates it with its parents if it does not exist.
+    /// Opens a path, and creates it with its parents if it does not exist. A dangling link gets its target created.
     pub fn make(&self, path: &str, leaf: FileKind) -> Result<OwnedFd, SetupError> {
         let what = || format!("cannot make {path} in the root filesystem");
         match self.find(path) {
             Err(Errno::NOENT) => {}
             found => return found.doing(what),
         }
-        let names: Vec<&str> = path
-            .split('/')
-            .filter(|name| !name.is_empty() && *name != ".")
-            .collect();
-        if names.contains(&"..") {
-            return Err(SetupError(format!(
-                "cannot make {path} in the root filesystem: \"..\" in a path to be made"
-            )));
-        }
-        let mut parent = self.find("").doing(what)?;
-        let mut walked = String::new();
-        for (at, name) in names.iter().enumerate() {
-            walked.push('/');
-            walked.push_str(name);
-            match self.find(&walked) {
-                Ok(next) => parent = next,
-                Err(Errno::NOENT) => {
-                    let directory = at + 1 < names.len() || leaf == FileKind::Directory;
-                    // This fails for a dangling link, since its name exists.
-                    parent = create(parent.as_fd(), name, directory).doing(what)?;
+        self.make_missing(path, leaf).doing(what)
+    }
+
+    fn make_missing(&self, path: &str, leaf: FileKind) -> Result<OwnedFd, Errno> {
+        let reversed = |path: &str| -> Vec<String> {
+            let names = path.rsplit('/').filter(|name| !matches!(*name, "" | "."));
+            names.map(str::to_owned).collect()
+        };
+        let (mut walked, mut left, mut links) = (String::new(), reversed(path), 0);
+        while let Some(name) = left.pop() {
+            let next = format!("{walked}/{name}");
+            if matches!(self.find(&next), Err(Errno::NOENT)) {
+                let parent = self.find(&walked)?;
+                if let Ok(target) = readlinkat(&parent, &name, Vec::new()) {
+                    links += 1;
+                    if links > MAX_LINKS {
+                        return Err(Errno::LOOP);
+                    }
+                    let target = target.to_str().map_err(|_| Errno::ILSEQ)?;
+                    if target.starts_with('/') {
+                        walked.clear();
+                    }
+                    left.extend(reversed(target));
+                    continue;
                 }
-                Err(error) => return Err(error).doing(what),
+                create(parent.as_fd(), &name, !left.is_empty() || leaf == FileKind::Directory)?;
             }
+            walked = next;
         }
-        Ok(parent)
+        self.find(&walked)
     }
 
     /// Opens a mount point of the runtime, such as `/proc`, and creates it if missing. Fails if the image has a link

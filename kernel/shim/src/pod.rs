@@ -1,6 +1,7 @@
 //! Starts a pod's shim: namespaces, socket, and the announcement of readiness. [`server`](crate::server) does the rest.
 use crate::{
     container::PodContext,
+    device,
     error::{ErrorContext, SetupError},
     files, net, process,
     protocol::{PodSpec, ShimInfo},
@@ -64,6 +65,7 @@ fn begin(dir: &Path) -> Result<Server, SetupError> {
     if pod.namespaces {
         let _ = fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ);
         enter_namespaces(&pod)?;
+        device::mount_shared_memory(&dir)?;
     }
     // The path of the socket may be longer than a socket address allows, so it is bound by its relative name.
     chdir(&dir).doing(|| format!("cannot change to {}", dir.display()))?;
@@ -111,6 +113,8 @@ fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
         net::loopback_up().doing(|| "cannot bring up the pod's loopback interface".to_owned())?;
         // As with Docker, containers may bind low ports without privileges, since the pod has all ports to itself.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
+        // As with containerd, every group may send pings without CAP_NET_RAW.
+        let _ = fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647");
     }
     for (name, value) in &pod.sysctls {
         let ours = SYSCTLS.iter().any(|prefix| name.starts_with(prefix))

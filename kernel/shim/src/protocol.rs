@@ -11,6 +11,10 @@ pub const MAX_EXEC_OUTPUT: usize = 10 << 10;
 /// Most layers of a root filesystem: the options of their mount must fit into one memory page.
 pub const MAX_LAYERS: usize = 200;
 
+/// Directory in `DIR` at which the shim mounts the pod's shared memory: the source for bind mounts at `/dev/shm`. Older
+/// shims do not create it.
+pub const SHARED_MEMORY_DIR: &str = "dev.shm";
+
 /// The exit code of a container that could not be started.
 pub const START_ERROR_CODE: i32 = 128;
 
@@ -57,7 +61,7 @@ pub struct ContainerSpec {
     pub user: User,
     /// Capabilities (`CAP_…`) that root, or a program with file capabilities, may have.
     pub capabilities: Vec<String>,
-    /// Provide all devices, and leave `/sys` and `/proc` unmasked and writable.
+    /// Provide all devices, and leave the cgroups, `/sys` and `/proc` unmasked and writable.
     pub privileged: bool,
     /// Mount `/` read-only.
     pub readonly_rootfs: bool,
@@ -67,6 +71,9 @@ pub struct ContainerSpec {
     pub unconfined: bool,
     /// Mounts besides `/proc`, `/sys` and `/dev`, in this order.
     pub mounts: Vec<Mount>,
+    /// The image's `VOLUME`s by their path in the container, each with a directory of the node that the shim may create
+    /// for it. They stay writable in a read-only root, and all other mounts cover them.
+    pub image_volumes: BTreeMap<String, PathBuf>,
     /// `oom_score_adj`, from -1000 (killed last when the node is out of memory) to 1000.
     pub oom_score_adj: i32,
     /// Limits that the container's cgroup enforces.
@@ -75,7 +82,7 @@ pub struct ContainerSpec {
     pub log: Option<Log>,
     /// Resource limits by name, such as `nofile`: (soft, hard).
     pub rlimits: BTreeMap<String, (u64, u64)>,
-    /// Size of `/dev/shm` in bytes; 0: 64 MiB.
+    /// Size of `/dev/shm` in bytes, unless `mounts` has it; 0: 64 MiB.
     pub shm_size: u64,
     /// Where the message of the container's state comes from when it has ended. None: it is empty.
     pub termination_message: Option<TerminationMessage>,

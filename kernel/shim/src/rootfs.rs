@@ -1,5 +1,7 @@
 //! Builds a container's root filesystem in its own mount namespace after the fork, so that it disappears with the
 //! container.
+mod image_volume;
+
 use crate::{
     device,
     error::{ErrorContext, SetupError},
@@ -77,6 +79,9 @@ pub struct Layers<'a> {
 pub fn enter(spec: &ContainerSpec, layers: &Layers<'_>, cgroups: &[(String, PathBuf)]) -> Result<(), SetupError> {
     mount_overlay(layers, spec.privileged)?;
     let root = Root::open(layers.target)?;
+    for (target, dir) in &spec.image_volumes {
+        image_volume::mount(&root, target, dir, spec.privileged)?;
+    }
     let safe = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_NOEXEC;
     let sealed = if spec.privileged {
         MountAttrFlags::empty()
@@ -92,8 +97,8 @@ pub fn enter(spec: &ContainerSpec, layers: &Layers<'_>, cgroups: &[(String, Path
         })?;
         attach(&mount, target.as_fd()).doing(|| format!("cannot mount {place}"))?;
     }
-    mount_cgroups(&root, cgroups)?;
-    device::mount(root.open_mount_point("/dev")?.as_fd(), spec.privileged, spec.shm_size)?;
+    mount_cgroups(&root, cgroups, spec.privileged)?;
+    device::mount(root.open_mount_point("/dev")?.as_fd(), spec)?;
     for mount in &spec.mounts {
         mount_one(&root, mount, spec.privileged)?;
     }
@@ -101,6 +106,9 @@ pub fn enter(spec: &ContainerSpec, layers: &Layers<'_>, cgroups: &[(String, Path
         mask(&root)?;
     }
     if spec.readonly_rootfs {
+        if let Some(cwd) = &spec.cwd {
+            root.make(cwd, FileKind::Directory)?;
+        }
         let done = sys::set_mount_attributes(root.as_fd(), libc::MOUNT_ATTR_RDONLY, false);
         done.doing(|| "cannot make the root filesystem read-only".to_owned())?;
     }
@@ -188,13 +196,14 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool) -> Result<(), SetupError
     done.doing(|| format!("cannot mount the overlay of {} layers", layers.lower.len()))
 }
 
-/// Mounts the container's own cgroup, read-only, since language runtimes read their limits from it.
-fn mount_cgroups(root: &Root, cgroups: &[(String, PathBuf)]) -> Result<(), SetupError> {
+/// Mounts the container's own cgroup, since language runtimes read their limits from it. Only a privileged container
+/// can write to it.
+fn mount_cgroups(root: &Root, cgroups: &[(String, PathBuf)], privileged: bool) -> Result<(), SetupError> {
+    let readonly = if privileged { 0 } else { libc::MOUNT_ATTR_RDONLY };
     let what = || "cannot mount /sys/fs/cgroup".to_owned();
     let bind = |path: &Path| -> Result<OwnedFd, Errno> {
         let tree = clone_tree(CWD, path, false)?;
-        let flags =
-            libc::MOUNT_ATTR_RDONLY | libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC;
+        let flags = readonly | libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC;
         sys::set_mount_attributes(tree.as_fd(), flags, false)?;
         Ok(tree)
     };
@@ -220,7 +229,7 @@ fn mount_cgroups(root: &Root, cgroups: &[(String, PathBuf)]) -> Result<(), Setup
         let place = create(above.as_fd(), name, true).doing(what)?;
         attach(&bind(path).doing(what)?, place.as_fd()).doing(what)?;
     }
-    sys::set_mount_attributes(above.as_fd(), libc::MOUNT_ATTR_RDONLY, false).doing(what)
+    sys::set_mount_attributes(above.as_fd(), readonly, false).doing(what)
 }
 
 fn mount_one(root: &Root, mount: &Mount, privileged: bool) -> Result<(), SetupError> {

@@ -33,12 +33,16 @@ struct NodeFiles {
     hosts: String,
 }
 
-/// Returns the host name of a pod: its short name, or its full name in the cluster with `setHostnameAsFQDN`.
+/// Returns the host name of a pod: its short name, or its full name in the cluster with `setHostnameAsFQDN`. A pod
+/// in the node's network has the node's.
 pub fn hostname(pod: &Pod, dns: &ClusterDns) -> String {
     let spec = pod.spec.as_ref();
     let overridden = spec.and_then(|spec| spec.hostname_override.clone());
     if let Some(name) = overridden.filter(|name| !name.is_empty()) {
         return name;
+    }
+    if spec.is_some_and(on_host) {
+        return rustix::system::uname().nodename().to_string_lossy().into_owned();
     }
     let whole = spec.is_some_and(|spec| spec.set_hostname_as_fqdn == Some(true));
     full_name(pod, dns).filter(|_| whole).unwrap_or_else(|| short_name(pod))

@@ -2,12 +2,19 @@
 use super::limit;
 use crate::{error::SetupError, protocol::Limits};
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write},
     path::{Path, PathBuf},
 };
 
 /// Controllers that containers use.
 const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
+
+/// Controllers of version 1 that limit nothing here. A JVM ignores all limits unless it finds both.
+const EXPECTED: [&str; 2] = ["cpuacct", "cpuset"];
+
+/// Controllers of version 1 that only privileged containers get, for a container runtime in them.
+const PRIVILEGED: [&str; 3] = ["blkio", "devices", "freezer"];
 
 /// The hierarchies that have at least one of these controllers.
 #[derive(Debug, Default)]
@@ -50,7 +57,8 @@ impl Hierarchy {
                     let options: Vec<&str> = fields.nth(1).unwrap_or_default().split(',').collect();
                     let new =
                         |name: &&str| options.contains(name) && !mounts.iter().any(|m| m.controllers.contains(name));
-                    let controllers: Vec<&str> = CONTROLLERS.into_iter().filter(|name| new(name)).collect();
+                    let all = CONTROLLERS.into_iter().chain(EXPECTED).chain(PRIVILEGED);
+                    let controllers: Vec<&str> = all.filter(|name| new(name)).collect();
                     if !controllers.is_empty() {
                         mounts.push(Mounted {
                             path,
@@ -99,6 +107,11 @@ impl Hierarchy {
 }
 
 impl Mounted {
+    /// Returns whether only privileged containers have a cgroup here.
+    pub fn is_privileged(&self) -> bool {
+        self.controllers.iter().all(|name| PRIVILEGED.contains(name))
+    }
+
     /// Creates a cgroup below the mount, and with version 2 enables the controllers for it.
     pub fn make(&self, name: &str) -> io::Result<()> {
         let enable: String = self.controllers.iter().map(|name| format!("+{name} ")).collect();
@@ -114,17 +127,44 @@ impl Mounted {
                 }
                 path.push(part);
                 match fs::create_dir(&path) {
-                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-                    made => made,
+                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                    made => made?,
                 }
+                if self.controllers.contains(&"cpuset") {
+                    inherit_cpuset(&path)?;
+                }
+                Ok(())
             });
             attempts += 1;
             match made {
-                Err(error) if error.kind() == io::ErrorKind::NotFound && attempts < 5 => {}
+                Err(error) if is_removed(&error) && attempts < 5 => {}
                 made => return made,
             }
         }
     }
+}
+
+/// The open files of a removed cgroup answer `ENODEV`.
+fn is_removed(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV))
+}
+
+/// Gives a new cpuset the processors and memory nodes of its parent: it starts with none, and takes no process then.
+fn inherit_cpuset(dir: &Path) -> io::Result<()> {
+    for file in ["cpuset.cpus", "cpuset.mems"] {
+        if fs::read(dir.join(file))?.trim_ascii().is_empty() {
+            let inherited = fs::read(dir.with_file_name(file))?;
+            if inherited.trim_ascii().is_empty() {
+                // Other pods have removed the parent and created it again.
+                return Err(io::Error::from_raw_os_error(libc::ENOENT));
+            }
+            fs::OpenOptions::new()
+                .write(true)
+                .open(dir.join(file))?
+                .write_all(&inherited)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -151,9 +191,13 @@ mod tests {
     #[test]
     fn version_one_two_and_both() {
         let hybrid = found(HYBRID, "pids io");
-        assert_eq!(hybrid[0], ("/sys/fs/cgroup/cpu,cpuacct".to_owned(), vec!["cpu"], false));
-        assert_eq!(hybrid[1], ("/sys/fs/cgroup/memory".to_owned(), vec!["memory"], false));
-        assert_eq!(hybrid[2], ("/sys/fs/cgroup/unified".to_owned(), vec!["pids"], true));
+        assert_eq!(
+            hybrid[0],
+            ("/sys/fs/cgroup/cpu,cpuacct".to_owned(), vec!["cpu", "cpuacct"], false)
+        );
+        assert_eq!(hybrid[1].1, ["cpuset"]);
+        assert_eq!(hybrid[2], ("/sys/fs/cgroup/memory".to_owned(), vec!["memory"], false));
+        assert_eq!(hybrid[3], ("/sys/fs/cgroup/unified".to_owned(), vec!["pids"], true));
         let v2 = found(
             "30 23 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw,nsdelegate",
             "cpuset cpu io memory pids",

@@ -77,9 +77,11 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(&'static str, Stri
     files
 }
 
-/// Converts version 1's shares (2 to 262144) to version 2's weight (1 to 10000).
+/// Converts version 1's shares (2 to 262144) to version 2's weight (1 to 10000), as runc and crun do: the logarithm
+/// of the weight is the parabola through both minima, both maxima and both defaults (1024 and 100).
 fn weight(shares: u64) -> u64 {
-    1 + (shares.clamp(2, 262_144) - 2) * 9999 / 262_142
+    let log = (shares.clamp(2, 262_144) as f64).log2();
+    10_f64.powf((log - 1.0) * (log + 126.0) / 612.0).ceil() as u64
 }
 
 #[cfg(test)]
@@ -105,7 +107,8 @@ mod tests {
             one,
             ["cpu.shares=1024", "cpu.cfs_period_us=100000", "cpu.cfs_quota_us=50000"]
         );
-        assert_eq!(two, ["cpu.weight=39", "cpu.max=50000 100000"]);
+        assert_eq!(two, ["cpu.weight=100", "cpu.max=50000 100000"]);
+        assert_eq!([0, 2, 102, 2048, 262_144].map(weight), [1, 1, 17, 174, 10_000]);
         assert_eq!(files("memory", true, &limits)[0].1, "4096");
         assert!(files("pids", true, &limits).is_empty());
         assert!(

@@ -28,7 +28,10 @@ fn usage_of(hierarchy: &Hierarchy, name: &str) -> Usage {
     // Version 2 counts processor time without the controller, too.
     let cpu = with("cpu").or_else(|| hierarchy.mounts.iter().find(|mount| mount.v2));
     Usage {
-        cpu_micros: cpu.and_then(|mount| cpu_micros(mount, name)),
+        cpu_micros: with("cpuacct")
+            .into_iter()
+            .chain(cpu)
+            .find_map(|mount| cpu_micros(mount, name)),
         memory: with("memory").and_then(|mount| memory(mount, name)),
         threads: with("pids").and_then(|mount| number(&mount.path.join(name).join("pids.current"))),
     }
@@ -44,7 +47,7 @@ fn cpu_micros(mount: &Mounted, name: &str) -> Option<u64> {
 }
 
 /// Returns the processor time of the processes in a cgroup. Some hosts have the controller `cpuacct` in a hierarchy of
-/// its own, where containers have no cgroup.
+/// its own, where the containers of an older shim have no cgroup.
 fn of_processes(dir: &Path) -> Option<u64> {
     let processes = fs::read_to_string(dir.join("cgroup.procs")).ok()?;
     let pids = processes.lines().filter_map(|pid| pid.parse::<i32>().ok());

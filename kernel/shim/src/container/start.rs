@@ -223,7 +223,12 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
 
 fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<String>), SetupError> {
     match &context.pod.cgroup {
-        Some(pod) => Cgroup::create(&context.hierarchy, &format!("{pod}/{}", spec.name), &spec.limits),
+        Some(pod) => Cgroup::create(
+            &context.hierarchy,
+            &format!("{pod}/{}", spec.name),
+            &spec.limits,
+            spec.privileged,
+        ),
         None if spec.limits == Limits::default() => Ok((Cgroup::default(), Vec::new())),
         None => Err(SetupError(
             "limits cannot be enforced: the pod has no cgroup".to_owned(),

@@ -1,6 +1,6 @@
 //! Mounts of a container, and images with malicious links.
 use crate::test_pod::pod;
-use sampan_shim::{ClientError, MAX_LAYERS, Mount, Rootfs, Source};
+use sampan_shim::{MAX_LAYERS, Mount, Rootfs, Source};
 use std::{fs, os::unix::fs::symlink, path::Path};
 
 fn bind(source: &Path, target: &str, readonly: bool) -> Mount {
@@ -51,13 +51,17 @@ fn links_in_an_image_lead_nowhere_outside() {
     assert!(printed.starts_with("bait\n"), "{printed}");
     assert!(!Path::new("/etc/bait").exists());
 
-    spec = pod.script("other", "true");
-    spec.mounts = vec![bind(&secret, "/absolute/file", true)];
-    match pod.start(&spec) {
-        Err(ClientError::Refused(error)) => assert!(error.message.contains("/absolute/file"), "{}", error.message),
-        Ok(_) => {}
-        Err(other) => panic!("{other}"),
-    }
+    // As in images with systemd.
+    symlink("../run/resolve/stub.conf", image.join("etc/resolv.conf")).unwrap();
+    spec = pod.script(
+        "other",
+        &format!("cat {}/file /run/resolve/stub.conf", outside.display()),
+    );
+    spec.mounts = vec![
+        bind(&secret, "/absolute/file", true),
+        bind(&secret, "/etc/resolv.conf", true),
+    ];
+    assert_eq!(pod.run(&spec).1, "bait\nbait\n");
     assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
 }
 
@@ -131,4 +135,30 @@ fn nothing_is_mounted_on_the_node() {
             .count()
     };
     assert_eq!((ours(&before), ours(&after)), (0, 0));
+}
+
+#[test]
+fn volumes_of_the_image_are_writable_in_a_readonly_root() {
+    let Some(mut pod) = pod() else { return };
+    let home = pod.home.path().to_owned();
+    fs::create_dir_all(home.join("claim/data")).unwrap();
+    fs::create_dir(home.join("image/empty")).unwrap();
+    std::os::unix::fs::chown(home.join("image/empty"), Some(7), Some(8)).unwrap();
+    fs::write(home.join("image/etc/seed"), "image\n").unwrap();
+    let script = "echo more >> /etc/seed; cat /etc/seed; stat -c %u:%g /empty; touch /empty/a /new/b /db/data/c d 2>&1; \
+                  mknod /empty/null c 1 3; cat /empty/null 2>/dev/null || echo nodev";
+    let mut spec = pod.script("web", script);
+    spec.readonly_rootfs = true;
+    spec.cwd = Some("/missing".to_owned());
+    let volumes = ["db/data", "empty", "etc", "new"];
+    spec.image_volumes = volumes.map(|name| (format!("/{name}"), home.join(name))).into();
+    spec.mounts = vec![bind(&home.join("claim"), "/db", false)];
+    assert_eq!(
+        pod.run(&spec).1,
+        "image\nmore\n7:8\ntouch: d: Read-only file system\nnodev\n"
+    );
+    for file in ["empty/a", "new/b", "claim/data/c"] {
+        assert!(home.join(file).exists(), "{file}");
+    }
+    assert_eq!(fs::read_to_string(home.join("image/etc/seed")).unwrap(), "image\n");
 }
