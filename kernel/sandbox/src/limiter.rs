@@ -39,13 +39,14 @@ pub struct Limiter {
     budget: Budget,
     used: usize,
     elements: usize,
+    max_elements: usize,
     refused: bool,
     /// The limit reached was that of the shared budget.
     crowded: bool,
 }
 
-/// Limit of the elements of all tables together, far above what compilers create.
-const TABLE_ELEMENTS: usize = 100_000;
+/// Default limit of the elements of all tables together.
+pub const TABLE_ELEMENTS: usize = 100_000;
 
 impl Limiter {
     /// Creates a limiter with this many bytes of linear memory.
@@ -60,9 +61,16 @@ impl Limiter {
             budget,
             used: 0,
             elements: 0,
+            max_elements: TABLE_ELEMENTS,
             refused: false,
             crowded: false,
         }
+    }
+
+    /// Sets the limit of the elements of all tables together.
+    pub fn with_table_elements(mut self, elements: usize) -> Self {
+        self.max_elements = elements;
+        self
     }
 
     /// Returns the current size of linear memory in bytes.
@@ -111,7 +119,7 @@ impl ResourceLimiter for Limiter {
 
     fn table_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
         let after = self.elements.saturating_sub(current).saturating_add(desired);
-        let granted = after <= TABLE_ELEMENTS;
+        let granted = after <= self.max_elements;
         if granted {
             self.elements = after;
         }

@@ -1,4 +1,6 @@
-//! Outgoing requests: of a workload, by plain HTTP/1.1 from the pod's network; of a filter, to its backend.
+//! Outgoing requests: of a workload, by HTTP/1.1 or HTTPS from the pod's network; of a filter, to its backend.
+mod tls;
+
 use super::filter::UpstreamSender;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -13,6 +15,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     time::{Instant, Sleep, timeout},
 };
@@ -47,30 +50,22 @@ impl WasiHttpHooks for Egress {
 }
 
 async fn send(mut request: Request<WasiBody>, options: RequestOptions) -> Result<(Response<WasiBody>, Drive), Error> {
-    if request.uri().scheme() == Some(&http::uri::Scheme::HTTPS) {
-        let words = "https is not supported yet: send plain http, for example to a proxy in the pod".to_owned();
-        return Err(Error::InternalError(Some(words)));
-    }
+    let secure = request.uri().scheme() == Some(&http::uri::Scheme::HTTPS);
     let authority = request.uri().authority().ok_or(Error::HttpRequestUriInvalid)?;
     let host = authority
         .host()
         .trim_start_matches('[')
         .trim_end_matches(']')
         .to_owned();
-    let port = authority.port_u16().unwrap_or(80);
+    let port = authority.port_u16().unwrap_or(if secure { 443 } else { 80 });
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     *request.uri_mut() = path.parse::<Uri>().map_err(|_| Error::HttpRequestUriInvalid)?;
 
-    let connect = timeout(
+    let connecting = timeout(
         options.connect_timeout.unwrap_or(DEFAULT_TIMEOUT),
-        TcpStream::connect((host, port)),
+        connect(host, port, secure),
     );
-    let stream = connect
-        .await
-        .map_err(|_| Error::ConnectionTimeout)?
-        .map_err(Error::Connect)?;
-    // Small requests should not wait for more data.
-    let _ = stream.set_nodelay(true);
+    let stream = connecting.await.map_err(|_| Error::ConnectionTimeout)??;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // Ends with the response's body, or when the workload drops it.
     let driver = wasmtime_wasi::runtime::spawn(connection);
@@ -82,6 +77,23 @@ async fn send(mut request: Request<WasiBody>, options: RequestOptions) -> Result
     let between = options.between_bytes_timeout.unwrap_or(DEFAULT_TIMEOUT);
     let response = response.map(|body| TimeoutBody::new(body, between).boxed_unsync());
     Ok((response, Box::new(async move { driver.await.map_err(Error::from) })))
+}
+
+/// A connection with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+async fn connect(host: String, port: u16, secure: bool) -> Result<Box<dyn Stream>, Error> {
+    let stream = TcpStream::connect((host.as_str(), port))
+        .await
+        .map_err(Error::Connect)?;
+    // Small requests should not wait for more data.
+    let _ = stream.set_nodelay(true);
+    if secure {
+        return Ok(Box::new(tls::handshake(host, stream).await?));
+    }
+    Ok(Box::new(stream))
 }
 
 /// A body that fails if no data arrives in time.

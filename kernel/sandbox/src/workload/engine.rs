@@ -3,7 +3,7 @@ use super::{error::WorkloadError, program::Program};
 use crate::{
     cache::{Cache, CompiledCode, digest_of},
     compiler::{CompileError, Compiler, Purpose},
-    limiter::Budget,
+    limiter::{self, Budget},
     ticker::Ticker,
 };
 use std::{
@@ -21,6 +21,12 @@ const MAX_COMPONENT_BYTES: u64 = 512 << 20;
 const MEMORIES: u32 = 8;
 const TABLES: u32 = 16;
 
+/// Limit of an instance's table elements. Go puts every function of a program into its table.
+const TABLE_ELEMENTS: usize = 500_000;
+
+/// Bytes of Wasmtime's own data that an instance may have for each table element. A function in a table takes 32.
+const BYTES_PER_ELEMENT: usize = 40;
+
 /// Bytes of an instance's memory that are cleared and reused, which is cheaper than page faults.
 const KEPT_BYTES: usize = 128 << 10;
 
@@ -29,6 +35,7 @@ const KEPT_BYTES: usize = 128 << 10;
 pub struct Pool {
     instances: u32,
     memory: usize,
+    pub(super) table_elements: usize,
 }
 
 impl Pool {
@@ -37,12 +44,18 @@ impl Pool {
         Pool {
             instances: if instances == 0 { 32 } else { instances.min(1000) },
             memory: usize::MAX,
+            table_elements: TABLE_ELEMENTS,
         }
     }
 
-    /// Limits the linear memory of all instances together, in bytes.
+    /// Limits the linear memory of all instances together, in bytes. Tables do not count, so they get the lower limit
+    /// of plugins.
     pub fn sharing(self, memory: usize) -> Self {
-        Pool { memory, ..self }
+        Pool {
+            memory,
+            table_elements: limiter::TABLE_ELEMENTS,
+            ..self
+        }
     }
 
     pub fn instances(self) -> usize {
@@ -58,6 +71,9 @@ impl Pool {
             .total_tables(instances * 4 + TABLES)
             .max_memories_per_component(MEMORIES)
             .max_tables_per_component(TABLES)
+            .table_elements(self.table_elements)
+            .max_core_instance_size(self.table_elements * BYTES_PER_ELEMENT)
+            .max_component_instance_size(self.table_elements * BYTES_PER_ELEMENT)
             .max_unused_warm_slots(instances.min(8))
             .linear_memory_keep_resident(KEPT_BYTES)
             .table_keep_resident(16 << 10);

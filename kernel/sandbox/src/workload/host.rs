@@ -80,7 +80,7 @@ impl Settings {
             wasi: self.wasi()?,
             http: WasiHttpCtx::new(),
             way,
-            limiter: Limiter::sharing(self.memory, engine.memory()),
+            limiter: Limiter::sharing(self.memory, engine.memory()).with_table_elements(engine.pool().table_elements),
         };
         let mut store = Store::new(engine.engine(), host);
         store.limiter(|host| &mut host.limiter);

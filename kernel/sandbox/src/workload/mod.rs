@@ -3,6 +3,7 @@
 //! A component that exports `wasi:cli/run` is a command: it runs once, and its exit code is the process's. One that
 //! exports `wasi:http/incoming-handler` is a server: a new instance handles each request.
 mod command;
+mod drain;
 mod egress;
 mod engine;
 mod error;
@@ -54,7 +55,10 @@ fn start(spec: &WorkloadSpec) -> Result<ExitStatus, WorkloadError> {
     let engine = WorkloadEngine::new(spec.cache.clone(), Pool::of(spec.concurrency))?;
     let program = engine.load(&spec.module, spec.digest.as_deref())?;
     match program.kind() {
-        Kind::Command => command::run(&program, &spec.settings()),
+        Kind::Command => {
+            drain::on_sigterm().map_err(WorkloadError::System)?;
+            command::run(&program, &spec.settings())
+        }
         Kind::Server => serve::run(program, spec),
     }
 }

@@ -10,7 +10,11 @@ use super::{
     program::{Pre, Program},
     spec::WorkloadSpec,
 };
-use hyper::{server::conn::http1, service::service_fn};
+use hyper::{
+    header::{CONNECTION, HeaderValue},
+    server::conn::http1,
+    service::service_fn,
+};
 use hyper_util::rt::TokioTimer;
 use request::answer;
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
@@ -27,6 +31,9 @@ const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout of idle connections and of reading a request's headers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// Time that a stopping server waits on a quiet connection, since a request may be on its way.
+const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limit of a request's headers in bytes.
 const MAX_HEADER_BYTES: usize = 64 << 10;
@@ -111,6 +118,9 @@ pub(crate) fn run(program: Program, spec: &WorkloadSpec) -> Result<ExitStatus, W
         }
         drop(stop);
         while listening.join_next().await.is_some() {}
+        // An instance may go on after its response.
+        let instances = u32::try_from(server.engine.pool().instances()).unwrap_or(0);
+        drop(server.turns.acquire_many(instances).await);
         Ok(ExitStatus::Exited(0))
     });
     runtime.shutdown_background();
@@ -146,14 +156,41 @@ pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>, mut stopp
             },
         }
     }
-    drop(listener);
+    for stream in queued(listener) {
+        connections.spawn(serve(stream, server.clone(), every.clone()));
+    }
     while connections.join_next().await.is_some() {}
+}
+
+/// Closes a listener, and returns the connections in its queue, which Linux would reset.
+fn queued(listener: TcpListener) -> Vec<TcpStream> {
+    let Ok(listener) = listener.into_std() else {
+        return Vec::new();
+    };
+    let streams = listener.incoming().take(MAX_CONNECTIONS).map_while(Result::ok);
+    streams
+        .flat_map(|stream| stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream)))
+        .collect()
 }
 
 async fn serve(stream: TcpStream, server: Arc<Server>, mut stopped: watch::Receiver<()>) {
     // Responses should not wait for more data.
     let _ = stream.set_nodelay(true);
-    let service = service_fn(|request| answer(server.clone(), request));
+    let stopping = stopped.clone();
+    let service = service_fn(|request| async {
+        answer(server.clone(), request).await.map(|mut response| {
+            if stopping.has_changed().unwrap_or(true) {
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            response
+        })
+    });
+    let closing = async {
+        let _ = stopped.changed().await;
+        tokio::time::sleep(LAST_REQUEST_TIMEOUT).await;
+    };
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)
@@ -162,7 +199,7 @@ async fn serve(stream: TcpStream, server: Arc<Server>, mut stopped: watch::Recei
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        _ = stopped.changed() => {
+        () = closing => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }

@@ -13,6 +13,8 @@ pub struct WorkloadSpec {
     pub digest: Option<String>,
     /// Directory of compiled components. None: the component is compiled at each start.
     pub cache: Option<PathBuf>,
+    /// The program's name, `argv[0]`. None: that of the component's file.
+    pub program: Option<String>,
     /// Arguments after the program's name.
     pub args: Vec<String>,
     /// All environment variables, as `NAME=value`.
@@ -43,12 +45,8 @@ pub struct Mount {
 
 impl WorkloadSpec {
     pub(crate) fn settings(&self) -> Settings {
-        let name = self
-            .module
-            .file_stem()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+        let file = self.module.file_stem().unwrap_or_default().to_string_lossy();
+        let name = self.program.clone().unwrap_or_else(|| file.into_owned());
         let env = self.env.iter().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         Settings {
             args: std::iter::once(name).chain(self.args.iter().cloned()).collect(),

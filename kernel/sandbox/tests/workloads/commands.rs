@@ -5,8 +5,8 @@ use sampan_sandbox::{
     workload::{Mount, Pool, WorkloadEngine, WorkloadSpec, precompile, time_commands},
 };
 use std::{
-    io::{Read, Write},
-    net::TcpListener,
+    io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
     time::{Duration, Instant},
 };
 
@@ -157,7 +157,12 @@ fn sigterm_ends_it() {
         std::thread::sleep(Duration::from_millis(300));
         let pid = rustix::process::Pid::from_child(&child);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        assert_eq!(child.wait().unwrap().signal(), Some(15), "{what}");
+        let status = child.wait().unwrap();
+        // The signal itself ends a process that has not started its command yet.
+        assert!(
+            status.code() == Some(143) || status.signal() == Some(15),
+            "{what}: {status}"
+        );
     }
 }
 
@@ -279,4 +284,42 @@ fn figures() {
     let started = Instant::now();
     (0..20).for_each(|_| assert_eq!(output(&spec).0, 0));
     println!("process, start to end: {:?}", started.elapsed() / 20);
+}
+
+#[test]
+fn a_table_may_be_as_large_as_those_of_go() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (elements, expected) in [(500_000, 0), (500_001, 126)] {
+        let text = format!(r#"(module (table {elements} funcref) (func (export "_start")))"#);
+        std::fs::write(file.path(), wat::parse_str(text).unwrap()).unwrap();
+        let (code, _, err) = output(&WorkloadSpec {
+            module: file.path().to_owned(),
+            ..WorkloadSpec::default()
+        });
+        assert_eq!(code, expected, "{err}");
+    }
+}
+
+#[test]
+fn sigterm_waits_for_its_clients() {
+    let (mut runner, _file) = process(&WorkloadSpec {
+        program: Some("named".to_owned()),
+        deadline_ms: Some(60_000),
+        ..command(&["echo"])
+    });
+    let mut child = runner.spawn().unwrap();
+    let line = BufReader::new(child.stderr.as_mut().unwrap())
+        .lines()
+        .next()
+        .unwrap()
+        .unwrap();
+    let mut client = TcpStream::connect(line.strip_prefix("named ").unwrap()).unwrap();
+    rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::TERM).unwrap();
+    for _ in 0..10 {
+        std::thread::sleep(Duration::from_millis(20));
+        client.write_all(b"x").unwrap();
+        client.read_exact(&mut [0]).unwrap();
+    }
+    drop(client);
+    assert_eq!(child.wait().unwrap().code(), Some(143));
 }

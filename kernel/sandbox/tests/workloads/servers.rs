@@ -4,7 +4,9 @@ use sampan_sandbox::workload::WorkloadSpec;
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
+    path::Path,
     process::Child,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -26,6 +28,11 @@ fn free_port() -> SocketAddr {
 }
 
 fn start(spec: WorkloadSpec) -> Running {
+    start_with(spec, &[])
+}
+
+/// Starts a server whose process has these variables.
+fn start_with(spec: WorkloadSpec, env: &[(&str, &Path)]) -> Running {
     let address = free_port();
     let spec = WorkloadSpec {
         module: support::workload("http"),
@@ -34,7 +41,7 @@ fn start(spec: WorkloadSpec) -> Running {
     };
     let (mut command, file) = process(&spec);
     let running = Running {
-        child: command.spawn().unwrap(),
+        child: command.envs(env.iter().copied()).spawn().unwrap(),
         address,
         _file: file,
     };
@@ -248,10 +255,43 @@ fn it_sends_requests_of_its_own() {
         (200, "from outside".to_owned())
     );
     assert_eq!(peer.join().unwrap(), "GET /from-outside HTTP/1.1\r\n");
-    let (status, body) = server.get(&format!("/fetch?https://{address}"));
-    assert!(status == 502 && body.contains("https is not supported yet"), "{body}");
     let (status, body) = server.get(&format!("/fetch?http://{}", free_port()));
     assert!(status == 502 && body.contains("ConnectionRefused"), "{body}");
+}
+
+#[test]
+fn it_sends_https_to_servers_that_the_node_trusts() {
+    let [trusted, other_name, unknown] = ["127.0.0.1", "other.example", "127.0.0.1"]
+        .map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
+    let roots = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(roots.path(), trusted.cert.pem() + &other_name.cert.pem()).unwrap();
+    let server = start_with(WorkloadSpec::default(), &[("SSL_CERT_FILE", roots.path())]);
+    for (peer, expected) in [
+        (trusted, "secret"),
+        (other_name, "TlsCertificateError"),
+        (unknown, "TlsCertificateError"),
+    ] {
+        let key = peer.signing_key.serialize_der().try_into().unwrap();
+        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config = config.with_single_cert(vec![peer.cert.der().clone()], key).unwrap();
+        let outside = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = outside.local_addr().unwrap();
+        std::thread::spawn(move || {
+            let session = rustls::ServerConnection::new(Arc::new(config)).unwrap();
+            let mut stream = rustls::StreamOwned::new(session, outside.accept().unwrap().0);
+            if BufReader::new(&mut stream)
+                .lines()
+                .map_while(Result::ok)
+                .any(|line| line.is_empty())
+            {
+                stream
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nsecret")
+                    .unwrap();
+            }
+        });
+        let (_, body) = server.get(&format!("/fetch?https://{address}"));
+        assert!(body.ends_with(expected), "{body}");
+    }
 }
 
 #[test]
@@ -260,7 +300,14 @@ fn it_stops_when_it_is_told_and_lets_requests_end() {
     let idle = TcpStream::connect(server.address).unwrap();
     let slow = server.send("GET /slow HTTP/1.1\r\nhost: pod\r\n\r\n");
     std::thread::sleep(Duration::from_millis(200));
+    // These connections are still in the listener's queue when the signal arrives.
+    server.signal(rustix::process::Signal::STOP);
+    let queued: Vec<_> = (0..100)
+        .map(|_| server.send("GET /hello HTTP/1.1\r\nhost: pod\r\n\r\n"))
+        .collect();
     server.signal(rustix::process::Signal::TERM);
+    server.signal(rustix::process::Signal::CONT);
+    queued.into_iter().for_each(|stream| assert_eq!(read(stream).0, 200));
     assert_eq!(read(slow), (200, "slow".to_owned()));
     assert_eq!(server.child.wait().unwrap().code(), Some(0));
     drop(idle);

@@ -33,6 +33,7 @@ fn main() {
             Err(error) => println!("no: {error}"),
         },
         "get" => println!("{}", get(&args[2]).unwrap_or_else(|error| format!("no: {error}"))),
+        "echo" => eprintln!("{:?}", echo(&args[0])),
         _ => (),
     }
 }
@@ -44,4 +45,14 @@ fn get(address: &str) -> std::io::Result<String> {
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
     Ok(text)
+}
+
+/// Prints its name and address, and sends back what clients send.
+fn echo(name: &str) -> std::io::Result<()> {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    eprintln!("{name} {}", listener.local_addr()?);
+    loop {
+        let (stream, _) = listener.accept()?;
+        std::io::copy(&mut &stream, &mut &stream)?;
+    }
 }
