@@ -28,20 +28,13 @@ pub(super) enum Whiteout {
 }
 
 impl EntryPath {
-    pub(super) fn parse(bytes: &[u8], max_depth: usize) -> Result<Self> {
-        if bytes.starts_with(b"/") {
-            return Err(ImageError::unsafe_entry(bytes, "its path is absolute"));
-        }
-        Self::parse_relative(bytes, max_depth)
-    }
-
-    /// Parses the target of a hard link, which is relative to the root, with or without a leading slash.
+    /// Parses the target of a hard link.
     pub(super) fn parse_target(bytes: &[u8]) -> Result<Self> {
-        let start = bytes.iter().position(|byte| *byte != b'/').unwrap_or(bytes.len());
-        Self::parse_relative(&bytes[start..], usize::MAX)
+        Self::parse(bytes, usize::MAX)
     }
 
-    fn parse_relative(bytes: &[u8], max_depth: usize) -> Result<Self> {
+    /// Parses a path, which begins at the archive's root with or without a leading slash.
+    pub(super) fn parse(bytes: &[u8], max_depth: usize) -> Result<Self> {
         let refuse = |reason: &str| Err(ImageError::unsafe_entry(&bytes[..bytes.len().min(256)], reason));
         if bytes.len() > MAX_PATH {
             return refuse("its path is longer than 4096 bytes");
@@ -141,7 +134,7 @@ mod tests {
         assert_eq!(parse("./a//b/").unwrap().join(), b"a/b");
         assert!(parse("./").unwrap().is_root());
         for (path, reason) in [
-            ("/etc/passwd", "absolute"),
+            ("/../etc", ".."),
             ("a/../../etc", ".."),
             ("..", ".."),
             ("a/b/c/d/e", "more than 4"),

@@ -103,7 +103,7 @@ fn entries_cannot_leave_the_layer() {
     if !is_root() {
         return;
     }
-    refuse(Tar::new().file("/outside", b"x"), "\"/outside\": its path is absolute");
+    refuse(Tar::new().file("/../outside", b"x"), "contains ..");
     refuse(
         Tar::new().file("../outside", b"x"),
         "\"../outside\": its path contains ..",
@@ -326,4 +326,19 @@ fn implied_directories_keep_their_mode() {
     assert_eq!(found("tmp"), (0o1777, 7));
     assert_eq!(found("tmp/in"), (0o750, 7));
     assert_eq!((found("link"), found("n")), ((0o755, 0), (0o755, 0)));
+}
+
+/// ko, Buildpacks and kaniko write such entries.
+#[test]
+fn absolute_paths_begin_at_the_layer() {
+    if !is_root() {
+        return;
+    }
+    let place = Place::new();
+    let outside = place.dir.path().join("outside");
+    let tar = Tar::new().dir("/").file(outside.to_str().unwrap(), b"inside");
+    place.unpack(&tar.bytes(), &[]).unwrap();
+    let inside = place.layer().join(outside.strip_prefix("/").unwrap());
+    assert_eq!(fs::read(inside).unwrap(), b"inside");
+    assert_eq!(fs::read(outside).unwrap(), b"outside");
 }
