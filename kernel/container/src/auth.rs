@@ -1,5 +1,7 @@
 //! Registry credentials in Docker's formats.
 
+mod program;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
@@ -10,12 +12,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
-use crate::error::{ImageError, Result};
+use crate::error::{ImageError, Result, blocking};
 use crate::manifest::null_is_empty;
 use crate::reference::Reference;
 
 /// Limit of a config file in bytes.
 const MAX_FILE: u64 = 1 << 20;
+
+/// The user name by which credential helpers mark an identity token.
+const TOKEN_USER: &str = "<token>";
 
 /// Source of the credentials for a registry.
 #[derive(Clone, Default)]
@@ -25,9 +30,10 @@ pub enum Auth {
     Anonymous,
     /// A Docker `config.json`. If the file does not exist there are no credentials.
     ConfigFile(PathBuf),
-    /// The content of a Docker `config.json`, as in an image pull secret.
+    /// The content of a Docker `config.json`, as in an image pull secret. Its credential helpers are not run: the
+    /// author of a pod must not start programs on the node.
     Config(Vec<u8>),
-    /// The `auth` of one entry of such a file: base64 of `user:password`.
+    /// The `auth` of one entry of such a file: base64 of `user:password`, or of `<token>:` and an identity token.
     Entry(String),
 }
 
@@ -45,8 +51,24 @@ impl fmt::Debug for Auth {
 /// The credentials that are sent.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Secret {
-    Basic { user: String, password: String },
+    Basic {
+        user: String,
+        password: String,
+    },
     Bearer(String),
+    /// An OAuth 2 refresh token, which the token service exchanges for an access token.
+    Identity(String),
+}
+
+impl Secret {
+    fn of(user: &str, password: &str) -> Self {
+        let (user, password) = (user.to_owned(), password.to_owned());
+        if user == TOKEN_USER {
+            Self::Identity(password)
+        } else {
+            Self::Basic { user, password }
+        }
+    }
 }
 
 /// Credentials, and where they come from.
@@ -83,8 +105,20 @@ struct Entry {
 }
 
 impl Auth {
-    /// Returns the credentials for an image's registry. Blocks on reading a small file.
-    pub(crate) fn find(&self, image: &Reference) -> Result<Credentials> {
+    /// Returns the credentials for an image's registry as the text of [`Auth::Entry`], for a pull on another machine.
+    ///
+    /// # Errors
+    /// If the config file cannot be read or is invalid.
+    pub async fn entry(&self, image: &Reference) -> Result<Option<String>> {
+        Ok(match self.find(image).await?.secret {
+            Some(Secret::Basic { user, password }) => Some(STANDARD.encode(format!("{user}:{password}"))),
+            Some(Secret::Identity(token)) => Some(STANDARD.encode(format!("{TOKEN_USER}:{token}"))),
+            Some(Secret::Bearer(_)) | None => None,
+        })
+    }
+
+    /// Returns the credentials for an image's registry.
+    pub(crate) async fn find(&self, image: &Reference) -> Result<Credentials> {
         match self {
             Self::Anonymous => Ok(Credentials {
                 secret: None,
@@ -97,14 +131,42 @@ impl Auth {
                     origin: "with the credentials of the pull".to_owned(),
                 })
             }
-            Self::Config(bytes) => find_in(bytes, "the pull secret", image),
-            Self::ConfigFile(path) => match read(path)? {
-                Some(bytes) => find_in(&bytes, &path.display().to_string(), image),
-                None => {
-                    let origin = format!("no credentials were found: {} does not exist", path.display());
-                    Ok(Credentials { secret: None, origin })
-                }
-            },
+            Self::Config(bytes) => find_in_secret(bytes, image),
+            Self::ConfigFile(path) => find_in_file(path.clone(), image).await,
+        }
+    }
+}
+
+fn find_in_secret(bytes: &[u8], image: &Reference) -> Result<Credentials> {
+    let what = "the pull secret";
+    let config = ConfigFile::parse(bytes, what)?;
+    let mut found = config.stored(what, image)?;
+    if let Some(name) = config.program(image) {
+        found.origin += &format!("; its credential helper {name:?} runs only from the node's --registry-auth");
+    }
+    Ok(found)
+}
+
+/// Asks the file's credential helper, and falls back to its `auths`, so that public images need no working helper.
+async fn find_in_file(path: PathBuf, image: &Reference) -> Result<Credentials> {
+    let what = path.display().to_string();
+    let Some(bytes) = blocking(move || read(&path)).await? else {
+        let origin = format!("no credentials were found: {what} does not exist");
+        return Ok(Credentials { secret: None, origin });
+    };
+    let config = ConfigFile::parse(&bytes, &what)?;
+    let Some(name) = config.program(image) else {
+        return config.stored(&what, image);
+    };
+    match program::ask(name, image).await {
+        Ok(secret) => Ok(Credentials {
+            secret: Some(secret),
+            origin: format!("with the answer of the credential helper {name:?}"),
+        }),
+        Err(error) => {
+            let mut found = config.stored(&what, image)?;
+            found.origin += &format!("; the credential helper {name:?} failed: {error}");
+            Ok(found)
         }
     }
 }
@@ -125,41 +187,41 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-fn find_in(bytes: &[u8], what: &str, image: &Reference) -> Result<Credentials> {
-    let config: ConfigFile = serde_json::from_slice(bytes)
-        .map_err(|error| ImageError::malformed(what, format!("not a Docker config file: {error}")))?;
-    // The most specific entry wins: containers-auth.json has entries for repositories, too.
-    let best = config
-        .auths
-        .iter()
-        .filter_map(|(key, entry)| Some((matches(key, image)?, key, entry)));
-    if let Some((_, key, entry)) = best.max_by_key(|(length, ..)| *length) {
-        let place = format!("entry {key:?} of {what}");
-        if let Some(secret) = entry
-            .secret()
-            .map_err(|reason| ImageError::malformed(place.clone(), reason))?
-        {
-            return Ok(Credentials {
-                secret: Some(secret),
-                origin: format!("with the credentials of {place}"),
-            });
-        }
+impl ConfigFile {
+    fn parse(bytes: &[u8], what: &str) -> Result<Self> {
+        serde_json::from_slice(bytes)
+            .map_err(|error| ImageError::malformed(what, format!("not a Docker config file: {error}")))
     }
-    let helper = config
-        .cred_helpers
-        .iter()
-        .find(|(key, _)| matches(key, image).is_some());
-    let helper = helper
-        .map(|(_, helper)| helper.as_str())
-        .or(Some(config.creds_store.as_str()));
-    let origin = match helper.filter(|helper| !helper.is_empty()) {
-        Some(helper) => format!(
-            "{what} leaves {} to the credential helper {helper:?}, which is not supported; add an entry to its auths",
-            image.registry()
-        ),
-        None => format!("{what} has no entry for {}", image.registry()),
-    };
-    Ok(Credentials { secret: None, origin })
+
+    /// Returns the name of the credential helper for an image's registry.
+    fn program(&self, image: &Reference) -> Option<&str> {
+        let own = self.cred_helpers.iter().find(|(key, _)| matches(key, image).is_some());
+        let name = own.map_or(&self.creds_store, |(_, name)| name);
+        (!name.is_empty()).then_some(name.as_str())
+    }
+
+    /// Returns the credentials in `auths`.
+    fn stored(&self, what: &str, image: &Reference) -> Result<Credentials> {
+        // The most specific entry wins: containers-auth.json has entries for repositories, too.
+        let best = self
+            .auths
+            .iter()
+            .filter_map(|(key, entry)| Some((matches(key, image)?, key, entry)));
+        if let Some((_, key, entry)) = best.max_by_key(|(length, ..)| *length) {
+            let place = format!("entry {key:?} of {what}");
+            if let Some(secret) = entry
+                .secret()
+                .map_err(|reason| ImageError::malformed(place.clone(), reason))?
+            {
+                return Ok(Credentials {
+                    secret: Some(secret),
+                    origin: format!("with the credentials of {place}"),
+                });
+            }
+        }
+        let origin = format!("{what} has no entry for {}", image.registry());
+        Ok(Credentials { secret: None, origin })
+    }
 }
 
 /// Returns the length of the match if the key matches the image's name. Keys look like `https://host/v1/`, `host:port`
@@ -187,7 +249,7 @@ impl Entry {
             return Ok(Some(Secret::Bearer(self.registry_token.clone())));
         }
         if !self.identity_token.is_empty() {
-            return Err("it holds an identity token, which is not supported; log in with a password or token".into());
+            return Ok(Some(Secret::Identity(self.identity_token.clone())));
         }
         if !self.auth.is_empty() {
             return decode(&self.auth).map(Some);
@@ -209,10 +271,7 @@ fn decode(auth: &str) -> Result<Secret, String> {
     let text = String::from_utf8(bytes).map_err(|_| "its auth is not base64 of text".to_owned())?;
     let text = text.trim_end_matches('\0');
     let (user, password) = text.split_once(':').ok_or("its auth is not base64 of user:password")?;
-    Ok(Secret::Basic {
-        user: user.to_owned(),
-        password: password.to_owned(),
-    })
+    Ok(Secret::of(user, password))
 }
 
 #[cfg(test)]
@@ -220,7 +279,7 @@ mod tests {
     use super::*;
 
     fn find(json: &str, image: &str) -> Result<Credentials> {
-        Auth::Config(json.as_bytes().to_vec()).find(&image.parse().unwrap())
+        find_in_secret(json.as_bytes(), &image.parse().unwrap())
     }
 
     fn user(found: Result<Credentials>) -> Option<String> {
@@ -253,13 +312,11 @@ mod tests {
         );
     }
 
-    #[test]
-    fn missing_credentials_are_explained() {
+    #[tokio::test]
+    async fn missing_credentials_are_explained() {
         let helper = find(r#"{"credHelpers":{"r.example":"cloud"}}"#, "r.example/x").unwrap();
         assert!(
-            helper
-                .origin
-                .contains("credential helper \"cloud\", which is not supported"),
+            helper.origin.contains("credential helper \"cloud\" runs only from"),
             "{}",
             helper.origin
         );
@@ -273,6 +330,7 @@ mod tests {
         assert!(find("{", "r.example/x").is_err());
         let absent = Auth::ConfigFile("/nonexistent/config.json".into())
             .find(&"x".parse().unwrap())
+            .await
             .unwrap();
         assert!(absent.origin.contains("/nonexistent/config.json does not exist"));
     }

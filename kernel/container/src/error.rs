@@ -128,6 +128,17 @@ impl ImageError {
         }
     }
 
+    /// Appends a text to the message of a registry's failure.
+    pub(crate) fn followed_by(mut self, more: &str) -> Self {
+        if let Self::NotFound { place: text, .. }
+        | Self::Unauthorized { detail: text, .. }
+        | Self::Unreachable { reason: text, .. } = &mut self
+        {
+            text.push_str(more);
+        }
+        self
+    }
+
     pub(crate) fn malformed(what: impl Into<String>, reason: impl ToString) -> Self {
         Self::Malformed {
             what: what.into(),

@@ -25,7 +25,10 @@ pub(crate) enum Content {
         /// Lowest first.
         layers: Vec<Layer>,
     },
-    Wasm(Box<Module>),
+    Wasm {
+        config: Box<ImageConfig>,
+        module: Box<Module>,
+    },
 }
 
 /// Location of a Wasm module.
@@ -77,18 +80,24 @@ impl Inspected {
                 manifest,
                 platform,
                 created,
-                content: Content::Wasm(Box::new(Module::Blob(layer))),
+                content: Content::Wasm {
+                    config: Box::new(config.view()),
+                    module: Box::new(Module::Blob(layer)),
+                },
             });
         }
         let layers = layers(&manifest, &config, digest)?;
         let content = match packed_module(blobs, &platform, &config, &layers)? {
-            Some(module) => Content::Wasm(Box::new(module)),
+            Some(module) => Content::Wasm {
+                config: Box::new(config.view()),
+                module: Box::new(module),
+            },
             None => Content::Container {
                 config: Box::new(config.view()),
                 layers,
             },
         };
-        if matches!(content, Content::Wasm(_)) && !platform.is_wasm() {
+        if matches!(content, Content::Wasm { .. }) && !platform.is_wasm() {
             platform = Platform {
                 os: "wasi".to_owned(),
                 architecture: "wasm".to_owned(),

@@ -15,6 +15,7 @@ use crate::config::ConfigFile;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
 use crate::manifest::{Descriptor, Document, Manifest, OCI_MANIFEST, WASM_CONFIG, is_wasm_layer};
+use crate::mirror::Mirror;
 use crate::platform;
 use crate::reference::Reference;
 use crate::registry::{Backoff, Registry, RequestFailure};
@@ -32,6 +33,10 @@ pub struct PullOptions {
     /// Registries, as `host:port`, that are used without TLS. A registry on the loopback is too, if it answers plain
     /// HTTP.
     pub plain_http: Vec<String>,
+    /// Tried in this order before the image's own registry.
+    pub mirrors: Vec<Mirror>,
+    /// Credentials for the mirrors.
+    pub mirror_auth: Auth,
     /// Concurrent downloads of blobs.
     pub parallel: usize,
     /// Size limit of a blob in bytes.
@@ -44,6 +49,8 @@ impl Default for PullOptions {
             auth: Auth::Anonymous,
             extra_ca: Vec::new(),
             plain_http: Vec::new(),
+            mirrors: Vec::new(),
+            mirror_auth: Auth::Anonymous,
             parallel: 3,
             max_blob: 32 << 30,
         }
@@ -88,17 +95,47 @@ impl Store {
     ) -> Result<Image> {
         let report: Report<'_> = &progress;
         report(Progress::Resolving);
-        let registry = Registry::connect(reference, options).await?;
         let wanted = reference.digest().map(|digest| digest.to_string());
         let wanted = wanted.as_deref().or(reference.tag()).unwrap_or("latest");
-        let (mut bytes, top) = document(&registry, wanted).await?;
+        let mut failures = String::new();
+        for mirror in options.mirrors.iter().filter(|mirror| mirror.serves(reference)) {
+            let pull = async {
+                let registry = mirror.connect(reference, options).await?;
+                // One attempt only, so that a mirror that is down delays the next source little.
+                let top = registry.document(wanted).await.map_err(|failure| failure.error)?;
+                self.pull_from(&registry, top, reference, options, report).await
+            };
+            match pull.await {
+                done @ (Ok(_) | Err(ImageError::NoSpace { .. })) => return done,
+                Err(error) => {
+                    tracing::info!(%mirror, %error, "cannot pull from a mirror");
+                    failures += &format!("; mirror {mirror}: {error}");
+                }
+            }
+        }
+        let registry = Registry::connect(reference, options).await?;
+        let top = document(&registry, wanted)
+            .await
+            .map_err(|error| error.followed_by(&failures))?;
+        self.pull_from(&registry, top, reference, options, report).await
+    }
+
+    /// Fetches what a manifest or index refers to, and stores it under the name `reference`.
+    async fn pull_from(
+        &self,
+        registry: &Registry,
+        (mut bytes, top): (Vec<u8>, Digest),
+        reference: &Reference,
+        options: &PullOptions,
+        report: Report<'_>,
+    ) -> Result<Image> {
         let mut digest = top;
         let what = format!("manifest of {}", reference.familiar());
         let manifest = match Document::parse(&bytes, &what)? {
             Document::Manifest(manifest) => manifest,
             Document::Index(index) => {
                 let chosen = platform::select(&index, reference)?;
-                (bytes, digest) = document(&registry, &chosen.digest.to_string()).await?;
+                (bytes, digest) = document(registry, &chosen.digest.to_string()).await?;
                 Manifest::parse(&bytes, &what)?
             }
         };
@@ -114,13 +151,13 @@ impl Store {
             }
             lease.add(blob.digest);
         }
-        self.fetch(&registry, &manifest.config, report).await?;
+        self.fetch(registry, &manifest.config, report).await?;
         self.check_platform(reference, &manifest).await?;
         // Boxed, because otherwise the compiler cannot prove that the future is `Send`.
         let fetches: Vec<_> = manifest
             .layers
             .iter()
-            .map(|layer| self.fetch(&registry, layer, report).boxed())
+            .map(|layer| self.fetch(registry, layer, report).boxed())
             .collect();
         stream::iter(fetches)
             .buffer_unordered(options.parallel.max(1))

@@ -6,9 +6,9 @@ mod failure;
 
 use std::time::Duration;
 
-use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, RANGE, WWW_AUTHENTICATE};
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE, WWW_AUTHENTICATE};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Response, StatusCode};
+use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -35,6 +35,8 @@ pub(crate) struct Registry {
     /// For example `https://host:port`.
     base: String,
     image: Reference,
+    /// Query of all requests, with its `?`, or empty.
+    query: String,
     credentials: Credentials,
     /// Set after the first 401, and renewed when it has expired.
     authorization: Mutex<Option<HeaderValue>>,
@@ -43,8 +45,7 @@ pub(crate) struct Registry {
 impl Registry {
     /// Determines whether the registry uses TLS.
     pub(crate) async fn connect(image: &Reference, options: &PullOptions) -> Result<Self> {
-        let (auth, name) = (options.auth.clone(), image.clone());
-        let credentials = blocking(move || auth.find(&name)).await?;
+        let credentials = options.auth.find(image).await?;
         let host = image.host();
         let plain = if options
             .plain_http
@@ -65,9 +66,16 @@ impl Registry {
             client,
             base,
             image: image.clone(),
+            query: String::new(),
             credentials,
             authorization: Mutex::default(),
         })
+    }
+
+    /// Names the image's own registry in each request, as containerd does, for mirrors that serve several.
+    pub(crate) fn mirroring(self, original: &Reference) -> Self {
+        let query = format!("?ns={}", original.registry());
+        Self { query, ..self }
     }
 
     /// Returns host and port, for messages.
@@ -143,7 +151,7 @@ impl Registry {
         let mut refused = false;
         loop {
             let authorization = self.authorization.lock().await.clone();
-            let mut request = self.client.get(url);
+            let mut request = self.client.get(format!("{url}{}", self.query));
             for (name, value) in headers {
                 request = request.header(name, value);
             }
@@ -191,22 +199,21 @@ impl Registry {
         let malformed = |reason: &str| {
             ImageError::malformed(format!("token service of registry {}", self.name()), reason.to_owned())
         };
-        let mut url = reqwest::Url::parse(realm).map_err(|_| malformed("its address is not a URL"))?;
+        let url = Url::parse(realm).map_err(|_| malformed("its address is not a URL"))?;
         let secure = url.scheme() == "https" || self.base.starts_with("http://");
         if !secure || !matches!(url.scheme(), "http" | "https") {
             return Err(malformed("its address must start with https://, as the registry's does").into());
         }
-        if let Some(service) = service {
-            url.query_pairs_mut().append_pair("service", service);
-        }
-        url.query_pairs_mut()
-            .append_pair("scope", &format!("repository:{}:pull", self.image.repository()));
-        let mut request = self.client.get(url);
-        if let Some(Secret::Basic { user, password }) = &self.credentials.secret {
-            request = request.basic_auth(user, Some(password));
-        }
+        let request = self.token_request(url, service);
         let answer = async {
             let response = request.send().await.map_err(|error| self.interrupted(&error))?;
+            // OAuth 2 answers an expired token with 400 (RFC 6749, 5.2).
+            if response.status() == StatusCode::BAD_REQUEST
+                && matches!(self.credentials.secret, Some(Secret::Identity(_)))
+            {
+                let (status, headers) = (StatusCode::UNAUTHORIZED, response.headers());
+                return Err(failure::of_status(&self.image, &self.credentials, status, headers, &[]));
+            }
             if !response.status().is_success() {
                 return Err(self.refusal(response).await);
             }
@@ -223,6 +230,32 @@ impl Registry {
         };
         let token = challenge::token_of(&body).ok_or_else(|| malformed("its answer has no token"))?;
         Ok(challenge::bearer(&token).ok_or_else(|| malformed("its token is not text"))?)
+    }
+
+    fn token_request(&self, mut url: Url, service: Option<&str>) -> RequestBuilder {
+        let scope = format!("repository:{}:pull", self.image.repository());
+        let wanted = service
+            .map(|service| ("service", service))
+            .into_iter()
+            .chain([("scope", scope.as_str())]);
+        if let Some(Secret::Identity(token)) = &self.credentials.secret {
+            let form = url::form_urlencoded::Serializer::new(String::new())
+                .extend_pairs(wanted)
+                .append_pair("client_id", "sampan")
+                .append_pair("grant_type", "refresh_token")
+                .append_pair("refresh_token", token)
+                .finish();
+            return self
+                .client
+                .post(url)
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(form);
+        }
+        url.query_pairs_mut().extend_pairs(wanted);
+        match &self.credentials.secret {
+            Some(Secret::Basic { user, password }) => self.client.get(url).basic_auth(user, Some(password)),
+            _ => self.client.get(url),
+        }
     }
 
     /// Reads a response of up to `limit` bytes.

@@ -32,6 +32,8 @@ pub enum Prepared {
     },
     /// A module or component.
     Wasm {
+        /// The image's defaults. A Wasm artifact has none.
+        config: Box<ImageConfig>,
         module_path: PathBuf,
         /// Digest of the manifest. Pass it as used when images are removed.
         digest: Digest,
@@ -86,9 +88,10 @@ impl Store {
                     lease,
                 })
             }
-            Content::Wasm(module) => {
+            Content::Wasm { config, module } => {
                 let module_path = self.module(*module, digest, &mut lease).await?;
                 Ok(Prepared::Wasm {
+                    config,
                     module_path,
                     digest,
                     lease,

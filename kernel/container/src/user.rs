@@ -1,14 +1,10 @@
 //! Resolves the user of a container by the image's passwd and group files.
 
 use std::io::Read;
-use std::os::fd::OwnedFd;
-use std::path::PathBuf;
-
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, fstat, open, openat2, statat};
-use rustix::io::Errno;
+use std::path::{Path, PathBuf};
 
 use crate::error::{ImageError, Result};
-use crate::unpack::is_opaque_layer;
+use crate::merged;
 
 /// Limit of a passwd or group file in bytes.
 const MAX_FILE: u64 = 1 << 20;
@@ -19,7 +15,7 @@ pub struct ResolvedUser {
     pub uid: u32,
     /// Primary group.
     pub gid: u32,
-    /// Supplementary groups, sorted: those that list the user as a member. Empty if a group was given, as in Docker.
+    /// Supplementary groups, sorted: those that list the user as a member.
     pub additional_gids: Vec<u32>,
     /// Home directory, if the user is in the passwd file.
     pub home: Option<String>,
@@ -62,25 +58,22 @@ pub fn resolve_user(user: &str, lowers: &[PathBuf]) -> Result<ResolvedUser> {
     };
     let login = entry.map(|fields| field(fields, 0).to_owned());
     let groups = read(lowers, "group")?;
-    match group.filter(|group| !group.is_empty()) {
-        Some(group) => {
-            resolved.gid = match (parse_id(group)?, groups.iter().find(|fields| field(fields, 0) == group)) {
-                (Some(number), _) => number,
-                (None, Some(fields)) => id_field(fields, 2, "/etc/group")?,
-                (None, None) => return Err(unknown("group", group, "/etc/group")),
-            };
-        }
-        None => {
-            let Some(login) = login else { return Ok(resolved) };
-            let member = |fields: &&Vec<String>| field(fields, 3).split(',').any(|member| member.trim() == login);
-            resolved.additional_gids = groups
-                .iter()
-                .filter(member)
-                .filter_map(|fields| field(fields, 2).parse().ok())
-                .collect();
-            resolved.additional_gids.sort_unstable();
-            resolved.additional_gids.dedup();
-        }
+    if let Some(group) = group.filter(|group| !group.is_empty()) {
+        resolved.gid = match (parse_id(group)?, groups.iter().find(|fields| field(fields, 0) == group)) {
+            (Some(number), _) => number,
+            (None, Some(fields)) => id_field(fields, 2, "/etc/group")?,
+            (None, None) => return Err(unknown("group", group, "/etc/group")),
+        };
+    }
+    if let Some(login) = login {
+        let member = |fields: &&Vec<String>| field(fields, 3).split(',').any(|member| member.trim() == login);
+        resolved.additional_gids = groups
+            .iter()
+            .filter(member)
+            .filter_map(|fields| field(fields, 2).parse().ok())
+            .collect();
+        resolved.additional_gids.sort_unstable();
+        resolved.additional_gids.dedup();
     }
     Ok(resolved)
 }
@@ -108,47 +101,16 @@ fn parse_id(text: &str) -> Result<Option<u32>> {
 
 /// Returns the lines of a file in `/etc` of the merged layers, split at colons. A missing file has no lines.
 fn read(lowers: &[PathBuf], name: &str) -> Result<Vec<Vec<String>>> {
-    for lower in lowers {
-        let failed = |errno: Errno| ImageError::io("reading", lower.join("etc").join(name), errno);
-        let directory = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root = open(lower, directory, Mode::empty()).map_err(failed)?;
-        let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-        let etc = match openat2(&root, "etc", directory, Mode::empty(), within) {
-            Ok(etc) => etc,
-            Err(Errno::NOENT) => continue,
-            // This layer hides the directory below.
-            Err(Errno::NOTDIR | Errno::LOOP) => return Ok(Vec::new()),
-            Err(errno) => return Err(failed(errno)),
-        };
-        match statat(&etc, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Ok(found) if FileType::from_raw_mode(found.st_mode) == FileType::RegularFile => {
-                let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-                return lines(openat2(&etc, name, flags, Mode::empty(), within).map_err(failed)?, name);
-            }
-            Ok(found) if FileType::from_raw_mode(found.st_mode) == FileType::CharacterDevice => return Ok(Vec::new()),
-            Ok(_) => {
-                let reason = "it is not a regular file in the image; give the user by number";
-                return Err(ImageError::malformed(format!("/etc/{name}"), reason));
-            }
-            Err(Errno::NOENT) if is_opaque_layer(&lower.join("etc")) => return Ok(Vec::new()),
-            Err(Errno::NOENT) => {}
-            Err(errno) => return Err(failed(errno)),
-        }
-    }
-    Ok(Vec::new())
-}
-
-fn lines(file: OwnedFd, name: &str) -> Result<Vec<Vec<String>>> {
-    let failed = |error: std::io::Error| ImageError::io("reading", format!("/etc/{name} of the image"), error);
-    let size = fstat(&file).map_err(|errno| failed(errno.into()))?.st_size;
-    if u64::try_from(size).unwrap_or(u64::MAX) > MAX_FILE {
-        return Err(ImageError::too_large(format!("/etc/{name} of the image"), "1 MiB"));
-    }
+    let what = format!("/etc/{name} of the image");
+    let found = merged::find(lowers, &Path::new("/etc").join(name));
+    let Some(file) = found.map_err(|error| ImageError::malformed(&what, error))? else {
+        return Ok(Vec::new());
+    };
     let mut text = Vec::new();
-    std::fs::File::from(file)
-        .take(MAX_FILE)
-        .read_to_end(&mut text)
-        .map_err(failed)?;
+    let read = file.open()?.take(MAX_FILE + 1).read_to_end(&mut text);
+    if read.map_err(|error| ImageError::io("reading", &what, error))? as u64 > MAX_FILE {
+        return Err(ImageError::too_large(what, "1 MiB"));
+    }
     let text = String::from_utf8_lossy(&text);
     let entries = text
         .lines()
@@ -191,7 +153,7 @@ mod tests {
         assert_eq!(www.home.as_deref(), Some("/srv/www"));
         assert_eq!(resolve_user("33", &lowers).unwrap(), www);
         let named = resolve_user("www:log", &lowers).unwrap();
-        assert_eq!((named.gid, named.additional_gids), (4, vec![]));
+        assert_eq!((named.gid, named.additional_gids), (4, vec![3, 4]));
         assert_eq!(resolve_user("1000:7", &lowers).unwrap().gid, 7);
         assert_eq!(resolve_user("1000", &lowers).unwrap().gid, 0);
         assert!(
@@ -209,6 +171,19 @@ mod tests {
     }
 
     #[test]
+    fn links_are_followed_through_the_layers() {
+        let (_dir, lowers) = layers();
+        fs::create_dir_all(lowers[1].join("store/abc")).unwrap();
+        fs::write(lowers[1].join("store/abc/passwd"), "app:x:7:8::/app:\n").unwrap();
+        symlink("/store/abc", lowers[1].join("current")).unwrap();
+        symlink("../../../current/../abc/passwd", lowers[0].join("etc/passwd")).unwrap();
+        assert_eq!(resolve_user("app", &lowers).unwrap().uid, 7);
+        // A file hides the directory below it, and the link dangles.
+        fs::write(lowers[0].join("store"), "").unwrap();
+        assert_eq!(resolve_user("7", &lowers).unwrap().home, None);
+    }
+
+    #[test]
     fn hostile_files() {
         let (_dir, lowers) = layers();
         let passwd = lowers[0].join("etc/passwd");
@@ -217,7 +192,7 @@ mod tests {
             resolve_user("root", &lowers)
                 .unwrap_err()
                 .to_string()
-                .contains("not a regular file")
+                .contains("symbolic links")
         );
         fs::remove_file(&passwd).unwrap();
         fs::File::create(&passwd).unwrap().set_len(2 << 20).unwrap();

@@ -40,6 +40,8 @@ pub struct AgentConfig {
     pub rootless: bool,
     /// Registries, as `host:port`, that are accessed without TLS.
     pub insecure_registries: Vec<String>,
+    /// Mirrors of registries, in the order in which they are asked.
+    pub registry_mirrors: Vec<sampan_container::Mirror>,
     /// PEM files of authorities that are trusted for registries, besides the system's.
     pub registry_ca: Vec<PathBuf>,
     /// A Docker config file with credentials for registries.
@@ -90,6 +92,7 @@ impl AgentConfig {
             ranges: ClusterRanges::default(),
             rootless: !rustix::process::geteuid().is_root(),
             insecure_registries: Vec::new(),
+            registry_mirrors: Vec::new(),
             registry_ca: Vec::new(),
             registry_auth: None,
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),

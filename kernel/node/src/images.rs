@@ -44,8 +44,11 @@ pub struct ImagePullError {
 impl Images {
     /// Creates it for a store, with the agent's settings for registries.
     pub fn new(store: Store, config: &AgentConfig) -> Self {
+        let auth = config.registry_auth.clone().map_or(Auth::Anonymous, Auth::ConfigFile);
         let options = PullOptions {
-            auth: config.registry_auth.clone().map_or(Auth::Anonymous, Auth::ConfigFile),
+            mirrors: config.registry_mirrors.clone(),
+            mirror_auth: auth.clone(),
+            auth,
             extra_ca: config.registry_ca.clone(),
             plain_http: config.insecure_registries.clone(),
             ..PullOptions::default()

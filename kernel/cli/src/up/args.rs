@@ -61,6 +61,9 @@ pub struct UpArgs {
     /// Image registry to access without TLS, as HOST:PORT
     #[arg(long, value_name = "REGISTRY", value_delimiter = ',')]
     insecure_registry: Vec<String>,
+    /// Mirror to ask before an image registry, or before all with `*`; repeat it for several, which are asked in order
+    #[arg(long, value_name = "REGISTRY=HOST[:PORT][/PREFIX]")]
+    registry_mirror: Vec<sampan_container::Mirror>,
     /// File with CA certificates of image registries, in PEM
     #[arg(long, value_name = "FILE")]
     registry_ca: Vec<PathBuf>,
@@ -189,6 +192,7 @@ impl UpArgs {
             ranges: ranges::parse(&self.cluster_cidr, &self.service_cidr)?,
             pod_cidr: self.pod_cidr,
             insecure_registries: self.insecure_registry,
+            registry_mirrors: self.registry_mirror,
             registry_ca: self.registry_ca,
             registry_auth: self.registry_auth,
             rootless: self.rootless || !rustix::process::geteuid().is_root(),

@@ -36,6 +36,7 @@ pub struct Settings {
     /// Parent cgroup of the pods.
     pub cgroup: String,
     pub insecure_registries: Vec<String>,
+    pub registry_mirrors: Vec<sampan_container::Mirror>,
     pub registry_ca: Vec<PathBuf>,
     pub registry_auth: Option<PathBuf>,
     pub rootless: bool,
@@ -77,6 +78,7 @@ impl Settings {
             pod_cidr: String::new(),
             cgroup: "sampan".to_owned(),
             insecure_registries: Vec::new(),
+            registry_mirrors: Vec::new(),
             registry_ca: Vec::new(),
             registry_auth: None,
             rootless: !rustix::process::geteuid().is_root(),
@@ -155,6 +157,7 @@ impl Settings {
         config.metrics = self.metrics;
         config.insecure_registries.clone_from(&self.insecure_registries);
         config.registry_ca.clone_from(&self.registry_ca);
+        config.registry_mirrors.clone_from(&self.registry_mirrors);
         config.registry_auth.clone_from(&self.registry_auth);
         Ok(config)
     }

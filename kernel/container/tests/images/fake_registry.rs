@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 
 pub struct Request {
     pub path: String,
+    pub body: String,
     /// In order, with names in lower case.
     headers: Vec<(String, String)>,
     /// Number of earlier requests.
@@ -109,7 +110,17 @@ fn serve(stream: TcpStream, number: usize, answer: &impl Fn(&Request) -> Reply) 
         };
         headers.push((name.to_lowercase(), value.to_owned()));
     }
-    let reply = answer(&Request { path, headers, number });
+    let mut request = Request {
+        path,
+        body: String::new(),
+        headers,
+        number,
+    };
+    let length = request
+        .header("content-length")
+        .map_or(0, |length| length.parse().unwrap());
+    reader.take(length).read_to_string(&mut request.body)?;
+    let reply = answer(&request);
     let mut out = &stream;
     write!(out, "HTTP/1.1 {}\r\nConnection: close\r\n", reply.status)?;
     for (name, value) in &reply.headers {

@@ -9,6 +9,7 @@ mod killing;
 mod overlay;
 mod pulling;
 mod registry_failures;
+mod sources;
 mod storing;
 mod support;
 mod unpacking;

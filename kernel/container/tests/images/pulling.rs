@@ -257,8 +257,8 @@ async fn passwords() {
             "absent.json does not exist",
         ),
         (
-            config("helper.json", r#"{"credsStore":"desktop"}"#.into()),
-            "credential helper \"desktop\"",
+            config("helper.json", r#"{"credsStore":"not-installed"}"#.into()),
+            "credential helper \"not-installed\" failed: cannot run",
         ),
     ] {
         let error = scratch.store.pull(&image, &options(auth), quiet).await.unwrap_err();

@@ -11,14 +11,14 @@ use crate::fake_registry::{Reply, Request, Server};
 use crate::support::{TempStore, name, options, quiet};
 
 /// A Wasm artifact, small enough to serve from memory.
-struct Artifact {
+pub struct Artifact {
     module: Vec<u8>,
     config: Vec<u8>,
     manifest: Vec<u8>,
 }
 
 impl Artifact {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let module = [b"\0asm\x0d\0\x01\0".to_vec(), vec![0; 40_000]].concat();
         let config = br#"{"architecture":"wasm","os":"wasip2","layerDigests":[]}"#.to_vec();
         let manifest = format!(
@@ -37,8 +37,8 @@ impl Artifact {
         }
     }
 
-    fn answer(&self, request: &Request) -> Reply {
-        let is = |bytes: &[u8]| request.path.ends_with(&Digest::of(bytes).to_string());
+    pub fn answer(&self, request: &Request) -> Reply {
+        let is = |bytes: &[u8]| request.path.contains(&Digest::of(bytes).to_string());
         if request.path.contains("/manifests/") {
             return Reply::new("200 OK", self.manifest.clone());
         }

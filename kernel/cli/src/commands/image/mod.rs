@@ -108,7 +108,7 @@ pub async fn run(args: ImageArgs, global: &Global) -> Result<()> {
 
 async fn pull(args: PullArgs, session: &Session) -> Result<()> {
     let reference: sampan_container::Reference = args.image.parse().context("invalid image name")?;
-    let auth = credentials::entry(&reference)?.unwrap_or_default();
+    let auth = credentials::of_user().entry(&reference).await?.unwrap_or_default();
     let request = rpc::PullImageRequest {
         image: args.image.clone(),
         node: args.node,

@@ -1,7 +1,7 @@
 //! Images that a build begins with or copies from. They are pulled into a store of their own.
 use crate::{commands::image::credentials, progress};
 use anyhow::{Context, Result, bail};
-use sampan_container::{Auth, BaseImage, Progress, PullOptions, Reference, Store};
+use sampan_container::{BaseImage, Progress, PullOptions, Reference, Store};
 use std::collections::HashMap;
 use tempfile::TempDir;
 
@@ -30,7 +30,7 @@ impl Images {
         let reference: Reference = name.parse()?;
         let store = self.store()?;
         let options = PullOptions {
-            auth: credentials::entry(&reference)?.map_or(Auth::Anonymous, Auth::Entry),
+            auth: credentials::of_user(),
             ..PullOptions::default()
         };
         let bar = progress::bytes(&format!("pulling {}", reference.familiar()), 0);
