@@ -12,7 +12,7 @@ use crate::{
 use k8s_openapi::api::core::v1::Container;
 use sampan_container::{ImageConfig, Prepared, resolve_user};
 use sampan_network::dns;
-use sampan_shim::{ContainerSpec, Log, Mount, Rootfs, Source, TerminationMessage, User};
+use sampan_shim::{ContainerSpec, Log, Mount, Rootfs, SHARED_MEMORY_DIR, Source, TerminationMessage, User};
 use std::{
     collections::BTreeMap,
     fs,
@@ -26,6 +26,9 @@ const _: () = assert!(sampan_container::MAX_LAYERS <= sampan_shim::MAX_LAYERS);
 
 /// Directory of POSIX shared memory.
 const SHARED_MEMORY: &str = "/dev/shm";
+
+/// Most `VOLUME`s of an image.
+const MAX_IMAGE_VOLUMES: usize = 256;
 
 /// Returns the error of a container that could not be created for a reason outside the pod's spec.
 pub fn not_created(message: impl std::fmt::Display) -> ConfigError {
@@ -72,8 +75,13 @@ impl ContainerSpecBuilder {
                 drop(lease);
                 spec
             }
-            Prepared::Wasm { module_path, lease, .. } => {
-                let spec = wasm::spec(self, base, module_path, &places, &variables, limits);
+            Prepared::Wasm {
+                config,
+                module_path,
+                lease,
+                ..
+            } => {
+                let spec = wasm::spec(self, base, &config, module_path, &places, &variables, limits);
                 drop(lease);
                 spec
             }
@@ -112,13 +120,14 @@ impl ContainerSpecBuilder {
         }
         let hostname = dns::hostname(&self.desired.pod, &self.node.dns);
         let mut environment = env::environment(&image.env, variables, &hostname);
-        if let Some(home) = home.filter(|_| !environment.iter().any(|line| line.starts_with("HOME="))) {
-            environment.push(format!("HOME={home}"));
+        if !environment.iter().any(|line| line.starts_with("HOME=")) {
+            environment.push(format!("HOME={}", home.as_deref().unwrap_or("/")));
         }
         let cwd = container.working_dir.clone().filter(|dir| !dir.is_empty());
         let cwd = cwd.or_else(|| Some(image.workdir.clone()).filter(|dir| !dir.is_empty()));
         let (upper, work) = self.upper()?;
         Ok(ContainerSpec {
+            image_volumes: image_volumes(image, &upper.with_file_name("volumes"))?,
             rootfs: Rootfs::Overlay {
                 lower: lowers,
                 upper,
@@ -170,13 +179,17 @@ impl ContainerSpecBuilder {
             .collect())
     }
 
-    /// Returns the mount of the node's shared memory, for a pod that uses the node's IPC.
+    /// Returns the mount of the pod's shared memory, or of the node's for a pod that uses the node's IPC.
     fn shared_memory(&self) -> impl Iterator<Item = Mount> + use<> {
         let spec = self.desired.pod.spec.as_ref();
-        let shared = spec.is_some_and(|spec| spec.host_ipc == Some(true)) && Path::new(SHARED_MEMORY).exists();
-        let mount = shared.then(|| Mount {
+        let source = if spec.is_some_and(|spec| spec.host_ipc == Some(true)) {
+            PathBuf::from(SHARED_MEMORY)
+        } else {
+            self.node.shim_dir(&self.desired.uid).join(SHARED_MEMORY_DIR)
+        };
+        let mount = source.exists().then(|| Mount {
             target: SHARED_MEMORY.to_owned(),
-            source: Source::Bind(SHARED_MEMORY.into()),
+            source: Source::Bind(source),
             readonly: false,
             within: None,
         });
@@ -258,6 +271,18 @@ impl ContainerSpecBuilder {
     }
 }
 
+/// Gives each `VOLUME` of an image a directory below `dir`.
+fn image_volumes(image: &ImageConfig, dir: &Path) -> Result<BTreeMap<String, PathBuf>, ConfigError> {
+    let count = image.volumes.len();
+    if count > MAX_IMAGE_VOLUMES {
+        return Err(not_created(format!(
+            "the image has {count} VOLUMEs, but the limit is {MAX_IMAGE_VOLUMES}"
+        )));
+    }
+    let dirs = (0..count).map(|number| dir.join(number.to_string()));
+    Ok(image.volumes.iter().cloned().zip(dirs).collect())
+}
+
 /// Returns the path at which a container writes its termination message.
 fn message_path(container: &Container) -> String {
     let path = container.termination_message_path.as_deref().unwrap_or_default();
@@ -273,15 +298,12 @@ fn user(
     image: &ImageConfig,
     lowers: &[PathBuf],
 ) -> Result<(User, Option<String>), ConfigError> {
-    let name = match (rights.user, rights.group) {
-        (Some(user), Some(group)) => format!("{user}:{group}"),
-        (Some(user), None) => user.to_string(),
-        (None, _) => image.user.clone(),
-    };
+    let name = rights.user.map_or_else(|| image.user.clone(), |user| user.to_string());
     let found = resolve_user(&name, lowers).map_err(|error| ConfigError::config(error.to_string()))?;
     let gid = rights.group.unwrap_or(found.gid);
     let mut groups = found.additional_gids;
-    groups.extend(rights.groups.iter().filter(|group| **group != gid));
+    // With the primary group among them, a setgid program cannot shed it.
+    groups.extend(rights.groups.iter().chain([&gid]));
     groups.sort_unstable();
     groups.dedup();
     Ok((
@@ -349,7 +371,7 @@ mod tests {
             User {
                 uid: 1000,
                 gid: 1001,
-                additional_gids: vec![]
+                additional_gids: vec![1001]
             }
         );
         let own = SecuritySettings {
@@ -362,7 +384,7 @@ mod tests {
             User {
                 uid: 5,
                 gid: 0,
-                additional_gids: vec![7]
+                additional_gids: vec![0, 7]
             }
         );
         assert_eq!(
@@ -373,7 +395,7 @@ mod tests {
             User {
                 uid: 1000,
                 gid: 9,
-                additional_gids: vec![]
+                additional_gids: vec![9]
             }
         );
     }

@@ -6,6 +6,7 @@ use crate::pod::{
     volumes::{self, VolumePaths},
 };
 use k8s_openapi::api::core::v1::Container;
+use sampan_container::{ImageConfig, Reference};
 use sampan_network::dns;
 use sampan_sandbox::workload::{Mount, WorkloadSpec};
 use sampan_shim::{ContainerSpec, Rootfs};
@@ -28,6 +29,7 @@ const DEFAULT_PORT: u16 = 8080;
 pub fn spec(
     builder: &ContainerSpecBuilder,
     base: ContainerSpec,
+    image: &ImageConfig,
     module: PathBuf,
     places: &VolumePaths,
     variables: &BTreeMap<String, String>,
@@ -42,13 +44,14 @@ pub fn spec(
             guest: mount.target,
             readonly: mount.read_only,
         });
+    let mut args = arguments(&builder.container, image, variables).into_iter();
     let runner = WorkloadSpec {
         digest: digest_of(&module),
         module,
         cache: Some(node.config.cache.clone()),
-        // A component has no program to name, so `command` and `args` are both arguments.
-        args: command::arguments(&builder.container, (&[], &[]), variables),
-        env: env::environment(&[], variables, &dns::hostname(&builder.desired.pod, &node.dns)),
+        program: args.next(),
+        args: args.collect(),
+        env: env::environment(&image.env, variables, &dns::hostname(&builder.desired.pod, &node.dns)),
         mounts: mounts.collect(),
         memory_limit: limits.memory,
         listen: listen(&builder.container, &builder.facts.pod_ips, node.config.rootless),
@@ -71,7 +74,7 @@ pub fn spec(
     Ok(ContainerSpec {
         rootfs: Rootfs::Host,
         args: vec![text(sampan), "__wasm".to_owned(), "--spec".to_owned(), text(file)],
-        env: env::environment(&[], &BTreeMap::new(), &name),
+        env: env::environment(&[], &trust_variables(), &name),
         capabilities: vec!["CAP_NET_BIND_SERVICE".to_owned()],
         // The runner resolves names like every other container of the pod.
         mounts: if node.config.rootless {
@@ -83,6 +86,29 @@ pub fn spec(
         limits: cgroup,
         ..base
     })
+}
+
+/// Returns the program's name and arguments, as for any container. An image without a command has its own name as the
+/// entrypoint.
+fn arguments(container: &Container, image: &ImageConfig, variables: &BTreeMap<String, String>) -> Vec<String> {
+    if !image.entrypoint.is_empty() || !image.cmd.is_empty() {
+        return command::arguments(container, (&image.entrypoint, &image.cmd), variables);
+    }
+    let reference = container.image.as_ref().and_then(|name| name.parse::<Reference>().ok());
+    let name = reference
+        .as_ref()
+        .and_then(|image| image.repository().rsplit('/').next());
+    command::arguments(
+        container,
+        (&[name.unwrap_or(&container.name).to_owned()], &[]),
+        variables,
+    )
+}
+
+/// Returns the agent's variables that name the node's certificate authorities, for the runner's HTTPS.
+fn trust_variables() -> BTreeMap<String, String> {
+    let set = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+    ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(set).collect()
 }
 
 /// Returns the digest of a file in the image store, whose name is its digest.
@@ -122,6 +148,19 @@ fn listen(container: &Container, pod_ips: &[String], rootless: bool) -> Vec<Sock
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn arguments_are_those_of_a_container() {
+        let of = |image: &ImageConfig, command: &[&str], args: &[&str]| {
+            let container = json!({"name": "c", "image": "r.example/team/tool:1", "command": command, "args": args});
+            arguments(&serde_json::from_value(container).unwrap(), image, &BTreeMap::new())
+        };
+        let mut image = ImageConfig::default();
+        assert_eq!(of(&image, &[], &["-v"]), ["tool", "-v"]);
+        assert_eq!(of(&image, &["/app.wasm"], &["-v"]), ["/app.wasm", "-v"]);
+        (image.entrypoint, image.cmd) = (vec!["/main.wasm".into()], vec!["serve".into()]);
+        assert_eq!(of(&image, &[], &[]), ["/main.wasm", "serve"]);
+    }
 
     #[test]
     fn served_on_the_containers_ports() {

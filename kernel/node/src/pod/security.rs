@@ -1,6 +1,7 @@
 //! Privileges of a container: user, capabilities, and confinement.
 use super::ConfigError;
 use k8s_openapi::api::core::v1::{self as core, Pod};
+use rustix::thread::{CapabilitySet, capability_is_in_bounding_set};
 use sampan_shim::{CAPABILITIES, DEFAULT_CAPABILITIES};
 use std::collections::BTreeSet;
 
@@ -53,7 +54,7 @@ pub fn rights(pod: &Pod, container: &core::Container) -> Result<SecuritySettings
         groups,
         non_root: own.run_as_non_root.or(of_pod.run_as_non_root) == Some(true),
         capabilities: if privileged {
-            every()
+            every().into_iter().map(str::to_owned).collect()
         } else {
             capabilities(own.capabilities.as_ref())?
         },
@@ -71,34 +72,32 @@ fn id(what: &str, value: Option<i64>) -> Result<Option<u32>, ConfigError> {
         .ok_or_else(|| ConfigError::config(format!("{what} {value} is out of range: expected 0 to 2147483647")))
 }
 
-fn every() -> Vec<String> {
-    let sorted: BTreeSet<&str> = CAPABILITIES.into();
-    sorted.into_iter().map(str::to_owned).collect()
+/// Returns all capabilities that the node can give. An older kernel, or a node in a container, lacks some.
+fn every() -> BTreeSet<&'static str> {
+    let held = |number: usize| capability_is_in_bounding_set(CapabilitySet::from_bits_retain(1 << number)) == Ok(true);
+    let numbered = CAPABILITIES.into_iter().enumerate();
+    numbered
+        .filter_map(|(number, name)| held(number).then_some(name))
+        .collect()
 }
 
-/// Returns the default capabilities, without those in `drop` and with those in `add`.
+/// Changes the default capabilities in containerd's order: `ALL` before single names, and `add` before `drop`.
 fn capabilities(asked: Option<&core::Capabilities>) -> Result<Vec<String>, ConfigError> {
-    let mut set: BTreeSet<&str> = DEFAULT_CAPABILITIES.into();
-    let lists = asked.map(|asked| {
-        (
-            asked.drop.clone().unwrap_or_default(),
-            asked.add.clone().unwrap_or_default(),
-        )
+    let asked = asked.cloned().unwrap_or_default();
+    let [(add_all, add), (drop_all, drop)] = [asked.add, asked.drop].map(|names| {
+        let mut names: BTreeSet<String> = names.iter().flatten().map(|name| name.to_ascii_uppercase()).collect();
+        (names.remove("ALL"), names)
     });
-    let (drop, add) = lists.unwrap_or_default();
-    for name in drop.iter().map(|name| name.to_ascii_uppercase()) {
-        match name.as_str() {
-            "ALL" => set.clear(),
-            name => {
-                set.remove(capability(name)?);
-            }
-        }
+    let mut set = match (add_all, drop_all) {
+        (_, true) => BTreeSet::new(),
+        (true, false) => every(),
+        (false, false) => DEFAULT_CAPABILITIES.into(),
+    };
+    for name in add {
+        set.insert(capability(&name)?);
     }
-    for name in add.iter().map(|name| name.to_ascii_uppercase()) {
-        match name.as_str() {
-            "ALL" => set.extend(CAPABILITIES),
-            name => set.extend([capability(name)?]),
-        }
+    for name in drop {
+        set.remove(capability(&name)?);
     }
     Ok(set.into_iter().map(str::to_owned).collect())
 }
@@ -173,7 +172,9 @@ mod tests {
             ["CAP_NET_BIND_SERVICE", "CAP_SYS_TIME"]
         );
         assert_eq!(of(json!(["NET_RAW"]), json!([])).unwrap().len(), 13);
-        assert_eq!(of(json!([]), json!(["ALL"])).unwrap().len(), 41);
+        let others: Vec<_> = every().into_iter().filter(|name| *name != "CAP_CHOWN").collect();
+        assert_eq!(of(json!(["CHOWN"]), json!(["ALL"])).unwrap(), others);
+        assert!(of(json!(["ALL", "KILL"]), json!(["ALL", "KILL"])).unwrap().is_empty());
         assert!(of(json!([]), json!(["FLY"])).unwrap_err().contains("\"FLY\""));
     }
 
@@ -184,6 +185,11 @@ mod tests {
             json!({"privileged": true, "allowPrivilegeEscalation": false}),
         )
         .unwrap();
-        assert!(rights.privileged && rights.unconfined && !rights.no_new_privileges && rights.capabilities.len() == 41);
+        assert!(
+            rights.privileged
+                && rights.unconfined
+                && !rights.no_new_privileges
+                && rights.capabilities.len() == every().len()
+        );
     }
 }
