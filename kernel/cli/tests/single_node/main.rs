@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A panic here is the test failing.
 
 mod addresses;
+mod applications;
 mod cluster;
 mod crashes;
+mod debian_images;
 mod full_disk;
 mod leftovers;
 mod listening;

@@ -1,16 +1,22 @@
 //! Runs Debian's `docker-registry` on loopback, and pushes images that `umoci` builds from installed programs.
-use crate::tools::{busybox, find};
+use crate::{
+    debian_images::copy_installed,
+    tools::{busybox, find},
+};
 use std::{
     fs,
     net::{TcpListener, TcpStream},
     os::unix::fs::symlink,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
 /// Programs that these tests need.
 pub const TOOLS: [&str; 6] = ["docker-registry", "skopeo", "umoci", "nginx", "busybox", "ldd"];
+
+/// User and password of a private registry.
+pub const LOGIN: (&str, &str) = ("user", "secret");
 
 /// A registry that ends when it is dropped.
 pub struct Registry {
@@ -22,13 +28,39 @@ pub struct Registry {
 impl Registry {
     /// Starts an empty registry without TLS.
     pub fn start() -> Self {
+        Self::serve(tempfile::tempdir().unwrap(), "")
+    }
+
+    /// Starts an empty registry with TLS and the password of [`LOGIN`]. Needs `htpasswd`.
+    pub fn start_private() -> Self {
         let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str, text: String| {
+            fs::write(dir.path().join(name), text).unwrap();
+            dir.path().join(name).display().to_string()
+        };
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let more = format!(
+            "  tls: {{certificate: {}, key: {}}}\nauth: {{htpasswd: {{realm: test, path: {}}}}}\n",
+            file("cert.pem", own.cert.pem()),
+            file("key.pem", own.signing_key.serialize_pem()),
+            file("htpasswd", run("htpasswd", &["-Bbn", LOGIN.0, LOGIN.1]))
+        );
+        Self::serve(dir, &more)
+    }
+
+    /// Returns the certificate of a private registry, for `--registry-ca`.
+    pub fn certificate(&self) -> PathBuf {
+        self.dir.path().join("cert.pem")
+    }
+
+    /// `more` continues the configuration within its section `http`.
+    fn serve(dir: tempfile::TempDir, more: &str) -> Self {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let host = format!("127.0.0.1:{port}");
         let config = dir.path().join("config.yml");
         let text = format!(
             "version: 0.1\nlog: {{level: error, accesslog: {{disabled: true}}}}\n\
-             storage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: \"{host}\", secret: s}}\n",
+             storage: {{filesystem: {{rootdirectory: {}}}}}\nhttp:\n  addr: \"{host}\"\n  secret: s\n{more}",
             dir.path().join("data").display()
         );
         fs::write(&config, text).unwrap();
@@ -64,7 +96,14 @@ impl Registry {
         run("umoci", &arguments);
         fs::remove_dir_all(&bundle).unwrap();
         let (from, to) = (format!("oci:{image}"), format!("docker://{}/{name}", self.host));
-        let flags = ["copy", "--quiet", "--insecure-policy", "--dest-tls-verify=false"];
+        let login = format!("--dest-creds={}:{}", LOGIN.0, LOGIN.1);
+        let flags = [
+            "copy",
+            &login,
+            "--quiet",
+            "--insecure-policy",
+            "--dest-tls-verify=false",
+        ];
         run("skopeo", &[&flags[..], &[&from, &to]].concat());
     }
 
@@ -95,28 +134,19 @@ impl Drop for Registry {
     }
 }
 
-/// Copies the installed program, its libraries and its configuration.
+/// Copies a shell, the installed program, its libraries and its configuration.
 fn nginx(root: &Path, page: Option<&str>) {
     let program = find("nginx").unwrap();
-    let put = |from: &Path| {
-        let to = root.join(from.strip_prefix("/").unwrap());
-        fs::create_dir_all(to.parent().unwrap()).unwrap();
-        fs::copy(from, to).unwrap();
-    };
-    let libraries = run("ldd", &[&program.display().to_string()]);
-    libraries
-        .split_whitespace()
-        .filter(|word| word.starts_with('/'))
-        .for_each(|library| put(Path::new(library)));
-    fs::create_dir_all(root.join("usr/sbin")).unwrap();
-    fs::copy(&program, root.join("usr/sbin/nginx")).unwrap();
-    for file in [
-        "/etc/nginx/nginx.conf",
-        "/etc/nginx/mime.types",
-        "/usr/share/nginx/html/index.html",
-    ] {
-        put(Path::new(file));
-    }
+    busybox(root);
+    copy_installed(
+        root,
+        &[
+            program.to_str().unwrap(),
+            "/etc/nginx/nginx.conf",
+            "/etc/nginx/mime.types",
+            "/usr/share/nginx/html/index.html",
+        ],
+    );
     for dir in ["etc/nginx/conf.d", "var/log/nginx", "var/lib/nginx", "run", "tmp"] {
         fs::create_dir_all(root.join(dir)).unwrap();
     }
