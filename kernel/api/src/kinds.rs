@@ -57,6 +57,10 @@ static KINDS: &[KindInfo] = kinds! {
     "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
     "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true;
     "coordination.k8s.io/v1" "Lease" "leases.coordination.k8s.io" "leases" "lease" [] true;
+    "v1" "PersistentVolume" "persistentvolumes" "persistentvolumes" "persistentvolume" ["pv"] false;
+    "v1" "PersistentVolumeClaim" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" ["pvc"] true;
+    "storage.k8s.io/v1" "StorageClass" "storageclasses.storage.k8s.io" "storageclasses" "storageclass" ["sc"] false;
+    "snapshot.storage.k8s.io/v1" "VolumeSnapshot" "volumesnapshots.snapshot.storage.k8s.io" "volumesnapshots" "volumesnapshot" ["vs"] true;
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false;
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false;
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false;

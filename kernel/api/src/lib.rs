@@ -16,6 +16,7 @@ pub mod ranges;
 pub mod rpc;
 pub mod schema;
 pub mod selector;
+pub mod storage;
 pub mod time;
 pub mod validate;
 

@@ -77,6 +77,8 @@ pub enum World {
     Filter,
     /// Assigns the addresses of a node's pods.
     Ipam,
+    /// Decides how a node keeps and mounts volumes. Its slot is the provisioner of StorageClasses.
+    Storage,
 }
 
 /// The mode of a plugin.
@@ -111,18 +113,22 @@ pub struct PluginStatus {
 }
 
 impl World {
-    pub const ALL: [World; 6] = [
+    pub const ALL: [World; 7] = [
         World::Scheduler,
         World::Controller,
         World::Network,
         World::Ingress,
         World::Filter,
         World::Ipam,
+        World::Storage,
     ];
 
     /// Returns true if plugins of this world run on nodes instead of servers.
     pub fn runs_on_nodes(self) -> bool {
-        matches!(self, World::Network | World::Ingress | World::Filter | World::Ipam)
+        matches!(
+            self,
+            World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage
+        )
     }
 
     /// Returns the default slot of a plugin.
@@ -130,7 +136,7 @@ impl World {
         match self {
             World::Scheduler => DEFAULT_SCHEDULER,
             World::Ipam => IPAM,
-            World::Controller | World::Network | World::Ingress | World::Filter => name,
+            World::Controller | World::Network | World::Ingress | World::Filter | World::Storage => name,
         }
     }
 
@@ -142,6 +148,7 @@ impl World {
             World::Ingress => "ingress",
             World::Filter => "filter",
             World::Ipam => "ipam",
+            World::Storage => "storage",
         }
     }
 }

@@ -13,6 +13,7 @@ mod network;
 mod pods;
 pub mod scheduling;
 mod services;
+mod storage;
 mod volumes;
 mod workloads;
 
@@ -168,6 +169,10 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "Ingress" => ingress::ingress(object, spec, causes),
         "IngressClass" => ingress::class(spec, causes),
         "PriorityClass" => scheduling::priority_class(object, causes),
+        "PersistentVolume" => storage::volume(object, spec, causes),
+        "PersistentVolumeClaim" => storage::claim("spec", spec, causes),
+        "StorageClass" => storage::class(value, causes),
+        "VolumeSnapshot" => storage::snapshot(spec, causes),
         "PodGroup" => scheduling::pod_group(spec, causes),
         "PodDisruptionBudget" => scheduling::disruption_budget(spec, causes),
         _ => {}
@@ -180,6 +185,7 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
         return;
     };
     volumes::volumes(path, pod_spec, causes);
+    storage::pod(path, pod_spec, causes);
     containers::containers(path, pod_spec, causes);
     scheduling::tolerations(path, pod_spec, causes);
     labels_of_template(object, causes);

@@ -12,6 +12,7 @@ use crate::{
     plugin_config::plugin_config,
     precompiled::InPlace,
     scheduler::{FormerWorld, SchedulerPlugin, SchedulerWorld},
+    storage::{StoragePlugin, StorageWorld},
     ticker::Ticker,
 };
 use sampan_api::plugin::{World, access::AccessRequest};
@@ -49,7 +50,7 @@ impl Limits {
     pub fn for_world(world: World) -> Self {
         match world {
             World::Scheduler | World::Ipam => Limits::default(),
-            World::Controller | World::Network | World::Ingress | World::Filter => Limits {
+            World::Controller | World::Network | World::Ingress | World::Filter | World::Storage => Limits {
                 deadline: Duration::from_secs(1),
                 ..Limits::default()
             },
@@ -161,6 +162,7 @@ impl PluginEngine {
             World::Network => Pre::Network(instance::prepare::<NetworkWorld>(self, component)?),
             World::Ingress => Pre::Ingress(instance::prepare::<IngressWorld>(self, component)?),
             World::Ipam => Pre::Ipam(instance::prepare::<IpamWorld>(self, component)?),
+            World::Storage => Pre::Storage(instance::prepare::<StorageWorld>(self, component)?),
             // Filters run on nodes, as workloads. Here it is enough that they compile and that their imports are
             // allowed.
             World::Filter => Pre::Filter,
@@ -194,6 +196,7 @@ impl PluginEngine {
             World::Network => loaded.network().and_then(|mut plugin| plugin.instance.describe()),
             World::Ingress => loaded.ingress().and_then(|mut plugin| plugin.instance.describe()),
             World::Ipam => loaded.ipam().and_then(|mut plugin| plugin.instance.describe()),
+            World::Storage => loaded.storage().and_then(|mut plugin| plugin.instance.describe()),
             World::Filter => Ok(Description::default()),
         };
         loaded.description = described.map_err(start)?;
@@ -209,6 +212,7 @@ enum Pre {
     Network(<NetworkWorld as instance::World>::Pre),
     Ingress(<IngressWorld as instance::World>::Pre),
     Ipam(<IpamWorld as instance::World>::Pre),
+    Storage(<StorageWorld as instance::World>::Pre),
     Filter,
 }
 
@@ -221,6 +225,7 @@ impl Pre {
             Pre::Network(_) => World::Network,
             Pre::Ingress(_) => World::Ingress,
             Pre::Ipam(_) => World::Ipam,
+            Pre::Storage(_) => World::Storage,
             Pre::Filter => World::Filter,
         };
         CallError::Refused(format!("it is for the world {world}, not {wanted}"))
@@ -306,6 +311,17 @@ impl Loaded {
         match &self.pre {
             Pre::Ipam(pre) => self.instance(pre).map(IpamPlugin::new),
             other => Err(other.is_not(World::Ipam)),
+        }
+    }
+
+    /// Creates a configured instance.
+    ///
+    /// # Errors
+    /// If the instance does not start, or the plugin is not a storage driver.
+    pub fn storage(&self) -> Result<StoragePlugin, CallError> {
+        match &self.pre {
+            Pre::Storage(pre) => self.instance(pre).map(|instance| StoragePlugin { instance }),
+            other => Err(other.is_not(World::Storage)),
         }
     }
 

@@ -54,7 +54,7 @@ pub struct Contract {
 }
 
 /// All known contracts; of a world, the newest version first.
-const CONTRACTS: [Contract; 7] = [
+const CONTRACTS: [Contract; 8] = [
     Contract {
         world: World::Scheduler,
         policy: "sampan:scheduler/policy@0.2.0",
@@ -85,6 +85,11 @@ const CONTRACTS: [Contract; 7] = [
         world: World::Ipam,
         policy: "sampan:ipam/policy@0.1.0",
         may_import: &["sampan:ipam/types@0.1.0"],
+    },
+    Contract {
+        world: World::Storage,
+        policy: "sampan:storage/policy@0.1.0",
+        may_import: &["sampan:storage/types@0.1.0"],
     },
     Contract {
         world: World::Filter,

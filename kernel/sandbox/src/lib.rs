@@ -19,6 +19,7 @@ mod node_plugin;
 mod plugin_config;
 mod precompiled;
 pub mod scheduler;
+pub mod storage;
 pub mod tables;
 mod ticker;
 mod trap;

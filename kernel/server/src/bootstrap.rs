@@ -52,6 +52,11 @@ pub async fn bootstrap(replica: &ReplicaHandle, config: &ServerConfig, own: &Loc
             &config.ranges.unwrap_or_default(),
         )?));
         plans.extend(system_classes(&state, config.build.level)?);
+        plans.extend(
+            crate::storage_classes::first(0, config.build.level)?
+                .into_iter()
+                .map(Plan::from),
+        );
     } else {
         plans.extend(system_classes(&state, features::in_force(&state))?);
     }

@@ -14,7 +14,7 @@ use crate::{
 };
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges, plugin::World,
-    validate::scheduling::SYSTEM_CLASSES,
+    storage, validate::scheduling::SYSTEM_CLASSES,
 };
 use sampan_state::{Snapshot, names, priority};
 use serde_json::json;
@@ -112,6 +112,9 @@ pub enum Feature {
     /// Leases, and the other objects that the servers keep in each cluster. A server of level 7 refuses Leases when it applies
     /// them, so its state would diverge.
     SystemObjects,
+    /// PersistentVolumes, claims, StorageClasses, VolumeSnapshots, and plugins of the world `storage`. A server of level 7
+    /// refuses such objects when it applies them, and schedules pods without regard to their volumes.
+    Storage,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
     GeneratedNames,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
@@ -133,6 +136,7 @@ impl Feature {
             World::Network | World::Ingress => Some(Feature::Networking),
             World::Filter => Some(Feature::Filters),
             World::Ipam => Some(Feature::Ipam),
+            World::Storage => Some(Feature::Storage),
         }
     }
 
@@ -146,6 +150,7 @@ impl Feature {
             Feature::Ranges | Feature::Filters => 5,
             Feature::Ipam => 6,
             Feature::SystemObjects => 8,
+            Feature::Storage => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
@@ -197,6 +202,7 @@ pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
 pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
     match resource {
         "leases.coordination.k8s.io" => require(state, Feature::SystemObjects),
+        storage::VOLUMES | storage::CLAIMS | storage::CLASSES | storage::SNAPSHOTS => require(state, Feature::Storage),
         "endpointslices.discovery.k8s.io"
         | "networkpolicies.networking.k8s.io"
         | "ingresses.networking.k8s.io"
@@ -244,6 +250,7 @@ pub fn raise(state: &Snapshot) -> Result<Option<Plan>, ApiError> {
     let mut writes: Vec<Write> = found.iter().map(as_it_was).collect();
     writes.push(written(state, &json!({"level": level}))?);
     writes.extend(system_classes(state, level)?);
+    writes.extend(crate::storage_classes::first(in_force(state), level)?);
     Ok(Some(Plan { writes }))
 }
 

@@ -25,6 +25,7 @@ mod restart_on_change;
 mod server;
 mod shutdown;
 pub mod snapshot_schedule;
+mod storage_classes;
 mod storage_migration;
 mod system_objects;
 

@@ -34,6 +34,7 @@ pub mod panic_hook;
 pub mod planning;
 pub mod scheduler;
 pub mod scheduler_01;
+pub mod storage;
 pub mod testing;
 pub mod time;
 

@@ -12,7 +12,7 @@ pub struct UnsupportedKind {
     pub instead: &'static str,
 }
 
-const VOLUMES: &str = "use a hostPath or emptyDir volume";
+const VOLUMES: &str = "leave it out: drivers are plugins of the world storage, and a StorageClass has their parameters";
 const RIGHTS: &str =
     "leave it out: members of the group system:masters may do everything, and there are no other rights";
 const ADMISSION: &str = "leave it out: objects are only checked by Kubernetes' own rules";
@@ -33,9 +33,8 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "ReplicationController" ["rc"] "use a Deployment";
     "PodTemplate" [] "use a Deployment";
     "HorizontalPodAutoscaler" ["hpa"] "set the number of replicas with `sampan scale`";
-    "PersistentVolumeClaim" ["pvc"] VOLUMES;
-    "PersistentVolume" ["pv"] VOLUMES;
-    "StorageClass" ["sc"] VOLUMES;
+    "VolumeSnapshotClass" ["vsclass"] "leave it out, and volumeSnapshotClassName, too: the volume's driver takes the snapshot";
+    "VolumeSnapshotContent" ["vsc"] "use a VolumeSnapshot, which holds its data itself";
     "VolumeAttachment" [] VOLUMES;
     "VolumeAttributesClass" ["vac"] VOLUMES;
     "CSIDriver" [] VOLUMES;
@@ -100,7 +99,7 @@ mod tests {
         for name in ["sts", "StatefulSet", "statefulsets", "statefulsets.apps"] {
             assert_eq!(of_name(name).unwrap().kind, "StatefulSet", "{name}");
         }
-        assert_eq!(of_name("storageclasses").unwrap().kind, "StorageClass");
+        assert_eq!(of_name("deviceclasses").unwrap().kind, "DeviceClass");
         assert!(of_name("pods").is_none() && of_name("").is_none());
     }
 }

@@ -9,6 +9,7 @@ pub const FILES: &[&str] = &[
     include_str!("nodes.txt"),
     include_str!("pods.txt"),
     include_str!("sampan.txt"),
+    include_str!("storage.txt"),
     include_str!("volumes.txt"),
     include_str!("workloads.txt"),
 ];

@@ -91,6 +91,7 @@ fn field_text(object: &Object, path: &str) -> String {
         "metadata.name" => return object.metadata.name.clone(),
         "metadata.namespace" => return object.metadata.namespace.clone(),
         "metadata.uid" => return object.metadata.uid.clone(),
+        "spec.hasClaims" => return (!crate::storage::PodClaim::of(object).is_empty()).to_string(),
         // Kubernetes selects Jobs by this name of the field.
         "status.successful" => "status.succeeded",
         "source" => {

@@ -18,6 +18,8 @@ const POD: &[SupportedField] = &[
     ("status.phase", "Pending"),
     ("status.podIP", ""),
     ("status.nominatedNodeName", ""),
+    // Kubernetes lacks it. With it, the controller `volume-binder` is not called for other pods.
+    ("spec.hasClaims", "false"),
 ];
 
 const EVENT: &[SupportedField] = &[

@@ -11,11 +11,13 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The sources that volumes can have here. The table of types refuses all others.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 8] = [
     "configMap",
     "downwardAPI",
     "emptyDir",
+    "ephemeral",
     "hostPath",
+    "persistentVolumeClaim",
     "projected",
     "secret",
 ];
@@ -23,7 +25,7 @@ const SOURCES: [&str; 6] = [
 /// The sources that consist of files, which can also be parts of a projected volume.
 const FILE_SOURCES: [&str; 3] = ["configMap", "downwardAPI", "secret"];
 
-const HOST_PATH_TYPES: [&str; 7] = [
+pub(super) const HOST_PATH_TYPES: [&str; 7] = [
     "DirectoryOrCreate",
     "Directory",
     "FileOrCreate",

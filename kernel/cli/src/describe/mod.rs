@@ -7,6 +7,7 @@ mod page;
 mod plugin;
 mod pod;
 mod scheduling;
+mod storage;
 mod template;
 mod workload;
 
@@ -72,6 +73,12 @@ impl Related {
                 }
                 related.slices = session.list(&slices).await?.objects;
             }
+            "PersistentVolumeClaim" => {
+                related.pods = session
+                    .list(&all("pods", "spec.hasClaims=true".to_owned()))
+                    .await?
+                    .objects
+            }
             "Node" => {
                 related.pods = session
                     .list(&all("pods", format!("spec.nodeName={}", doc.name())))
@@ -112,6 +119,9 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "Namespace" => configuration::namespace(doc, &mut page),
         "PriorityClass" => scheduling::priority_class(doc, &mut page),
         "PodDisruptionBudget" => scheduling::disruption_budget(doc, &mut page),
+        "PersistentVolume" => storage::volume(doc, &mut page),
+        "PersistentVolumeClaim" => storage::claim(doc, related, &mut page),
+        "StorageClass" => storage::class(doc, &mut page),
         "Plugin" => plugin::describe(doc, related, &mut page),
         _ => configuration::other(doc, &mut page),
     }

@@ -280,6 +280,8 @@ pub fn volumes(level: usize, volumes: &[Value], page: &mut Page) {
                 let limit = plain(at(source, "/sizeLimit"));
                 page.field(level, "SizeLimit", if limit.is_empty() { "<unset>" } else { &limit });
             }
+            Some(("persistentVolumeClaim", source)) => super::storage::claim_source(level, source, page),
+            Some(("ephemeral", source)) => super::storage::ephemeral_source(level, source, page),
             Some(("hostPath", source)) => {
                 page.field(level, "Type", "HostPath (bare host directory volume)");
                 page.field(level, "Path", text(source, "/path"));

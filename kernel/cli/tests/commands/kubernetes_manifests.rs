@@ -82,10 +82,7 @@ fn unsupported_fields_are_refused_by_name(server: &TestServer) {
             "securityContext.appArmorProfile.type",
             "securityContext: {appArmorProfile: {type: Localhost}}",
         ),
-        (
-            "volumes[0].persistentVolumeClaim",
-            "volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]",
-        ),
+        ("volumes[0].iscsi", "volumes: [{name: v, iscsi: {lun: 1}}]"),
     ];
     let pod = |(number, (_, text)): (usize, &(&str, &str))| {
         format!(

@@ -4,7 +4,7 @@ use crate::{
     pki::{Identity, MASTERS},
     pod_references,
 };
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write};
+use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, storage};
 use sampan_state::Snapshot;
 use std::fmt;
 
@@ -64,6 +64,8 @@ enum Which {
     OwnNode,
     /// Pods bound to its node.
     OwnPods,
+    /// Volumes and snapshots whose data is on its node.
+    OwnData,
     /// Secrets named by pods bound to its node.
     NamedByOwnPods,
     /// TLS Secrets named by Ingresses, since each node serves all Ingresses.
@@ -97,6 +99,17 @@ const AGENTS: &[(&[Verb], &[&str], Which)] = &[
         Which::OwnNode,
     ),
     (&[Verb::UpdateStatus, Verb::Finish], &["pods"], Which::OwnPods),
+    (&[Verb::Get], &[storage::CLAIMS], Which::All),
+    (
+        &[Verb::Get, Verb::List, Verb::Watch],
+        &[storage::VOLUMES, storage::SNAPSHOTS],
+        Which::All,
+    ),
+    (
+        &[Verb::UpdateStatus],
+        &[storage::VOLUMES, storage::SNAPSHOTS],
+        Which::OwnData,
+    ),
     (&[Verb::Create, Verb::Patch], &["events"], Which::All),
 ];
 
@@ -181,6 +194,13 @@ fn is_among(which: Which, node: &str, key: &Key, state: &Snapshot) -> bool {
         Which::OwnNode => *key.name == *node,
         // A pod that no longer exists is reported as not found.
         Which::OwnPods => state.get(key).is_none_or(|pod| bound_to(&pod, node)),
+        Which::OwnData => state.get(key).is_none_or(|object| {
+            object
+                .metadata
+                .labels
+                .get(storage::NODE_LABEL)
+                .is_some_and(|name| name == node)
+        }),
         Which::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
         // Other types of Secrets are not readable through an Ingress.
         Which::NamedByIngresses => {

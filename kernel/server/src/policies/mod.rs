@@ -243,7 +243,7 @@ impl PluginSupervisor {
                 let mut controller = ControllerLoop::new(slot, replica, registry, events);
                 spawn(slot, move || policy_loop.run(&mut controller))
             }
-            World::Network | World::Ingress | World::Filter | World::Ipam => None,
+            World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage => None,
         }
     }
 }

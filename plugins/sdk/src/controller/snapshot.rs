@@ -124,6 +124,10 @@ const RESOURCES: &[(&str, &str)] = &[
     ("Cluster", "clusters.sampan.dev"),
     ("HorizontalPodAutoscaler", "horizontalpodautoscalers.autoscaling"),
     ("Plugin", "plugins.sampan.dev"),
+    ("PersistentVolume", "persistentvolumes"),
+    ("PersistentVolumeClaim", "persistentvolumeclaims"),
+    ("StorageClass", "storageclasses.storage.k8s.io"),
+    ("VolumeSnapshot", "volumesnapshots.snapshot.storage.k8s.io"),
 ];
 
 impl FakeSnapshot {

@@ -3,6 +3,7 @@
 mod ipam;
 mod network;
 pub mod placing;
+pub mod storage;
 
 pub use ipam::Addresses;
 pub use network::{Datapath, FakeNode, Rng, Routing, network_node};

@@ -2,7 +2,7 @@
 use crate::schema::{FieldType, Schema};
 use k8s_openapi::api::{
     apps::v1 as apps, batch::v1 as batch, core::v1 as core, discovery::v1 as discovery, networking::v1 as networking,
-    policy::v1 as policy, scheduling::v1 as scheduling,
+    policy::v1 as policy, scheduling::v1 as scheduling, storage::v1 as storage,
 };
 use serde::{
     Deserialize,
@@ -11,7 +11,11 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 2] = ["NodeDaemonEndpoints.overlayEndpoint", "NodeDaemonEndpoints.ports"];
+const OURS: [&str; 3] = [
+    "PersistentVolumeStatus.data",
+    "NodeDaemonEndpoints.overlayEndpoint",
+    "NodeDaemonEndpoints.ports",
+];
 
 /// Returns the fields that only Kubernetes or only the table has.
 pub fn differences() -> Vec<String> {
@@ -29,6 +33,7 @@ pub fn differences() -> Vec<String> {
         EndpointSlice in discovery, NetworkPolicy in networking, Ingress in networking, IngressClass in networking,
         PriorityClass in scheduling, PodDisruptionBudget in policy,
     );
+    compare!(PersistentVolume in core, PersistentVolumeClaim in core, StorageClass in storage);
     found.into_inner().into_iter().collect()
 }
 

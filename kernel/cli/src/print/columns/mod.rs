@@ -2,6 +2,7 @@
 mod network;
 mod pod;
 pub mod scheduling;
+pub mod storage;
 mod workload;
 
 pub use network::first;
@@ -173,6 +174,10 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "Ingress" => network::INGRESSES,
         "IngressClass" => network::INGRESS_CLASSES,
         "PriorityClass" => scheduling::PRIORITY_CLASSES,
+        "PersistentVolume" => storage::VOLUMES,
+        "PersistentVolumeClaim" => storage::CLAIMS,
+        "StorageClass" => storage::CLASSES,
+        "VolumeSnapshot" => storage::SNAPSHOTS,
         "PodGroup" => scheduling::POD_GROUPS,
         "PodDisruptionBudget" => scheduling::DISRUPTION_BUDGETS,
         "ConfigMap" => CONFIG_MAPS,

@@ -2,6 +2,7 @@
 use super::{
     immutable, nodes, policies, scheduling, service_accounts,
     services::{self, ServiceRanges},
+    storage,
 };
 use crate::{
     features::{self, Feature},
@@ -165,6 +166,7 @@ pub fn as_new(object: &mut Object) {
     object.metadata.managed_fields.clear();
     object.metadata.deletion_timestamp = None;
     object.metadata.deletion_grace_period_seconds = None;
+    storage::as_new(object);
     if object.kind == "Namespace" {
         if !object
             .metadata
@@ -243,7 +245,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     if &*key.resource == priority::CLASSES {
         scheduling::one_default(next, state)?;
     }
-    Ok(())
+    storage::check(next, stored, state)
 }
 
 /// Returns whether a new object belongs to a Deployment whose template lacks its defaults.

@@ -15,6 +15,7 @@ mod scheduling;
 mod server_side_apply;
 mod service_accounts;
 mod services;
+mod storage;
 mod watch;
 mod write;
 

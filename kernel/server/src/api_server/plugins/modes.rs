@@ -93,6 +93,7 @@ impl Plugins {
             let alone = match this.spec.world {
                 World::Filter => "is a filter",
                 World::Ipam => "assigns pod addresses",
+                World::Storage => "is a storage driver",
                 _ => "",
             };
             if !alone.is_empty() {

@@ -1,0 +1,164 @@
+//! Names by which servers, nodes and the controller `volume-binder` work together on volumes. `docs/storage.md` has the
+//! steps.
+use crate::{Key, Object, quantity};
+use serde_json::Value;
+
+pub const VOLUMES: &str = "persistentvolumes";
+pub const CLAIMS: &str = "persistentvolumeclaims";
+pub const CLASSES: &str = "storageclasses.storage.k8s.io";
+pub const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
+
+/// Label of a driver's volume, and of a snapshot: the node that has the data.
+pub const NODE_LABEL: &str = "storage.sampan.dev/node";
+
+/// Annotation of a volume or snapshot: the data on the same node that it is a copy of.
+pub const SOURCE: &str = "storage.sampan.dev/source";
+
+/// Annotation of a deleted volume or snapshot: its node is to delete the data.
+pub const DELETE_DATA: &str = "storage.sampan.dev/delete-data";
+
+/// Annotation of a claim: the node that its new volume is created on.
+pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+/// Annotation of the class of claims that name none, with the value `true`.
+pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// The provisioner of classes whose volumes an administrator creates.
+pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+
+/// A volume of a pod that is a claim's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodClaim {
+    /// The volume's name in the pod.
+    pub volume: String,
+    pub key: Key,
+    /// True if the claim is made for the pod, which must own it.
+    pub ephemeral: bool,
+    pub read_only: bool,
+}
+
+impl PodClaim {
+    /// Returns the claims of a pod.
+    pub fn of(pod: &Object) -> Vec<Self> {
+        // Most pods have none, and are not parsed.
+        let text = pod.fields.get("spec").map_or("", |raw| raw.get());
+        if !text.contains("\"claimName\"") && !text.contains("\"volumeClaimTemplate\"") {
+            return Vec::new();
+        }
+        Self::among(
+            &pod.field_value("spec")["volumes"],
+            &pod.metadata.namespace,
+            &pod.metadata.name,
+        )
+    }
+
+    /// Returns the claims among the `volumes` of the pod with this name.
+    pub fn among(volumes: &Value, namespace: &str, pod: &str) -> Vec<Self> {
+        let claim = |volume: &Value| {
+            let (name, source) = (volume["name"].as_str()?, &volume["persistentVolumeClaim"]);
+            let ephemeral = volume["ephemeral"].is_object();
+            let claim = if ephemeral {
+                &format!("{pod}-{name}")
+            } else {
+                source["claimName"].as_str()?
+            };
+            Some(PodClaim {
+                volume: name.to_owned(),
+                key: Key::new(CLAIMS, namespace, claim),
+                ephemeral,
+                read_only: source["readOnly"] == true,
+            })
+        };
+        volumes.as_array().into_iter().flatten().filter_map(claim).collect()
+    }
+
+    /// Returns whether the pod with this uid may use the claim that has this key.
+    pub fn admits(&self, claim: &Object, pod_uid: &str) -> bool {
+        !self.ephemeral || claim.metadata.controller().is_some_and(|owner| owner.uid == pod_uid)
+    }
+}
+
+/// Returns the bytes under the key `storage` of a capacity or of requests; `None` if they are missing or invalid.
+pub fn bytes(resources: &Value) -> Option<u64> {
+    let units = match &resources["storage"] {
+        Value::String(text) => quantity::units(text),
+        other => quantity::units(&other.to_string()),
+    };
+    u64::try_from(units.ok()?).ok()
+}
+
+/// Returns the access modes in the spec of a claim or volume.
+pub fn access_modes(spec: &Value) -> Vec<&str> {
+    spec["accessModes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect()
+}
+
+/// The nodes that can reach a volume.
+#[derive(Clone, Debug)]
+pub struct Topology {
+    /// The node that has the data of a driver's volume.
+    pub node: Option<String>,
+    /// Terms of a node selector, of which one must match, unless there are none.
+    terms: Vec<Value>,
+}
+
+impl Topology {
+    pub fn of_volume(volume: &Object) -> Self {
+        let terms = &volume.field_value("spec")["nodeAffinity"]["required"]["nodeSelectorTerms"];
+        Topology {
+            node: volume.metadata.labels.get(NODE_LABEL).cloned(),
+            terms: terms.as_array().cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the nodes on which a class may create volumes.
+    pub fn of_class(class: &Object) -> Self {
+        Topology {
+            node: None,
+            terms: class.field("allowedTopologies").unwrap_or_default(),
+        }
+    }
+
+    pub fn of_node(name: &str) -> Self {
+        Topology {
+            node: Some(name.to_owned()),
+            terms: Vec::new(),
+        }
+    }
+
+    pub fn has_all_nodes(&self) -> bool {
+        self.node.is_none() && self.terms.is_empty()
+    }
+
+    pub fn contains(&self, node: &Object) -> bool {
+        let meta = &node.metadata;
+        let matches = |term: &Value| {
+            let list = |field: &str| term[field].as_array().into_iter().flatten();
+            let mut labels = list("matchExpressions").chain(list("matchLabelExpressions"));
+            labels.all(|rule| meets(rule, rule["key"].as_str().and_then(|key| meta.labels.get(key))))
+                && list("matchFields").all(|rule| meets(rule, Some(&meta.name)))
+        };
+        self.node.as_ref().is_none_or(|name| *name == meta.name)
+            && (self.terms.is_empty() || self.terms.iter().any(matches))
+    }
+}
+
+/// Returns whether a value meets a requirement. Those of a class have no operator.
+fn meets(requirement: &Value, value: Option<&String>) -> bool {
+    let values = &requirement["values"];
+    let listed = value.is_some_and(|value| values.as_array().into_iter().flatten().any(|one| one == value));
+    let order = || Some(value?.parse::<i64>().ok()?.cmp(&values[0].as_str()?.parse().ok()?));
+    match requirement["operator"].as_str().unwrap_or("In") {
+        "In" => listed,
+        "NotIn" => !listed,
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => order().is_some_and(std::cmp::Ordering::is_gt),
+        "Lt" => order().is_some_and(std::cmp::Ordering::is_lt),
+        _ => false,
+    }
+}

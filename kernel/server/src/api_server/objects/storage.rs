@@ -1,0 +1,129 @@
+//! Admission of volumes, claims, StorageClasses and snapshots: finalizers, the default class, and which changes are allowed.
+use sampan_api::{ApiError, Cause, Key, Object, Selection, storage, validate};
+use sampan_state::Snapshot;
+use serde_json::json;
+
+const IMMUTABLE: &str = "field is immutable: delete the object and create it again";
+
+/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used.
+pub fn as_new(object: &mut Object) {
+    let finalizer = match object.kind.as_str() {
+        "PersistentVolume" => "kubernetes.io/pv-protection",
+        "PersistentVolumeClaim" => "kubernetes.io/pvc-protection",
+        _ => return,
+    };
+    if !object.metadata.finalizers.iter().any(|known| known == finalizer) {
+        object.metadata.finalizers.push(finalizer.to_owned());
+    }
+    object.set_field("status", &json!({"phase": "Pending"}));
+}
+
+/// Completes a new claim, and checks an update.
+///
+/// # Errors
+/// `Invalid`, with each field that may not change in this way.
+pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Result<(), ApiError> {
+    let Some(stored) = stored else {
+        if next.kind == "PersistentVolumeClaim" {
+            set_default_class(next, state);
+        }
+        return Ok(());
+    };
+    // Fields that never change, and fields that can be set once.
+    let (fixed, once): (&[&str], &[&str]) = match next.kind.as_str() {
+        "PersistentVolumeClaim" => (
+            &[
+                "spec.accessModes",
+                "spec.selector",
+                "spec.dataSource",
+                "spec.dataSourceRef",
+            ],
+            &["spec.storageClassName", "spec.volumeName"],
+        ),
+        "PersistentVolume" => (&["spec.csi", "spec.hostPath", "spec.local"], &["spec.nodeAffinity"]),
+        "StorageClass" => (
+            &["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"],
+            &[],
+        ),
+        "VolumeSnapshot" => (&["spec.source"], &[]),
+        _ => return Ok(()),
+    };
+    let (before, after) = (stored.to_value(), next.to_value());
+    let mut causes = Vec::new();
+    let mut refuse = |field: &str, message: String| {
+        causes.push(Cause {
+            field: field.to_owned(),
+            message,
+        })
+    };
+    for field in fixed.iter().chain(once) {
+        let [old, new] = [&before, &after].map(|object| field.split('.').fold(object, |value, name| &value[name]));
+        let was_unset = old.is_null() || (*field == "spec.volumeName" && old == "");
+        if old != new && !(was_unset && once.contains(field)) {
+            refuse(field, IMMUTABLE.to_owned());
+        }
+    }
+    let [old, new] = [stored, &*next].map(|object| object.metadata.labels.get(storage::NODE_LABEL));
+    if old.is_some() && old != new {
+        refuse(
+            "metadata.labels",
+            format!("{} is immutable: data does not move", storage::NODE_LABEL),
+        );
+    }
+    let [old, new] = [&before, &after].map(|claim| storage::bytes(&claim["spec"]["resources"]["requests"]));
+    if old != new
+        && let Err(message) = check_resize(stored, new, state)
+    {
+        refuse("spec.resources.requests.storage", message);
+    }
+    if causes.is_empty() {
+        Ok(())
+    } else {
+        Err(validate::invalid(stored, causes))
+    }
+}
+
+/// Of several default classes the newest counts.
+fn set_default_class(claim: &mut Object, state: &Snapshot) {
+    let mut spec = claim.field_value("spec");
+    let selection = Selection::of(storage::CLASSES);
+    let classes = state.list(&selection).map(|(_, class)| class);
+    let defaults = classes.filter(|class| {
+        class
+            .metadata
+            .annotations
+            .get(storage::DEFAULT_CLASS)
+            .is_some_and(|is| is == "true")
+    });
+    if spec.is_object()
+        && spec["storageClassName"].is_null()
+        && let Some(class) =
+            defaults.max_by_key(|class| (class.metadata.creation_timestamp, class.metadata.resource_version))
+    {
+        spec["storageClassName"] = class.metadata.name.as_str().into();
+        claim.set_field("spec", &spec);
+    }
+}
+
+/// Checks a claim's new request. It may be lower than the last one, so that a failed expansion can be taken back.
+fn check_resize(claim: &Object, bytes: Option<u64>, state: &Snapshot) -> Result<(), String> {
+    let (spec, status) = (claim.field_value("spec"), claim.field_value("status"));
+    if status["phase"] != "Bound" {
+        return Err("only a bound claim can be resized: delete the claim and create it again".to_owned());
+    }
+    if bytes < storage::bytes(&status["capacity"]) {
+        let capacity = &status["capacity"]["storage"];
+        return Err(format!(
+            "is less than the capacity {capacity}: volumes cannot shrink; copy the data to a smaller claim"
+        ));
+    }
+    let named = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
+    if named(storage::VOLUMES, "volumeName").is_none_or(|volume| volume.field_value("spec")["csi"].is_null()) {
+        return Err("only the volume of a driver can be expanded".to_owned());
+    }
+    if named(storage::CLASSES, "storageClassName").is_none_or(|class| class.field_value("allowVolumeExpansion") != true)
+    {
+        return Err("the claim's StorageClass does not allow expansion: set its allowVolumeExpansion".to_owned());
+    }
+    Ok(())
+}
