@@ -41,6 +41,10 @@ const PLUGINS: &[&str] = &[
     "network-policy",
     "ingress",
     "ipam",
+    "volume-binder",
+    "volume-local",
+    "volume-memory",
+    "volume-image",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.
@@ -54,6 +58,7 @@ const HOSTILE: &[&str] = &[
     "hostile-rubbish",
     "hostile-network",
     "hostile-ipam",
+    "hostile-storage",
     "hostile-careless",
     "hostile-controller",
 ];

@@ -45,6 +45,10 @@ impl BuiltinPlugin {
             "scheduler" => (World::Scheduler, DEFAULT_SCHEDULER, Mode::Active),
             "spread" | "binpack" => (World::Scheduler, DEFAULT_SCHEDULER, Mode::Standby),
             "routes" | "service" | "network-policy" => (World::Network, name, Mode::Active),
+            "volume-local" | "volume-memory" | "volume-image" => {
+                (World::Storage, name.strip_prefix("volume-")?, Mode::Active)
+            }
+            "volume-binder" => (World::Controller, name, Mode::Active),
             "ingress" => (World::Ingress, name, Mode::Active),
             "ipam" => (World::Ipam, plugin::IPAM, Mode::Active),
             "deployment" | "replicaset" | "job" | "garbage-collector" | "node-lifecycle" | "endpoints"

@@ -27,6 +27,8 @@ const NETWORK: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templa
 
 const IPAM: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/ipam/src/lib.rs"))];
 
+const STORAGE: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/storage/src/lib.rs"))];
+
 const INGRESS: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/ingress/src/lib.rs"))];
 
 /// README section on testing, for schedulers.
@@ -52,12 +54,13 @@ const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
   sampan plugin new tidy-up --world controller
   sampan plugin new my-routes --world network
   sampan plugin new my-hosts --world ingress
-  sampan plugin new my-addresses --world ipam")]
+  sampan plugin new my-addresses --world ipam
+  sampan plugin new my-volumes --world storage")]
 pub struct NewArgs {
     /// Name of the plugin, and of the directory to create
     name: String,
     /// World (contract) that the plugin implements
-    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam"], default_value = "scheduler")]
+    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam", "storage"], default_value = "scheduler")]
     world: String,
     /// Directory to create [default: the name]
     #[arg(long)]
@@ -114,12 +117,14 @@ fn files(name: &str, world: &str) -> Result<Vec<(String, String)>> {
         "network" => &NETWORK,
         "ingress" => &INGRESS,
         "ipam" => &IPAM,
+        "storage" => &STORAGE,
         _ => &SCHEDULER,
     };
     let loading = match world {
         "scheduler" => format!("{TESTING}{LOADING}"),
         "controller" => LOADING.to_owned(),
         "network" => LOADING_ON_NODES.replace("SLOT", "routes"),
+        "storage" => LOADING_ON_NODES.replace("SLOT", name),
         slot => LOADING_ON_NODES.replace("SLOT", slot),
     };
     let put_in = |text: &str| {
@@ -213,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_project_has_its_names_and_what_it_is_built_from() {
-        for world in ["scheduler", "controller", "network", "ingress", "ipam"] {
+        for world in ["scheduler", "controller", "network", "ingress", "ipam", "storage"] {
             let files = files("most-memory", world).unwrap();
             let text = |path: &str| {
                 let found = files.iter().find(|(known, _)| known == path);

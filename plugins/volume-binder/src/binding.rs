@@ -1,0 +1,157 @@
+//! Finds the volume of a pending claim, and binds the two.
+use crate::{
+    RETRY_MS, Reconciliation,
+    objects::{
+        CLASSES, PROVISIONING, SELECTED_NODE, VOLUMES, annotation, capacity, claim_ref, data_bytes, data_error,
+        data_source, has_driver, is_for, items, node_of, request, selector, selects, text,
+    },
+    provision,
+};
+use sampan_sdk::controller::{Object, Query};
+use serde_json::json;
+
+const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+impl Reconciliation<'_> {
+    pub fn find_volume(&mut self, claim: &Object) {
+        let named = text(&claim.spec()["volumeName"]);
+        if !named.is_empty() {
+            return self.bind_named(claim, named);
+        }
+        if let Some(volume) = self
+            .get(VOLUMES, &provision::name(claim))
+            .filter(|volume| is_for(volume, claim))
+        {
+            return self.bind(claim, &volume);
+        }
+        let class_name = &claim.spec()["storageClassName"];
+        let class = self.get(CLASSES, text(class_name));
+        let node = claim.annotation(SELECTED_NODE).and_then(|name| self.get("nodes", name));
+        if node.is_none() && claim.annotation(SELECTED_NODE).is_some() {
+            return self.plan.patch(claim, annotation(SELECTED_NODE, None));
+        }
+        // A copy is made where its source is, so it need not wait for a pod.
+        let is_copy = data_source(claim).is_some();
+        let is_late = class
+            .as_ref()
+            .is_some_and(|class| class.json["volumeBindingMode"] == "WaitForFirstConsumer");
+        let waits = is_late && node.is_none() && !is_copy;
+        let volumes = self.state.list(&Query::all(VOLUMES));
+        let reserved = volumes
+            .iter()
+            .find(|volume| is_for(volume, claim) && capacity(volume) >= request(claim));
+        let free = volumes
+            .iter()
+            .filter(|volume| !waits && !is_copy && is_candidate(volume, claim, node.as_ref()));
+        if let Some(volume) = reserved.or_else(|| free.min_by_key(|volume| capacity(volume))) {
+            self.bind(claim, volume);
+        } else if waits {
+            let message = "waiting for first consumer to be created before binding";
+            self.plan.normal(claim, "WaitForFirstConsumer", message.to_owned());
+        } else if class_name.is_null()
+            && let Some(default) = self.default_class()
+        {
+            self.plan
+                .patch(claim, json!({"spec": {"storageClassName": default.name()}}));
+        } else if text(class_name).is_empty() {
+            let message = "no persistent volumes available for this claim and no storage class is set";
+            self.plan.normal(claim, "FailedBinding", message.to_owned());
+        } else if let Err(message) = self.provision(claim, class.as_ref(), node) {
+            self.plan.warning(claim, "ProvisioningFailed", message);
+            self.plan.requeue_after(&claim.key, 3 * RETRY_MS);
+        }
+    }
+
+    fn default_class(&self) -> Option<Object> {
+        let classes = self.state.list(&Query::all(CLASSES)).into_iter();
+        classes
+            .filter(|class| class.annotation(DEFAULT_CLASS) == Some("true"))
+            .max_by_key(|class| (class.created_ms(), class.revision))
+    }
+
+    fn bind_named(&mut self, claim: &Object, name: &str) {
+        let (reason, why) = match self.get(VOLUMES, name) {
+            None => ("FailedBinding", "it does not exist"),
+            Some(volume) if is_for(&volume, claim) => return self.bind(claim, &volume),
+            Some(volume) if !volume.spec()["claimRef"].is_null() => (
+                "FailedBinding",
+                "its claimRef names another claim; remove that to reuse a released volume",
+            ),
+            Some(volume) => match mismatch(&volume, claim) {
+                Some(why) => ("VolumeMismatch", why),
+                None => return self.bind(claim, &volume),
+            },
+        };
+        self.plan
+            .warning(claim, reason, format!("cannot bind to the volume {name}: {why}"));
+    }
+
+    /// Binds a claim as soon as the volume's data exists.
+    pub fn bind(&mut self, claim: &Object, volume: &Object) {
+        if volume.is_deleting() {
+            return;
+        }
+        if has_driver(volume) && data_bytes(volume).is_none() {
+            return self.await_data(claim, volume);
+        }
+        let (name, spec) = (volume.name(), volume.spec());
+        let mut patch = annotation(PROVISIONING, None);
+        patch["spec"] = json!({"claimRef": claim_ref(claim)});
+        self.plan.patch(volume, patch);
+        self.set_phase(volume, "Bound", None);
+        let mut patch = annotation("pv.kubernetes.io/bind-completed", Some("yes"));
+        patch["spec"] = json!({"volumeName": name});
+        self.plan.patch(claim, patch);
+        let status = json!({"phase": "Bound", "accessModes": spec["accessModes"], "capacity": spec["capacity"]});
+        self.plan.patch_status(claim, status);
+        if volume.annotation(PROVISIONING).is_some() {
+            self.plan.normal(
+                claim,
+                "ProvisioningSucceeded",
+                format!("Successfully provisioned volume {name}"),
+            );
+        }
+    }
+
+    fn await_data(&mut self, claim: &Object, volume: &Object) {
+        let node = node_of(volume).unwrap_or_default();
+        let is_node_gone = self.get("nodes", node).is_none();
+        let Some(error) = data_error(volume).or(is_node_gone.then_some("the node does not exist")) else {
+            return self.plan.requeue_after(&claim.key, RETRY_MS);
+        };
+        self.plan
+            .warning(claim, "ProvisioningFailed", format!("on the node {node}: {error}"));
+        // Once its pod is gone, the claim starts anew: on the node of the next pod, with the class as it is then.
+        let may_move = is_node_gone || claim.annotation(SELECTED_NODE).is_some();
+        if may_move && volume.annotation(PROVISIONING).is_some() && self.user_of(claim).is_none() {
+            self.plan.patch(claim, annotation(SELECTED_NODE, None));
+            self.plan.delete(volume);
+        }
+    }
+}
+
+fn is_candidate(volume: &Object, claim: &Object, node: Option<&Object>) -> bool {
+    let terms = &volume.spec()["nodeAffinity"]["required"]["nodeSelectorTerms"];
+    volume.spec()["claimRef"].is_null()
+        && mismatch(volume, claim).is_none()
+        && selector(claim).is_none_or(|selector| volume.matches(selector))
+        && node.is_none_or(|node| selects(terms, node) && node_of(volume).is_none_or(|name| name == node.name()))
+}
+
+fn mismatch(volume: &Object, claim: &Object) -> Option<&'static str> {
+    let offered = items(&volume.spec()["accessModes"]);
+    if volume.is_deleting() {
+        Some("it is being deleted")
+    } else if capacity(volume) < request(claim) {
+        Some("it is too small")
+    } else if text(&volume.spec()["storageClassName"]) != text(&claim.spec()["storageClassName"]) {
+        Some("its storageClassName differs")
+    } else if !items(&claim.spec()["accessModes"])
+        .iter()
+        .all(|mode| offered.contains(mode))
+    {
+        Some("it lacks an access mode of the claim")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,97 @@
+//! A claim after its binding: loss of its volume, expansion, and protection from deletion.
+use crate::{
+    RETRY_MS, Reconciliation,
+    objects::{VOLUMES, capacity, data_bytes, data_error, finalizer, has_driver, is_for, request, text},
+    quantity,
+};
+use sampan_sdk::controller::Object;
+use serde_json::json;
+
+const PROTECTION: &str = "kubernetes.io/pvc-protection";
+
+impl Reconciliation<'_> {
+    pub fn claim(&mut self, claim: &Object) {
+        if claim.is_deleting() {
+            return self.finalize_claim(claim);
+        }
+        if !claim.finalizers().contains(&PROTECTION) {
+            return self.plan.patch(claim, finalizer(claim, PROTECTION, true));
+        }
+        if claim.phase() == "Pending" {
+            return self.find_volume(claim);
+        }
+        let name = text(&claim.spec()["volumeName"]);
+        match self.get(VOLUMES, name) {
+            Some(volume) if volume.spec()["claimRef"]["uid"] == claim.uid() && claim.phase() == "Bound" => {
+                self.resize(claim, &volume)
+            }
+            Some(volume) if is_for(&volume, claim) || volume.spec()["claimRef"].is_null() => self.bind(claim, &volume),
+            _ if claim.phase() == "Lost" => {}
+            _ => {
+                self.plan.patch_status(claim, json!({"phase": "Lost"}));
+                let message = format!(
+                    "the volume {name} is gone or belongs to another claim: create it again, or delete the claim"
+                );
+                self.plan.warning(claim, "ClaimLost", message);
+            }
+        }
+    }
+
+    /// Passes the claim's request on to the volume's node. The claim's capacity changes after the node has reported.
+    fn resize(&mut self, claim: &Object, volume: &Object) {
+        let Some(bytes) = data_bytes(volume).filter(|_| has_driver(volume)) else {
+            return;
+        };
+        let requested = &claim.spec()["resources"]["requests"]["storage"];
+        let size = if request(claim) >= bytes {
+            requested.clone()
+        } else {
+            quantity::format(bytes).into()
+        };
+        if capacity(volume) != bytes.max(request(claim)) {
+            self.plan
+                .patch(volume, json!({"spec": {"capacity": {"storage": size}}}));
+        }
+        if bytes >= request(claim) {
+            if quantity::parse(&claim.status()["capacity"]["storage"]) < request(claim) {
+                self.plan.normal(
+                    claim,
+                    "FileSystemResizeSuccessful",
+                    format!("the volume has {}", text(&size)),
+                );
+            }
+            return self
+                .plan
+                .patch_status(claim, json!({"capacity": {"storage": size}, "conditions": null}));
+        }
+        let (kind, message) = data_error(volume).map_or(("Resizing", ""), |error| ("NodeResizeError", error));
+        if claim.condition(kind).is_some_and(|known| known["message"] == message) {
+            return;
+        }
+        let condition = json!({"type": kind, "status": "True", "message": message, "lastTransitionTime": self.now});
+        self.plan.patch_status(claim, json!({"conditions": [condition]}));
+        if !message.is_empty() {
+            self.plan.warning(claim, "VolumeResizeFailed", message.to_owned());
+        }
+    }
+
+    fn finalize_claim(&mut self, claim: &Object) {
+        if let Some(pod) = self.user_of(claim) {
+            let message = format!("the claim stays until the pod {} is deleted", pod.name());
+            self.plan.normal(claim, "ClaimInUse", message);
+            // Its deletion goes unnoticed if another pod takes its name at once.
+            self.plan.requeue_after(&claim.key, RETRY_MS);
+        } else if self.is_being_copied(text(&claim.spec()["volumeName"])) {
+            self.plan.normal(
+                claim,
+                "ClaimInUse",
+                "the claim stays until its copy is finished".to_owned(),
+            );
+            self.plan.requeue_after(&claim.key, RETRY_MS);
+        } else {
+            self.plan.patch(claim, finalizer(claim, PROTECTION, false));
+            // A new claim may take the name before the deletion is noticed.
+            self.requeue_volumes_of(&claim.key);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The controller of volumes: binds claims, requests new volumes and snapshots from nodes, and reclaims them.
+//!
+//! An object is written before its data exists, and removed after its data is gone, so a crash leaks nothing. The node
+//! that a label names does the work, and reports in `status.data`. Both sides of a binding are written by one plan.
+mod binding;
+mod claim;
+mod objects;
+mod pod;
+mod provision;
+mod quantity;
+mod snapshot;
+mod volume;
+
+use objects::{CLAIMS, CLASSES, PLUGINS, SNAPSHOTS, VOLUMES};
+use sampan_sdk::controller::{
+    Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
+};
+
+/// Delay before an object is reconciled again that waits for something without a watch.
+const RETRY_MS: u64 = 5_000;
+
+#[derive(Default)]
+pub struct VolumeBinder;
+
+impl Controller for VolumeBinder {
+    fn describe() -> Description {
+        description(
+            "volume-binder",
+            env!("CARGO_PKG_VERSION"),
+            "Binds, provisions and reclaims volumes.",
+        )
+    }
+
+    fn watches() -> Vec<Watch> {
+        [CLAIMS, VOLUMES, CLASSES, SNAPSHOTS, "pods"].map(Watch::For).to_vec()
+    }
+
+    fn predicates() -> Vec<Predicate> {
+        vec![Predicate::fields("pods", "spec.hasClaims=true")]
+    }
+
+    fn access() -> Option<Access> {
+        Some(Access {
+            reads: &["nodes", PLUGINS],
+            writes: &[CLAIMS, VOLUMES, SNAPSHOTS],
+        })
+    }
+
+    fn reconcile(&self, key: &Key, state: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
+        let mut run = Reconciliation {
+            state,
+            now: sampan_sdk::time::format(now_ms),
+            plan: Plan::default(),
+        };
+        match (key.resource.as_str(), state.get(key)) {
+            (CLAIMS, Some(claim)) => run.claim(&claim),
+            (VOLUMES, Some(volume)) => run.volume(&volume),
+            (SNAPSHOTS, Some(snapshot)) => run.snapshot(&snapshot),
+            ("pods", Some(pod)) => run.pod(&pod),
+            (CLASSES, Some(_)) => run.requeue_pending_claims(),
+            (CLAIMS, None) => run.requeue_volumes_of(key),
+            (VOLUMES, None) => {
+                let claims = Query::all(CLAIMS).only(&["metadata.uid", "spec.volumeName"]);
+                run.requeue(&claims, |claim| {
+                    claim.spec()["volumeName"] == key.name || provision::name(claim) == key.name
+                });
+            }
+            ("pods", None) => run.requeue_unsettled_claims(&key.namespace),
+            _ => {}
+        }
+        Ok(run.plan)
+    }
+}
+
+/// One call: what it reads, and its plan so far.
+struct Reconciliation<'a> {
+    state: &'a dyn Snapshot,
+    now: String,
+    plan: Plan,
+}
+
+impl Reconciliation<'_> {
+    /// Returns an object without a namespace.
+    fn get(&self, resource: &str, name: &str) -> Option<Object> {
+        self.get_in(resource, "", name)
+    }
+
+    fn get_in(&self, resource: &str, namespace: &str, name: &str) -> Option<Object> {
+        (!name.is_empty()).then(|| self.state.get(&Key::new(resource, namespace, name)))?
+    }
+
+    fn requeue(&mut self, query: &Query, wanted: impl Fn(&Object) -> bool) {
+        for object in self.state.list(query).into_iter().filter(wanted) {
+            self.plan.requeue_after(&object.key, 0);
+        }
+    }
+
+    fn requeue_volumes_of(&mut self, claim: &Key) {
+        let volumes = Query::all(VOLUMES).only(&["spec.claimRef"]);
+        self.requeue(&volumes, |volume| objects::claim_of(volume).as_ref() == Some(claim));
+    }
+
+    fn requeue_pending_claims(&mut self) {
+        self.requeue(&Query::all(CLAIMS).only(&["status.phase"]), |claim| {
+            claim.phase() == "Pending"
+        });
+    }
+
+    /// Requeues the claims that may wait for a pod to go, or for their data source.
+    fn requeue_unsettled_claims(&mut self, namespace: &str) {
+        let claims = Query::in_namespace(CLAIMS, namespace).only(&["metadata.deletionTimestamp", "status.phase"]);
+        self.requeue(&claims, |claim| claim.is_deleting() || claim.phase() == "Pending");
+    }
+}
+
+sampan_sdk::export_controller!(VolumeBinder);

@@ -1,0 +1,125 @@
+//! Names and fields that volumes, claims and snapshots share. `kernel/api/src/storage.rs` has the kernel's side.
+use crate::quantity;
+use sampan_sdk::controller::{Key, Object};
+use serde_json::{Value, json};
+
+pub const VOLUMES: &str = "persistentvolumes";
+pub const CLAIMS: &str = "persistentvolumeclaims";
+pub const CLASSES: &str = "storageclasses.storage.k8s.io";
+pub const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
+pub const PLUGINS: &str = "plugins.sampan.dev";
+
+/// Label: the node that has the data.
+pub const NODE: &str = "storage.sampan.dev/node";
+/// Annotation: the data that this is a copy of.
+pub const SOURCE: &str = "storage.sampan.dev/source";
+/// Annotation: the node is to delete the data.
+pub const DELETE_DATA: &str = "storage.sampan.dev/delete-data";
+/// Annotation of a new volume until it is bound. No pod has written to it, so it is never retained.
+pub const PROVISIONING: &str = "storage.sampan.dev/provisioning";
+pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub fn node_of(object: &Object) -> Option<&str> {
+    object.labels().get(NODE)?.as_str()
+}
+
+/// Returns the size of the data, once the node has created it.
+pub fn data_bytes(object: &Object) -> Option<u64> {
+    object.status()["data"]["bytes"].as_u64()
+}
+
+pub fn data_error(object: &Object) -> Option<&str> {
+    object.status()["data"]["error"].as_str()
+}
+
+pub fn has_driver(volume: &Object) -> bool {
+    volume.spec()["csi"].is_object()
+}
+
+pub fn capacity(volume: &Object) -> u64 {
+    quantity::parse(&volume.spec()["capacity"]["storage"])
+}
+
+pub fn request(claim: &Object) -> u64 {
+    quantity::parse(&claim.spec()["resources"]["requests"]["storage"])
+}
+
+pub fn data_source(claim: &Object) -> Option<&Value> {
+    claim.spec().get("dataSource").or(claim.spec().get("dataSourceRef"))
+}
+
+pub fn selector(claim: &Object) -> Option<&Value> {
+    claim.spec().get("selector").filter(|selector| **selector != json!({}))
+}
+
+/// Returns the claim that a volume is bound to or reserved for.
+pub fn claim_of(volume: &Object) -> Option<Key> {
+    let claim = &volume.spec()["claimRef"];
+    Some(Key::new(CLAIMS, text(&claim["namespace"]), claim["name"].as_str()?))
+}
+
+/// Returns whether a volume names this claim, and not an earlier one of the same name.
+pub fn is_for(volume: &Object, claim: &Object) -> bool {
+    claim_of(volume).as_ref() == Some(&claim.key)
+        && ["", claim.uid()].contains(&text(&volume.spec()["claimRef"]["uid"]))
+}
+
+pub fn claim_ref(claim: &Object) -> Value {
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": claim.key.namespace, "name": claim.name(),
+        "uid": claim.uid()})
+}
+
+/// Returns a patch that adds or removes a finalizer.
+pub fn finalizer(object: &Object, name: &str, wanted: bool) -> Value {
+    let mut all = object.finalizers();
+    if all.contains(&name) == wanted {
+        return json!({});
+    }
+    all.retain(|known| *known != name);
+    all.extend(wanted.then_some(name));
+    json!({"metadata": {"finalizers": all}})
+}
+
+/// Returns a patch that sets or removes an annotation.
+pub fn annotation(name: &str, value: Option<&str>) -> Value {
+    json!({"metadata": {"annotations": {name: value}}})
+}
+
+/// Returns whether a node matches one of the terms of a node affinity or of allowed topologies, or there are none.
+pub fn selects(terms: &Value, node: &Object) -> bool {
+    let meets = |rule: &Value, value: Option<&str>| {
+        let listed = items(&rule["values"]).iter().any(|one| one.as_str() == value);
+        let numbers = || {
+            Some((
+                value?.parse::<i64>().ok()?,
+                text(&rule["values"][0]).parse::<i64>().ok()?,
+            ))
+        };
+        match text(&rule["operator"]) {
+            "NotIn" => !listed,
+            "Exists" => value.is_some(),
+            "DoesNotExist" => value.is_none(),
+            "Gt" => numbers().is_some_and(|(value, bound)| value > bound),
+            "Lt" => numbers().is_some_and(|(value, bound)| value < bound),
+            _ => listed,
+        }
+    };
+    let matches = |term: &Value| {
+        let mut labels = items(&term["matchExpressions"])
+            .iter()
+            .chain(items(&term["matchLabelExpressions"]));
+        labels.all(|rule| meets(rule, node.labels().get(text(&rule["key"])).map(text)))
+            && items(&term["matchFields"])
+                .iter()
+                .all(|rule| meets(rule, Some(node.name())))
+    };
+    items(terms).is_empty() || items(terms).iter().any(matches)
+}

@@ -1,0 +1,80 @@
+//! Pods with claims: creates those of ephemeral volumes, and finds the pods that keep a claim.
+use crate::{
+    RETRY_MS, Reconciliation,
+    objects::{CLAIMS, SELECTED_NODE, annotation, items, text},
+};
+use sampan_sdk::controller::{Object, Query};
+use serde_json::{Value, json};
+
+impl Reconciliation<'_> {
+    pub fn pod(&mut self, pod: &Object) {
+        let (namespace, node) = (&pod.key.namespace, text(&pod.spec()["nodeName"]));
+        let mut claims: Vec<_> = claims(pod).collect();
+        claims.sort_by(|one, other| one.0.cmp(&other.0));
+        claims.dedup_by(|one, other| one.0 == other.0);
+        for (name, template) in claims {
+            let claim = self.get_in(CLAIMS, namespace, &name);
+            let is_foreign = |claim: &Object| template.is_object() && claim.controller() != Some(pod.uid());
+            match claim {
+                Some(claim) if pod.is_deleting() => self.plan.requeue_after(&claim.key, 0),
+                None if pod.is_deleting() => {}
+                None if template.is_object() => {
+                    self.plan
+                        .create(CLAIMS, namespace, ephemeral_claim(pod, &name, template));
+                    self.plan.requeue_after(&pod.key, 0);
+                }
+                Some(claim) if !is_foreign(&claim) && !claim.is_deleting() => {
+                    // A pod with a nodeName of its own has passed no scheduler that would have selected it.
+                    if claim.phase() == "Pending"
+                        && claim.annotation(SELECTED_NODE).is_none()
+                        && self.get("nodes", node).is_some()
+                    {
+                        self.plan.patch(&claim, annotation(SELECTED_NODE, Some(node)));
+                    }
+                }
+                _ => self.plan.requeue_after(&pod.key, RETRY_MS),
+            }
+        }
+    }
+
+    /// Returns a pod that has a node and names the claim. A finished pod counts until it is deleted.
+    pub fn user_of(&self, claim: &Object) -> Option<Object> {
+        const FIELDS: &[&str] = &[
+            "metadata.uid",
+            "metadata.deletionGracePeriodSeconds",
+            "spec.nodeName",
+            "spec.volumes",
+        ];
+        let pods = self
+            .state
+            .list(&Query::in_namespace("pods", &claim.key.namespace).only(FIELDS));
+        pods.into_iter().find(|pod| {
+            let is_its = |template: &Value| template.is_null() || claim.controller() == Some(pod.uid());
+            !text(&pod.spec()["nodeName"]).is_empty()
+                && pod.json["metadata"]["deletionGracePeriodSeconds"] != 0
+                && claims(pod).any(|(name, template)| name == claim.name() && is_its(template))
+        })
+    }
+}
+
+/// Returns the names of a pod's claims, each with its template or null.
+fn claims(pod: &Object) -> impl Iterator<Item = (String, &Value)> {
+    items(&pod.spec()["volumes"]).iter().filter_map(|volume| {
+        let template = &volume["ephemeral"]["volumeClaimTemplate"];
+        let name = match template {
+            Value::Null => volume["persistentVolumeClaim"]["claimName"].as_str()?.to_owned(),
+            _ => format!("{}-{}", pod.name(), text(&volume["name"])),
+        };
+        Some((name, template))
+    })
+}
+
+fn ephemeral_claim(pod: &Object, name: &str, template: &Value) -> Value {
+    let metadata = json!({
+        "name": name,
+        "labels": template["metadata"]["labels"],
+        "annotations": template["metadata"]["annotations"],
+        "ownerReferences": [pod.controller_owner_ref()],
+    });
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": template["spec"]})
+}

@@ -1,0 +1,133 @@
+//! Requests a new volume for a claim: chooses its node, and writes its PersistentVolume.
+use crate::{
+    Reconciliation,
+    objects::{
+        NODE, PLUGINS, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES, claim_ref, data_bytes, data_source, items, node_of,
+        selector, selects, text,
+    },
+    snapshot,
+};
+use sampan_sdk::controller::{Object, Query};
+use serde_json::{Value, json};
+
+/// Returns the name of a claim's new volume. It is fixed, so a claim never gets two.
+pub fn name(claim: &Object) -> String {
+    format!("pvc-{}", claim.uid())
+}
+
+impl Reconciliation<'_> {
+    /// `selected` is the node of the claim's first pod. An error says why there can be no volume now.
+    pub fn provision(
+        &mut self,
+        claim: &Object,
+        class: Option<&Object>,
+        selected: Option<Object>,
+    ) -> Result<(), String> {
+        let class = class.ok_or_else(|| {
+            let name = &claim.spec()["storageClassName"];
+            format!("no PersistentVolume matches, and there is no StorageClass {name}: `sampan get sc` lists them")
+        })?;
+        let driver = text(&class.json["provisioner"]);
+        if driver == "kubernetes.io/no-provisioner" || selector(claim).is_some() {
+            return Err(
+                "no PersistentVolume matches, and none is made for a selector or without a provisioner: create one"
+                    .to_owned(),
+            );
+        }
+        self.check_driver(driver)?;
+        let source = data_source(claim)
+            .map(|source| self.source(&claim.key.namespace, source))
+            .transpose()?;
+        let topologies = &class.json["allowedTopologies"];
+        let node = match &source {
+            Some((_, node)) => self.get("nodes", node).ok_or("the node of the data source is gone")?,
+            None => selected
+                .or_else(|| self.emptiest_node(topologies))
+                .ok_or("no node is ready and within the class's allowedTopologies")?,
+        };
+        if !selects(topologies, &node) {
+            return Err(format!(
+                "the node {} is not within the class's allowedTopologies",
+                node.name()
+            ));
+        }
+        let mut volume = new_volume(claim, class, node.name());
+        if let Some((data, _)) = source {
+            volume["metadata"]["annotations"][SOURCE] = data.into();
+        }
+        self.plan.create(VOLUMES, "", volume);
+        self.plan.normal(
+            claim,
+            "Provisioning",
+            format!("the driver {driver} creates a volume on the node {}", node.name()),
+        );
+        Ok(())
+    }
+
+    fn check_driver(&self, driver: &str) -> Result<(), String> {
+        let plugins = self.state.list(&Query::all(PLUGINS).only(&["spec"]));
+        let active = plugins
+            .iter()
+            .map(Object::spec)
+            .filter(|spec| spec["world"] == "storage" && spec["mode"] == "Active");
+        let drivers: Vec<&str> = active.map(|spec| text(&spec["slot"])).collect();
+        if drivers.contains(&driver) {
+            return Ok(());
+        }
+        Err(format!(
+            "there is no storage driver \"{driver}\": activate a plugin in that slot, or use one of {}",
+            drivers.join(", ")
+        ))
+    }
+
+    /// Returns the name of a data source on its node, and that node.
+    fn source(&self, namespace: &str, source: &Value) -> Result<(String, String), String> {
+        let name = text(&source["name"]);
+        if source["kind"] != "VolumeSnapshot" {
+            return self.data_of_claim(namespace, name);
+        }
+        let ready = self
+            .get_in(SNAPSHOTS, namespace, name)
+            .filter(|one| data_bytes(one).is_some() && !one.is_deleting());
+        let found = ready.and_then(|ready| Some((snapshot::data_name(&ready), node_of(&ready)?.to_owned())));
+        found.ok_or_else(|| format!("the VolumeSnapshot {name} does not exist or is not ready"))
+    }
+
+    /// Returns the ready node with the fewest volumes, if possible one without taints.
+    fn emptiest_node(&self, topologies: &Value) -> Option<Object> {
+        let nodes = self
+            .state
+            .list(&Query::all("nodes").only(&["metadata.labels", "spec", "status.conditions"]));
+        let is_usable = |node: &Object| {
+            node.has_condition("Ready", "True") && node.spec()["unschedulable"] != true && selects(topologies, node)
+        };
+        nodes.into_iter().filter(is_usable).min_by_key(|node| {
+            let volumes = Query::all(VOLUMES).matching_labels(&json!({NODE: node.name()}));
+            (items(&node.spec()["taints"]).len(), self.state.count(&volumes))
+        })
+    }
+}
+
+fn new_volume(claim: &Object, class: &Object, node: &str) -> Value {
+    let (name, driver) = (name(claim), &class.json["provisioner"]);
+    let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {
+            "name": name,
+            "labels": {NODE: node},
+            "annotations": {"pv.kubernetes.io/provisioned-by": driver, PROVISIONING: "true"},
+        },
+        "spec": {
+            "accessModes": claim.spec()["accessModes"],
+            "capacity": {"storage": claim.spec()["resources"]["requests"]["storage"]},
+            "claimRef": claim_ref(claim),
+            "csi": {"driver": driver, "volumeHandle": name, "volumeAttributes": class.json["parameters"]},
+            "mountOptions": class.json["mountOptions"],
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+            "persistentVolumeReclaimPolicy": class.json["reclaimPolicy"],
+            "storageClassName": class.name(),
+        },
+    })
+}

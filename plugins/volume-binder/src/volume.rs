@@ -1,0 +1,86 @@
+//! The phases of a volume, and what happens to it and its data after its claim.
+use crate::{
+    RETRY_MS, Reconciliation,
+    objects::{
+        CLAIMS, DELETE_DATA, PROVISIONING, annotation, claim_of, data_error, finalizer, has_driver, is_for, node_of,
+        text,
+    },
+};
+use sampan_sdk::controller::{Object, Query};
+use serde_json::json;
+
+const PROTECTION: &str = "kubernetes.io/pv-protection";
+
+impl Reconciliation<'_> {
+    pub fn volume(&mut self, volume: &Object) {
+        if !volume.is_deleting() && !volume.finalizers().contains(&PROTECTION) {
+            return self.plan.patch(volume, finalizer(volume, PROTECTION, true));
+        }
+        let claim = claim_of(volume)
+            .and_then(|key| self.state.get(&key))
+            .filter(|claim| is_for(volume, claim));
+        if let Some(claim) = &claim {
+            self.plan.requeue_after(&claim.key, 0);
+            let bound_to = text(&claim.spec()["volumeName"]);
+            if bound_to == volume.name() && volume.is_deleting() {
+                let message = format!("the volume stays until the claim {} is deleted", claim.name());
+                return self.plan.normal(volume, "VolumeDelete", message);
+            }
+            if ["", volume.name()].contains(&bound_to) && !volume.is_deleting() {
+                return;
+            }
+        }
+        let is_unwanted =
+            volume.spec()["persistentVolumeReclaimPolicy"] == "Delete" || volume.annotation(PROVISIONING).is_some();
+        if volume.is_deleting() {
+            if !(is_unwanted && has_driver(volume)) || self.delete_data(volume) {
+                self.plan.patch(volume, finalizer(volume, PROTECTION, false));
+            }
+        } else if text(&volume.spec()["claimRef"]["uid"]).is_empty() {
+            self.set_phase(volume, "Available", None);
+            let claims = Query::all(CLAIMS).only(&["spec.volumeName", "status.phase"]);
+            self.requeue(&claims, |claim| {
+                claim.phase() == "Pending" || claim.spec()["volumeName"] == volume.name()
+            });
+        } else if is_unwanted && !has_driver(volume) {
+            let message = "only drivers delete data: remove the files on the node, and delete the volume";
+            self.set_phase(volume, "Failed", Some(message));
+        } else {
+            self.set_phase(volume, "Released", None);
+            if is_unwanted {
+                self.plan.delete(volume);
+            }
+        }
+    }
+
+    pub fn set_phase(&mut self, volume: &Object, phase: &str, message: Option<&str>) {
+        if volume.phase() != phase {
+            self.plan.patch_status(
+                volume,
+                json!({"phase": phase, "message": message, "lastPhaseTransitionTime": self.now}),
+            );
+        }
+    }
+
+    /// Asks the node to delete the data of a volume or snapshot. Returns true once it has, or has left the cluster.
+    pub fn delete_data(&mut self, object: &Object) -> bool {
+        let node = node_of(object).and_then(|name| self.get("nodes", name));
+        let Some(node) = node.filter(|_| object.status()["data"]["deleted"] != true) else {
+            return true;
+        };
+        if object.annotation(DELETE_DATA).is_none() {
+            self.plan.patch(object, annotation(DELETE_DATA, Some("true")));
+            self.plan.patch_status(object, json!({"data": {"error": null}}));
+        } else if !node.has_condition("Ready", "True") {
+            let message = format!(
+                "the node {} is not ready: start it, or delete it if it is gone for good",
+                node.name()
+            );
+            self.plan.warning(object, "VolumeFailedDelete", message);
+        } else if let Some(error) = data_error(object) {
+            self.plan.warning(object, "VolumeFailedDelete", error.to_owned());
+        }
+        self.plan.requeue_after(&object.key, 3 * RETRY_MS);
+        false
+    }
+}
