@@ -8,6 +8,7 @@ mod names;
 mod rules;
 mod shadow_diff;
 mod swapping;
+mod volumes;
 
 use cluster::{ControlPlane, TIMEOUT};
 use sampan_api::{

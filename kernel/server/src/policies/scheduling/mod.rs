@@ -7,7 +7,8 @@
 //!
 //! Modules: `pod_spec` (reads pods), `mirror` (the cluster state that plugins receive), `queue` (waiting pods), `cycle`
 //! (a call, its answer, and committing it), `instance` (a plugin instance that is kept up to date), `recorder`
-//! (recordings of a plugin's input and answers), `refusal` (why a pod waits), `fallback` (the built-in scheduler).
+//! (recordings of a plugin's input and answers), `refusal` (why a pod waits), `fallback` (the built-in scheduler),
+//! `volumes` (the nodes that a pod's claims allow).
 mod cycle;
 mod explain;
 mod fallback;
@@ -17,6 +18,7 @@ pub(super) mod pod_spec;
 mod queue;
 mod recorder;
 pub(super) mod refusal;
+mod volumes;
 
 pub use recorder::Recorded;
 
@@ -64,6 +66,7 @@ pub struct SchedulingLoop {
     instances: SlotInstances<Instance>,
     mirror: Mirror,
     queue: Queue,
+    claimants: volumes::Claimants,
     bisector: FailureBisector,
     /// The plugin that decided last.
     decides: Option<LoadedPlugin>,
@@ -76,11 +79,11 @@ pub struct SchedulingLoop {
 
 impl PolicyHandler for SchedulingLoop {
     fn watched_resources(&self) -> impl Iterator<Item = &str> {
-        WATCHED_RESOURCES.into_iter()
+        WATCHED_RESOURCES.into_iter().chain(volumes::RESOURCES)
     }
 
     fn resync(&mut self, snapshot: &Snapshot) {
-        (self.mirror, self.queue, self.bisector) = Default::default();
+        (self.mirror, self.queue, self.bisector, self.claimants) = Default::default();
         // The instances know the ids of the old mirror.
         self.instances.clear();
         if let Some(mut recorder) = self.recorder.take() {
@@ -107,7 +110,11 @@ impl PolicyHandler for SchedulingLoop {
                 revision,
                 ..
             } = &**event;
+            self.claimants.changed(key, object);
             self.object(key, object, *kind == EventKind::Deleted, *revision);
+        }
+        for (key, pod) in self.claimants.take_stale() {
+            self.pod(&key, &pod, false, pod.metadata.resource_version);
         }
         let news = self.mirror.take_cluster_events();
         self.queue.wake(news);
@@ -176,6 +183,7 @@ impl SchedulingLoop {
             instances: SlotInstances::new(registry, World::Scheduler, slot),
             mirror: Mirror::default(),
             queue: Queue::default(),
+            claimants: volumes::Claimants::default(),
             bisector: FailureBisector::default(),
             decides: None,
             questions,
@@ -194,6 +202,7 @@ impl SchedulingLoop {
                     self.queue.recount(&key.namespace, &key.name);
                 }
             }
+            resource if volumes::RESOURCES.contains(&resource) => {}
             _ => self.mirror.object(key, object, gone),
         }
     }
@@ -211,11 +220,16 @@ impl SchedulingLoop {
         {
             self.forget(id);
         }
+        let waits = facts.node.is_empty();
+        let has_claims = self.claimants.track(key, (waits && !ended).then_some(object));
         if ended {
             return;
         }
-        let info = self.mirror.read(object);
-        let waits = facts.node.is_empty();
+        let info = if has_claims {
+            volumes::read(&mut self.mirror, object, &self.replica.snapshot())
+        } else {
+            self.mirror.read(object)
+        };
         if waits && (info.gated || *info.scheduler != *self.slot) {
             if let Some(id) = self.mirror.pods.number(key) {
                 self.forget(id);

@@ -33,10 +33,21 @@ impl SchedulingLoop {
             let places = places(&self.mirror, unit, nodes);
             let standing = self.group_stands(unit, !places.is_empty());
             if !places.is_empty() {
-                let mut plan = self.binding(&places, &answer.policy);
-                plan.writes.extend(standing);
-                plans.push(plan);
-                steps.push(Step::Bind(places));
+                let (mut writes, is_reserved) = self.reserve_volumes(&places);
+                if is_reserved {
+                    let mut plan = self.binding(&places, &answer.policy);
+                    plan.writes.append(&mut writes);
+                    plan.writes.extend(standing);
+                    plans.push(plan);
+                    steps.push(Step::Bind(places));
+                } else {
+                    places.iter().for_each(|(id, _)| self.queue.back_off(*id, now));
+                }
+                // Pods of a group that share a new claim follow the first one to its node at the next attempt.
+                if !writes.is_empty() {
+                    plans.push(Plan::from(writes));
+                    steps.push(Step::Report);
+                }
             } else if let Some(write) = standing {
                 plans.push(Plan::from(write));
                 steps.push(Step::Report);
@@ -91,7 +102,7 @@ impl SchedulingLoop {
             victims: said.victims.len(),
             never: self.mirror.pods.get(id).is_some_and(|pod| !pod.info.may_preempt),
         };
-        let message = self.words(why, &preemption, &answer.policy);
+        let message = self.words(why, &preemption, &answer.policy) + &self.volume_note(id);
         self.queue.park(id, self.hopes(why, &answer.policy), now);
         let mut steps = self.end_nominations(id, node.as_deref());
         let plan = match (node, said.victims.is_empty()) {

@@ -26,7 +26,7 @@ const LEAST: [&str; 2] = [
     "pod-group.scheduling.sigs.k8s.io/min-available",
 ];
 
-/// Why a pod cannot be sent to schedulers: it exceeds a limit of the contract, or is invalid.
+/// Why a pod cannot be sent to schedulers: it exceeds a limit of the contract, is invalid, or waits for a claim.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{0}")]
 pub struct LimitExceeded(pub String);
@@ -40,7 +40,7 @@ fn check(what: &str, count: usize, most: usize) -> Result<(), LimitExceeded> {
 }
 
 /// The parts of a pod's spec and labels that the scheduling loop uses.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct PodInfo {
     /// 0 if it has none, for the reason in `refused`.
     pub class: u32,

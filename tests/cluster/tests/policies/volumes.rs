@@ -1,0 +1,204 @@
+//! Tests of the controller `volume-binder` together with scheduling, on nodes without agents.
+use crate::{control_plane, spread_over, until_decides};
+use cluster::ControlPlane;
+use sampan_api::{
+    Key, Operation, Write,
+    plan::Deletion,
+    storage::{self, CLAIMS, VOLUMES},
+};
+use serde_json::{Value, json};
+
+fn key(resource: &str, name: &str) -> Key {
+    Key::new(
+        resource,
+        if [CLAIMS, "pods"].contains(&resource) {
+            "default"
+        } else {
+            ""
+        },
+        name,
+    )
+}
+
+fn get(plane: &ControlPlane, resource: &str, name: &str) -> Value {
+    let found = plane.server.replica().snapshot().get(&key(resource, name));
+    found.map_or(Value::Null, |object| object.to_value())
+}
+
+async fn until_phase(plane: &ControlPlane, resource: &str, name: &str, phase: &str) -> Value {
+    plane
+        .until(&format!("{name} is {phase}"), |plane| {
+            get(plane, resource, name)["status"]["phase"] == phase
+        })
+        .await;
+    get(plane, resource, name)
+}
+
+async fn until_event(plane: &ControlPlane, words: &str) {
+    let events = sampan_api::Selection::of("events");
+    plane
+        .until(words, |plane| {
+            let state = plane.server.replica().snapshot();
+            state
+                .list(&events)
+                .any(|(_, event)| event.field_value("message").to_string().contains(words))
+        })
+        .await;
+}
+
+/// With `final_`, regardless of finalizers.
+async fn delete(plane: &ControlPlane, resource: &str, name: &str, final_: bool) {
+    let deletion = Operation::Delete(Deletion {
+        final_,
+        ..Deletion::default()
+    });
+    plane.commit(vec![Write::new(key(resource, name), deletion)]).await;
+}
+
+fn volume(name: &str, class: &str, size: &str, node: &str) -> Value {
+    let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name, "labels": {"name": name}},
+        "spec": {"storageClassName": class, "capacity": {"storage": size}, "accessModes": ["ReadWriteOnce"],
+            "local": {"path": "/data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}})
+}
+
+fn claim(name: &str, class: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "namespace": "default"},
+        "spec": {"storageClassName": class, "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "2Gi"}}}})
+}
+
+/// Creates one pod for each claim, in one plan, so that the scheduler receives them together.
+async fn pods(plane: &ControlPlane, prefix: &str, claims: &[&str], labels: Value) {
+    let pod = |(number, claim)| {
+        let name = format!("{prefix}-{number}");
+        let pod = json!({"apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": name, "namespace": "default", "labels": labels},
+            "spec": {"containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}}}],
+                "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]}});
+        Write::new(
+            key("pods", &name),
+            Operation::Create(sampan_api::Object::from_value(&pod).unwrap()),
+        )
+    };
+    plane.commit(claims.iter().enumerate().map(pod).collect()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn claims_are_bound_and_pods_follow_their_volumes() {
+    let plane = control_plane().await;
+    for node in ["a", "b", "c"] {
+        plane.node(node, 200).await;
+    }
+    until_decides(&plane, "scheduler").await;
+    tokio::join!(
+        static_volumes(&plane),
+        late_binding(&plane),
+        shared_claims(&plane),
+        exclusive_claim(&plane)
+    );
+    lost_node(&plane).await;
+    plane.server.shutdown().await;
+}
+
+async fn static_volumes(plane: &ControlPlane) {
+    for (name, size) in [("huge", "9Gi"), ("large", "5Gi"), ("right", "3Gi"), ("small", "2G")] {
+        plane.create(volume(name, "manual", size, "c")).await;
+    }
+    pods(plane, "early", &["first"; 3], json!({})).await;
+    until_event(plane, "not found").await;
+    let mut selective = claim("selective", "manual");
+    selective["spec"]["selector"] = json!({"matchLabels": {"name": "huge"}});
+    for (name, claim, expected) in [
+        ("selective", selective, "huge"),
+        ("first", claim("first", "manual"), "right"),
+    ] {
+        plane.create(claim).await;
+        assert_eq!(
+            until_phase(plane, CLAIMS, name, "Bound").await["spec"]["volumeName"],
+            expected
+        );
+    }
+    plane.until_bound("early").await;
+    assert_eq!(spread_over(plane, "early"), ["c".to_owned()].into());
+
+    delete(plane, VOLUMES, "right", false).await;
+    until_event(plane, "stays until the claim first is deleted").await;
+    delete(plane, VOLUMES, "right", true).await;
+    until_phase(plane, CLAIMS, "first", "Lost").await;
+    plane.create(volume("right", "manual", "3Gi", "c")).await;
+    until_phase(plane, CLAIMS, "first", "Bound").await;
+    delete(plane, CLAIMS, "selective", false).await;
+    until_phase(plane, VOLUMES, "huge", "Released").await;
+}
+
+/// Three pods compete for two volumes.
+async fn late_binding(plane: &ControlPlane) {
+    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "disks"},
+        "provisioner": storage::NO_PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer"});
+    plane.create(class).await;
+    let claims = ["late-0", "late-1", "late-2"];
+    for name in claims {
+        plane.create(claim(name, "disks")).await;
+    }
+    for node in ["a", "b"] {
+        plane.create(volume(node, "disks", "2Gi", node)).await;
+    }
+    pods(plane, "late", &claims, json!({})).await;
+    until_event(plane, "didn't find available persistent volumes").await;
+    plane.create(volume("c", "disks", "2Gi", "c")).await;
+    plane.until_bound("late").await;
+    for (name, node, _) in plane.bindings("late") {
+        assert_eq!(
+            until_phase(plane, CLAIMS, &name, "Bound").await["spec"]["volumeName"],
+            node
+        );
+    }
+}
+
+async fn shared_claims(plane: &ControlPlane) {
+    let group = json!({"scheduling.x-k8s.io/pod-group": "g", "scheduling.x-k8s.io/min-member": "4"});
+    for (name, labels) in [("shared", json!({})), ("grouped", group)] {
+        plane.create(claim(name, "local")).await;
+        pods(plane, name, &[name; 4], labels).await;
+        plane.until_bound(name).await;
+        assert_eq!(spread_over(plane, name).len(), 1, "{name}");
+    }
+}
+
+async fn exclusive_claim(plane: &ControlPlane) {
+    let mut exclusive = claim("only", "local");
+    exclusive["spec"]["accessModes"] = json!(["ReadWriteOncePod"]);
+    plane.create(exclusive).await;
+    pods(plane, "only", &["only"; 2], json!({})).await;
+    until_event(plane, "is ReadWriteOncePod").await;
+    let mut bound = plane.bindings("only");
+    bound.retain(|(_, node, _)| !node.is_empty());
+    assert_eq!(bound.len(), 1);
+    delete(plane, "pods", &bound[0].0, true).await;
+    plane.until_bound("only").await;
+}
+
+/// A class creates its volume within its topology, and the volume of a deleted node can be deleted.
+async fn lost_node(plane: &ControlPlane) {
+    plane.node("d", 1).await;
+    let label = Operation::Merge(json!({"metadata": {"labels": {"zone": "far"}}}));
+    plane.commit(vec![Write::new(key("nodes", "d"), label)]).await;
+    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "far"},
+        "provisioner": "local", "reclaimPolicy": "Delete",
+        "allowedTopologies": [{"matchLabelExpressions": [{"key": "zone", "values": ["far"]}]}]});
+    plane.create(class).await;
+    plane.create(claim("far", "far")).await;
+    let name = format!("pvc-{}", get(plane, CLAIMS, "far")["metadata"]["uid"].as_str().unwrap());
+    let volume = until_phase(plane, VOLUMES, &name, "Pending").await;
+    assert_eq!(volume["metadata"]["labels"][storage::NODE_LABEL], "d");
+    let report = Operation::MergeStatus(json!({"status": {"data": {"bytes": 2_u64 << 30}}}));
+    plane.commit(vec![Write::new(key(VOLUMES, &name), report)]).await;
+    pods(plane, "far", &["far"], json!({})).await;
+    until_event(plane, "Its volumes allow only the node(s) d.").await;
+    delete(plane, "nodes", "d", true).await;
+    delete(plane, CLAIMS, "far", false).await;
+    plane
+        .until("the volume is gone", |plane| get(plane, VOLUMES, &name).is_null())
+        .await;
+}
