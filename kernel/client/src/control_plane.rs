@@ -181,6 +181,38 @@ impl ControlPlane {
         }
     }
 
+    /// Returns the objects of a small selection.
+    ///
+    /// # Errors
+    /// If the control plane refuses, or is unreachable.
+    pub async fn list(&self, selection: rpc::Selection) -> Result<Vec<Object>, ApiError> {
+        let request = rpc::ListRequest {
+            selection: Some(selection),
+            ..rpc::ListRequest::default()
+        };
+        let response = in_time(GET_TIMEOUT, self.objects().list(request)).await?;
+        response.objects.iter().map(rpc::Object::object).collect()
+    }
+
+    /// Returns the component of a plugin. The caller checks its digest.
+    ///
+    /// # Errors
+    /// If it has more than `most` bytes, or the control plane refuses or is unreachable.
+    pub async fn fetch_plugin(&self, digest: &str, most: usize) -> Result<Vec<u8>, ApiError> {
+        let request = rpc::FetchPluginRequest {
+            digest: digest.to_owned(),
+        };
+        let mut pieces = self.plugins().fetch(request).await?.into_inner();
+        let mut bytes = Vec::new();
+        while let Some(piece) = pieces.message().await? {
+            bytes.extend_from_slice(&piece.data);
+            if bytes.len() > most {
+                return Err(ApiError::bad_request(format!("it has more than {most} bytes")));
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Commits each plan on its own, and returns a result for each.
     ///
     /// # Errors

@@ -25,6 +25,7 @@ mod probing;
 pub mod reconcile;
 mod runtime;
 mod serve;
+mod storage;
 
 pub use agent::{Agent, StartError, signal_number};
 pub use config::{AgentConfig, sweep_network};

@@ -32,7 +32,7 @@ pub fn wipe(data: &Path, pods: &BTreeSet<String>) {
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         }
     }
-    for mount in mounts(&data.join("node/pods")) {
+    for mount in mounts(&data.join("node")) {
         let _ = rustix::mount::unmount(mount, rustix::mount::UnmountFlags::DETACH);
     }
     for uid in pods {
@@ -46,7 +46,7 @@ pub fn wipe(data: &Path, pods: &BTreeSet<String>) {
 pub fn traces(data: &Path, pods: &BTreeSet<String>) -> Vec<String> {
     let mut found: Vec<String> = processes(data).iter().map(|pid| format!("process {pid}")).collect();
     found.extend(
-        mounts(&data.join("node/pods"))
+        mounts(&data.join("node"))
             .iter()
             .map(|path| format!("mount {}", path.display())),
     );

@@ -23,3 +23,4 @@ mod rootless;
 mod test_server;
 mod toolchains;
 mod tools;
+mod volumes;

@@ -4,7 +4,6 @@ use super::{controller::ControllerEvent, objects::ObjectIndex, slot::LoadedPlugi
 use sampan_api::{
     ApiError,
     plugin::{self, Mode, PluginSpec, World},
-    rpc::FetchPluginRequest,
 };
 use sampan_client::ControlPlane;
 use sampan_sandbox::{Limits, Loaded, PluginEngine, digest_of};
@@ -237,18 +236,7 @@ async fn fetch_while(wanted: &Weak<()>, plane: &ControlPlane, name: &str, make: 
 /// If the servers refuse, or are unreachable.
 pub async fn fetch(plane: &ControlPlane, make: &PluginKey) -> Result<Vec<u8>, ApiError> {
     let most = Limits::for_world(make.world).component;
-    let request = FetchPluginRequest {
-        digest: make.digest.clone(),
-    };
-    let mut pieces = plane.plugins().fetch(request).await?.into_inner();
-    let mut bytes = Vec::new();
-    while let Some(piece) = pieces.message().await? {
-        bytes.extend_from_slice(&piece.data);
-        if bytes.len() > most {
-            return Err(ApiError::bad_request(format!("it has more than {most} bytes")));
-        }
-    }
-    Ok(bytes)
+    plane.fetch_plugin(&make.digest, most).await
 }
 
 /// Compiles the component of a plugin. Blocks until this is done.

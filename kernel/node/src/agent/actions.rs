@@ -280,7 +280,7 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
         let dir = dir.clone();
         move || crate::pod::volumes::remove(&volumes).and_then(|()| std::fs::remove_dir_all(dir))
     };
-    let records = node.records.clone();
+    let (records, storage, pod) = (node.records.clone(), node.storage.clone(), desired.pod.clone());
     tokio::spawn(async move {
         // Otherwise a late record could be written into a directory that is being removed.
         records.barrier().await;
@@ -289,6 +289,7 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
         {
             tracing::warn!(dir = %dir.display(), %error, "cannot remove a pod's directory");
         }
+        storage.unpublish(&pod).await;
     });
 }
 

@@ -25,6 +25,7 @@ use crate::{
     host::{self, Clock},
     images::Images,
     metrics, pressure, serve,
+    storage::Storage,
 };
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
@@ -123,6 +124,7 @@ impl Agent {
             network.map(|network| network.start(&config.network(), &plane, &writer, &node_address, &addresses));
         let node = Arc::new(Node {
             images: Images::new(store, &config),
+            storage: Storage::new(&config, &plane, &writer),
             addresses,
             writer,
             records: records(&config)?,
@@ -211,6 +213,7 @@ impl Agent {
         }
         if stop_pods {
             directory::clear(&self.node.config);
+            self.node.storage.unmount_all().await;
         }
     }
 }
@@ -262,6 +265,7 @@ fn spawn_control_plane_tasks(
             node_address.clone(),
             ready,
         )),
+        tokio::spawn(node.storage.clone().follow()),
         tokio::spawn(node_address.clone().follow(plane.clone())),
         tokio::spawn(keep_certificate(plane, node.credentials.clone(), config, asks)),
     ];

@@ -7,6 +7,7 @@ use crate::{
     images::Images,
     pod::DownwardApiContext,
     reconcile::{Actual, Desired, NodeFacts, Report},
+    storage::Storage,
 };
 use parking_lot::Mutex;
 use sampan_client::{BatchWriter, ControlPlane};
@@ -31,6 +32,7 @@ pub struct Node {
     pub identity: NodeInfo,
     pub node_address: NodeAddress,
     pub images: Images,
+    pub storage: Arc<Storage>,
     pub addresses: Arc<Mutex<AddressPool>>,
     pub writer: BatchWriter,
     pub records: RecordWriter,

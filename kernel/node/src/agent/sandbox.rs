@@ -51,6 +51,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     if !node.config.rootless {
         volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid)).map_err(|error| error.message)?;
     }
+    mount_claims(node, desired).await?;
     let asks = |asked: fn(&core::PodSpec) -> Option<bool>| desired.pod.spec.as_ref().and_then(asked) == Some(true);
     let spec = PodSpec {
         hostname: dns::hostname(&desired.pod, &node.dns),
@@ -94,6 +95,24 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         link: link.0,
     });
     Ok(addresses.texts())
+}
+
+/// Mounts the volumes of the pod's claims, before its shim copies the node's mounts.
+async fn mount_claims(node: &Node, desired: &Desired) -> Result<(), String> {
+    let published = node
+        .storage
+        .publish(&desired.pod, &node.volumes_dir(&desired.uid))
+        .await;
+    published.map_err(|error| {
+        let note = Report::Note {
+            container: None,
+            warning: true,
+            reason: error.reason,
+            message: error.message.clone(),
+        };
+        node.report(&desired.uid, note);
+        error.message
+    })
 }
 
 /// Connects to the pod's shim, and forwards its events to the pod controller.
@@ -153,6 +172,7 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
     if let Ok(Err(error)) = spawn_blocking(move || volumes::remove(&dir)).await {
         tracing::warn!(pod = desired.name, uid = desired.uid, %error, "cannot remove the volumes of a pod");
     }
+    node.storage.unpublish(&desired.pod).await;
     node.report(&desired.uid, Report::SandboxRemoved);
 }
 

@@ -1,5 +1,6 @@
 //! Sets up a pod's volumes, in the pod's directory or at paths of the node.
 mod atomic;
+pub mod claimed;
 mod files;
 mod mounts;
 
@@ -22,6 +23,8 @@ pub struct VolumePath {
     /// True if its files are those of ConfigMaps, Secrets and the downward API. The agent keeps them up to date, and
     /// containers can only read them.
     pub from_api: bool,
+    /// True if it is a claim's, and no container may write to it.
+    pub read_only: bool,
 }
 
 /// The volumes of a pod, by name.
@@ -41,9 +44,20 @@ pub fn set_up(
     let _lock = lock(dir).map_err(|error| cannot_lock(dir, &error))?;
     let mut places = VolumePaths::new();
     for volume in volumes_of(pod) {
+        if claimed::is_claim(volume) {
+            places.insert(volume.name.clone(), claimed::path(dir, &volume.name)?);
+            continue;
+        }
         let path = set_up_one(pod, facts, sources, dir, volume)?;
         let from_api = is_from_api(volume);
-        places.insert(volume.name.clone(), VolumePath { path, from_api });
+        places.insert(
+            volume.name.clone(),
+            VolumePath {
+                path,
+                from_api,
+                read_only: false,
+            },
+        );
     }
     Ok(places)
 }
@@ -151,7 +165,7 @@ fn set_up_one(
     Ok(place)
 }
 
-const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI or projected";
+const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI, projected or a claim";
 
 /// Describes the type of an unsupported volume.
 fn kind(volume: &core::Volume) -> String {
@@ -254,7 +268,8 @@ pub fn remove(dir: &Path) -> io::Result<()> {
     fs::remove_dir_all(dir)
 }
 
-fn host_path(name: &str, source: &core::HostPathVolumeSource) -> Result<PathBuf, ConfigError> {
+/// Checks or creates a path of the node, as its type says.
+pub fn host_path(name: &str, source: &core::HostPathVolumeSource) -> Result<PathBuf, ConfigError> {
     let path = PathBuf::from(&source.path);
     let failed = |error: io::Error| ConfigError::mount(name, format!("{}: {error}", path.display()));
     if !path.is_absolute() {

@@ -65,7 +65,7 @@ pub fn mounts(
             source,
             volume: sub.is_some().then(|| place.path.clone()),
             target: mount.mount_path.clone(),
-            read_only: place.from_api || mount.read_only == Some(true),
+            read_only: place.from_api || place.read_only || mount.read_only == Some(true),
         });
     }
     for outer in from_api {

@@ -42,7 +42,11 @@ impl Bench {
 
     fn mounts(&self, mount: Value) -> Result<Vec<Mount>, String> {
         let path = self.dir.path().to_owned();
-        let place = VolumePath { path, from_api: false };
+        let place = VolumePath {
+            path,
+            from_api: false,
+            read_only: false,
+        };
         mounts_of(json!([mount]), &VolumePaths::from([("v".to_owned(), place)]))
     }
 }
@@ -116,11 +120,8 @@ fn what_is_wrong_is_said() {
     );
     let climbs = json!([{"key": "app.conf", "path": "../../etc/passwd"}]);
     assert!(error(json!({"name": "v", "configMap": {"name": "conf", "items": climbs}})).contains("without \"..\""));
-    let claim = error(json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}}));
-    assert!(
-        claim.contains("type persistentVolumeClaim are not supported: use emptyDir"),
-        "{claim}"
-    );
+    let claim = error(json!({"name": "v", "nfs": {"server": "s", "path": "/"}}));
+    assert!(claim.contains("type nfs are not supported: use emptyDir"), "{claim}");
     assert!(error(json!({"name": "v", "hostPath": {"path": "/nope", "type": "Directory"}})).contains("/nope"));
     assert!(
         error(json!({"name": "v", "hostPath": {"path": "/etc/passwd", "type": "Directory"}}))
@@ -159,6 +160,7 @@ fn files_of_objects_are_mounted_read_only() {
         .unwrap();
     let data = tempfile::tempdir().unwrap();
     let place = |path: &Path, from_api| VolumePath {
+        read_only: false,
         path: path.to_owned(),
         from_api,
     };

@@ -1,0 +1,64 @@
+//! Records of the PersistentVolumes that a pod uses. The pod's directory has only these, and no mount of such a volume, so
+//! its removal cannot reach the data.
+use super::VolumePath;
+use crate::pod::ConfigError;
+use k8s_openapi::api::core::v1 as core;
+use serde::{Deserialize, Serialize};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// Of the records' files. Names of volumes have no dots.
+const EXTENSION: &str = "claim";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ClaimedVolume {
+    /// The name of the PersistentVolume.
+    pub volume: String,
+    pub path: PathBuf,
+    pub read_only: bool,
+}
+
+impl ClaimedVolume {
+    /// Stores the record for the volume `name` in a pod's directory of volumes.
+    pub fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
+        fs::write(file(dir, name)?, serde_json::to_vec(self)?)
+    }
+
+    fn read(file: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(file)?)?)
+    }
+
+    /// Returns the records in a pod's directory of volumes. An incomplete one belongs to a pod that has not started.
+    pub fn all(dir: &Path) -> Vec<Self> {
+        let files = fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        let records = files.filter(|file| file.extension().is_some_and(|extension| extension == EXTENSION));
+        records.filter_map(|file| Self::read(&file).ok()).collect()
+    }
+}
+
+pub fn is_claim(volume: &core::Volume) -> bool {
+    volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()
+}
+
+pub(super) fn path(dir: &Path, name: &str) -> Result<VolumePath, ConfigError> {
+    let record = file(dir, name)
+        .and_then(|file| ClaimedVolume::read(&file))
+        .map_err(|error| ConfigError::mount(name, error))?;
+    Ok(VolumePath {
+        path: record.path,
+        from_api: false,
+        read_only: record.read_only,
+    })
+}
+
+fn file(dir: &Path, name: &str) -> io::Result<PathBuf> {
+    let name = super::relative(name).ok_or_else(|| io::Error::other("its name is not a DNS label"))?;
+    Ok(dir.join(name).with_extension(EXTENSION))
+}

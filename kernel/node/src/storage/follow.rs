@@ -1,0 +1,153 @@
+//! Watches the volumes and snapshots of this node, with one task for each, and reports on their data in `status.data`.
+use super::{Storage, StorageError};
+use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};
+use sampan_client::{WatchEvent, list_and_watch};
+use serde_json::{Value, json};
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+    time::sleep,
+};
+
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// An object's generation, and whether its data is to be deleted. Other changes need no work.
+type Request = (i64, bool);
+
+impl Storage {
+    pub async fn follow(self: Arc<Self>) {
+        if let Err(error) = self.blocking(|storage| Ok(storage.store.thaw_all()?)).await {
+            tracing::warn!(%error, "cannot thaw a volume");
+        }
+        self.unmount_unused(false).await;
+        tokio::join!(self.watch(storage::VOLUMES), self.watch(storage::SNAPSHOTS));
+    }
+
+    async fn watch(self: &Arc<Self>, resource: &str) {
+        let (changes, mut receiver) = mpsc::channel(16);
+        let selection = rpc::Selection {
+            resource: resource.to_owned(),
+            label_selector: format!("{}={}", storage::NODE_LABEL, self.node),
+            ..rpc::Selection::default()
+        };
+        let dispatch = async {
+            // By uid. A task ends with its sender.
+            let mut requests: HashMap<String, watch::Sender<Request>> = HashMap::new();
+            let mut tasks = JoinSet::new();
+            while let Some(change) = receiver.recv().await {
+                match change {
+                    WatchEvent::Applied(object) => {
+                        let meta = &object.metadata;
+                        let request = (meta.generation, is_discarded(&object));
+                        let sender = requests.entry(meta.uid.clone()).or_insert_with(|| {
+                            let (sender, receiver) = watch::channel(request);
+                            tasks.spawn(
+                                self.clone()
+                                    .keep(Key::new(resource, &meta.namespace, &meta.name), receiver),
+                            );
+                            sender
+                        });
+                        sender.send_if_modified(|known| std::mem::replace(known, request) != request);
+                    }
+                    WatchEvent::Deleted(object) => drop(requests.remove(&object.metadata.uid)),
+                    WatchEvent::Synced(uids) => requests.retain(|uid, _| uids.contains(uid)),
+                }
+                while tasks.try_join_next().is_some() {}
+            }
+        };
+        tokio::join!(list_and_watch(self.plane.clone(), selection, changes), dispatch);
+    }
+
+    async fn keep(self: Arc<Self>, key: Key, mut requests: watch::Receiver<Request>) {
+        let mut delay = FIRST_RETRY_DELAY;
+        loop {
+            let result = self.reconcile(&key).await;
+            match &result {
+                Err(StorageError::Api(error)) if error.reason == Reason::Conflict => continue,
+                Err(error) => tracing::warn!(%key, %error, "cannot reconcile a volume"),
+                Ok(()) => {}
+            }
+            delay = tokio::select! {
+                changed = requests.changed() => match changed {
+                    Ok(()) => FIRST_RETRY_DELAY,
+                    Err(_) => return,
+                },
+                () = sleep(delay), if result.is_err() => MAX_RETRY_DELAY.min(2 * delay),
+            };
+        }
+    }
+
+    async fn reconcile(self: &Arc<Self>, key: &Key) -> Result<(), StorageError> {
+        // A watch may be behind, and data must not be deleted or created for an old state.
+        let object = self.plane.get(key).await?;
+        let Some(object) = object.filter(|object| object.metadata.labels.get(storage::NODE_LABEL) == Some(&self.node))
+        else {
+            return Ok(());
+        };
+        let result = self.carry_out(&object).await;
+        let (field, value) = match &result {
+            Ok(Some(report)) => report.clone(),
+            Ok(None) | Err(StorageError::Api(_)) => return result.map(drop),
+            Err(error) => ("error", error.to_string().into()),
+        };
+        let mut data = json!({"error": null});
+        data[field] = value;
+        let known = &object.field_value("status")["data"];
+        if known[field] != data[field] || known["error"] != data["error"] {
+            let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
+            let plan = write.expecting(object.metadata.resource_version).into();
+            self.plane
+                .commit(&[plan])
+                .await?
+                .into_iter()
+                .collect::<Result<(), _>>()?;
+        }
+        result.map(drop)
+    }
+
+    /// Returns the field of `status.data` to report, with its value.
+    async fn carry_out(self: &Arc<Self>, object: &Object) -> Result<Option<(&'static str, Value)>, StorageError> {
+        let meta = &object.metadata;
+        let is_snapshot = object.kind == "VolumeSnapshot";
+        // Names of volumes have no underscore.
+        let name = if is_snapshot {
+            format!("snapshot_{}", meta.uid)
+        } else {
+            meta.name.clone()
+        };
+        if is_discarded(object) {
+            self.blocking(move |storage| Ok(storage.store.lock(&name)?.delete()?))
+                .await?;
+            return Ok(Some(("deleted", true.into())));
+        }
+        let spec = object.field_value("spec");
+        if !is_snapshot && spec["csi"].is_null() {
+            return Ok(None);
+        }
+        let source = meta.annotations.get(storage::SOURCE).cloned();
+        let data = name.clone();
+        let bytes = match self.blocking(move |storage| Ok(storage.store.layout(&data)?)).await? {
+            Some(layout) if Some(layout.bytes) >= storage::bytes(&spec["capacity"]) => layout.bytes,
+            // An empty volume in its place would hide the loss.
+            None if object.field_value("status")["data"]["bytes"].is_u64() => return Err(StorageError::Missing(name)),
+            _ if is_snapshot => {
+                let source = source.unwrap_or_default();
+                let volume = self.plane.get(&Key::new(storage::VOLUMES, "", &source)).await?;
+                let driver = self.drivers.of(&volume.ok_or(StorageError::Missing(source))?).await?;
+                self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
+            }
+            _ => {
+                let driver = self.drivers.of(object).await?;
+                self.blocking(move |storage| storage.provision(&driver, source.as_deref()))
+                    .await?
+            }
+        };
+        Ok(Some(("bytes", bytes.into())))
+    }
+}
+
+fn is_discarded(object: &Object) -> bool {
+    object.metadata.deletion_timestamp.is_some() && object.metadata.annotations.contains_key(storage::DELETE_DATA)
+}

@@ -1,0 +1,148 @@
+//! File systems in files: formats, mounts, grows and copies them, with the node's e2fsprogs and xfsprogs.
+use super::ioctl::{self, LoopDevice};
+use rustix::{
+    fs::{FallocateFlags, SeekFrom, seek},
+    io::Errno,
+    mount::MountFlags,
+};
+use sampan_sandbox::storage::Image;
+use std::{
+    fs::File,
+    io::{self, Read},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// Returns the file systems that this node can create.
+pub fn file_systems() -> Vec<String> {
+    let known = ["ext4", "xfs"].into_iter();
+    known
+        .filter(|name| find(&format!("mkfs.{name}")).is_some())
+        .map(str::to_owned)
+        .collect()
+}
+
+pub struct ImageFile(pub PathBuf);
+
+impl ImageFile {
+    fn create(&self) -> io::Result<File> {
+        File::options().write(true).create_new(true).mode(0o600).open(&self.0)
+    }
+
+    pub fn format(&self, image: &Image, bytes: u64) -> io::Result<()> {
+        self.create()?.set_len(bytes)?;
+        // The mkfs of a killed agent keeps its device, and so never reaches the file of the next attempt.
+        let device = LoopDevice::of(&self.0)?;
+        if image.file_system == "xfs" {
+            run("mkfs.xfs", &["-q", "-s", "size=4096"], &device.path)?;
+        } else {
+            // Lazy initialisation would punch holes into a preallocated file after the first mount.
+            run(
+                "mkfs.ext4",
+                &["-q", "-m0", "-b4096", "-Elazy_itable_init=0"],
+                &device.path,
+            )?;
+        }
+        self.extend(image, bytes)
+    }
+
+    /// Makes the file at least this long. It may be longer after an expansion that was taken back.
+    pub fn extend(&self, image: &Image, bytes: u64) -> io::Result<()> {
+        let file = File::options().write(true).open(&self.0)?;
+        let before = file.metadata()?.len();
+        if image.preallocated {
+            let allocated = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
+            allocated.inspect_err(|_| drop(file.set_len(before)))?;
+        } else {
+            file.set_len(bytes.max(before))?;
+        }
+        file.sync_all()
+    }
+
+    pub fn mount(&self, image: &Image, at: &Path, flags: MountFlags) -> io::Result<()> {
+        let (device, kind) = (LoopDevice::of(&self.0)?, &image.file_system);
+        // A copy has the UUID of its source.
+        let options = if kind == "xfs" { c"nouuid" } else { c"errors=remount-ro" };
+        rustix::mount::mount(&device.path, at, kind, flags, options)
+            .map_err(|error| io::Error::other(format!("cannot mount {} as {kind}: {error}", self.0.display())))
+    }
+
+    /// Grows the file system to the length of the file.
+    pub fn grow_mounted(&self, image: &Image, at: &Path) -> io::Result<()> {
+        let device = LoopDevice::of(&self.0)?;
+        device.update_capacity()?;
+        if image.file_system == "xfs" {
+            run("xfs_growfs", &[], at)?
+        } else {
+            run("resize2fs", &[], &device.path)?
+        }
+        Ok(rustix::fs::syncfs(File::open(at)?)?)
+    }
+
+    /// Both programs open the device exclusively, so it cannot be mounted while they run.
+    pub fn grow_unmounted_ext4(&self) -> io::Result<()> {
+        let device = LoopDevice::of(&self.0)?;
+        let check = || run("e2fsck", &["-f", "-p"], &device.path);
+        // It also fails if it has repaired something.
+        check().or_else(|_| check())?;
+        run("resize2fs", &[], &device.path)
+    }
+
+    /// Copies the image as of one moment. Writers of a mounted image wait meanwhile.
+    pub fn copy(&self, mounted_at: Option<&Path>, target: &ImageFile) -> io::Result<()> {
+        let (from, to) = (File::open(&self.0)?, target.create()?);
+        let root = mounted_at.map(File::open).transpose()?;
+        root.iter().try_for_each(ioctl::freeze)?;
+        let copied = rustix::fs::ioctl_ficlone(&to, &from).or_else(|_| copy_sparse(&from, &to));
+        root.iter().try_for_each(ioctl::thaw)?;
+        copied.and_then(|()| to.sync_all())
+    }
+}
+
+/// Copies the parts of a file that are no holes.
+fn copy_sparse(from: &File, mut to: &File) -> io::Result<()> {
+    // A copy that fills the disk would cause I/O errors in all sparse images.
+    let disk = rustix::fs::fstatvfs(to)?;
+    if from.metadata()?.blocks() * 512 > disk.f_bavail * disk.f_frsize {
+        return Err(io::Error::other(
+            "the node does not have enough free storage for the copy",
+        ));
+    }
+    let mut end = 0;
+    loop {
+        let start = match seek(from, SeekFrom::Data(end)) {
+            Err(Errno::NXIO) => return to.set_len(from.metadata()?.len()),
+            start => start?,
+        };
+        end = seek(from, SeekFrom::Hole(start))?;
+        seek(from, SeekFrom::Start(start))?;
+        seek(to, SeekFrom::Start(start))?;
+        io::copy(&mut from.take(end - start), &mut to)?;
+    }
+}
+
+/// Searches the PATH, and the directories for root that it may lack.
+fn find(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let dirs = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    dirs.map(|dir| dir.join(program))
+        .find(|path| path.is_absolute() && path.is_file())
+}
+
+fn run(program: &str, options: &[&str], target: &Path) -> io::Result<()> {
+    let path = find(program).ok_or_else(|| io::Error::other(format!("the node has no {program}: install it")))?;
+    let output = Command::new(path).args(options).arg(target).output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let said: String = String::from_utf8_lossy(&output.stderr)
+        .trim()
+        .chars()
+        .take(500)
+        .collect();
+    Err(io::Error::other(format!(
+        "{program} failed: {}",
+        said.replace('\n', ": ")
+    )))
+}

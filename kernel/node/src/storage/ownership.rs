@@ -1,0 +1,97 @@
+//! Gives the files of a volume to a pod's `fsGroup`. Other pods may change them meanwhile, so each file is opened once,
+//! without following links, and changed through that descriptor.
+use k8s_openapi::api::core::v1::Pod;
+use rustix::{
+    fs::{self, AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags},
+    io::Errno,
+};
+use std::{
+    io,
+    os::fd::{AsRawFd, OwnedFd},
+    path::Path,
+};
+
+/// Each level holds two descriptors.
+const MAX_DEPTH: usize = 256;
+
+#[derive(Clone, Copy, Debug)]
+pub struct FsGroup {
+    group: u32,
+    /// `fsGroupChangePolicy: OnRootMismatch`
+    trusts_root: bool,
+}
+
+impl FsGroup {
+    pub fn of(pod: &Pod) -> Option<Self> {
+        let context = pod.spec.as_ref()?.security_context.as_ref()?;
+        Some(FsGroup {
+            group: u32::try_from(context.fs_group?)
+                .ok()
+                .filter(|group| *group != u32::MAX)?,
+            trusts_root: context.fs_group_change_policy.as_deref() == Some("OnRootMismatch"),
+        })
+    }
+
+    pub fn apply(self, root: &Path) -> io::Result<()> {
+        let root = fs::open(root, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+        self.change(&root, 0)
+            .map_err(|error| io::Error::other(format!("cannot apply fsGroup: {error}")))
+    }
+
+    /// Changes a directory after its content, so a root that matches means that all was changed.
+    fn change(self, file: &OwnedFd, depth: usize) -> io::Result<()> {
+        let stat = fs::fstat(file)?;
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        let mode = stat.st_mode | if kind.is_dir() { 0o2770 } else { 0o660 };
+        let matches = stat.st_gid == self.group && stat.st_mode == mode;
+        if matches && self.trusts_root && depth == 0 {
+            return Ok(());
+        }
+        if depth > MAX_DEPTH {
+            return Err(io::Error::other(format!(
+                "directories are nested more than {MAX_DEPTH} deep"
+            )));
+        }
+        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+        if kind.is_dir() {
+            for entry in std::fs::read_dir(&path)? {
+                let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                match fs::openat2(file, entry?.file_name(), flags, Mode::empty(), ResolveFlags::NO_XDEV) {
+                    Err(Errno::NOENT | Errno::XDEV) => {}
+                    child => self.change(&child?, depth + 1)?,
+                }
+            }
+        }
+        if !matches {
+            fs::chownat(file, "", None, Some(Gid::from_raw(self.group)), AtFlags::EMPTY_PATH)?;
+            if !kind.is_symlink() {
+                fs::chmod(&path, Mode::from_raw_mode(mode))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{MetadataExt, symlink};
+
+    #[test]
+    fn links_are_not_followed_and_a_matching_root_can_be_trusted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, outside) = (dir.path().join("volume"), dir.path().join("outside"));
+        let create = |path: &Path| drop(fs::open(path, OFlags::CREATE, Mode::RUSR).unwrap());
+        let mode = |path: &Path| path.metadata().unwrap().mode() & 0o777;
+        let group = rustix::process::getegid().as_raw();
+        std::fs::create_dir(&root).unwrap();
+        create(&outside);
+        symlink(&outside, root.join("file")).unwrap();
+        symlink("..", root.join("up")).unwrap();
+        for (name, trusts_root, expected) in [("a", true, 0o660), ("b", true, 0o400), ("c", false, 0o660)] {
+            create(&root.join(name));
+            FsGroup { group, trusts_root }.apply(&root).unwrap();
+            assert_eq!((mode(&root.join(name)), mode(&outside)), (expected, 0o400), "{name}");
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Gives a pod the volumes of its claims: checks that it may use them here, mounts them, and applies its `fsGroup`.
+use super::{Storage, StorageError, drivers::Driver, ownership::FsGroup};
+use crate::pod::{
+    ConfigError,
+    volumes::{
+        self,
+        claimed::{ClaimedVolume, is_claim},
+    },
+};
+use k8s_openapi::api::core::v1::{self as core, Pod};
+use sampan_api::{
+    Key, Object,
+    storage::{self, PodClaim, Topology},
+};
+use serde_json::json;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+/// A pod reaches its node before its new volume is bound. It polls with delays that grow by half, for about 4 s.
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(4);
+const LAST_POLL_DELAY: Duration = Duration::from_millis(1500);
+
+/// One use of a volume by a pod.
+struct Use {
+    claim: PodClaim,
+    volume: Object,
+    /// The pod's directory of volumes.
+    dir: PathBuf,
+    access_modes: Vec<String>,
+    group: Option<FsGroup>,
+}
+
+impl Storage {
+    /// Makes the volumes of a pod's claims available, and records them in its directory of volumes.
+    ///
+    /// # Errors
+    /// With the volume that the pod cannot have now.
+    pub async fn publish(self: &Arc<Self>, pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
+        for claim in claims(pod) {
+            let published = self.publish_one(pod, &claim, dir).await;
+            published.map_err(|error| ConfigError::mount(&claim.volume, error))?;
+        }
+        Ok(())
+    }
+
+    /// Unmounts what is unused after a pod's directory of volumes was removed.
+    pub async fn unpublish(self: &Arc<Self>, pod: &Pod) {
+        if !claims(pod).is_empty() {
+            self.unmount_unused(false).await;
+        }
+    }
+
+    async fn publish_one(self: &Arc<Self>, pod: &Pod, named: &PodClaim, dir: &Path) -> Result<(), StorageError> {
+        let claim = self.bound(&named.key).await?;
+        if !named.admits(&claim, pod.metadata.uid.as_deref().unwrap_or_default()) {
+            return Err(StorageError::Refused(format!(
+                "the claim {} was not created for this pod",
+                named.key.name
+            )));
+        }
+        let spec: core::PersistentVolumeClaimSpec = claim.field("spec")?;
+        let name = spec.volume_name.unwrap_or_default();
+        let keys = [Key::new(storage::VOLUMES, "", &name), Key::new("nodes", "", &self.node)];
+        let (volume, node) = futures::try_join!(self.plane.get(&keys[0]), self.plane.get(&keys[1]))?;
+        let volume = volume.filter(|volume| volume.field_value("spec")["claimRef"]["uid"] == claim.metadata.uid);
+        let volume = volume.ok_or_else(|| StorageError::Unbound(claim.metadata.name))?;
+        if !node.is_some_and(|node| Topology::of_volume(&volume).contains(&node)) {
+            return Err(StorageError::Refused(format!(
+                "the volume {name} is on another node: leave the pod's nodeName out"
+            )));
+        }
+        let has_driver = volume.field_value("spec")["csi"].is_object();
+        let driver = if has_driver {
+            Some(self.drivers.of(&volume).await?)
+        } else {
+            None
+        };
+        let usage = Use {
+            claim: named.clone(),
+            volume,
+            dir: dir.to_owned(),
+            access_modes: spec.access_modes.unwrap_or_default(),
+            // Without root, all workloads run as the owner of the files.
+            group: FsGroup::of(pod).filter(|_| !self.rootless),
+        };
+        self.blocking(move |storage| storage.mount(&usage, driver.as_ref()))
+            .await
+    }
+
+    async fn bound(&self, key: &Key) -> Result<Object, StorageError> {
+        let mut delay = FIRST_POLL_DELAY;
+        loop {
+            match self.plane.get(key).await? {
+                Some(claim) if claim.field_value("status")["phase"] == "Bound" => return Ok(claim),
+                _ if delay > LAST_POLL_DELAY => return Err(StorageError::Unbound(key.name.to_string())),
+                _ => tokio::time::sleep(delay).await,
+            }
+            delay += delay / 2;
+        }
+    }
+
+    fn mount(&self, usage: &Use, driver: Option<&Driver>) -> Result<(), StorageError> {
+        let name = &usage.volume.metadata.name;
+        let spec: core::PersistentVolumeSpec = usage.volume.field("spec")?;
+        let entry = self.store.lock(name)?;
+        if usage.access_modes == ["ReadWriteOncePod"] && entry.users()?.iter().any(|dir| *dir != usage.dir) {
+            return Err(StorageError::Refused(
+                "the claim is ReadWriteOncePod, and another pod uses it".to_owned(),
+            ));
+        }
+        let path = match driver {
+            Some(driver) => {
+                let mut layout = self
+                    .store
+                    .layout(name)?
+                    .ok_or_else(|| StorageError::Missing(name.clone()))?;
+                // Some expansions succeed only between two pods. The volume's own task reports the result.
+                layout.bytes = self.expand(&entry, driver, &layout).unwrap_or(layout.bytes);
+                entry.mount(&layout, &driver.call(|plugin, volume| plugin.mount(volume, &layout))?)?
+            }
+            None => {
+                let local = spec.local.map(|local| core::HostPathVolumeSource {
+                    path: local.path,
+                    type_: Some("Directory".to_owned()),
+                });
+                let mut source = local.or(spec.host_path.clone()).unwrap_or_default();
+                if source.type_.as_ref().is_none_or(String::is_empty) && !Path::new(&source.path).exists() {
+                    source.type_ = Some("DirectoryOrCreate".to_owned());
+                }
+                volumes::host_path(name, &source).map_err(|error| StorageError::Refused(error.message))?
+            }
+        };
+        let read_only = usage.claim.read_only
+            || usage.access_modes == ["ReadOnlyMany"]
+            || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
+        let record = ClaimedVolume {
+            volume: name.clone(),
+            path,
+            read_only,
+        };
+        record.write(&usage.dir, &usage.claim.volume)?;
+        drop(entry);
+        // As in Kubernetes, a hostPath keeps its owners.
+        if let Some(group) = usage.group.filter(|_| !read_only && spec.host_path.is_none()) {
+            group.apply(&record.path)?;
+        }
+        Ok(())
+    }
+}
+
+fn claims(pod: &Pod) -> Vec<PodClaim> {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let volumes: Vec<_> = volumes.filter(|volume| is_claim(volume)).collect();
+    let [namespace, name] =
+        [&pod.metadata.namespace, &pod.metadata.name].map(|text| text.as_deref().unwrap_or_default());
+    PodClaim::among(&json!(volumes), namespace, name)
+}
