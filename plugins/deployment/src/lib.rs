@@ -101,8 +101,8 @@ fn create(plan: &mut Plan, deployment: &Object, sets: &[Object], snapshot: &dyn 
     let collisions = deployment.status()["collisionCount"].as_i64().unwrap_or(0);
     let (name, hash, collisions) = (collisions..collisions + 16)
         .map(|count| {
-            let hash = template::hash(template, count);
-            (template::set_name(deployment.name(), &hash), hash, count)
+            let hash = workload::template::hash(template, count);
+            (workload::template::hashed_name(deployment.name(), &hash), hash, count)
         })
         .find(|(name, _, _)| {
             snapshot

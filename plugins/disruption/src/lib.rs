@@ -145,6 +145,7 @@ fn wanted(pods: &[Object], snapshot: &dyn Snapshot) -> i64 {
 fn scale(namespace: &str, owner: &Value, snapshot: &dyn Snapshot) -> Option<(String, i64)> {
     let resource = match owner["kind"].as_str()? {
         "ReplicaSet" => "replicasets.apps",
+        "ReplicationController" => "replicationcontrollers",
         "Deployment" => "deployments.apps",
         "StatefulSet" => "statefulsets.apps",
         "Job" => "jobs.batch",

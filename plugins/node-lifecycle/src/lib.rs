@@ -6,6 +6,7 @@ use sampan_sdk::{
     serde_json::json,
     time,
 };
+use workload::pods::tolerates;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
@@ -247,19 +248,6 @@ impl NodeLifecycle {
         };
         taints.iter().filter_map(until).min()
     }
-}
-
-fn tolerates(toleration: &Value, taint: &Value) -> bool {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let exists = toleration["operator"] == "Exists";
-    let (key, effect) = (text(&toleration["key"]), text(&toleration["effect"]));
-    (effect.is_empty() || taint["effect"] == effect.as_str())
-        && (if key.is_empty() {
-            exists
-        } else {
-            taint["key"] == key.as_str()
-        })
-        && (exists || text(&toleration["value"]) == text(&taint["value"]))
 }
 
 sampan_sdk::export_controller!(NodeLifecycle);

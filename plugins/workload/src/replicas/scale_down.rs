@@ -1,6 +1,6 @@
 //! Chooses the pods to delete when a ReplicaSet has too many, in Kubernetes' order (`ActivePodsWithRanks` in
 //! `pkg/controller/controller_utils.go`).
-use super::{POD, is_live, ready_since};
+use crate::pods::{POD, is_live, ready_since};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},

@@ -1,0 +1,128 @@
+//! The controller `cronjob`: creates Jobs at the times of a schedule.
+//!
+//! A Job and the CronJob's `lastScheduleTime` commit in one plan, and only later times are due. So neither a new leader nor a
+//! clock that is set back starts a time twice, even if its Job is gone.
+mod history;
+
+use cron_schedule::{Schedule, TimeZone};
+use sampan_sdk::{
+    controller::{Access, Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    serde_json::json,
+    time,
+};
+use workload::template;
+
+const CRON_JOBS: &str = "cronjobs.batch";
+const JOBS: &str = "jobs.batch";
+
+/// The annotation of a Job with the time that it was created for.
+const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
+
+/// The longest requeue. Delays run on a monotonic clock, so this bounds how late a jump of the time is noticed.
+const MAX_WAIT_MS: u64 = 60_000;
+
+#[derive(Default)]
+pub struct CronJob;
+
+impl Controller for CronJob {
+    fn describe() -> Description {
+        let summary = "Creates Jobs at the times of a schedule.";
+        description("cronjob", env!("CARGO_PKG_VERSION"), summary)
+    }
+
+    fn watches() -> Vec<Watch> {
+        vec![Watch::For(CRON_JOBS), Watch::Owns(JOBS)]
+    }
+
+    fn access() -> Option<Access> {
+        Some(Access {
+            reads: &[],
+            writes: &[CRON_JOBS, JOBS],
+        })
+    }
+
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        let Some(cron) = snapshot.get(key).filter(|cron| !cron.is_deleting()) else {
+            return Ok(plan);
+        };
+        let mut jobs = snapshot.list(&Query::owned(JOBS, &cron).only(&["metadata", "status"]));
+        jobs.retain(|job| job.controller() == Some(cron.uid()));
+        let (finished, active): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| history::outcome(job).is_some());
+        let mut status = history::status(&cron, &active, &finished, &mut plan);
+        history::prune(&cron, finished, &mut plan);
+        if cron.spec()["suspend"] != true
+            && let Some(due_ms) = due(&cron, now_ms, &mut plan)?
+            && may_start(&cron, &active, due_ms, now_ms, &mut plan)
+        {
+            start(&cron, &active, due_ms, snapshot, &mut plan);
+            status["lastScheduleTime"] = json!(time::format(due_ms));
+        }
+        plan.patch_status(&cron, status);
+        // No Job starts after the CronJob was suspended or replaced.
+        for write in plan.writes.iter_mut().filter(|write| write.key == *key) {
+            write.expect = cron.revision;
+        }
+        Ok(plan)
+    }
+}
+
+/// Returns the latest time that has come and has no Job yet, and requeues the CronJob for the next one.
+fn due(cron: &Object, now_ms: u64, plan: &mut Plan) -> Result<Option<u64>, String> {
+    let line = cron.spec()["schedule"].as_str().unwrap_or_default();
+    let schedule: Schedule = line.parse().map_err(|error| format!("spec.schedule: {error}"))?;
+    let zone = cron.spec()["timeZone"].as_str().unwrap_or("UTC");
+    let zone = TimeZone::named(zone).ok_or_else(|| format!("spec.timeZone: unknown time zone \"{zone}\""))?;
+    let last_ms = cron.status()["lastScheduleTime"].as_str().and_then(time::parse);
+    let [since, now] = [last_ms.unwrap_or(cron.created_ms()), now_ms].map(|ms| (ms / 1000).cast_signed());
+    let in_ms = |seconds: i64| seconds.cast_unsigned() * 1000;
+    if let Some(next) = schedule.next(&zone, since, now) {
+        plan.requeue_after(&cron.key, (in_ms(next) - now_ms).min(MAX_WAIT_MS));
+    }
+    Ok(schedule.latest(&zone, since, now).map(in_ms))
+}
+
+/// Returns whether the deadline and the concurrency policy allow a Job now. If not, an event has the reason.
+fn may_start(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64, plan: &mut Plan) -> bool {
+    let deadline = cron.spec()["startingDeadlineSeconds"].as_u64();
+    if deadline.is_some_and(|seconds| (now_ms - due_ms) / 1000 > seconds) {
+        let message = format!("Missed scheduled time to start a job: {}", time::format(due_ms));
+        plan.warning(cron, "MissSchedule", message);
+        return false;
+    }
+    if let Some(job) = active.first().filter(|_| cron.spec()["concurrencyPolicy"] == "Forbid") {
+        let message = format!("Job {} is still running, and concurrencyPolicy is Forbid", job.name());
+        plan.normal(cron, "JobAlreadyActive", message);
+        return false;
+    }
+    true
+}
+
+/// Creates the Job of a time, unless a Job has its name.
+fn start(cron: &Object, active: &[Object], due_ms: u64, snapshot: &dyn Snapshot, plan: &mut Plan) {
+    // Kubernetes numbers Jobs by the minute. Only `@every` has times within a minute.
+    let unit_ms = if due_ms.is_multiple_of(60_000) { 60_000 } else { 1000 };
+    let name = format!("{}-{}", cron.name(), due_ms / unit_ms);
+    if snapshot.get(&Key::new(JOBS, &cron.key.namespace, &name)).is_some() {
+        return plan.warning(cron, "FailedCreate", format!("Job {name} already exists"));
+    }
+    if cron.spec()["concurrencyPolicy"] == "Replace" {
+        active.iter().for_each(|job| history::delete(cron, job, plan));
+    }
+    let mut job = template::manifest("batch/v1", "Job", &cron.spec()["jobTemplate"], cron);
+    job["metadata"]["name"] = json!(name);
+    job["metadata"]["annotations"][SCHEDULED_AT] = json!(time::format(due_ms));
+    job["metadata"]["ownerReferences"] = json!([cron.controller_owner_ref()]);
+    plan.create(JOBS, &cron.key.namespace, job);
+    plan.normal(cron, "SuccessfulCreate", format!("Created job {name}"));
+}
+
+sampan_sdk::export_controller!(CronJob);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn golden() {
+        sampan_sdk::testing::golden::<super::CronJob>(concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));
+    }
+}

@@ -1,0 +1,62 @@
+//! Grows claims to the size of their template. Each claim is reconciled under its own key, so that a refused expansion does
+//! not hold up the pods of the set.
+use crate::{CLASSES, SETS, identity::origin_of};
+use sampan_sdk::{
+    Value,
+    controller::{Key, Object, Plan, Query, Snapshot},
+    serde_json::json,
+};
+use workload::MAX_BATCH;
+
+/// Requeues a claim that is smaller than its template, or reports that it cannot grow.
+pub fn request(claim: &Object, template: &Value, set: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
+    let Some(size) = larger_size(claim, template) else {
+        return;
+    };
+    let class = claim.spec()["storageClassName"].as_str();
+    let class = class.and_then(|name| snapshot.get(&Key::new(CLASSES, "", name)));
+    if class.is_some_and(|class| class.json["allowVolumeExpansion"] == true) {
+        plan.requeue_after(&claim.key, 0);
+    } else if set.status()["observedGeneration"] != set.generation() && plan.events.len() < MAX_BATCH {
+        let name = claim.name();
+        let message = format!("Claim {name} cannot grow to {size}: its StorageClass lacks allowVolumeExpansion");
+        plan.warning(set, "FailedExpand", message);
+    }
+}
+
+/// Raises the request of a claim to that of its template.
+pub fn expand(claim: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
+    let sets = snapshot.list(&Query::in_namespace(SETS, &claim.key.namespace).only(&["spec.volumeClaimTemplates"]));
+    if let Some(size) = sets.iter().find_map(|set| larger_size(claim, origin_of(set, claim)?.0)) {
+        plan.patch(claim, json!({"spec": {"resources": {"requests": {"storage": size}}}}));
+    }
+}
+
+/// Returns the size of a template if it exceeds that of a bound claim. Other claims cannot be changed.
+fn larger_size<'a>(claim: &Object, template: &'a Value) -> Option<&'a str> {
+    const SIZE: &str = "/spec/resources/requests/storage";
+    let (has, wanted) = (claim.json.pointer(SIZE)?.as_str()?, template.pointer(SIZE)?.as_str()?);
+    (claim.phase() == "Bound" && bytes(wanted)? > bytes(has)?).then_some(wanted)
+}
+
+/// Parses a quantity, exactly enough to compare sizes.
+fn bytes(quantity: &str) -> Option<f64> {
+    let (text, base) = quantity
+        .strip_suffix('i')
+        .map_or((quantity, 1000_f64), |text| (text, 1024.0));
+    let powers = [
+        ('m', -1),
+        ('k', 1),
+        ('K', 1),
+        ('M', 2),
+        ('G', 3),
+        ('T', 4),
+        ('P', 5),
+        ('E', 6),
+    ];
+    let scaled = powers
+        .iter()
+        .find_map(|(suffix, power)| Some((text.strip_suffix(*suffix)?, *power)));
+    let (number, power) = scaled.unwrap_or((text, 0));
+    Some(number.parse::<f64>().ok()? * base.powi(power))
+}

@@ -1,0 +1,242 @@
+//! The next step of a StatefulSet: pods are created upwards, and deleted and updated downwards.
+use crate::{claims, identity};
+use sampan_sdk::{
+    controller::{Key, Object, Plan, Snapshot},
+    serde_json::json,
+};
+use std::{collections::BTreeMap, ops::Range};
+use workload::{
+    MAX_BATCH, nonzero,
+    ownership::Dependents,
+    pods::{Availability, is_due_for_replacement, is_live, is_ready},
+    revisions::{self, History},
+    scaled,
+};
+
+/// The fields to read of each pod.
+const POD: &[&str] = &["apiVersion", "kind", "metadata", "status.phase", "status.conditions"];
+
+/// Delay until an ordinal is tried again that waits for an object whose changes may not reach the set.
+const RETRY_DELAY_MS: u64 = 5000;
+
+/// A StatefulSet with its pods and revisions.
+pub struct Rollout<'a> {
+    set: &'a Object,
+    snapshot: &'a dyn Snapshot,
+    availability: Availability<'a>,
+    history: History<'a>,
+    /// The pods by their ordinals.
+    pods: BTreeMap<i64, Object>,
+    ordinals: Range<i64>,
+    is_ordered: bool,
+}
+
+impl<'a> Rollout<'a> {
+    /// Reads and adopts the pods and revisions. `None` if that fills the plan.
+    pub fn read(set: &'a Object, snapshot: &'a dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Option<Self> {
+        let ordinal = |pod: &Object| identity::ordinal_of(set, pod.name());
+        let pods = Dependents {
+            owner: set,
+            resource: "pods",
+            fields: POD,
+            may_adopt: &|pod| !pod.is_deleting() && ordinal(pod).is_some(),
+        };
+        let pods = pods.claim(snapshot, plan)?.into_iter();
+        Some(Rollout {
+            set,
+            snapshot,
+            availability: Availability { owner: set, now_ms },
+            history: History::record(set, snapshot, plan)?,
+            pods: pods.filter_map(|pod| Some((ordinal(&pod)?, pod))).collect(),
+            ordinals: identity::ordinals(set),
+            is_ordered: set.spec()["podManagementPolicy"] != "Parallel",
+        })
+    }
+
+    /// Plans the next step.
+    pub fn advance(&self, plan: &mut Plan) {
+        let created = self.create_missing(plan);
+        for (_, pod) in self.members() {
+            if is_due_for_replacement(pod, self.set, self.availability.now_ms, plan) {
+                self.delete(pod, plan);
+            }
+        }
+        self.scale_down(plan);
+        if self.set.spec()["updateStrategy"]["type"] != "OnDelete" {
+            self.update(created, plan);
+        }
+        claims::update(self.set, &self.pods, self.snapshot, plan);
+        let has_pods = |revision: &str| self.pods.values().any(|pod| revisions::of_pod(pod) == revision);
+        self.history
+            .prune(|revision| revision == self.current() || has_pods(revision), plan);
+        self.availability.requeue(self.pods.values(), plan);
+        self.status(plan);
+    }
+
+    fn replicas(&self) -> usize {
+        usize::try_from(self.ordinals.end - self.ordinals.start).unwrap_or(0)
+    }
+
+    /// Returns the pods that should exist, lowest ordinal first.
+    fn members(&self) -> impl DoubleEndedIterator<Item = (&i64, &Object)> {
+        self.pods.range(self.ordinals.clone())
+    }
+
+    /// Returns how many ordinals lack an available pod.
+    fn unavailable(&self) -> usize {
+        self.replicas()
+            - self
+                .members()
+                .filter(|(_, pod)| self.availability.is_available(pod))
+                .count()
+    }
+
+    /// Returns the last revision that was rolled out to all pods.
+    fn current(&self) -> &str {
+        let current = self.set.status()["currentRevision"].as_str();
+        let current = current.filter(|name| self.history.older_template(name).is_some());
+        current.unwrap_or(&self.history.newest)
+    }
+
+    /// Returns the lowest ordinal that gets the newest revision.
+    fn partition(&self) -> i64 {
+        self.ordinals.start + self.set.spec_number("/updateStrategy/rollingUpdate/partition", 0)
+    }
+
+    fn is_updated(&self, pod: &Object) -> bool {
+        revisions::of_pod(pod) == self.history.newest
+    }
+
+    /// Creates missing pods and claims. Returns the number of pods that it creates or has to wait for.
+    fn create_missing(&self, plan: &mut Plan) -> usize {
+        let mut missing = 0;
+        for ordinal in self.ordinals.clone() {
+            let pod = self.pods.get(&ordinal);
+            match pod {
+                None => {
+                    self.create(ordinal, plan);
+                    missing += 1;
+                }
+                Some(pod) if is_live(pod) && pod.phase() == "Pending" => {
+                    claims::create_missing(self.set, ordinal, self.snapshot, plan);
+                }
+                Some(_) => {}
+            }
+            let is_available = pod.is_some_and(|pod| self.availability.is_available(pod));
+            if is_full(plan) || (self.is_ordered && !is_available) {
+                break;
+            }
+        }
+        missing
+    }
+
+    fn create(&self, ordinal: i64, plan: &mut Plan) {
+        let (set, name) = (self.set, identity::pod_name(self.set, ordinal));
+        let namesake = self.snapshot.get(&Key::new("pods", &set.key.namespace, &name));
+        if let Some(other) = namesake.or_else(|| claims::awaited(set, ordinal, self.snapshot)) {
+            let message = format!(
+                "Pod {name} is created once the existing {}/{} is gone",
+                other.key.resource,
+                other.name()
+            );
+            plan.warning(set, "FailedCreate", message);
+            return plan.requeue_after(&set.key, RETRY_DELAY_MS);
+        }
+        claims::create_missing(set, ordinal, self.snapshot, plan);
+        let revision = if ordinal < self.partition() {
+            self.current()
+        } else {
+            &self.history.newest
+        };
+        let template = self.history.older_template(revision).unwrap_or(&set.spec()["template"]);
+        plan.create(
+            "pods",
+            &set.key.namespace,
+            identity::pod(set, ordinal, revision, template),
+        );
+        plan.normal(set, "SuccessfulCreate", format!("Created pod {name}"));
+    }
+
+    fn delete(&self, pod: &Object, plan: &mut Plan) {
+        if !pod.is_deleting() && !is_full(plan) {
+            plan.delete(pod);
+            plan.normal(self.set, "SuccessfulDelete", format!("Deleted pod {}", pod.name()));
+        }
+    }
+
+    fn scale_down(&self, plan: &mut Plan) {
+        let at_once = if self.is_ordered {
+            usize::from(self.unavailable() == 0)
+        } else {
+            usize::MAX
+        };
+        let surplus = self
+            .pods
+            .iter()
+            .rev()
+            .filter(|(ordinal, _)| !self.ordinals.contains(ordinal));
+        surplus.take(at_once).for_each(|(_, pod)| self.delete(pod, plan));
+    }
+
+    /// Deletes pods of older revisions, as far as `maxUnavailable` allows. The deletion of an unready pod costs no
+    /// availability, so a corrected template replaces the pods of a broken one.
+    fn update(&self, created: usize, plan: &mut Plan) {
+        let limit = &self.set.spec()["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
+        let limit = scaled(limit, self.replicas()).unwrap_or(1);
+        let is_settled = self.unavailable() == 0 && self.pods.len() == self.replicas();
+        let mut spare = if self.is_ordered && !is_settled {
+            0
+        } else {
+            limit.saturating_sub(self.unavailable())
+        };
+        let is_underway =
+            |pod: &Object| !is_live(pod) || (self.is_updated(pod) && !self.availability.is_available(pod));
+        let mut underway = created + self.members().filter(|(_, pod)| is_underway(pod)).count();
+        let (partition, current, mut is_next) = (self.partition(), self.current(), true);
+        for (ordinal, pod) in self.members().rev() {
+            if *ordinal < partition || !is_live(pod) || self.is_updated(pod) {
+                continue;
+            }
+            let may_go = if is_ready(pod) {
+                is_next && spare > 0
+            } else {
+                // A pod of a rollout that was given up need not wait for its turn.
+                (is_next && underway < limit) || revisions::of_pod(pod) != current
+            };
+            if may_go {
+                self.delete(pod, plan);
+                spare -= usize::from(is_ready(pod));
+                underway += 1;
+            }
+            is_next &= may_go;
+        }
+    }
+
+    fn status(&self, plan: &mut Plan) {
+        let count =
+            |counts: &dyn Fn(&Object) -> bool| self.pods.values().filter(|pod| is_live(pod) && counts(pod)).count();
+        let (ready, updated) = (count(&is_ready), count(&|pod| self.is_updated(pod)));
+        let is_complete = [ready, updated, self.pods.len()] == [self.replicas(); 3];
+        let current = if is_complete {
+            &self.history.newest
+        } else {
+            self.current()
+        };
+        let status = json!({
+            "observedGeneration": self.set.generation(),
+            "replicas": self.pods.len(),
+            "readyReplicas": nonzero(ready),
+            "availableReplicas": count(&|pod| self.availability.is_available(pod)),
+            "currentReplicas": nonzero(count(&|pod| revisions::of_pod(pod) == current)),
+            "updatedReplicas": nonzero(updated),
+            "currentRevision": current,
+            "updateRevision": self.history.newest,
+        });
+        plan.patch_status(self.set, status);
+    }
+}
+
+/// Returns whether a plan has enough steps, each of which has an event. Its writes trigger the next plan.
+fn is_full(plan: &Plan) -> bool {
+    plan.events.len() >= MAX_BATCH
+}

@@ -1,0 +1,32 @@
+//! Code that the controllers of workloads share: the states of pods, adoption, revisions of templates, and replica counts.
+pub mod ownership;
+pub mod pods;
+pub mod replicas;
+pub mod revisions;
+pub mod template;
+
+use sampan_sdk::Value;
+
+/// The maximum number of pods that are created or deleted per plan, and of those that are adopted or released.
+pub const MAX_BATCH: usize = 500;
+
+/// Returns the items of a list; none if the value is not a list.
+pub fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns a count for the patch of a status, where 0 removes the field.
+pub fn nonzero(count: usize) -> Value {
+    if count == 0 { Value::Null } else { count.into() }
+}
+
+/// Reads a number of pods, or a percentage of `total` that is rounded up.
+pub fn scaled(amount: &Value, total: usize) -> Option<usize> {
+    let Some(text) = amount.as_str() else {
+        return amount
+            .as_u64()
+            .map(|count| usize::try_from(count).unwrap_or(usize::MAX));
+    };
+    let percent: usize = text.strip_suffix('%')?.parse().ok()?;
+    Some(total.saturating_mul(percent).div_ceil(100))
+}

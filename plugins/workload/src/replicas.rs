@@ -1,0 +1,73 @@
+//! Keeps a number of equal pods running, for ReplicaSets and ReplicationControllers.
+//!
+//! The snapshot includes everything that the controller has committed, so its counts are exact and no expectations are
+//! needed.
+mod scale_down;
+
+use crate::{
+    MAX_BATCH, nonzero,
+    ownership::{Dependents, has_labels},
+    pods::{Availability, POD, is_finished, is_live, is_ready},
+    template,
+};
+use sampan_sdk::{
+    controller::{Object, Plan, Snapshot},
+    serde_json::json,
+};
+
+/// Returns the plan for an object with the spec of a ReplicaSet.
+pub fn reconcile(set: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
+    let mut plan = Plan::default();
+    let pods = Dependents {
+        owner: set,
+        resource: "pods",
+        fields: POD,
+        may_adopt: &is_live,
+    };
+    let Some(pods) = pods.claim(snapshot, &mut plan) else {
+        return plan;
+    };
+    let live: Vec<&Object> = pods.iter().filter(|pod| is_live(pod)).collect();
+    let wanted = usize::try_from(set.spec_number("/replicas", 1)).unwrap_or(0);
+    if !set.is_deleting() {
+        if live.len() < wanted {
+            make(&mut plan, set, (wanted - live.len()).min(MAX_BATCH));
+        } else if live.len() > wanted {
+            let surplus = (live.len() - wanted).min(MAX_BATCH);
+            let pods = scale_down::pods_to_delete(set, &live, surplus, snapshot, now_ms);
+            pods.iter().for_each(|pod| plan.delete(pod));
+            plan.normal(set, "SuccessfulDelete", format!("Deleted {surplus} pod(s)"));
+        }
+        if live.len().abs_diff(wanted) > MAX_BATCH {
+            plan.requeue_after(&set.key, 0);
+        }
+    }
+    let ending = pods.iter().filter(|pod| pod.is_deleting() && !is_finished(pod)).count();
+    status(&mut plan, set, &live, ending, now_ms);
+    plan
+}
+
+fn make(plan: &mut Plan, set: &Object, count: usize) {
+    for _ in 0..count {
+        plan.create("pods", &set.key.namespace, template::pod(&set.spec()["template"], set));
+    }
+    plan.normal(set, "SuccessfulCreate", format!("Created {count} pod(s)"));
+}
+
+fn status(plan: &mut Plan, set: &Object, live: &[&Object], ending: usize, now_ms: u64) {
+    let availability = Availability { owner: set, now_ms };
+    availability.requeue(live.iter().copied(), plan);
+    let labels = &set.spec()["template"]["metadata"]["labels"];
+    let count = |counts: &dyn Fn(&Object) -> bool| nonzero(live.iter().filter(|pod| counts(pod)).count());
+    let mut status = json!({
+        "replicas": live.len(),
+        "fullyLabeledReplicas": count(&|pod| has_labels(pod, labels)),
+        "readyReplicas": count(&is_ready),
+        "availableReplicas": count(&|pod| availability.is_available(pod)),
+        "observedGeneration": set.generation(),
+    });
+    if set.key.resource == "replicasets.apps" {
+        status["terminatingReplicas"] = nonzero(ending);
+    }
+    plan.patch_status(set, status);
+}

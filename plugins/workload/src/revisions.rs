@@ -1,0 +1,102 @@
+//! The history of a pod template: one ControllerRevision for each template, numbered in the order of their last use.
+use crate::{ownership::Dependents, template};
+use sampan_sdk::{
+    Value,
+    controller::{Key, Object, Plan, Snapshot},
+    serde_json::json,
+};
+
+pub const RESOURCE: &str = "controllerrevisions.apps";
+
+/// The label that names the revision of a pod.
+pub const LABEL: &str = "controller-revision-hash";
+
+const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
+
+/// Returns the value of a pod's [`LABEL`].
+pub fn of_pod(pod: &Object) -> &str {
+    pod.labels().get(LABEL).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Returns the hash at the end of a revision's name.
+pub fn hash_of(name: &str) -> &str {
+    name.rsplit('-').next().unwrap_or(name)
+}
+
+/// The revisions of a StatefulSet or DaemonSet.
+pub struct History<'a> {
+    owner: &'a Object,
+    /// The name of the revision with the owner's template.
+    pub newest: String,
+    /// The other revisions, oldest first.
+    older: Vec<Object>,
+}
+
+impl<'a> History<'a> {
+    /// Reads the history, and makes the owner's template its newest revision. `None` as for [`Dependents::claim`].
+    pub fn record(owner: &'a Object, snapshot: &dyn Snapshot, plan: &mut Plan) -> Option<Self> {
+        let revisions = Dependents {
+            owner,
+            resource: RESOURCE,
+            fields: &[],
+            may_adopt: &|revision| !revision.is_deleting(),
+        };
+        let mut older = revisions.claim(snapshot, plan)?;
+        let number = |revision: &Object| revision.json["revision"].as_i64().unwrap_or(0);
+        older.sort_by_key(number);
+        // As in Kubernetes, the data is a strategic merge patch that restores the template.
+        let mut data = json!({"spec": {"template": owner.spec()["template"]}});
+        data["spec"]["template"]["$patch"] = json!("replace");
+        let known = older.iter().rposition(|revision| revision.json["data"] == data);
+        let known = known.map(|at| older.remove(at));
+        let next = older.last().map_or(0, number).saturating_add(1);
+        let newest = match known {
+            Some(known) => {
+                let annotations = json!({CHANGE_CAUSE: owner.annotation(CHANGE_CAUSE)});
+                let patch = json!({"revision": next.max(number(&known)), "metadata": {"annotations": annotations}});
+                plan.patch(&known, patch);
+                known.key.name
+            }
+            None => create(owner, &data, next, snapshot, plan),
+        };
+        Some(History { owner, newest, older })
+    }
+
+    /// Returns the pod template of a revision other than the newest.
+    pub fn older_template(&self, name: &str) -> Option<&Value> {
+        let revision = self.older.iter().find(|revision| revision.name() == name)?;
+        Some(&revision.json["data"]["spec"]["template"])
+    }
+
+    /// Deletes the oldest unused revisions beyond `revisionHistoryLimit`. `is_used` gets the name of a revision.
+    pub fn prune(&self, is_used: impl Fn(&str) -> bool, plan: &mut Plan) {
+        let limit = usize::try_from(self.owner.spec_number("/revisionHistoryLimit", 10)).unwrap_or(usize::MAX);
+        let unused = self
+            .older
+            .iter()
+            .rev()
+            .filter(|old| !old.is_deleting() && !is_used(old.name()));
+        unused.skip(limit).for_each(|old| plan.delete(old));
+    }
+}
+
+/// Creates a revision under a free name, and returns the name.
+fn create(owner: &Object, data: &Value, number: i64, snapshot: &dyn Snapshot, plan: &mut Plan) -> String {
+    let (pods, namespace) = (&owner.spec()["template"], &owner.key.namespace);
+    let mut names = (0..).map(|collisions| template::hashed_name(owner.name(), &template::hash(pods, collisions)));
+    let is_free = |name: &String| snapshot.get(&Key::new(RESOURCE, namespace, name)).is_none();
+    let name = names.find(is_free).unwrap_or_default();
+    let mut metadata = json!({
+        "name": name, "namespace": namespace, "labels": pods["metadata"]["labels"],
+        "ownerReferences": [owner.controller_owner_ref()],
+    });
+    metadata["labels"][LABEL] = json!(hash_of(&name));
+    if let Some(cause) = owner.annotation(CHANGE_CAUSE) {
+        metadata["annotations"] = json!({CHANGE_CAUSE: cause});
+    }
+    let revision = json!({
+        "apiVersion": "apps/v1", "kind": "ControllerRevision", "metadata": metadata, "data": data, "revision": number,
+    });
+    plan.create(RESOURCE, namespace, revision);
+    name
+}
