@@ -19,6 +19,9 @@ const PRESSURES: [(&str, &str); 3] = [
     ("PIDPressure", "node.kubernetes.io/pid-pressure"),
 ];
 
+/// The taint by which an operator states that an unready node is switched off.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
 /// The fields to read of each pod.
 const POD: &[&str] = &[
     "metadata",
@@ -69,7 +72,9 @@ impl Controller for NodeLifecycle {
         let Some(node) = snapshot.get(key) else {
             // Pods that have ended are kept, since their controllers count them.
             let lost = pods_on(key, snapshot);
-            lost.iter().take(MAX_BATCH).for_each(|pod| bury(&mut plan, pod, now_ms));
+            lost.iter()
+                .take(MAX_BATCH)
+                .for_each(|pod| bury(&mut plan, pod, "node no longer exists", now_ms));
             if lost.len() > MAX_BATCH {
                 plan.requeue_after(key, 0);
             }
@@ -81,6 +86,20 @@ impl Controller for NodeLifecycle {
             plan.patch(&node, json!({"spec": {"taints": taints_or_none}}));
         }
         tell(&mut plan, &node, &taints);
+        let is_off = is_away(&taints) && taints.iter().any(|taint| taint["key"] == OUT_OF_SERVICE);
+        if is_off {
+            let pods = pods_on(key, snapshot);
+            for pod in pods.iter().filter(|pod| pod.is_deleting()).take(MAX_BATCH) {
+                bury(&mut plan, pod, "node is out of service", now_ms);
+            }
+            // The deletion of a pod does not trigger this controller.
+            if !pods.is_empty() {
+                plan.requeue_after(key, 1000);
+            }
+            if pods.iter().any(Object::is_deleting) {
+                return Ok(plan);
+            }
+        }
         if is_away(&taints) && unready(&mut plan, key, snapshot, now_ms) {
             plan.requeue_after(key, 0);
         }
@@ -203,12 +222,12 @@ fn pods_on(node: &Key, snapshot: &dyn Snapshot) -> Vec<Object> {
     pods
 }
 
-/// Deletes a pod of a node that no longer exists. No agent is left to terminate the pod, so its phase is set to
+/// Deletes a pod of a node that is gone or off. No agent is left to terminate the pod, so its phase is set to
 /// `Failed` first: an ended pod is deleted without a grace period.
-fn bury(plan: &mut Plan, pod: &Object, now_ms: u64) {
+fn bury(plan: &mut Plan, pod: &Object, why: &str, now_ms: u64) {
     let reason = json!({
         "type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",
-        "message": "PodGC: node no longer exists", "lastTransitionTime": time::format(now_ms),
+        "message": format!("PodGC: {why}"), "lastTransitionTime": time::format(now_ms),
     });
     let known = pod.status()["conditions"].as_array().cloned().unwrap_or_default();
     let mut conditions: Vec<Value> = known
