@@ -44,15 +44,22 @@ static KINDS: &[KindInfo] = kinds! {
     "v1" "Endpoints" "endpoints" "endpoints" "endpoints" ["ep"] true;
     "v1" "ConfigMap" "configmaps" "configmaps" "configmap" ["cm"] true;
     "v1" "Secret" "secrets" "secrets" "secret" [] true;
+    "v1" "ReplicationController" "replicationcontrollers" "replicationcontrollers" "replicationcontroller" ["rc"] true;
+    "v1" "LimitRange" "limitranges" "limitranges" "limitrange" ["limits"] true;
+    "v1" "ResourceQuota" "resourcequotas" "resourcequotas" "resourcequota" ["quota"] true;
     "v1" "ServiceAccount" "serviceaccounts" "serviceaccounts" "serviceaccount" ["sa"] true;
     "v1" "Event" "events" "events" "event" ["ev"] true;
     "apps/v1" "Deployment" "deployments.apps" "deployments" "deployment" ["deploy"] true;
     "apps/v1" "ReplicaSet" "replicasets.apps" "replicasets" "replicaset" ["rs"] true;
+    "apps/v1" "StatefulSet" "statefulsets.apps" "statefulsets" "statefulset" ["sts"] true;
+    "apps/v1" "DaemonSet" "daemonsets.apps" "daemonsets" "daemonset" ["ds"] true;
+    "apps/v1" "ControllerRevision" "controllerrevisions.apps" "controllerrevisions" "controllerrevision" [] true;
     "discovery.k8s.io/v1" "EndpointSlice" "endpointslices.discovery.k8s.io" "endpointslices" "endpointslice" [] true;
     "networking.k8s.io/v1" "NetworkPolicy" "networkpolicies.networking.k8s.io" "networkpolicies" "networkpolicy" ["netpol"] true;
     "networking.k8s.io/v1" "Ingress" "ingresses.networking.k8s.io" "ingresses" "ingress" ["ing"] true;
     "networking.k8s.io/v1" "IngressClass" "ingressclasses.networking.k8s.io" "ingressclasses" "ingressclass" [] false;
     "batch/v1" "Job" "jobs.batch" "jobs" "job" [] true;
+    "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true;
     "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false;
     "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
     "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true;
@@ -196,9 +203,11 @@ mod tests {
             error.message.starts_with("Role is not supported: leave it out: "),
             "{error}"
         );
-        let error = of_name("cronjobs").unwrap_err();
+        let error = of_name("podtemplates").unwrap_err();
         assert!(
-            error.message.starts_with("CronJob is not supported: create a Job"),
+            error
+                .message
+                .starts_with("PodTemplate is not supported: use a Deployment"),
             "{error}"
         );
     }

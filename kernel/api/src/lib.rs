@@ -12,6 +12,7 @@ pub mod object;
 pub mod plan;
 pub mod plugin;
 pub mod quantity;
+pub mod quota;
 pub mod ranges;
 pub mod rpc;
 pub mod schema;

@@ -63,15 +63,16 @@ impl LabelSelector {
         Ok(LabelSelector { requirements })
     }
 
-    /// Returns the selector in an object's `spec.selector`, or None if it selects nothing. That of a Service has only
-    /// labels, and selects nothing if it is empty. For all other kinds an empty selector selects everything.
+    /// Returns the selector in an object's `spec.selector`, or None if it selects nothing. That of a Service or a
+    /// ReplicationController has only labels, and selects nothing if it is empty. For all other kinds an empty selector
+    /// selects everything.
     pub fn of(object: &Object) -> Option<Self> {
         #[derive(Default, Deserialize)]
         #[serde(default)]
         struct Spec<T> {
             selector: Option<T>,
         }
-        if object.kind == "Service" {
+        if matches!(object.kind.as_str(), "Service" | "ReplicationController") {
             let labels = object.field::<Spec<BTreeMap<String, String>>>("spec").ok()?.selector?;
             let requirements: Vec<_> = labels.iter().map(|(k, v)| equals(k, v)).collect();
             return (!requirements.is_empty()).then_some(LabelSelector { requirements });

@@ -4,15 +4,18 @@ use serde_json::Value;
 
 mod config;
 mod containers;
+mod cron_jobs;
 mod endpoints;
 mod hosts;
 mod ingress;
 mod jobs;
+mod limits;
 mod names;
 mod network;
 mod pods;
 pub mod scheduling;
 mod services;
+mod sets;
 mod storage;
 mod volumes;
 mod workloads;
@@ -155,7 +158,14 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
             workloads::rollout(spec, causes);
         }
         "ReplicaSet" => workloads::replicated(spec, causes),
+        "ReplicationController" => sets::replication_controller(spec, causes),
+        "StatefulSet" => sets::stateful_set(object, spec, causes),
+        "DaemonSet" => sets::daemon_set(spec, causes),
+        "ControllerRevision" => sets::revision(value, causes),
         "Job" => jobs::job(object, spec, causes),
+        "CronJob" => cron_jobs::cron_job(object, spec, causes),
+        "LimitRange" => limits::limit_range(spec, causes),
+        "ResourceQuota" => limits::quota(spec, causes),
         "ConfigMap" => config::config_map(value, causes),
         "Secret" => config::secret(value, causes),
         "Lease" => config::lease(spec, causes),
@@ -184,6 +194,7 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
     let Some((path, pod_spec)) = pod_spec(kind, spec) else {
         return;
     };
+    let pod_spec = &*sets::with_claims(pod_spec, spec);
     volumes::volumes(path, pod_spec, causes);
     storage::pod(path, pod_spec, causes);
     containers::containers(path, pod_spec, causes);
@@ -192,9 +203,12 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
     if kind.kind == "Pod" {
         return scheduling::gates(spec, causes);
     }
-    let of_template = spec["template"]["metadata"]["labels"].as_object().into_iter().flatten();
-    let of_template = of_template.map(|(name, value)| (name.as_str(), value.as_str().unwrap_or_default()));
-    labels("spec.template.metadata.labels", of_template, causes);
+    let spec = if kind.kind == "CronJob" {
+        &spec["jobTemplate"]["spec"]
+    } else {
+        spec
+    };
+    template_labels(path.trim_end_matches(".spec"), &spec["template"], causes);
     if kind.kind == "Job" && object.metadata.name.len() > MAX_LABEL_BYTES {
         let message = format!("has more than {MAX_LABEL_BYTES} characters: it becomes a label of the Job's pods");
         add("metadata.name".to_owned(), message, causes);
@@ -205,7 +219,13 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
 fn pod_spec<'a>(kind: &KindInfo, spec: &'a Value) -> Option<(&'static str, &'a Value)> {
     match kind.kind {
         "Pod" => Some(("spec", spec)),
-        "Deployment" | "ReplicaSet" | "Job" => Some(("spec.template.spec", &spec["template"]["spec"])),
+        "CronJob" => Some((
+            "spec.jobTemplate.spec.template.spec",
+            &spec["jobTemplate"]["spec"]["template"]["spec"],
+        )),
+        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
+            Some(("spec.template.spec", &spec["template"]["spec"]))
+        }
         _ => None,
     }
 }
@@ -258,6 +278,13 @@ fn labels<'a>(field: &str, labels: impl Iterator<Item = (&'a str, &'a str)>, cau
             add(field.to_owned(), message, causes);
         }
     }
+}
+
+/// Checks the labels of a template; `at` is its position in the object.
+fn template_labels(at: &str, template: &Value, causes: &mut Vec<Cause>) {
+    let given = template["metadata"]["labels"].as_object().into_iter().flatten();
+    let given = given.map(|(name, value)| (name.as_str(), value.as_str().unwrap_or_default()));
+    labels(&format!("{at}.metadata.labels"), given, causes);
 }
 
 fn add(field: String, message: impl Into<String>, causes: &mut Vec<Cause>) {

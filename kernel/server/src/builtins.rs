@@ -53,6 +53,9 @@ impl BuiltinPlugin {
             "ipam" => (World::Ipam, plugin::IPAM, Mode::Active),
             "deployment" | "replicaset" | "job" | "garbage-collector" | "node-lifecycle" | "endpoints"
             | "disruption" | "load-balancer" => (World::Controller, name, Mode::Active),
+            "statefulset" | "daemonset" | "cronjob" | "replication-controller" => {
+                (World::Controller, name, Mode::Active)
+            }
             _ => return None,
         };
         Some(BuiltinPlugin {

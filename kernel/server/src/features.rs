@@ -126,6 +126,9 @@ pub enum Feature {
     Sidecars,
     /// Defaults in stored objects. To a controller of level 6, a template with defaults differs from the same without them.
     Defaults,
+    /// StatefulSets, DaemonSets, ControllerRevisions, CronJobs, ReplicationControllers, LimitRanges and ResourceQuotas, and
+    /// bindings of pods that tolerate a cordon. A server of level 7 refuses them when it applies them.
+    Workloads,
 }
 
 impl Feature {
@@ -156,6 +159,7 @@ impl Feature {
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,
             Feature::Defaults => 7,
+            Feature::Workloads => sampan_state::CORDON_LEVEL,
         }
     }
 }
@@ -208,6 +212,13 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         | "ingresses.networking.k8s.io"
         | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
         "endpoints" => require(state, Feature::Endpoints),
+        "statefulsets.apps"
+        | "daemonsets.apps"
+        | "controllerrevisions.apps"
+        | "cronjobs.batch"
+        | "replicationcontrollers"
+        | "limitranges"
+        | "resourcequotas" => require(state, Feature::Workloads),
         priority::CLASSES | "poddisruptionbudgets.policy" | "podgroups.scheduling.x-k8s.io" => {
             require(state, Feature::Scheduling)
         }

@@ -2,9 +2,12 @@
 mod admission;
 mod bind;
 mod delete;
+mod limits;
 
 pub use admission::would_admit;
+pub use bind::CORDON_LEVEL;
 pub use delete::FINALIZERS_LEVEL;
+pub use limits::{LIMIT_RANGES, QUOTAS, remove_excess_creations};
 
 use crate::{
     claims::{self, Claim},
@@ -62,6 +65,8 @@ pub struct Draft<'a> {
     claimed: BTreeMap<Claim, Key>,
     /// Number of objects created so far; makes their uids differ.
     made: u64,
+    /// False while the cluster has no ResourceQuota and no LimitRange.
+    has_limits: bool,
 }
 
 impl<'a> Draft<'a> {
@@ -75,6 +80,7 @@ impl<'a> Draft<'a> {
             changes: BTreeMap::new(),
             claimed: BTreeMap::new(),
             made: 0,
+            has_limits: state.index.limits > 0,
         }
     }
 
@@ -102,6 +108,9 @@ impl<'a> Draft<'a> {
 
     /// Stores an object in the draft, or deletes it.
     fn set(&mut self, key: &Key, after: Option<Object>) {
+        if after.is_none() {
+            self.release_quotas(key);
+        }
         self.change(key).after = Some(after);
     }
 
@@ -125,6 +134,7 @@ impl<'a> Draft<'a> {
         if &*key.resource == claims::RESOURCE && self.level() >= u64::from(claims::LEVEL) {
             self.claim(&key, &object)?;
         }
+        self.enforce_limits(&key, &mut object)?;
         self.set(&key, Some(object));
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Indexes over the objects: dependents by owner, nodes, and the resources that pods use on each node. All of it is
 //! derived from the objects, so a replica that reads a checkpoint has the same indexes.
 use crate::{
+    apply::{LIMIT_RANGES, QUOTAS},
     claims::{self, Claims},
     priority,
     resource_list::ResourceList,
@@ -21,6 +22,8 @@ pub struct Index {
     /// The node and the requests of each pod that counts towards a node's usage.
     counted: HashMap<Key, (String, ResourceList)>,
     pub(crate) claims: Claims,
+    /// The number of ResourceQuotas and LimitRanges.
+    pub(crate) limits: usize,
     /// The feature level in force.
     pub(crate) level: u64,
     /// The PriorityClasses with `globalDefault`, lowest value first.
@@ -34,6 +37,9 @@ impl Index {
         match &*key.resource {
             "pods" => self.count(key, before, after),
             claims::RESOURCE => self.claims.change(key, before, after),
+            QUOTAS | LIMIT_RANGES => {
+                self.limits = self.limits + usize::from(after.is_some()) - usize::from(before.is_some())
+            }
             priority::CLASSES => priority::change(self, before, after),
             resource if (resource, &*key.name) == claims::CLUSTER => {
                 let level = after.and_then(|cluster| cluster.field_value("status")["level"].as_u64());

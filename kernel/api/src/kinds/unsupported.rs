@@ -4,7 +4,7 @@
 /// A kind that is known by name only.
 #[derive(Debug)]
 pub struct UnsupportedKind {
-    /// `StatefulSet`
+    /// `Gateway`
     pub kind: &'static str,
     /// Its short names, and its plural unless that is the kind with `s` or `es`.
     names: &'static [&'static str],
@@ -27,10 +27,6 @@ macro_rules! unsupported {
 }
 
 static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
-    "StatefulSet" ["sts"] "use a Deployment, with a hostPath volume for data that outlives a pod";
-    "DaemonSet" ["ds"] "use a Deployment whose pods have a podAntiAffinity to each other";
-    "CronJob" ["cj"] "create a Job at each time, as with `sampan create job`";
-    "ReplicationController" ["rc"] "use a Deployment";
     "PodTemplate" [] "use a Deployment";
     "HorizontalPodAutoscaler" ["hpa"] "set the number of replicas with `sampan scale`";
     "VolumeSnapshotClass" ["vsclass"] "leave it out, and volumeSnapshotClassName, too: the volume's driver takes the snapshot";
@@ -44,8 +40,6 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "RoleBinding" [] RIGHTS;
     "ClusterRole" [] RIGHTS;
     "ClusterRoleBinding" [] RIGHTS;
-    "ResourceQuota" ["quota"] "set requests and limits in each container";
-    "LimitRange" ["limits"] "set requests and limits in each container";
     "CustomResourceDefinition" ["crd", "crds"] "use ConfigMaps, and a controller plugin for behaviour of your own";
     "ValidatingWebhookConfiguration" [] ADMISSION;
     "MutatingWebhookConfiguration" [] ADMISSION;
@@ -72,7 +66,7 @@ pub(super) fn of_manifest(kind: &str) -> Option<&'static UnsupportedKind> {
     UNSUPPORTED.iter().find(|known| known.kind == kind)
 }
 
-/// Returns the kind that a user names on the command line, such as `sts`, `statefulset` or `statefulsets.apps`.
+/// Returns the kind that a user names on the command line, such as `gtw`, `gateway` or `gateways.gateway.networking.k8s.io`.
 pub(super) fn of_name(name: &str) -> Option<&'static UnsupportedKind> {
     let lower = name.to_ascii_lowercase();
     let plain = lower.split('.').next().unwrap_or(&lower);
@@ -96,8 +90,8 @@ mod tests {
 
     #[test]
     fn names_find_kinds() {
-        for name in ["sts", "StatefulSet", "statefulsets", "statefulsets.apps"] {
-            assert_eq!(of_name(name).unwrap().kind, "StatefulSet", "{name}");
+        for name in ["gtw", "Gateway", "gateways", "gateways.gateway.networking.k8s.io"] {
+            assert_eq!(of_name(name).unwrap().kind, "Gateway", "{name}");
         }
         assert_eq!(of_name("deviceclasses").unwrap().kind, "DeviceClass");
         assert!(of_name("pods").is_none() && of_name("").is_none());

@@ -9,12 +9,16 @@ type Rule = fn(&mut Map<String, Value>) -> Defaults;
 /// Types with such defaults.
 const TYPES: &[(&str, Rule)] = &[
     ("Container", pull_policy),
+    ("DaemonSetUpdateStrategy", rolling_update),
     ("DeploymentStrategy", rolling_update),
     ("JobSpec", job),
+    ("LimitRangeItem", container_limits),
     ("NetworkPolicySpec", policy_types),
     ("PodSpec", service_account),
+    ("ReplicationControllerSpec", template_selector),
     ("ServicePort", target_port),
     ("ServiceSpec", service),
+    ("StatefulSetUpdateStrategy", rolling_update),
     ("Volume", volume_source),
 ];
 
@@ -71,7 +75,7 @@ fn rolling_update(strategy: &mut Map<String, Value>) -> Defaults {
     match text(strategy, "type") {
         "" | "RollingUpdate" => vec![("rollingUpdate", json!({}))],
         // Left from a RollingUpdate whose fields were defaults.
-        "Recreate" => {
+        "Recreate" | "OnDelete" => {
             strategy.remove("rollingUpdate");
             Vec::new()
         }
@@ -100,6 +104,35 @@ fn job(spec: &mut Map<String, Value>) -> Defaults {
         defaults.push(("completions", 1.into()));
     }
     defaults.push(("parallelism", 1.into()));
+    defaults
+}
+
+fn template_selector(spec: &mut Map<String, Value>) -> Defaults {
+    let labels = spec
+        .get("template")
+        .and_then(|template| template.pointer("/metadata/labels"));
+    labels.map(|labels| ("selector", labels.clone())).into_iter().collect()
+}
+
+/// The default limit of a container is the maximum, and its default request the default limit or else the minimum.
+fn container_limits(item: &mut Map<String, Value>) -> Defaults {
+    if text(item, "type") != "Container" {
+        return Vec::new();
+    }
+    let mut defaults = Vec::new();
+    for (name, sources) in [
+        ("defaultRequest", &["min", "max", "default", "defaultRequest"][..]),
+        ("default", &["max", "default"]),
+    ] {
+        let given = sources
+            .iter()
+            .filter_map(|source| item.get(*source)?.as_object().cloned());
+        let amounts: Map<String, Value> = given.flatten().collect();
+        if !amounts.is_empty() {
+            item.remove(name);
+            defaults.push((name, amounts.into()));
+        }
+    }
     defaults
 }
 

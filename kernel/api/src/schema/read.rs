@@ -134,10 +134,24 @@ fn complete_fields(schema: &Schema, of: &Type, fields: &mut Map<String, Value>) 
     }
     for (name, value) in fields.iter_mut() {
         if let Some(field) = of.field(name) {
-            changed |= complete_value(schema, &field.value, value);
+            changed |= match (of.name, field.name) {
+                ("JobTemplateSpec", "spec") => complete_given(schema, &field.value, value),
+                _ => complete_value(schema, &field.value, value),
+            };
         }
     }
     changed
+}
+
+/// Completes the fields that a value has, and adds none. The defaults of a Job depend on each other, so in a template they
+/// would outlast a change of the field that they came from.
+fn complete_given(schema: &Schema, of: &FieldType, value: &mut Value) -> bool {
+    let given = value.clone();
+    complete_value(schema, of, value);
+    if let Some(fields) = value.as_object_mut() {
+        fields.retain(|name, _| !given[name].is_null());
+    }
+    *value != given
 }
 
 /// Returns whether a value means the same as no value.

@@ -4,11 +4,13 @@ use std::collections::HashMap;
 
 pub const FILES: &[&str] = &[
     include_str!("config.txt"),
+    include_str!("limits.txt"),
     include_str!("meta.txt"),
     include_str!("network.txt"),
     include_str!("nodes.txt"),
     include_str!("pods.txt"),
     include_str!("sampan.txt"),
+    include_str!("sets.txt"),
     include_str!("storage.txt"),
     include_str!("volumes.txt"),
     include_str!("workloads.txt"),

@@ -1,12 +1,26 @@
 //! Rules of Deployments and ReplicaSets, including their pod templates.
 use super::{add, not_negative, one_of, pods::pod};
-use crate::Cause;
+use crate::{Cause, Object};
 use serde_json::Value;
 
 /// Kubernetes' default of `progressDeadlineSeconds`.
 const PROGRESS_DEADLINE_SECONDS: i64 = 600;
 
-/// Checks the spec of a Deployment or ReplicaSet.
+/// Checks that a name leaves room for what a controller appends to it, within the 63 characters of a label.
+pub(super) fn short_name(object: &Object, appended: &str, causes: &mut Vec<Cause>) {
+    const MAX_NAME_BYTES: usize = 52;
+    const GENERATED_BYTES: usize = 5;
+    let length = match object.metadata.name.len() {
+        0 => object.metadata.generate_name.len() + GENERATED_BYTES,
+        length => length,
+    };
+    if length > MAX_NAME_BYTES {
+        let message = format!("has more than {MAX_NAME_BYTES} characters: with {appended}, it becomes a label of pods");
+        add("metadata.name".to_owned(), message, causes);
+    }
+}
+
+/// Checks the spec of a kind that keeps pods of a template running.
 pub(super) fn replicated(spec: &Value, causes: &mut Vec<Cause>) {
     let at = |pointer: &str| spec.pointer(pointer).unwrap_or(&Value::Null);
     for field in [
@@ -98,7 +112,7 @@ pub(super) fn rollout(spec: &Value, causes: &mut Vec<Cause>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use crate::validate::manifest;
     use serde_json::{Value, json};
 
@@ -111,6 +125,23 @@ mod tests {
         let object = json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": "a"}, "spec": spec});
         let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
         causes.into_iter().map(|cause| (cause.field, cause.message)).collect()
+    }
+
+    /// Checks that a spec is valid, and that each change of a field makes it invalid for one cause with the given text.
+    pub fn assert_causes(kind: &str, valid: &Value, changes: &[(&str, Value, &str)]) {
+        let version = crate::kinds::of_name(kind).unwrap().api_version;
+        let causes = |spec: &Value| {
+            let object = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}, "spec": spec});
+            let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
+            Vec::from_iter(causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)))
+        };
+        assert_eq!(causes(valid), [""; 0]);
+        for (path, value, expected) in changes {
+            let mut spec = valid.clone();
+            *path.split('.').fold(&mut spec, |within, field| &mut within[field]) = value.clone();
+            let found = causes(&spec);
+            assert!(found.len() == 1 && found[0].contains(expected), "{path}: {found:?}");
+        }
     }
 
     #[test]

@@ -24,7 +24,9 @@ struct Spec {
 /// # Errors
 /// The reason why it would be refused.
 pub fn would_admit(state: &Snapshot, key: &Key, object: &mut Object, now_ms: u64) -> Result<(), ApiError> {
-    Draft::new(state, 0, state.revision(), now_ms).admit(key, object)
+    let mut draft = Draft::new(state, 0, state.revision(), now_ms);
+    draft.admit(key, object)?;
+    draft.enforce_limits(key, object)
 }
 
 impl Draft<'_> {

@@ -4,7 +4,7 @@ use crate::{
     index::counts,
     priority,
     resource_list::ResourceList,
-    view::{NodeView, PodView, is_finished},
+    view::{NodeView, PodView, Taint, is_finished},
 };
 use sampan_api::{
     ApiError, Key, Object, Reason,
@@ -12,6 +12,9 @@ use sampan_api::{
 };
 use serde_json::{Value, json, value::RawValue};
 use std::sync::Arc;
+
+/// The feature level from which on a pod that tolerates a cordon can be bound to the node, as DaemonSets need.
+pub const CORDON_LEVEL: u32 = 8;
 
 impl Draft<'_> {
     pub(super) fn bind(&mut self, key: Key, mut pod: Object, binding: &Binding) -> Result<(), ApiError> {
@@ -35,6 +38,9 @@ impl Draft<'_> {
         let node = self
             .node(&binding.node)
             .ok_or_else(|| refused("there is no such node".to_owned()))?;
+        if node.cordoned && !(self.level() >= u64::from(CORDON_LEVEL) && tolerates_cordon(&view)) {
+            return Err(refused("the node is cordoned".to_owned()));
+        }
         let used = self.used(&binding.node);
         if let Some(why) = turns_down(&node, &view, &used) {
             return Err(refused(why));
@@ -80,11 +86,17 @@ impl Draft<'_> {
     }
 }
 
+fn tolerates_cordon(pod: &PodView) -> bool {
+    let cordon = Taint {
+        key: "node.kubernetes.io/unschedulable".to_owned(),
+        value: None,
+        effect: "NoSchedule".to_owned(),
+    };
+    pod.tolerations.iter().any(|toleration| toleration.tolerates(&cordon))
+}
+
 /// Returns why a node cannot take a pod.
 fn turns_down(node: &NodeView, pod: &PodView, used: &ResourceList) -> Option<String> {
-    if node.cordoned {
-        return Some("the node is cordoned".to_owned());
-    }
     for taint in node.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule") {
         if !pod.tolerations.iter().any(|toleration| toleration.tolerates(taint)) {
             return Some(format!(

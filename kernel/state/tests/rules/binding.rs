@@ -308,3 +308,14 @@ fn below_the_feature_level_extended_resources_are_not_counted() {
         world.write(&key("pods", name), to("n")).unwrap();
     }
 }
+
+#[test]
+fn a_pod_that_tolerates_a_cordon_is_bound_once_all_servers_agree() {
+    for (level, is_bound) in [(7, false), (8, true)] {
+        let mut world = World::at_level(level);
+        world.create(node("n", json!({"unschedulable": true}), "1", "10"));
+        let toleration = json!({"key": "node.kubernetes.io/unschedulable", "operator": "Exists"});
+        world.create(pod("p", json!({"tolerations": [toleration]})));
+        assert_eq!(world.write(&key("pods", "p"), to("n")).is_ok(), is_bound);
+    }
+}

@@ -8,6 +8,7 @@ mod creating;
 mod deleting;
 mod fixture;
 mod history;
+mod limits;
 mod plans;
 mod replays;
 mod writing;

@@ -9,6 +9,7 @@ mod rules;
 mod shadow_diff;
 mod swapping;
 mod volumes;
+mod workloads;
 
 use cluster::{ControlPlane, TIMEOUT};
 use sampan_api::{

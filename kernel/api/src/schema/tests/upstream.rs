@@ -30,6 +30,8 @@ pub fn differences() -> Vec<String> {
         Endpoints in core,
         Pod in core, Node in core, Namespace in core, Service in core, ConfigMap in core, Secret in core,
         ServiceAccount in core, Event in core, Deployment in apps, ReplicaSet in apps, Job in batch,
+        StatefulSet in apps, DaemonSet in apps, ControllerRevision in apps, CronJob in batch,
+        ReplicationController in core, LimitRange in core, ResourceQuota in core,
         EndpointSlice in discovery, NetworkPolicy in networking, Ingress in networking, IngressClass in networking,
         PriorityClass in scheduling, PodDisruptionBudget in policy,
     );

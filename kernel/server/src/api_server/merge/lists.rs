@@ -57,7 +57,9 @@ impl Lists {
         let Lists::Typed(of) = self else { return false };
         let is_set = |fields: &Map<String, Value>, name: &str| fields.get(name).is_some_and(|value| !value.is_null());
         match of.name {
-            "DeploymentStrategy" => is_set(patch, "type") && patch.get("type") != there.get("type"),
+            "DeploymentStrategy" | "StatefulSetUpdateStrategy" => {
+                is_set(patch, "type") && patch.get("type") != there.get("type")
+            }
             "Volume" => {
                 let mut sources = of.fields.iter().map(|field| field.name).filter(|name| *name != "name");
                 sources.any(|source| is_set(patch, source) && !is_set(there, source))

@@ -179,7 +179,7 @@ pub fn as_new(object: &mut Object) {
         label_with_name(object);
         object.set_field("status", &json!({"phase": "Active"}));
     }
-    if object.kind == "Job" && object.metadata.labels.is_empty() {
+    if matches!(object.kind.as_str(), "Job" | "ReplicationController") && object.metadata.labels.is_empty() {
         let labels = object.field_value("spec")["template"]["metadata"]["labels"].clone();
         object.metadata.labels = serde_json::from_value(labels).unwrap_or_default();
     }

@@ -16,9 +16,11 @@ pub fn changed(stored: &Object, next: &Object) -> Result<(), ApiError> {
     };
     let spec = |object: &Object| object.field_value("spec");
     match stored.kind.as_str() {
-        "Deployment" | "ReplicaSet" if spec(stored)["selector"] != spec(next)["selector"] => {
+        "Deployment" | "ReplicaSet" | "DaemonSet" if spec(stored)["selector"] != spec(next)["selector"] => {
             fixed("spec.selector", ": delete the object and create it again");
         }
+        "StatefulSet" => stateful_set(&spec(stored), &spec(next), &mut fixed),
+        "ControllerRevision" if stored.field_value("data") != next.field_value("data") => fixed("data", ""),
         "Job" => job(&spec(stored), &spec(next), &mut fixed),
         "Service" => service(&spec(stored), &spec(next), &mut fixed),
         "IngressClass" if spec(stored)["controller"] != spec(next)["controller"] => {
@@ -52,6 +54,24 @@ pub fn changed(stored: &Object, next: &Object) -> Result<(), ApiError> {
         format!("{} \"{}\" is invalid", stored.kind, stored.metadata.name),
         causes,
     ))
+}
+
+fn stateful_set(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
+    for field in ["selector", "serviceName", "podManagementPolicy"] {
+        if stored[field] != next[field] {
+            let why = ": delete the set with --cascade=orphan, which keeps its pods, and create it again";
+            fixed(&format!("spec.{field}"), why);
+        }
+    }
+    let [had, has] = [stored, next].map(|spec| {
+        let templates = spec["volumeClaimTemplates"].as_array().into_iter().flatten();
+        Vec::from_iter(templates.map(|template| &template["metadata"]["name"]))
+    });
+    let has_partition = next["updateStrategy"]["rollingUpdate"]["partition"].as_i64() > Some(0);
+    if has_partition && had.iter().any(|name| !has.contains(name)) {
+        let why = ": pods below the partition may mount the removed template; set the partition to 0";
+        fixed("spec.volumeClaimTemplates", why);
+    }
 }
 
 fn job(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {

@@ -85,7 +85,7 @@ impl PolicyHandler for ControllerLoop {
         // Changes of the Plugin objects may have been missed.
         for running in self.instances.all() {
             let settings = Settings::of_plugin(&running.member.name, state);
-            running.instance.plugin.restrict(settings.access);
+            running.instance.restrict(settings.access);
         }
         if let Some((_, member)) = &self.adopted {
             self.throttle
@@ -175,6 +175,11 @@ impl PolicyHandler for ControllerLoop {
         keys.for_each(|key| self.queue.add(key, now));
         self.commit(term, plans);
         self.publish_conditions(term);
+        if self.queue.next_due().is_none() {
+            for running in self.instances.all() {
+                running.instance.stop_if_unused(&running.member, &state);
+            }
+        }
     }
 
     async fn woken(&mut self) {
@@ -206,7 +211,7 @@ impl ControllerLoop {
     fn plugin_changed(&mut self, event: &Event) {
         let (name, settings) = (&*event.key.name, Settings::of(&event.object));
         for running in self.instances.all().filter(|running| running.member.name == name) {
-            running.instance.plugin.restrict(settings.access.clone());
+            running.instance.restrict(settings.access.clone());
         }
         if self.adopted.as_ref().is_some_and(|(_, member)| member.name == name) {
             self.throttle.set_limits(settings.limits);
@@ -222,7 +227,10 @@ impl ControllerLoop {
         let (now, keys) = (self.replica.now_millis(), slice::from_ref(key));
         let started = Instant::now();
         let answer = self.instances.ask_once(Role::Active, |running| {
-            let answer = running.instance.plugin.reconcile(keys, reader.clone(), now);
+            let answer = running
+                .instance
+                .start(&running.member)?
+                .reconcile(keys, reader.clone(), now);
             running.instance.finish_call(&running.member, answer, now)
         });
         let took = started.elapsed();
@@ -272,6 +280,9 @@ impl ControllerLoop {
                         Ok(_) => self.done(&key, plan),
                         // The plan was based on an outdated object: reconcile again.
                         Err(error) if error.reason == Reason::Conflict => self.queue.add(key, now),
+                        Err(error) if error.reason == Reason::Forbidden => {
+                            self.commit_within_limits(term, key, plan, &error)
+                        }
                         Err(error) => self.failed(key, &error.to_string()),
                     }
                 }

@@ -41,7 +41,7 @@ impl ControllerLoop {
             let started = Instant::now();
             let answer = running
                 .instance
-                .plugin
+                .start(&running.member)?
                 .reconcile(slice::from_ref(key), reader.clone(), now);
             let mine = started.elapsed();
             let plan = running.instance.finish_call(&running.member, answer, now)?;

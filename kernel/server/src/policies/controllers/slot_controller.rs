@@ -6,14 +6,18 @@ use sampan_api::{
     plugin::{self, PluginSpec, WriteLimits, access::Access},
 };
 use sampan_sandbox::{
-    CallError,
+    CallError, Figures,
     controller::{ControllerPlan, ControllerPlugin, LogLevel},
 };
 use sampan_state::Snapshot;
 
 /// An instance of a controller, and its watches.
 pub struct Instance {
-    pub plugin: ControllerPlugin,
+    /// `None` while the controller has no objects. It is a pure function, so a fresh instance decides the same.
+    plugin: Option<ControllerPlugin>,
+    access: Access,
+    /// The number of calls of the instances that were stopped.
+    former_calls: u64,
     pub interest: WatchMapper,
 }
 
@@ -60,11 +64,59 @@ impl Instance {
     /// If it does not start, or does not say what it watches.
     pub fn make(member: &LoadedPlugin, state: &Snapshot, now_ms: u64) -> Result<Self, CallError> {
         let mut plugin = member.loaded.controller()?;
-        plugin.restrict(Settings::of_plugin(&member.name, state).access);
+        let access = Settings::of_plugin(&member.name, state).access;
+        plugin.restrict(access.clone());
         let interest = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
-        let mut instance = Instance { plugin, interest };
+        let mut instance = Instance {
+            plugin: Some(plugin),
+            access,
+            former_calls: 0,
+            interest,
+        };
         instance.pass_on_log(member, now_ms);
+        instance.stop_if_unused(member, state);
         Ok(instance)
+    }
+
+    /// Returns the Wasm instance, and creates one if it was stopped.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub fn start(&mut self, member: &LoadedPlugin) -> Result<&mut ControllerPlugin, CallError> {
+        match &mut self.plugin {
+            Some(plugin) => Ok(plugin),
+            stopped => {
+                let mut plugin = member.loaded.controller()?;
+                plugin.restrict(self.access.clone());
+                Ok(stopped.insert(plugin))
+            }
+        }
+    }
+
+    /// Frees the Wasm instance and its memory if the controller has no objects.
+    pub fn stop_if_unused(&mut self, member: &LoadedPlugin, state: &Snapshot) {
+        if self.plugin.is_some() && !self.interest.has_objects(state) {
+            let figures = Figures {
+                memory_bytes: 0,
+                ..self.figures()
+            };
+            (self.plugin, self.former_calls) = (None, figures.calls);
+            member.record(figures);
+        }
+    }
+
+    /// Restricts what the controller may read and write from now on.
+    pub fn restrict(&mut self, access: Access) {
+        if let Some(plugin) = &mut self.plugin {
+            plugin.restrict(access.clone());
+        }
+        self.access = access;
+    }
+
+    fn figures(&self) -> Figures {
+        let mut figures = self.plugin.as_ref().map(ControllerPlugin::figures).unwrap_or_default();
+        figures.calls += self.former_calls;
+        figures
     }
 
     /// Records the figures and the log of a call, and returns the plan. The inner error is a refusal, after which the
@@ -78,7 +130,7 @@ impl Instance {
         answer: Result<ControllerPlan, CallError>,
         now_ms: u64,
     ) -> Result<Result<ControllerPlan, String>, CallError> {
-        member.record(self.plugin.figures());
+        member.record(self.figures());
         self.pass_on_log(member, now_ms);
         match answer {
             Err(CallError::Refused(words) | CallError::Forbidden(words)) => Ok(Err(words)),
@@ -89,7 +141,7 @@ impl Instance {
     /// Passes what the controller has logged to its own log and to the server's.
     fn pass_on_log(&mut self, member: &LoadedPlugin, now_ms: u64) {
         let plugin = &member.name;
-        for (level, message) in self.plugin.take_log() {
+        for (level, message) in self.plugin.iter_mut().flat_map(ControllerPlugin::take_log) {
             if !member.loaded.log().push(now_ms, level, message.clone()) {
                 continue;
             }

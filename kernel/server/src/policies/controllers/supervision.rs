@@ -1,5 +1,5 @@
 //! Supervision of a slot's plugin: failures, and writes that are refused or exceed a limit.
-use super::{ControllerLoop, maker, status::Problem, throttle::Excess, verdict::Verdict};
+use super::{ControllerLoop, maker, slot_controller::Settings, status::Problem, throttle::Excess, verdict::Verdict};
 use crate::{
     features,
     policies::{registry::LoadedPlugin, slot_instances::Role},
@@ -54,6 +54,34 @@ impl ControllerLoop {
         };
         tracing::warn!(plugin = name, %key, error = words, "a plan of a controller was refused");
         self.set_aside(key, &name, &CallError::Rubbish(words));
+    }
+
+    /// Handles a forbidden plan. Built-in controllers create many pods in a plan and count them anew in each call, so their plan
+    /// is committed without the pods that exceed a quota. Plans of other controllers stay whole, as the contract promises.
+    pub(super) fn commit_within_limits(&mut self, term: u64, key: Key, mut plan: ControllerPlan, error: &ApiError) {
+        let (state, now_ms) = (self.replica.snapshot(), self.replica.now_millis());
+        let active = self.adopted.as_ref();
+        let builtin = active.filter(|(_, member)| Settings::of_plugin(&member.name, &state).limits.is_none());
+        let refusal = builtin.and_then(|_| sampan_state::remove_excess_creations(&state, &mut plan.writes, now_ms));
+        let Some(refusal) = refusal else {
+            return self.failed(key, &error.to_string());
+        };
+        // Without the generated name, repeated events are counted as one.
+        let why = refusal
+            .message
+            .split_once(" is forbidden: ")
+            .map_or(&*refusal.message, |(_, why)| why);
+        self.events
+            .warning(&key, "FailedCreate", &format!("Error creating: {why}"));
+        // The key is tried again in any case.
+        let _ = self
+            .replica
+            .commit_blocking_in(term, vec![Plan { writes: plan.writes }]);
+        let now = Instant::now();
+        for (key, after) in plan.wake_ups.into_iter().filter(|(_, after)| !after.is_zero()) {
+            self.queue.add(key, now + after);
+        }
+        self.queue.failed(key, now);
     }
 
     /// Leaves an object alone on which the plugin keeps failing.

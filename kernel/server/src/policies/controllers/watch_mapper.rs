@@ -119,6 +119,12 @@ impl WatchMapper {
         keys
     }
 
+    /// Returns whether any object of the controller's own resource exists.
+    pub fn has_objects(&self, snapshot: &Snapshot) -> bool {
+        self.own()
+            .is_none_or(|own| snapshot.list(&Selection::of(own)).next().is_some())
+    }
+
     /// Returns the controller's own resource.
     fn own(&self) -> Option<&str> {
         let own = self.watches.iter().find(|watch| watch.mapping == Mapping::Itself);

@@ -47,10 +47,11 @@ const BATCH: usize = 256;
 const POD_GROUPS: &str = "podgroups.scheduling.x-k8s.io";
 
 /// The watched resources, in the order in which a resync reads them: what pods refer to comes before the pods.
-pub(in crate::policies) const WATCHED_RESOURCES: [&str; 8] = [
+pub(in crate::policies) const WATCHED_RESOURCES: [&str; 9] = [
     "namespaces",
     "services",
     "replicasets.apps",
+    "replicationcontrollers",
     "statefulsets.apps",
     "nodes",
     POD_GROUPS,

@@ -222,7 +222,7 @@ impl DefaultSelectors {
         before != selector
     }
 
-    /// Adds or removes a ReplicaSet or StatefulSet, whose selector never changes. Returns whether it was added or
+    /// Adds or removes an owner of pods, with the selector that it has at first. Returns whether it was added or
     /// removed.
     pub fn owner(&mut self, object: &Object, gone: bool) -> bool {
         let uid = &object.metadata.uid;
@@ -232,7 +232,12 @@ impl DefaultSelectors {
         if self.owners.contains_key(uid) {
             return false;
         }
-        let spec: OwnerSpec = object.field("spec").unwrap_or_default();
+        let spec: OwnerSpec = if object.kind == "ReplicationController" {
+            let spec = serde_json::json!({"selector": {"matchLabels": object.field_value("spec")["selector"]}});
+            serde_json::from_value(spec).unwrap_or_default()
+        } else {
+            object.field("spec").unwrap_or_default()
+        };
         self.owners.insert(uid.clone(), spec.selector.unwrap_or_default());
         true
     }

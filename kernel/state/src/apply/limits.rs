@@ -1,0 +1,119 @@
+//! LimitRanges and ResourceQuotas. They are enforced while a plan is applied, and a quota's `status.used` changes in the
+//! same revision as the objects that it counts. So two writers never both get the last of a quota.
+mod amounts;
+mod limit_range;
+mod quota;
+
+use super::Draft;
+use crate::{snapshot::Snapshot, view::is_finished};
+use quota::Quota;
+use sampan_api::{ApiError, Key, Object, Operation, Reason, Write};
+use std::collections::BTreeSet;
+
+pub const LIMIT_RANGES: &str = "limitranges";
+pub const QUOTAS: &str = "resourcequotas";
+const CLAIMS: &str = "persistentvolumeclaims";
+
+/// Removes from a plan the creations of pods and claims that the limits of their namespace forbid. Returns the first refusal.
+pub fn remove_excess_creations(state: &Snapshot, writes: &mut Vec<Write>, now_ms: u64) -> Option<ApiError> {
+    let mut draft = Draft::new(state, 0, state.revision() + 1, now_ms);
+    let mut first = None;
+    if draft.has_limits {
+        writes.retain(|write| {
+            let is_optional = matches!(
+                (&write.operation, &*write.key.resource),
+                (Operation::Create(_), "pods" | CLAIMS)
+            );
+            // A refused creation leaves the draft as it was.
+            match draft.write(write.clone()) {
+                Err(error) if is_optional && error.reason == Reason::Forbidden => {
+                    first.get_or_insert(error);
+                    false
+                }
+                _ => true,
+            }
+        });
+    }
+    first
+}
+
+impl Draft<'_> {
+    /// Applies the LimitRanges to an object that is about to be stored, and charges it to the quotas.
+    ///
+    /// # Errors
+    /// `Forbidden`, with the limit that it exceeds. The draft is unchanged then.
+    pub(super) fn enforce_limits(&mut self, key: &Key, object: &mut Object) -> Result<(), ApiError> {
+        self.has_limits |= matches!(&*key.resource, QUOTAS | LIMIT_RANGES);
+        if !self.has_limits {
+            return Ok(());
+        }
+        if &*key.resource == QUOTAS {
+            self.recount(key, object);
+        }
+        let before = self.now(key);
+        if before.is_some_and(|before| counts_the_same(before, object)) {
+            return Ok(());
+        }
+        let forbidden = |why: String| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
+        if matches!(&*key.resource, "pods" | CLAIMS) {
+            let ranges = self.others(LIMIT_RANGES, key);
+            limit_range::enforce(&ranges, before, object).map_err(forbidden)?;
+        }
+        self.charge(key, Some(object)).map_err(forbidden)
+    }
+
+    /// Subtracts an object that is about to be removed from the quotas.
+    pub(super) fn release_quotas(&mut self, key: &Key) {
+        if self.has_limits {
+            // Only a rise can be refused.
+            let _ = self.charge(key, None);
+        }
+    }
+
+    /// Adds the change of an object to all quotas of its namespace, or to none.
+    fn charge(&mut self, key: &Key, after: Option<&Object>) -> Result<(), String> {
+        let mut changed = Vec::new();
+        for stored in self.others(QUOTAS, key) {
+            let mut quota = Quota::of(stored);
+            if quota.charge(&key.resource, self.now(key), after)? {
+                changed.push(stored.clone().with_field("status", &quota.status()));
+            }
+        }
+        for quota in changed {
+            let key = Key::new(QUOTAS, &key.namespace, &quota.metadata.name);
+            self.set(&key, Some(quota));
+        }
+        Ok(())
+    }
+
+    /// Sets the status of a quota from the objects of its namespace, whatever status its writer gave it.
+    fn recount(&self, key: &Key, object: &mut Object) {
+        let mut quota = Quota::of(object);
+        quota.recount(|resource| {
+            let mut objects = self.others(resource, key);
+            objects.extend((resource == QUOTAS).then_some(&*object));
+            objects
+        });
+        object.set_field("status", &quota.status());
+    }
+
+    /// Returns the other objects of a resource in the namespace of a key, including this plan's earlier writes.
+    fn others(&self, resource: &str, key: &Key) -> Vec<&Object> {
+        let first = Key::new(resource, &key.namespace, "");
+        let is_within = |other: &&Key| *other.resource == *resource && other.namespace == key.namespace;
+        let stored = self.state.objects.range(first.clone()..).map(|(key, _)| key);
+        let written = self.changes.range(first..).map(|(key, _)| key);
+        let mut keys: BTreeSet<&Key> = stored
+            .take_while(is_within)
+            .chain(written.take_while(is_within))
+            .collect();
+        keys.remove(key);
+        keys.into_iter().filter_map(|key| self.now(key)).collect()
+    }
+}
+
+/// Returns true if an update cannot matter to any limit, as most updates of a status.
+fn counts_the_same(before: &Object, after: &Object) -> bool {
+    let [old, new] = [before, after].map(|object| object.fields.get("spec").map(|spec| spec.get()));
+    old == new && (after.kind != "Pod" || is_finished(before) == is_finished(after))
+}

@@ -1,0 +1,59 @@
+//! Requests and limits in thousandths of their unit.
+use sampan_api::quantity;
+use serde_json::Value;
+
+/// Reads a quantity; `None` if there is none. One that is too large to be read exceeds every limit.
+pub fn millis(value: &Value) -> Option<i64> {
+    let read = match value {
+        Value::Null => return None,
+        Value::String(text) => quantity::millis(text),
+        other => quantity::millis(&other.to_string()),
+    };
+    Some(read.unwrap_or(i64::MAX).max(0))
+}
+
+/// Formats an amount as a quantity. It has a binary suffix if the quantity `like` has one.
+pub fn text(millis: i64, like: &Value) -> String {
+    const KIBI: i64 = 1024 * 1000;
+    let is_binary = millis % KIBI == 0 && like.as_str().is_some_and(|like| like.ends_with('i'));
+    let text = if is_binary {
+        format!("{}Ki", millis / KIBI)
+    } else {
+        format!("{millis}m")
+    };
+    quantity::canonical(&text).unwrap_or(text)
+}
+
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+pub fn entries(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    map.as_object().into_iter().flatten()
+}
+
+pub fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    items(&pod["containers"]).chain(items(&pod["initContainers"]))
+}
+
+/// Returns an entry of the `requests` or `limits` of a container, or of a claim's spec.
+pub fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
+    millis(&of["resources"][list][name])
+}
+
+/// Returns the highest sum over the containers of a pod's spec that run at the same time, plus its overhead.
+pub fn pod_amount(pod: &Value, list: &str, name: &str) -> i64 {
+    let of = |container: &Value| amount(container, list, name).unwrap_or(0);
+    let (mut sidecars, mut at_start) = (0_i64, 0_i64);
+    for container in items(&pod["initContainers"]) {
+        let with_sidecars = sidecars.saturating_add(of(container));
+        at_start = at_start.max(with_sidecars);
+        if container["restartPolicy"] == "Always" {
+            sidecars = with_sidecars;
+        }
+    }
+    let running = items(&pod["containers"]).map(of).fold(sidecars, i64::saturating_add);
+    running
+        .max(at_start)
+        .saturating_add(millis(&pod["overhead"][name]).unwrap_or(0))
+}

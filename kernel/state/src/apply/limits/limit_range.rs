@@ -1,0 +1,115 @@
+//! Applies LimitRanges: the defaults of new pods, and the bounds of containers, pods and claims.
+use super::amounts::{amount, containers, entries, items, millis, pod_amount, text};
+use crate::merge::merge_patch;
+use sampan_api::Object;
+use serde_json::{Value, json};
+
+/// Completes and checks a pod or claim. An existing one is checked only if its resources change.
+///
+/// # Errors
+/// The first bound that it breaks.
+pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object) -> Result<(), String> {
+    if ranges.is_empty() {
+        return Ok(());
+    }
+    let (mut spec, is_pod) = (object.field_value("spec"), object.kind == "Pod");
+    if before.is_some_and(|before| resources(&before.field_value("spec")).eq(resources(&spec))) {
+        return Ok(());
+    }
+    let ranges: Vec<_> = ranges
+        .iter()
+        .map(|range| (&range.metadata.name, range.field_value("spec")))
+        .collect();
+    let limits = || {
+        ranges
+            .iter()
+            .flat_map(|(name, range)| items(&range["limits"]).map(move |item| (name, item)))
+    };
+    if is_pod && before.is_none() {
+        for (name, item) in limits() {
+            add_defaults(&mut spec, item).map_err(|why| format!("{why} (LimitRange {name})"))?;
+        }
+        object.set_field("spec", &spec);
+    }
+    for (name, item) in limits() {
+        let checked = match item["type"].as_str() {
+            Some("Container") => {
+                containers(&spec).try_for_each(|one| check(item, |list, name| amount(one, list, name)))
+            }
+            Some("Pod") if is_pod => check(item, |list, name| {
+                Some(pod_amount(&spec, list, name)).filter(|sum| *sum > 0)
+            }),
+            Some("PersistentVolumeClaim") if !is_pod => check(item, |list, name| amount(&spec, list, name)),
+            _ => Ok(()),
+        };
+        checked.map_err(|why| format!("{why} (LimitRange {name})"))?;
+    }
+    Ok(())
+}
+
+fn resources(spec: &Value) -> impl Iterator<Item = &Value> {
+    containers(spec).chain([spec]).map(|part| &part["resources"])
+}
+
+fn add_defaults(pod: &mut Value, item: &Value) -> Result<(), String> {
+    for field in ["containers", "initContainers"] {
+        for container in pod.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten() {
+            for (list, defaults) in [("requests", "defaultRequest"), ("limits", "default")] {
+                for (name, default) in entries(&item[defaults]) {
+                    if amount(container, list, name).is_some() {
+                        continue;
+                    }
+                    if amount(container, "requests", name) > millis(default) {
+                        let container = &container["name"];
+                        return Err(format!(
+                            "container {container} requests more {name} than the default limit {default}: set a limit"
+                        ));
+                    }
+                    merge_patch(container, &json!({"resources": {list: {name: default}}}));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the bounds of an item. `amount` returns an entry of the `requests` or `limits`.
+fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(), String> {
+    let of = item["type"].as_str().unwrap_or_default();
+    let upper = if of == "PersistentVolumeClaim" {
+        "request"
+    } else {
+        "limit"
+    };
+    for (field, word, side) in [
+        ("min", "minimum", "request"),
+        ("max", "maximum", upper),
+        ("max", "maximum", "request"),
+    ] {
+        for (name, quantity) in entries(&item[field]) {
+            let bound = millis(quantity).unwrap_or(0);
+            let allowed = if field == "min" { bound..=i64::MAX } else { 0..=bound };
+            let found = match amount(&format!("{side}s"), name) {
+                Some(found) if allowed.contains(&found) => continue,
+                Some(found) => text(found, quantity),
+                None if field == "max" && side != upper => continue,
+                None => "not specified".to_owned(),
+            };
+            return Err(format!(
+                "{word} {name} usage per {of} is {}, but {side} is {found}",
+                text(bound, quantity)
+            ));
+        }
+    }
+    for (name, quantity) in entries(&item["maxLimitRequestRatio"]) {
+        let [request, limit] = ["requests", "limits"].map(|list| amount(list, name).unwrap_or(0));
+        let ratio = millis(quantity).unwrap_or(0);
+        if limit == 0 || i128::from(limit) * 1000 > i128::from(request) * i128::from(ratio) {
+            let [ratio, limit, request] = [ratio, limit, request].map(|millis| text(millis, quantity));
+            return Err(format!(
+                "{name} max limit to request ratio per {of} is {ratio}, but limit is {limit} and request is {request}"
+            ));
+        }
+    }
+    Ok(())
+}
