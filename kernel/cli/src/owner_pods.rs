@@ -1,4 +1,4 @@
-//! Pods and ports of deployments, replica sets, jobs and Services.
+//! Pods and ports of workloads and Services.
 use crate::{
     doc::{Doc, list},
     print::columns,
@@ -15,14 +15,14 @@ use serde_json::Value;
 /// If the kind has no pods, or the object has none now.
 pub async fn pods_of(owner: &Doc, session: &Session) -> Result<Vec<Doc>> {
     let mut labels = match owner.kind.kind {
-        "Deployment" | "ReplicaSet" => columns::selector(owner.at("/spec/selector")),
+        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => columns::selector(owner.at("/spec/selector")),
         "Job" => match columns::selector(owner.at("/spec/selector")) {
             none if none == "<none>" => columns::joined(owner.at("/spec/template/metadata/labels")),
             selector => selector,
         },
-        "Service" => columns::joined(owner.at("/spec/selector")),
+        "Service" | "ReplicationController" => columns::joined(owner.at("/spec/selector")),
         _ => bail!(
-            "cannot get the pods of {}: specify a pod, deployment, replicaset, job or service",
+            "cannot get the pods of {}: specify a pod, deployment, replicaset, statefulset, daemonset, job or service",
             owner.full_name()
         ),
     };

@@ -10,7 +10,17 @@ use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, kinds, rpc};
 use serde_json::{Map, Value};
 
 /// Kinds that `all` stands for.
-const ALL: [&str; 5] = ["pods", "services", "deployments", "replicasets", "jobs"];
+const ALL: [&str; 9] = [
+    "pods",
+    "replicationcontrollers",
+    "services",
+    "daemonsets",
+    "deployments",
+    "replicasets",
+    "statefulsets",
+    "cronjobs",
+    "jobs",
+];
 
 /// A kind, or one object of a kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -301,8 +311,14 @@ mod tests {
             ("po,deploy web", "pods/web deployments/web"),
             ("deploy/web po/a", "deployments/web pods/a"),
             ("deployments.apps/web", "deployments/web"),
-            ("all", "pods services deployments replicasets jobs"),
-            ("all,po,cm", "pods services deployments replicasets jobs configmaps"),
+            (
+                "all",
+                "pods replicationcontrollers services daemonsets deployments replicasets statefulsets cronjobs jobs",
+            ),
+            (
+                "all,po,cm",
+                "pods replicationcontrollers services daemonsets deployments replicasets statefulsets cronjobs jobs configmaps",
+            ),
         ] {
             assert_eq!(read(args).unwrap().join(" "), expected, "{args}");
         }

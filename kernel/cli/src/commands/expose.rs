@@ -96,9 +96,12 @@ async fn expose(doc: &Doc, flags: &ServiceFlags, says: &WriteArgs, session: &Ses
 
 /// Returns the manifest of the Service.
 fn service(exposed: &Doc, flags: &ServiceFlags) -> Result<Value> {
-    if !matches!(exposed.kind.kind, "Deployment" | "ReplicaSet" | "Pod" | "Service") {
+    if !matches!(
+        exposed.kind.kind,
+        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Pod" | "Service"
+    ) {
         bail!(
-            "cannot expose {}: only deployments, replica sets, pods and services can be exposed",
+            "cannot expose {}: only pods, services, and workloads other than jobs can be exposed",
             exposed.full_name()
         );
     }
@@ -147,7 +150,7 @@ fn selector(exposed: &Doc) -> Result<Map<String, Value>> {
     let name = exposed.full_name();
     let labels = match exposed.kind.kind {
         "Pod" => exposed.at("/metadata/labels"),
-        "Service" => exposed.at("/spec/selector"),
+        "Service" | "ReplicationController" => exposed.at("/spec/selector"),
         _ if !list(&exposed.value, "/spec/selector/matchExpressions").is_empty() => {
             bail!("{name} selects its pods with matchExpressions, which services do not have: specify --selector")
         }

@@ -36,9 +36,12 @@ pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
         .objects(session, &args.which.scope(false), args.all, &mut tally)
         .await?
     {
-        if !matches!(doc.kind.kind, "Deployment" | "ReplicaSet") {
+        if !matches!(
+            doc.kind.kind,
+            "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController"
+        ) {
             tally.fail(&anyhow!(
-                "cannot scale {}: only deployments and replica sets can be scaled",
+                "cannot scale {}: only deployments, replica sets, stateful sets and replication controllers can be scaled",
                 doc.full_name()
             ));
             continue;

@@ -1,6 +1,7 @@
 //! Descriptions of objects for `describe`, in kubectl's layout, with the events at the end.
 mod configuration;
 mod events;
+mod limits;
 mod network;
 mod node;
 mod page;
@@ -56,7 +57,7 @@ impl Related {
                 .any(|o| o["uid"] == doc.uid())
         };
         match doc.kind.kind {
-            "ReplicaSet" | "Job" => {
+            "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
                 related.pods = session.list(&all("pods", String::new())).await?.objects;
                 related.pods.retain(owned);
             }
@@ -108,7 +109,12 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
     match doc.kind.kind {
         "Pod" => pod::describe(doc, now, &mut page),
         "Deployment" => workload::deployment(doc, related, &mut page),
-        "ReplicaSet" => workload::replica_set(doc, related, &mut page),
+        "ReplicaSet" | "ReplicationController" => workload::replica_set(doc, related, &mut page),
+        "StatefulSet" => workload::stateful_set(doc, related, &mut page),
+        "DaemonSet" => workload::daemon_set(doc, related, &mut page),
+        "CronJob" => workload::cron_job(doc, &mut page),
+        "LimitRange" => limits::limit_range(doc, &mut page),
+        "ResourceQuota" => limits::quota(doc, &mut page),
         "Job" => workload::job(doc, related, &mut page),
         "Node" => node::describe(doc, related, now, &mut page),
         "Service" => network::service(doc, related, &mut page),

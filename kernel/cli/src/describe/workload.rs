@@ -1,10 +1,10 @@
-//! Descriptions of deployments, replica sets and jobs.
+//! Descriptions of workloads.
 use super::{Related, page::Page, pod::controlled_by, template};
 use crate::{
-    doc::{Doc, at, list, number, plain, text},
+    doc::{Doc, at, list, number, plain, text, texts},
     print::{
         age,
-        columns::{or_none, selector},
+        columns::{joined, or_else, or_none, selector},
     },
 };
 use serde_json::Value;
@@ -115,7 +115,12 @@ fn pods_status(pods: &[Doc]) -> String {
 
 pub fn replica_set(doc: &Doc, related: &Related, page: &mut Page) {
     heading(doc, page);
-    page.field(0, "Selector", selector(doc.at("/spec/selector")));
+    let format = if doc.kind.kind == "ReplicaSet" {
+        selector
+    } else {
+        joined
+    };
+    page.field(0, "Selector", format(doc.at("/spec/selector")));
     metadata(doc, page);
     controlled_by(doc, page);
     let wanted = doc.at("/spec/replicas").as_i64().unwrap_or(1);
@@ -176,4 +181,105 @@ pub fn job(doc: &Doc, related: &Related, page: &mut Page) {
     }
     template::describe(doc.at("/spec/template"), page);
     conditions(&doc.value, page);
+}
+
+fn update_strategy(doc: &Doc, page: &mut Page) {
+    page.field(0, "Update Strategy", doc.text("/spec/updateStrategy/type"));
+    for (name, field) in [
+        ("Partition", "partition"),
+        ("Max Unavailable", "maxUnavailable"),
+        ("Max Surge", "maxSurge"),
+    ] {
+        page.field_if(1, name, &plain(&doc.at("/spec/updateStrategy/rollingUpdate")[field]));
+    }
+}
+
+pub fn stateful_set(doc: &Doc, related: &Related, page: &mut Page) {
+    heading(doc, page);
+    page.field(
+        0,
+        "CreationTimestamp",
+        age::long(doc.text("/metadata/creationTimestamp")),
+    );
+    page.field(0, "Selector", selector(doc.at("/spec/selector")));
+    metadata(doc, page);
+    let [wanted, total] = ["/spec/replicas", "/status/replicas"].map(|pointer| number(&doc.value, pointer));
+    page.field(0, "Replicas", format_args!("{wanted} desired | {total} total"));
+    page.field_if(0, "Service Name", doc.text("/spec/serviceName"));
+    update_strategy(doc, page);
+    page.field(0, "Pods Status", pods_status(&related.pods));
+    template::describe(doc.at("/spec/template"), page);
+    let claims = list(&doc.value, "/spec/volumeClaimTemplates");
+    if claims.is_empty() {
+        return page.field(0, "Volume Claims", "<none>");
+    }
+    page.map(
+        0,
+        "Claim Retention",
+        doc.at("/spec/persistentVolumeClaimRetentionPolicy"),
+    );
+    page.head(0, "Volume Claims");
+    for claim in claims {
+        page.field(1, "Name", text(claim, "/metadata/name"));
+        page.field_if(1, "StorageClass", text(claim, "/spec/storageClassName"));
+        page.field(1, "Capacity", text(claim, "/spec/resources/requests/storage"));
+        page.field(
+            1,
+            "Access Modes",
+            format_args!("[{}]", texts(claim, "/spec/accessModes")),
+        );
+    }
+}
+
+pub fn daemon_set(doc: &Doc, related: &Related, page: &mut Page) {
+    heading(doc, page);
+    page.field(0, "Selector", selector(doc.at("/spec/selector")));
+    page.field(0, "Node-Selector", joined(doc.at("/spec/template/spec/nodeSelector")));
+    metadata(doc, page);
+    for (name, field) in [
+        ("Desired Number of Nodes Scheduled", "/desiredNumberScheduled"),
+        ("Current Number of Nodes Scheduled", "/currentNumberScheduled"),
+        (
+            "Number of Nodes Scheduled with Up-to-date Pods",
+            "/updatedNumberScheduled",
+        ),
+        ("Number of Nodes Scheduled with Available Pods", "/numberAvailable"),
+        ("Number of Nodes Misscheduled", "/numberMisscheduled"),
+    ] {
+        page.line(0, format_args!("{name}: {}", number(doc.at("/status"), field)));
+    }
+    update_strategy(doc, page);
+    page.field(0, "Pods Status", pods_status(&related.pods));
+    template::describe(doc.at("/spec/template"), page);
+}
+
+pub fn cron_job(doc: &Doc, page: &mut Page) {
+    heading(doc, page);
+    metadata(doc, page);
+    for (name, pointer) in [
+        ("Schedule", "/spec/schedule"),
+        ("Time Zone", "/spec/timeZone"),
+        ("Concurrency Policy", "/spec/concurrencyPolicy"),
+        ("Suspend", "/spec/suspend"),
+        ("Successful Job History Limit", "/spec/successfulJobsHistoryLimit"),
+        ("Failed Job History Limit", "/spec/failedJobsHistoryLimit"),
+        ("Starting Deadline Seconds", "/spec/startingDeadlineSeconds"),
+        ("Parallelism", "/spec/jobTemplate/spec/parallelism"),
+        ("Completions", "/spec/jobTemplate/spec/completions"),
+    ] {
+        page.field(0, name, or_else(&plain(doc.at(pointer)), "<unset>"));
+    }
+    template::describe(doc.at("/spec/jobTemplate/spec/template"), page);
+    for (name, pointer) in [
+        ("Last Schedule Time", "/status/lastScheduleTime"),
+        ("Last Successful Time", "/status/lastSuccessfulTime"),
+    ] {
+        page.field(
+            0,
+            name,
+            doc.at(pointer).as_str().map_or("<unset>".to_owned(), age::long),
+        );
+    }
+    let active = list(&doc.value, "/status/active").iter();
+    page.list(0, "Active Jobs", active.map(|job| text(job, "/name").to_owned()));
 }

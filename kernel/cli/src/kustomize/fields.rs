@@ -1,21 +1,24 @@
 //! Access to fields by paths that do not tell lists from objects, as in kustomize: `["spec", "containers", "image"]`.
 use serde_json::{Map, Value};
 
-/// Fields that hold a pod's template, by kind. Kinds that Sampan lacks are absent: their objects are refused later.
-const TEMPLATES: [&str; 3] = ["Deployment", "ReplicaSet", "Job"];
-
 /// Returns the path to the pod's spec in an object of a kind.
 pub fn pod_spec(kind: &str) -> Option<&'static [&'static str]> {
     match kind {
         "Pod" => Some(&["spec"]),
-        _ if has_template(kind) => Some(&["spec", "template", "spec"]),
+        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
+            Some(&["spec", "template", "spec"])
+        }
+        "CronJob" => Some(&["spec", "jobTemplate", "spec", "template", "spec"]),
         _ => None,
     }
 }
 
-/// Reports whether objects of the kind have a pod's template.
-pub fn has_template(kind: &str) -> bool {
-    TEMPLATES.contains(&kind)
+/// Returns the paths to the templates in an object of a kind: that of pods, and that of Jobs around it.
+pub fn templates(kind: &str) -> impl Iterator<Item = &'static [&'static str]> + use<> {
+    let path = pod_spec(kind).unwrap_or_default();
+    (1..path.len())
+        .filter(move |at| path[*at] == "spec")
+        .map(move |at| &path[..at])
 }
 
 /// Calls a function for each value at a path. Lists on the way are walked through, as is a list at its end.

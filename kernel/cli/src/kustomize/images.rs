@@ -80,7 +80,7 @@ fn split(reference: &str) -> (&str, &str, &str) {
     }
 }
 
-/// Sets the number of replicas of the named Deployments and ReplicaSets.
+/// Sets the number of replicas of the named workloads.
 ///
 /// # Errors
 /// If there is no object of that name.
@@ -89,7 +89,12 @@ pub fn set_replicas(replicas: &[Replica], source: &Manifest, resources: &mut Res
         let mut found = false;
         for resource in &mut resources.all {
             let is_named = resource.names().any(|(_, name)| name == replica.name);
-            if !is_named || !matches!(resource.kind(), "Deployment" | "ReplicaSet") {
+            if !is_named
+                || !matches!(
+                    resource.kind(),
+                    "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController"
+                )
+            {
                 continue;
             }
             found = true;
@@ -99,7 +104,7 @@ pub fn set_replicas(replicas: &[Replica], source: &Manifest, resources: &mut Res
         }
         if !found {
             let place = source.place(&format!("replicas[{index}]"));
-            bail!("{place}: no Deployment or ReplicaSet has the name \"{}\"", replica.name);
+            bail!("{place}: no workload with replicas has the name \"{}\"", replica.name);
         }
     }
     Ok(())

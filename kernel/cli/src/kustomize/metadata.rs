@@ -1,6 +1,6 @@
 //! Namespace, names, labels and annotations that a kustomization gives its objects.
 use super::{
-    fields::{each, ensure, has_template},
+    fields::{each, ensure, templates},
     kustomization::{Kustomization, Texts},
     resource::{Resource, Resources},
 };
@@ -108,8 +108,10 @@ fn add_labels(labels: &Texts, to_selectors: bool, to_templates: bool, resource: 
     let kind = resource.kind().to_owned();
     let value = &mut resource.manifest.value;
     let created = match kind.as_str() {
-        "Service" => ensure(value, &["spec", "selector"]),
-        "Deployment" | "ReplicaSet" => ensure(value, &["spec", "selector", "matchLabels"]),
+        "Service" | "ReplicationController" => ensure(value, &["spec", "selector"]),
+        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => {
+            ensure(value, &["spec", "selector", "matchLabels"])
+        }
         _ => None,
     };
     if let Some(selector) = created {
@@ -123,7 +125,7 @@ fn add_labels(labels: &Texts, to_selectors: bool, to_templates: bool, resource: 
     for (_, path) in EXISTING_SELECTORS.iter().filter(|(of, _)| *of == kind) {
         each(value, path, &mut add);
     }
-    if kind == "Deployment"
+    if matches!(kind.as_str(), "Deployment" | "StatefulSet")
         && let Some(pod) = value.pointer_mut("/spec/template/spec")
     {
         POD_SELECTORS.iter().for_each(|path| each(pod, path, &mut add));
@@ -135,16 +137,22 @@ fn add_texts(field: &str, texts: &Texts, to_templates: bool, resource: &mut Reso
     if texts.is_empty() {
         return;
     }
-    let has_template = has_template(resource.kind());
+    let templates = templates(resource.kind());
     let value = &mut resource.manifest.value;
     if let Some(map) = ensure(value, &["metadata", field]) {
         extend(map, texts);
     }
-    if to_templates
-        && has_template
-        && let Some(map) = ensure(value, &["spec", "template", "metadata", field])
-    {
-        extend(map, texts);
+    let mut add = |template: &mut Value| {
+        if let Some(map) = ensure(template, &["metadata", field]) {
+            extend(map, texts);
+        }
+    };
+    for path in templates.filter(|_| to_templates) {
+        ensure(value, path);
+        each(value, path, &mut add);
+    }
+    if to_templates && field == "labels" {
+        each(value, &["spec", "volumeClaimTemplates"], &mut add);
     }
 }
 

@@ -27,14 +27,18 @@ use std::path::Path;
 const MAX_KUSTOMIZATIONS: usize = 1_000;
 
 /// Kinds in the order in which they are applied. All others follow.
-const ORDER: [&str; 8] = [
+const ORDER: [&str; 12] = [
     "Namespace",
+    "ResourceQuota",
     "ServiceAccount",
     "ConfigMap",
     "Secret",
     "Service",
+    "LimitRange",
     "PriorityClass",
     "Deployment",
+    "StatefulSet",
+    "CronJob",
     "PodDisruptionBudget",
 ];
 

@@ -51,6 +51,14 @@ const OF_INGRESSES: &[Reference] = &[
     ("IngressClass", &["spec", "ingressClassName"]),
 ];
 
+const OF_STATEFUL_SETS: &[Reference] = &[
+    ("Service", &["spec", "serviceName"]),
+    (
+        "StorageClass",
+        &["spec", "volumeClaimTemplates", "spec", "storageClassName"],
+    ),
+];
+
 const OF_SERVICE_ACCOUNTS: &[Reference] = &[("Secret", &["imagePullSecrets", "name"])];
 
 /// An object that was renamed.
@@ -83,6 +91,11 @@ pub fn update(resources: &mut [Resource]) -> Result<()> {
         };
         for (kind, field) in references {
             update_field(resource, kind, &[prefix, *field].concat(), &index)?;
+        }
+        if resource.kind() == "StatefulSet" {
+            for (kind, field) in OF_STATEFUL_SETS {
+                update_field(resource, kind, field, &index)?;
+            }
         }
     }
     Ok(())

@@ -239,7 +239,7 @@ fn fields_that_cannot_be_honoured_are_refused_by_name() {
         ("resources: [none.yaml]\n", "1:13: cannot read none.yaml"),
         (
             "resources: [web.yaml]\nreplicas: [{name: x}]\n",
-            "no Deployment or ReplicaSet has the name \"x\"",
+            "no workload with replicas has the name \"x\"",
         ),
         (
             "resources: [web.yaml]\npatches: [{patch: '[]'}]\n",

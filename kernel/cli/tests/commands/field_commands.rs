@@ -157,5 +157,5 @@ fn objects_are_created_from_flags() {
     }
     assert_eq!(stage.ok("get svc web -o jsonpath={.spec.ports[0].nodePort}"), "30080");
     let refused = stage.refused("create job again --from=cronjob/nightly");
-    assert!(refused.contains("there are no cron jobs"), "{refused}");
+    assert!(refused.contains("not found"), "{refused}");
 }

@@ -24,3 +24,4 @@ mod test_server;
 mod toolchains;
 mod tools;
 mod volumes;
+mod workloads;

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// those, an `apply --prune --all` for one team would delete the namespaces of all others, and everything in them.
 ///
 /// Source: `pkg/util/prune/prune.go` in kubernetes/kubectl.
-const DEFAULT_RESOURCES: [&str; 8] = [
+const DEFAULT_RESOURCES: [&str; 12] = [
     "configmaps",
     "pods",
     "secrets",
@@ -22,6 +22,10 @@ const DEFAULT_RESOURCES: [&str; 8] = [
     "ingresses.networking.k8s.io",
     "deployments.apps",
     "replicasets.apps",
+    "replicationcontrollers",
+    "statefulsets.apps",
+    "daemonsets.apps",
+    "cronjobs.batch",
 ];
 
 /// The objects that are candidates for pruning.
@@ -136,7 +140,7 @@ mod tests {
         assert_eq!(parse("apps/v1/Deployment").unwrap().plural, "deployments");
         let error = |entry: &str| parse(entry).unwrap_err().to_string();
         assert!(error("ConfigMap").contains("expected GROUP/VERSION/KIND"));
-        assert!(error("apps/v1/StatefulSet").starts_with("--prune-allowlist: StatefulSet is not supported"));
+        assert!(error("core/v1/PodTemplate").starts_with("--prune-allowlist: PodTemplate is not supported"));
     }
 
     #[test]

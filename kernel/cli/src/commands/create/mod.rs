@@ -2,7 +2,9 @@
 mod data;
 mod env_file;
 mod ingress;
+mod jobs;
 mod name_hash;
+mod quota;
 mod registry;
 mod scheduling;
 mod service;
@@ -22,6 +24,8 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use data::{DataArgs, SecretArgs};
 use ingress::IngressArgs;
+use jobs::{CronJobArgs, JobArgs};
+use quota::QuotaArgs;
 use sampan_api::rpc::write_response::Outcome;
 use scheduling::{DisruptionBudgetArgs, PriorityClassArgs};
 use serde_json::{Value, json};
@@ -68,6 +72,12 @@ enum What {
     Secret(SecretArgs),
     /// Create a job with the specified name
     Job(JobArgs),
+    /// Create a cron job with the specified name
+    #[command(visible_alias = "cj")]
+    Cronjob(CronJobArgs),
+    /// Create a quota with the specified name
+    #[command(visible_alias = "resourcequota")]
+    Quota(QuotaArgs),
     /// Create a service using a specified subcommand
     #[command(visible_alias = "svc")]
     Service(ServiceArgs),
@@ -124,24 +134,6 @@ struct ServiceAccountArgs {
     says: WriteArgs,
 }
 
-#[derive(Debug, Args)]
-#[command(after_help = "Example:\n  sampan create job once --image=primes:1 -- 1000000")]
-struct JobArgs {
-    /// Name of the job
-    name: String,
-    /// Image to run
-    #[arg(long, required_unless_present = "from")]
-    image: Option<String>,
-    /// Always refused, since there are no cron jobs
-    #[arg(long, value_name = "cronjob/NAME", conflicts_with_all = ["image", "command"])]
-    from: Option<String>,
-    /// Command to run in place of the image's
-    #[arg(last = true)]
-    command: Vec<String>,
-    #[command(flatten)]
-    says: WriteArgs,
-}
-
 pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
     let Some(what) = args.what else {
         if args.files.filename.is_empty() {
@@ -152,7 +144,15 @@ pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
     if args.files.recursive || !args.files.filename.is_empty() {
         bail!("cannot specify both -f and the kind of the object");
     }
-    let (value, says) = what.manifest()?;
+    let (value, says) = match what {
+        What::Job(JobArgs {
+            name,
+            from: Some(from),
+            says,
+            ..
+        }) => (jobs::from_cron_job(&name, &from, &global.session()?).await?, says),
+        what => what.manifest()?,
+    };
     // As in kubectl, flags may also stand before the kind.
     let says = says.or(&args.says);
     if says.on_client() {
@@ -172,7 +172,9 @@ impl What {
             What::Deployment(args) => (deployment(&args)?, args.says),
             What::Configmap(args) => (data::config_map(&args)?, args.says),
             What::Secret(args) => data::secret(args)?,
-            What::Job(args) => (job(&args)?, args.says),
+            What::Job(args) => (jobs::job(&args), args.says),
+            What::Cronjob(args) => (jobs::cron_job(&args), args.says),
+            What::Quota(args) => (quota::quota(&args)?, args.says),
             What::Service(args) => service::service(args)?,
             What::Ingress(args) => (ingress::ingress(&args)?, args.says),
             What::Serviceaccount(args) => (service_account(&args), args.says),
@@ -265,20 +267,6 @@ fn service_account(args: &ServiceAccountArgs) -> Value {
     json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": args.name}})
 }
 
-fn job(args: &JobArgs) -> Result<Value> {
-    if let Some(from) = &args.from {
-        bail!("cannot create a job from {from}: there are no cron jobs; specify --image");
-    }
-    let mut container = json!({"name": args.name, "image": args.image});
-    if !args.command.is_empty() {
-        container["command"] = json!(args.command);
-    }
-    Ok(
-        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": args.name},
-        "spec": {"template": {"spec": {"containers": [container], "restartPolicy": "Never"}}}}),
-    )
-}
-
 /// Derives a container's name from the last part of the image's name.
 fn container_name(image: &str) -> String {
     let last = image.rsplit('/').next().unwrap_or(image);
@@ -330,17 +318,6 @@ mod tests {
         let value = deployment(&args).unwrap();
         assert_eq!(value["spec"]["template"]["spec"]["containers"][0]["name"], "web-server");
         assert!(sampan_api::validate::manifest(value.to_string().as_bytes()).is_ok());
-        let args = |from: Option<&str>| JobArgs {
-            name: "j".into(),
-            image: Some("x".into()),
-            from: from.map(str::to_owned),
-            command: vec!["a".into()],
-            says: WriteArgs::default(),
-        };
-        let value = job(&args(None)).unwrap();
-        assert!(sampan_api::validate::manifest(value.to_string().as_bytes()).is_ok());
-        let error = job(&args(Some("cronjob/nightly"))).unwrap_err().to_string();
-        assert!(error.contains("no cron jobs"), "{error}");
         let args = ServiceAccountArgs {
             name: "builder".into(),
             says: WriteArgs::default(),

@@ -1,4 +1,5 @@
-//! `rollout history` and `rollout undo`. Each replica set of a deployment has the pod template of one revision.
+//! `rollout history` and `rollout undo`. Each replica set of a deployment has the pod template of one revision, as has
+//! each ControllerRevision of a stateful set or daemon set.
 use super::{WriteArgs, is_paused};
 use crate::{
     describe,
@@ -14,18 +15,23 @@ const REVISION: &str = "deployment.kubernetes.io/revision";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
-/// Returns the revision of a deployment or replica set, or 0.
+/// Returns the revision of a deployment, replica set or ControllerRevision, or 0.
 pub fn revision(object: &Value) -> i64 {
     object["metadata"]["annotations"][REVISION]
         .as_str()
         .and_then(|text| text.parse().ok())
+        .or(object["revision"].as_i64())
         .unwrap_or(0)
 }
 
-/// Returns the replica sets of a deployment, oldest revision first.
+/// Returns the revisions of an object, oldest first, each with its `spec.template`.
 async fn past(doc: &Doc, session: &Session) -> Result<Vec<Doc>> {
+    let resource = match doc.kind.kind {
+        "Deployment" => "replicasets.apps",
+        _ => "controllerrevisions.apps",
+    };
     let selection = rpc::Selection {
-        resource: "replicasets.apps".to_owned(),
+        resource: resource.to_owned(),
         namespace: doc.namespace().to_owned(),
         ..rpc::Selection::default()
     };
@@ -41,6 +47,12 @@ async fn past(doc: &Doc, session: &Session) -> Result<Vec<Doc>> {
         .into_iter()
         .filter(owned)
         .collect();
+    for set in &mut sets {
+        if let Some(mut template) = set.at("/data/spec/template").as_object().cloned() {
+            template.remove("$patch");
+            set.value["spec"] = json!({"template": template});
+        }
+    }
     sets.sort_by_key(|set| revision(&set.value));
     Ok(sets)
 }
@@ -72,7 +84,7 @@ fn table(sets: &[Doc]) -> String {
     table.to_text(true)
 }
 
-/// Rolls the deployment back to the pod template of a previous revision.
+/// Rolls an object back to the pod template of a previous revision.
 pub async fn undo(doc: &Doc, wanted: i64, says: &WriteArgs, session: &Session) -> Result<()> {
     if is_paused(doc) {
         bail!(

@@ -1,5 +1,6 @@
-//! `rollout`: manages the rollout of deployments.
+//! `rollout`: manages the rollout of deployments, stateful sets and daemon sets.
 mod history;
+mod set_status;
 mod status;
 
 pub use status::verdict;
@@ -65,7 +66,7 @@ enum Verb {
         #[command(flatten)]
         says: WriteArgs,
     },
-    /// Restart a deployment: replace its pods one after the other
+    /// Restart a workload: replace its pods one after the other
     #[command(after_help = "Example:\n  sampan rollout restart deploy/web")]
     Restart {
         #[command(flatten)]
@@ -100,12 +101,12 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
             timeout,
             revision,
         } => {
-            for doc in deployments(&which, session, &mut tally).await? {
+            for doc in workloads(&which, session, &mut tally).await? {
                 tally.note(status::follow(&doc, watch, timeout, revision, session).await);
             }
         }
         Verb::History { which, revision } => {
-            for doc in deployments(&which, session, &mut tally).await? {
+            for doc in workloads(&which, session, &mut tally).await? {
                 tally.note(history::show(&doc, revision, session).await);
             }
         }
@@ -114,22 +115,22 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
             to_revision,
             says,
         } => {
-            for doc in deployments(&which, session, &mut tally).await? {
+            for doc in workloads(&which, session, &mut tally).await? {
                 tally.note(history::undo(&doc, to_revision, &says, session).await);
             }
         }
         Verb::Restart { which, says } => {
-            for doc in deployments(&which, session, &mut tally).await? {
+            for doc in workloads(&which, session, &mut tally).await? {
                 tally.note(restart(&doc, &says, session).await);
             }
         }
         Verb::Pause { which, says } => {
-            for doc in deployments(&which, session, &mut tally).await? {
+            for doc in workloads(&which, session, &mut tally).await? {
                 tally.note(pause(&doc, true, &says, session).await);
             }
         }
         Verb::Resume { which, says } => {
-            for doc in deployments(&which, session, &mut tally).await? {
+            for doc in workloads(&which, session, &mut tally).await? {
                 tally.note(pause(&doc, false, &says, session).await);
             }
         }
@@ -137,11 +138,17 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
     tally.finish()
 }
 
-/// Returns the named or selected deployments. Other kinds have no rollouts.
-async fn deployments(which: &TargetArgs, session: &Session, tally: &mut ErrorTracker) -> Result<Vec<Doc>> {
+/// Returns the named or selected objects, which must be of kinds with rollouts.
+async fn workloads(which: &TargetArgs, session: &Session, tally: &mut ErrorTracker) -> Result<Vec<Doc>> {
     let docs = which.objects(session, &which.scope(false), true, tally).await?;
-    if let Some(other) = docs.iter().find(|doc| doc.kind.kind != "Deployment") {
-        bail!("{} does not support rollouts: only deployments do", other.full_name());
+    if let Some(other) = docs
+        .iter()
+        .find(|doc| !matches!(doc.kind.kind, "Deployment" | "StatefulSet" | "DaemonSet"))
+    {
+        bail!(
+            "{} does not support rollouts: only deployments, stateful sets and daemon sets do",
+            other.full_name()
+        );
     }
     Ok(docs)
 }
@@ -164,6 +171,12 @@ async fn restart(doc: &Doc, says: &WriteArgs, session: &Session) -> Result<()> {
 }
 
 async fn pause(doc: &Doc, paused: bool, says: &WriteArgs, session: &Session) -> Result<()> {
+    if doc.kind.kind != "Deployment" {
+        bail!(
+            "{} cannot be paused or resumed: set its updateStrategy to OnDelete or RollingUpdate",
+            doc.full_name()
+        );
+    }
     if is_paused(doc) == paused {
         let word = if paused { "already paused" } else { "not paused" };
         return Err(anyhow!("deployments.apps \"{}\" is {word}", doc.name()));

@@ -46,11 +46,18 @@ pub fn verdict(deployment: &Value) -> Result<(String, bool)> {
     Ok((format!("deployment \"{name}\" successfully rolled out"), true))
 }
 
+fn verdict_of(doc: &Doc) -> Result<(String, bool)> {
+    match doc.kind.kind {
+        "Deployment" => verdict(&doc.value),
+        _ => super::set_status::verdict(doc),
+    }
+}
+
 /// Prints the status of a rollout, until it is complete.
 pub async fn follow(doc: &Doc, watch: bool, timeout: Duration, revision: i64, session: &Session) -> Result<()> {
     if !watch {
         check_revision(doc, revision)?;
-        println!("{}", verdict(&doc.value)?.0);
+        println!("{}", verdict_of(doc)?.0);
         return Ok(());
     }
     let following = follow_to_end(doc, revision, session);
@@ -80,7 +87,7 @@ async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()
         match watcher.next().await? {
             WatchEvent::Added(seen) | WatchEvent::Modified(seen) => {
                 check_revision(&seen, revision)?;
-                let (message, done) = verdict(&seen.value)?;
+                let (message, done) = verdict_of(&seen)?;
                 if message != last {
                     spinner.suspend(|| println!("{message}"));
                     terminal::flush();
@@ -99,6 +106,12 @@ async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()
 }
 
 fn check_revision(doc: &Doc, wanted: i64) -> Result<()> {
+    if wanted > 0 && doc.kind.kind != "Deployment" {
+        bail!(
+            "--revision is only for deployments: leave it out for {}",
+            doc.full_name()
+        );
+    }
     let newest = super::history::revision(&doc.value);
     if wanted > 0 && newest != wanted {
         bail!("desired revision ({wanted}) is different from the newest revision ({newest})");

@@ -97,7 +97,7 @@ fn path(doc: &Doc) -> Result<&'static [&'static str]> {
         _ if has("/spec/template/spec") => Ok(&["spec", "template", "spec"]),
         _ if has("/spec/jobTemplate/spec/template/spec") => Ok(&["spec", "jobTemplate", "spec", "template", "spec"]),
         _ => bail!(
-            "{} creates no pods: specify a deployment, a replica set or a job",
+            "{} creates no pods: specify a workload, such as a deployment or a job",
             doc.full_name()
         ),
     }

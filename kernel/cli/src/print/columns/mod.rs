@@ -1,4 +1,5 @@
 //! Table columns of each kind, as in kubectl.
+mod limits;
 mod network;
 mod pod;
 pub mod scheduling;
@@ -165,6 +166,12 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "Pod" => PODS,
         "Deployment" => DEPLOYMENTS,
         "ReplicaSet" => REPLICA_SETS,
+        "ReplicationController" => workload::REPLICATION_CONTROLLERS,
+        "StatefulSet" => workload::STATEFUL_SETS,
+        "DaemonSet" => workload::DAEMON_SETS,
+        "ControllerRevision" => workload::REVISIONS,
+        "CronJob" => workload::CRON_JOBS,
+        "ResourceQuota" => limits::QUOTAS,
         "Job" => JOBS,
         "Node" => NODES,
         "Service" => network::SERVICES,

@@ -1,7 +1,86 @@
-//! Cells of deployments, replica sets and jobs.
-use super::{Moment, lasting};
+//! Columns and cells of workloads.
+use super::{AGE, Column, Moment, NAME, joined, lasting, or_none, plainly, selector, wide};
 use crate::doc::{at, is_true, list, number, text};
 use serde_json::Value;
+
+const CONTAINERS: Column = wide("CONTAINERS", |o, _| containers(o));
+const IMAGES: Column = wide("IMAGES", |o, _| images(o));
+
+pub static REPLICATION_CONTROLLERS: &[Column] = &[
+    NAME,
+    plainly("DESIRED", |o, _| wanted(o).to_string()),
+    plainly("CURRENT", |o, _| number(o, "/status/replicas").to_string()),
+    plainly("READY", |o, _| number(o, "/status/readyReplicas").to_string()),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    wide("SELECTOR", |o, _| joined(at(o, "/spec/selector"))),
+];
+
+pub static STATEFUL_SETS: &[Column] = &[
+    NAME,
+    plainly("READY", |o, _| {
+        format!("{}/{}", number(o, "/status/readyReplicas"), wanted(o))
+    }),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+];
+
+pub static DAEMON_SETS: &[Column] = &[
+    NAME,
+    plainly("DESIRED", |o, _| {
+        number(o, "/status/desiredNumberScheduled").to_string()
+    }),
+    plainly("CURRENT", |o, _| {
+        number(o, "/status/currentNumberScheduled").to_string()
+    }),
+    plainly("READY", |o, _| number(o, "/status/numberReady").to_string()),
+    plainly("UP-TO-DATE", |o, _| {
+        number(o, "/status/updatedNumberScheduled").to_string()
+    }),
+    plainly("AVAILABLE", |o, _| number(o, "/status/numberAvailable").to_string()),
+    plainly("NODE SELECTOR", |o, _| {
+        joined(at(o, "/spec/template/spec/nodeSelector"))
+    }),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    wide("SELECTOR", |o, _| selector(at(o, "/spec/selector"))),
+];
+
+pub static REVISIONS: &[Column] = &[
+    NAME,
+    plainly("CONTROLLER", |o, _| or_none(&controller(o).unwrap_or_default())),
+    plainly("REVISION", |o, _| number(o, "/revision").to_string()),
+    AGE,
+];
+
+pub static CRON_JOBS: &[Column] = &[
+    NAME,
+    plainly("SCHEDULE", |o, _| text(o, "/spec/schedule").to_owned()),
+    plainly("TIMEZONE", |o, _| or_none(text(o, "/spec/timeZone"))),
+    plainly("SUSPEND", |o, _| {
+        String::from(if o["spec"]["suspend"] == true { "True" } else { "False" })
+    }),
+    plainly("ACTIVE", |o, _| list(o, "/status/active").len().to_string()),
+    plainly("LAST SCHEDULE", |o, now| match text(o, "/status/lastScheduleTime") {
+        "" => or_none(""),
+        time => now.since(time),
+    }),
+    AGE,
+    wide("CONTAINERS", |o, _| containers(at(o, "/spec/jobTemplate"))),
+    wide("IMAGES", |o, _| images(at(o, "/spec/jobTemplate"))),
+];
+
+/// Returns the controlling owner: `statefulset.apps/db`.
+fn controller(object: &Value) -> Option<String> {
+    let owner = list(object, "/metadata/ownerReferences")
+        .iter()
+        .find(|owner| owner["controller"] == true)?;
+    let kind = sampan_api::kinds::of_name(text(owner, "/kind")).ok()?;
+    Some(format!("{}/{}", crate::doc::typed(kind), text(owner, "/name")))
+}
 
 /// Returns the desired replicas, by default 1.
 pub fn wanted(object: &Value) -> i64 {
