@@ -127,6 +127,15 @@ fn sub_path(place: &Path, sub: &str) -> io::Result<PathBuf> {
         at = match open() {
             Err(rustix::io::Errno::NOENT) => {
                 mkdirat(&at, part.as_os_str(), Mode::from_raw_mode(0o755))?;
+                // As in Kubernetes, a user who may write to the volume may write to a new subPath.
+                let created = openat2(
+                    &at,
+                    part.as_os_str(),
+                    OFlags::DIRECTORY | OFlags::CLOEXEC,
+                    Mode::empty(),
+                    flags,
+                )?;
+                rustix::fs::fchmod(created, Mode::from_raw_mode(rustix::fs::stat(place)?.st_mode))?;
                 open()?
             }
             found => found?,
