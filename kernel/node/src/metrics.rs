@@ -51,7 +51,7 @@ pub async fn serve(node: Arc<Node>, listener: TcpListener) {
 
 async fn answer(node: Arc<Node>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
     let (status, text) = match (request.method(), request.uri().path()) {
-        (&Method::GET, "/metrics") => (StatusCode::OK, text(&node).await),
+        (&Method::GET, "/metrics") => (StatusCode::OK, text(&node).await + &node.storage.metrics().await),
         (_, "/metrics") => (
             StatusCode::METHOD_NOT_ALLOWED,
             "method not allowed: use GET\n".to_owned(),

@@ -6,6 +6,7 @@ mod drivers;
 mod follow;
 mod image;
 mod ioctl;
+mod metrics;
 mod ownership;
 mod provision;
 mod publish;

@@ -66,7 +66,7 @@ impl Storage {
         let keys = [Key::new(storage::VOLUMES, "", &name), Key::new("nodes", "", &self.node)];
         let (volume, node) = futures::try_join!(self.plane.get(&keys[0]), self.plane.get(&keys[1]))?;
         let volume = volume.filter(|volume| volume.field_value("spec")["claimRef"]["uid"] == claim.metadata.uid);
-        let volume = volume.ok_or_else(|| StorageError::Unbound(claim.metadata.name))?;
+        let volume = volume.ok_or(StorageError::Unbound(claim.metadata.name))?;
         if !node.is_some_and(|node| Topology::of_volume(&volume).contains(&node)) {
             return Err(StorageError::Refused(format!(
                 "the volume {name} is on another node: leave the pod's nodeName out"
@@ -138,6 +138,8 @@ impl Storage {
             || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
         let record = ClaimedVolume {
             volume: name.clone(),
+            namespace: usage.claim.key.namespace.to_string(),
+            claim: usage.claim.key.name.to_string(),
             path,
             read_only,
         };

@@ -120,15 +120,11 @@ impl Store {
     }
 
     /// Returns the volumes that pods use, each with the pod's directory of volumes.
-    fn uses(&self) -> io::Result<Vec<(String, PathBuf)>> {
+    pub fn uses(&self) -> io::Result<Vec<(ClaimedVolume, PathBuf)>> {
         let mut uses = Vec::new();
         for pod in fs::read_dir(&self.pods)? {
             let dir = pod?.path().join("volumes");
-            uses.extend(
-                ClaimedVolume::all(&dir)
-                    .into_iter()
-                    .map(|record| (record.volume, dir.clone())),
-            );
+            uses.extend(ClaimedVolume::all(&dir).into_iter().map(|record| (record, dir.clone())));
         }
         Ok(uses)
     }
@@ -148,7 +144,7 @@ impl Store {
         let (uses, mut result) = (self.uses()?, Ok(()));
         for name in self.mounted(memory_too) {
             // The lock of a used volume may be held for a long copy.
-            if !uses.iter().any(|(used, _)| *used == name) {
+            if !uses.iter().any(|(used, _)| used.volume == name) {
                 result = result.and(self.lock(&name).and_then(|entry| entry.unmount_if_unused()));
             }
         }
@@ -178,7 +174,7 @@ impl Entry<'_> {
     pub fn users(&self) -> io::Result<Vec<PathBuf>> {
         let uses = self.store.uses()?.into_iter();
         Ok(uses
-            .filter(|(name, _)| *name == self.name)
+            .filter(|(used, _)| used.volume == self.name)
             .map(|(_, dir)| dir)
             .collect())
     }

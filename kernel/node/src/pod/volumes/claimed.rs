@@ -16,6 +16,8 @@ const EXTENSION: &str = "claim";
 pub struct ClaimedVolume {
     /// The name of the PersistentVolume.
     pub volume: String,
+    pub namespace: String,
+    pub claim: String,
     pub path: PathBuf,
     pub read_only: bool,
 }
