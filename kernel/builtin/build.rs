@@ -39,6 +39,7 @@ const PLUGINS: &[&str] = &[
     "node-lifecycle",
     "endpoints",
     "disruption",
+    "autoscaler",
     "load-balancer",
     "routes",
     "service",

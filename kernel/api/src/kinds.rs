@@ -62,6 +62,7 @@ static KINDS: &[KindInfo] = kinds! {
     "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true;
     "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false;
     "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
+    "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true;
     "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true;
     "coordination.k8s.io/v1" "Lease" "leases.coordination.k8s.io" "leases" "lease" [] true;
     "v1" "PersistentVolume" "persistentvolumes" "persistentvolumes" "persistentvolume" ["pv"] false;

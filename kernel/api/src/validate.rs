@@ -2,6 +2,7 @@
 use crate::{ApiError, Cause, KindInfo, Object, Reason, kinds, rpc::FieldValidation, schema};
 use serde_json::Value;
 
+pub mod autoscaling;
 mod config;
 mod containers;
 mod cron_jobs;
@@ -183,6 +184,7 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "PersistentVolumeClaim" => storage::claim("spec", spec, causes),
         "StorageClass" => storage::class(value, causes),
         "VolumeSnapshot" => storage::snapshot(spec, causes),
+        "HorizontalPodAutoscaler" => autoscaling::autoscaler(object, spec, causes),
         "PodGroup" => scheduling::pod_group(spec, causes),
         "PodDisruptionBudget" => scheduling::disruption_budget(spec, causes),
         _ => {}

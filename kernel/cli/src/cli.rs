@@ -91,6 +91,8 @@ pub enum Command {
     PortForward(commands::port_forward::PortForwardArgs),
     /// Set a new size for a deployment or replica set
     Scale(commands::scale::ScaleArgs),
+    /// Create an autoscaler that sets the size of a workload by its load
+    Autoscale(commands::autoscale::AutoscaleArgs),
     /// Manage the rollout of a deployment
     Rollout(commands::rollout::RolloutArgs),
     /// Wait for a specific condition on one or many resources
@@ -272,6 +274,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Net(args) => done(commands::net::run(args, &global.session()?).await),
         Command::PortForward(args) => done(commands::port_forward::run(args, &global.session()?).await),
         Command::Scale(args) => done(commands::scale::run(args, &global.session()?).await),
+        Command::Autoscale(args) => done(commands::autoscale::run(args, &global.session()?).await),
         Command::Rollout(args) => done(commands::rollout::run(args, &global.session()?).await),
         Command::Wait(args) => done(commands::wait::run(args, &global.session()?).await),
         Command::Events(args) => done(commands::events::run(args, &global.session()?).await),

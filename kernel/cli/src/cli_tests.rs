@@ -40,6 +40,7 @@ fn what_users_say_is_understood() {
         "sampan logs -f deploy/web --tail=-1 --since=5m -c main",
         "sampan logs web-0 --since-time=2026-03-01T12:00:00+01:00 --timestamps",
         "sampan scale deploy/web --replicas=3",
+        "sampan autoscale deployment web --min=2 --max=10 --cpu=60%",
         "sampan rollout undo deploy/web --to-revision=2",
         "sampan rollout status deploy web --watch=false",
         "sampan wait --for=condition=Available deploy/web --timeout=60s",

@@ -52,7 +52,7 @@ impl BuiltinPlugin {
             "ingress" => (World::Ingress, name, Mode::Active),
             "ipam" => (World::Ipam, plugin::IPAM, Mode::Active),
             "deployment" | "replicaset" | "job" | "garbage-collector" | "node-lifecycle" | "endpoints"
-            | "disruption" | "load-balancer" => (World::Controller, name, Mode::Active),
+            | "disruption" | "autoscaler" | "load-balancer" => (World::Controller, name, Mode::Active),
             "statefulset" | "daemonset" | "cronjob" | "replication-controller" => {
                 (World::Controller, name, Mode::Active)
             }

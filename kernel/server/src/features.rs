@@ -121,6 +121,8 @@ pub enum Feature {
     PodFinalizers,
     /// `metadata.managedFields`. A server of level 7 drops them, so its state would diverge.
     ManagedFields,
+    /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
+    Autoscaling,
     /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
     /// others refuse.
     Sidecars,
@@ -157,6 +159,7 @@ impl Feature {
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
+            Feature::Autoscaling => 8,
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,
             Feature::Defaults => 7,
             Feature::Workloads => sampan_state::CORDON_LEVEL,
@@ -222,6 +225,7 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         priority::CLASSES | "poddisruptionbudgets.policy" | "podgroups.scheduling.x-k8s.io" => {
             require(state, Feature::Scheduling)
         }
+        "horizontalpodautoscalers.autoscaling" => require(state, Feature::Autoscaling),
         _ => Ok(()),
     }
 }

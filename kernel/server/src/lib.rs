@@ -16,6 +16,7 @@ mod membership;
 pub mod metrics;
 pub mod peers;
 pub mod pki;
+mod pod_metrics;
 mod pod_references;
 pub mod policies;
 mod quorum;

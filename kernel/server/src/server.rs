@@ -16,6 +16,7 @@ use crate::{
     membership::{self, pod_range, removal},
     peers::{AddressBook, LocalMember, Peers, members},
     pki::{Authority, PkiError, private_dir, read_small, write_private},
+    pod_metrics,
     policies::{EventRecorder, Policies},
     ranges,
     replica::{OpenError, ReplicaConfig, ReplicaHandle, holds_state},
@@ -316,6 +317,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let mut tasks = vec![
         tokio::spawn(watching),
         tokio::spawn(telling),
+        tokio::spawn(pod_metrics::run(api.clone())),
         tokio::spawn(event_ttl::delete_expired_events(replica, config.event_ttl, closing)),
     ];
     let (_, replica, closing) = parts();

@@ -28,7 +28,6 @@ macro_rules! unsupported {
 
 static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "PodTemplate" [] "use a Deployment";
-    "HorizontalPodAutoscaler" ["hpa"] "set the number of replicas with `sampan scale`";
     "VolumeSnapshotClass" ["vsclass"] "leave it out, and volumeSnapshotClassName, too: the volume's driver takes the snapshot";
     "VolumeSnapshotContent" ["vsc"] "use a VolumeSnapshot, which holds its data itself";
     "VolumeAttachment" [] VOLUMES;

@@ -11,6 +11,7 @@ const TYPES: &[(&str, Rule)] = &[
     ("Container", pull_policy),
     ("DaemonSetUpdateStrategy", rolling_update),
     ("DeploymentStrategy", rolling_update),
+    ("HorizontalPodAutoscalerBehavior", scaling_rules),
     ("JobSpec", job),
     ("LimitRangeItem", container_limits),
     ("NetworkPolicySpec", policy_types),
@@ -131,6 +132,29 @@ fn container_limits(item: &mut Map<String, Value>) -> Defaults {
         if !amounts.is_empty() {
             item.remove(name);
             defaults.push((name, amounts.into()));
+        }
+    }
+    defaults
+}
+
+/// Both directions have the same type, but different defaults.
+fn scaling_rules(behavior: &mut Map<String, Value>) -> Defaults {
+    let policy = |unit: &str, value: u32| json!({"type": unit, "value": value, "periodSeconds": 15});
+    let up = json!({"stabilizationWindowSeconds": 0, "policies": [policy("Pods", 4), policy("Percent", 100)]});
+    let down = json!({"policies": [policy("Percent", 100)]});
+    let mut defaults = vec![("scaleUp", up), ("scaleDown", down)];
+    for (direction, rules) in &mut defaults {
+        let Some(given) = behavior.get(*direction).and_then(Value::as_object) else {
+            continue;
+        };
+        for (name, value) in given
+            .iter()
+            .filter(|(_, value)| !value.is_null() && **value != json!([]))
+        {
+            rules[name] = value.clone();
+        }
+        if rules.as_object() != Some(given) {
+            behavior.remove(*direction);
         }
     }
     defaults

@@ -2,6 +2,7 @@
 pub mod api_versions;
 pub mod apply;
 pub mod auth;
+pub mod autoscale;
 pub mod certificate;
 pub mod cluster_info;
 pub mod compile;

@@ -25,10 +25,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("apply view-last-applied", LAST_APPLIED),
     ("attach", "`sampan logs -f POD` follows the output of a container"),
     ("auth reconcile", ROLES),
-    (
-        "autoscale",
-        "there are no autoscalers; `sampan scale` sets the number of replicas",
-    ),
     ("certificate approve", SIGNING),
     ("certificate deny", SIGNING),
     ("cluster-info dump", "`sampan snapshot save FILE` saves all objects"),

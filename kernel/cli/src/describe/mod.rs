@@ -1,4 +1,5 @@
 //! Descriptions of objects for `describe`, in kubectl's layout, with the events at the end.
+mod autoscaling;
 mod configuration;
 mod events;
 mod limits;
@@ -124,6 +125,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "Secret" => configuration::secret(doc, &mut page),
         "Namespace" => configuration::namespace(doc, &mut page),
         "PriorityClass" => scheduling::priority_class(doc, &mut page),
+        "HorizontalPodAutoscaler" => autoscaling::describe(doc, &mut page),
         "PodDisruptionBudget" => scheduling::disruption_budget(doc, &mut page),
         "PersistentVolume" => storage::volume(doc, &mut page),
         "PersistentVolumeClaim" => storage::claim(doc, related, &mut page),

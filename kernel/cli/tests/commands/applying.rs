@@ -11,8 +11,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: counts}
 ---
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
+apiVersion: policy/v1beta1
+kind: PodSecurityPolicy
 metadata: {name: counts}
 ---
 apiVersion: v1
@@ -38,7 +38,7 @@ fn objects_of_unknown_kinds_do_not_hold_back_the_others() {
         "{applied:?}"
     );
     assert!(
-        lines[1].starts_with("error: STDIN:10:7: HorizontalPodAutoscaler is not supported: "),
+        lines[1].starts_with("error: STDIN:10:7: PodSecurityPolicy is not supported: "),
         "{applied:?}"
     );
     assert_eq!(

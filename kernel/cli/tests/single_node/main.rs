@@ -4,6 +4,7 @@
 
 mod addresses;
 mod applications;
+mod autoscaling;
 mod cluster;
 mod crashes;
 mod debian_images;

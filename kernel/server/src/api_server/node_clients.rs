@@ -112,7 +112,7 @@ fn address(node: &Object) -> Option<String> {
 
 impl Node {
     /// Converts a call's error; an unreachable node is reported as such.
-    pub(super) fn explain(&self, status: Status) -> ApiError {
+    pub(crate) fn explain(&self, status: Status) -> ApiError {
         // Errors of the agent have details; one without comes from the connection.
         if !status.details().is_empty() || !matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Unknown) {
             return status.into();
@@ -165,7 +165,7 @@ fn is_ready(node: &Object) -> bool {
 }
 
 impl ApiServer {
-    pub(super) fn node_named(&self, name: &str) -> Result<Node, ApiError> {
+    pub(crate) fn node_named(&self, name: &str) -> Result<Node, ApiError> {
         let key = Key::new("nodes", "", name);
         let object = self
             .replica

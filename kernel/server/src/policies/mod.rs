@@ -19,7 +19,10 @@ pub use events::EventRecorder;
 pub use registry::modes;
 pub use scheduling::Recorded;
 
-use crate::replica::{Batch, ReplicaHandle};
+use crate::{
+    pod_metrics::SampleStore,
+    replica::{Batch, ReplicaHandle},
+};
 use controllers::ControllerLoop;
 use policy_loop::{PolicyHandler, PolicyLoop};
 use queries::QueryRouter;
@@ -46,6 +49,8 @@ const RELOAD_DELAY: Duration = Duration::from_secs(10);
 
 /// The running policies of this replica.
 pub struct Policies {
+    /// The metrics that controllers can read.
+    pub(crate) samples: Arc<SampleStore>,
     registry: Arc<PluginRegistry>,
     queries: Arc<QueryRouter>,
     stop: CancellationToken,
@@ -70,7 +75,9 @@ impl Policies {
         let stop = CancellationToken::new();
         let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")));
         let queries = Arc::new(QueryRouter::default());
+        let samples = Arc::new(SampleStore::default());
         let mut supervisor = PluginSupervisor {
+            samples: samples.clone(),
             queries: queries.clone(),
             replica,
             leadership,
@@ -86,6 +93,7 @@ impl Policies {
         };
         let thread = spawn("plugins", move || supervisor.run());
         Policies {
+            samples,
             registry,
             queries,
             stop,
@@ -177,6 +185,7 @@ fn join(thread: JoinHandle<()>) {
 
 /// Keeps the plugin registry in line with the Plugin objects, and starts a loop for each slot.
 struct PluginSupervisor {
+    samples: Arc<SampleStore>,
     queries: Arc<QueryRouter>,
     replica: ReplicaHandle,
     leadership: watch::Receiver<Option<u64>>,
@@ -240,7 +249,7 @@ impl PluginSupervisor {
             }
             World::Controller => {
                 let events = self.events.of(&format!("{slot}-controller"));
-                let mut controller = ControllerLoop::new(slot, replica, registry, events);
+                let mut controller = ControllerLoop::new(slot, replica, registry, events, self.samples.clone());
                 spawn(slot, move || policy_loop.run(&mut controller))
             }
             World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage => None,

@@ -11,8 +11,9 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 3] = [
+const OURS: [&str; 4] = [
     "PersistentVolumeStatus.data",
+    "HorizontalPodAutoscalerStatus.history",
     "NodeDaemonEndpoints.overlayEndpoint",
     "NodeDaemonEndpoints.ports",
 ];
@@ -36,6 +37,7 @@ pub fn differences() -> Vec<String> {
         PriorityClass in scheduling, PodDisruptionBudget in policy,
     );
     compare!(PersistentVolume in core, PersistentVolumeClaim in core, StorageClass in storage);
+    compare::<k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler>("HorizontalPodAutoscaler", &found);
     found.into_inner().into_iter().collect()
 }
 

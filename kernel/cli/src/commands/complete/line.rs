@@ -5,9 +5,22 @@ use clap::{Arg, Command};
 const CLUSTER_FLAGS: [&str; 4] = ["namespace", "context", "server", "config"];
 
 /// Commands whose arguments are TYPE NAME or TYPE/NAME, and groups of such commands.
-const OF_OBJECTS: [&str; 14] = [
-    "get", "describe", "explain", "delete", "edit", "label", "annotate", "patch", "scale", "wait", "expose", "taint",
-    "rollout", "set",
+const OF_OBJECTS: [&str; 15] = [
+    "autoscale",
+    "get",
+    "describe",
+    "explain",
+    "delete",
+    "edit",
+    "label",
+    "annotate",
+    "patch",
+    "scale",
+    "wait",
+    "expose",
+    "taint",
+    "rollout",
+    "set",
 ];
 
 /// Commands whose arguments are the names of one kind.

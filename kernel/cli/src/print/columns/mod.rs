@@ -1,4 +1,5 @@
 //! Table columns of each kind, as in kubectl.
+pub mod autoscaling;
 mod limits;
 mod network;
 mod pod;
@@ -185,6 +186,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "PersistentVolumeClaim" => storage::CLAIMS,
         "StorageClass" => storage::CLASSES,
         "VolumeSnapshot" => storage::SNAPSHOTS,
+        "HorizontalPodAutoscaler" => autoscaling::AUTOSCALERS,
         "PodGroup" => scheduling::POD_GROUPS,
         "PodDisruptionBudget" => scheduling::DISRUPTION_BUDGETS,
         "ConfigMap" => CONFIG_MAPS,

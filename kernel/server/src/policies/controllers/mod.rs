@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     api_server::ApiServer,
+    pod_metrics::SampleStore,
     replica::{Batch, ReplicaHandle},
 };
 use sampan_api::{
@@ -56,6 +57,7 @@ pub struct ControllerLoop {
     events: EventRecorder,
     instances: SlotInstances<Instance>,
     indexes: Arc<SnapshotIndexes>,
+    samples: Arc<SampleStore>,
     queue: WorkQueue,
     /// True if the queue was filled with all keys and follows the changes from there.
     is_complete: bool,
@@ -158,7 +160,11 @@ impl PolicyHandler for ControllerLoop {
             None => self.queue.take(MAX_BATCH, Instant::now()),
         };
         let state = self.replica.snapshot();
-        let reader = Arc::new(RevisionReader::new(state.clone(), self.indexes.clone()));
+        let reader = Arc::new(RevisionReader::new(
+            state.clone(),
+            self.indexes.clone(),
+            self.samples.snapshot(),
+        ));
         let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
         for key in keys.by_ref() {
             if let Some(plan) = self.reconcile(&key, &reader, &state)
@@ -189,13 +195,20 @@ impl PolicyHandler for ControllerLoop {
 
 impl ControllerLoop {
     /// Creates the loop.
-    pub fn new(slot: &str, replica: ReplicaHandle, registry: Arc<PluginRegistry>, events: EventRecorder) -> Self {
+    pub fn new(
+        slot: &str,
+        replica: ReplicaHandle,
+        registry: Arc<PluginRegistry>,
+        events: EventRecorder,
+        samples: Arc<SampleStore>,
+    ) -> Self {
         ControllerLoop {
             slot: slot.to_owned(),
             replica,
             events,
             instances: SlotInstances::new(registry, World::Controller, slot),
             indexes: Arc::default(),
+            samples,
             queue: WorkQueue::default(),
             is_complete: false,
             adopted: None,

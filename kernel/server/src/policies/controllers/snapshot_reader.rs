@@ -3,6 +3,7 @@ use super::{
     discovery,
     snapshot_index::{SnapshotIndexes, node_of},
 };
+use crate::pod_metrics::Samples;
 use sampan_api::{Key, Object, Selection, kinds};
 use sampan_sandbox::controller::{Query, SnapshotReader};
 use sampan_state::Snapshot;
@@ -12,11 +13,16 @@ use std::sync::Arc;
 pub struct RevisionReader {
     snapshot: Snapshot,
     indexes: Arc<SnapshotIndexes>,
+    samples: Samples,
 }
 
 impl RevisionReader {
-    pub fn new(snapshot: Snapshot, indexes: Arc<SnapshotIndexes>) -> Self {
-        RevisionReader { snapshot, indexes }
+    pub fn new(snapshot: Snapshot, indexes: Arc<SnapshotIndexes>, samples: Samples) -> Self {
+        RevisionReader {
+            snapshot,
+            indexes,
+            samples,
+        }
     }
 
     pub fn contains(&self, key: &Key) -> bool {
@@ -88,7 +94,8 @@ impl SnapshotReader for RevisionReader {
     }
 
     fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        self.snapshot.get(key).or_else(|| discovery::document(key))
+        let not_stored = || discovery::document(key).or_else(|| self.samples.get(key).cloned());
+        self.snapshot.get(key).or_else(not_stored)
     }
 
     fn list(&self, query: &Query) -> Vec<(Key, Arc<Object>)> {
@@ -128,7 +135,7 @@ mod tests {
             let applied = store.apply(store.applied() + 1, command);
             applied.results[0].as_ref().unwrap();
         }
-        let reader = RevisionReader::new(store.snapshot(), Arc::default());
+        let reader = RevisionReader::new(store.snapshot(), Arc::default(), Samples::default());
         let zones = |zones: &[&str]| {
             let zones = zones.iter().map(|zone| (*zone).to_owned()).collect();
             ("zone".to_owned(), zones)

@@ -268,7 +268,7 @@ fn grants_that_were_taken_away_unnoticed_are_gone_after_a_resync() {
     let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.clone()));
     let term = *replica.leadership().borrow();
     registry.reconcile(term);
-    let mut controller = ControllerLoop::new(PLUGIN, replica.clone(), registry, events);
+    let mut controller = ControllerLoop::new(PLUGIN, replica.clone(), registry, events, Arc::default());
     controller.sync_plugins(term);
     for name in ["before", "after"] {
         bench.map(name, "spy");

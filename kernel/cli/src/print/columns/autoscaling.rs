@@ -1,0 +1,86 @@
+//! Columns of HorizontalPodAutoscalers.
+use super::{AGE, Column, NAME, or_none, plainly};
+use crate::doc::{at, list, number, plain, text};
+use sampan_api::validate::autoscaling::metric_source;
+use serde_json::Value;
+
+/// Number of metrics in a row.
+const MAX_SHOWN: usize = 2;
+
+pub static AUTOSCALERS: &[Column] = &[
+    NAME,
+    plainly("REFERENCE", |o, _| reference(at(o, "/spec/scaleTargetRef"))),
+    plainly("TARGETS", |o, _| targets(o)),
+    plainly("MINPODS", |o, _| number(o, "/spec/minReplicas").to_string()),
+    plainly("MAXPODS", |o, _| number(o, "/spec/maxReplicas").to_string()),
+    plainly("REPLICAS", |o, _| number(o, "/status/currentReplicas").to_string()),
+    AGE,
+];
+
+/// A metric of an autoscaler with its latest value.
+pub struct Metric<'a> {
+    pub kind: &'a str,
+    pub source: &'a Value,
+    pub current: &'a Value,
+}
+
+impl Metric<'_> {
+    /// Formats the current value and the target.
+    pub fn amounts(&self) -> [String; 2] {
+        let (field, unit) = match text(self.source, "/target/type") {
+            "Utilization" => ("averageUtilization", "%"),
+            "Value" => ("value", ""),
+            _ => ("averageValue", ""),
+        };
+        [self.current, &self.source["target"]].map(|of| match &of[field] {
+            Value::Null => "<unknown>".to_owned(),
+            amount => plain(amount) + unit,
+        })
+    }
+}
+
+pub fn metrics(autoscaler: &Value) -> impl Iterator<Item = Metric<'_>> {
+    list(autoscaler, "/spec/metrics")
+        .iter()
+        .enumerate()
+        .map(|(index, spec)| {
+            let (source, status) = (
+                metric_source(spec),
+                metric_source(&autoscaler["status"]["currentMetrics"][index]),
+            );
+            // After a change of the spec, the status has the former metrics until the next sample.
+            let is_same = ["name", "container", "metric"]
+                .iter()
+                .all(|field| source[field] == status[field]);
+            Metric {
+                kind: text(spec, "/type"),
+                source,
+                current: if is_same { &status["current"] } else { &Value::Null },
+            }
+        })
+}
+
+/// `Deployment/web`
+pub fn reference(reference: &Value) -> String {
+    format!("{}/{}", text(reference, "/kind"), text(reference, "/name"))
+}
+
+fn targets(autoscaler: &Value) -> String {
+    let cell = |metric: Metric<'_>| {
+        let amounts = metric.amounts().join("/");
+        match (metric.kind, text(metric.source, "/target/type")) {
+            ("Resource" | "ContainerResource", _) => format!("{}: {amounts}", text(metric.source, "/name")),
+            ("Object" | "External", "AverageValue") => format!("{amounts} (avg)"),
+            _ => amounts,
+        }
+    };
+    let shown = metrics(autoscaler)
+        .take(MAX_SHOWN)
+        .map(cell)
+        .collect::<Vec<_>>()
+        .join(", ");
+    match metrics(autoscaler).skip(MAX_SHOWN).count() {
+        0 => or_none(&shown),
+        more => format!("{shown} + {more} more..."),
+    }
+}

@@ -1,0 +1,131 @@
+//! The leader samples the metrics that HorizontalPodAutoscalers name, and controllers read the samples from their
+//! snapshot.
+//!
+//! Samples stay in the leader's memory: they are outdated within seconds, and a new leader takes its own. Without
+//! autoscalers, no timer runs and no node is called.
+mod exposition;
+mod sampler;
+mod scrape;
+mod store;
+mod usage;
+
+pub use store::{SampleStore, Samples};
+
+use crate::{api_server::ApiServer, replica::leads};
+use futures::{
+    StreamExt,
+    future::{AbortHandle, abortable},
+    stream::FuturesUnordered,
+};
+use sampan_api::{ApiError, Key, Object, Selection, validate::autoscaling::sample_seconds};
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use usage::UsageCache;
+
+const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
+
+/// Timeout for a node or a pod.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Delay before the autoscalers are listed again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// A value of a metric of one pod.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Reading {
+    Gauge(f64),
+    /// `at_ms` is by a monotonic clock, which is the same for all readings of the pod.
+    Counter {
+        total: f64,
+        at_ms: u64,
+    },
+}
+
+/// Why a pod has no value.
+#[derive(Clone, Debug, thiserror::Error)]
+enum ReadError {
+    #[error("{}", .0.message)]
+    Node(#[from] ApiError),
+    #[error("{0} did not answer within {seconds} s", seconds = TIMEOUT.as_secs())]
+    Timeout(String),
+    #[error("it has no running container \"{0}\"")]
+    NoContainer(String),
+    #[error("its node cannot measure containers, which needs root and cgroups")]
+    NoCgroup,
+    #[error("the port of its metrics is unknown: set its number in the annotation prometheus.io/port")]
+    NoPort,
+    #[error("only plain HTTP is supported: remove the annotation prometheus.io/scheme")]
+    Scheme,
+    #[error("the request for its metrics failed: {0}")]
+    Http(String),
+    #[error("its metrics are larger than {} MiB", exposition::MAX_BYTES >> 20)]
+    TooLarge,
+    #[error("a line of the metric is not in Prometheus' text format, or its value is not finite")]
+    Malformed,
+    #[error("it reports no series with this name and these labels")]
+    NoSeries,
+    #[error("it has started recently, and a rate needs two samples")]
+    NoRate,
+}
+
+/// Samples the metrics of all autoscalers while this member leads, until the server closes.
+pub async fn run(api: Arc<ApiServer>) {
+    let mut leadership = api.replica.leadership();
+    while let Some(Some(term)) = api.closing.run_until_cancelled(leads(&mut leadership)).await {
+        let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
+        tokio::select! {
+            () = api.closing.cancelled() => return,
+            () = lost => {}
+            () = follow(&api) => {}
+        }
+        api.policies.samples.clear();
+        api.closing.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
+    }
+}
+
+/// Runs one sampler for each autoscaler. Returns when changes were missed.
+async fn follow(api: &ApiServer) {
+    let state = api.replica.snapshot();
+    let Ok(mut changes) = api.replica.watch_only(state.revision(), vec![AUTOSCALERS.to_owned()]) else {
+        return;
+    };
+    let mut changed: Vec<Key> = state.list(&Selection::of(AUTOSCALERS)).map(|(key, _)| key).collect();
+    drop(state);
+    let usage = UsageCache::default();
+    // The samplers share this task, so that thousands of them take one thread at most.
+    let mut samplers = FuturesUnordered::new();
+    let mut running: HashMap<Key, (Arc<Object>, AbortHandle)> = HashMap::new();
+    loop {
+        for key in changed.drain(..) {
+            let autoscaler = api.replica.snapshot().get(&key);
+            if autoscaler.as_deref().map(version) == running.get(&key).map(|(known, _)| version(known)) {
+                continue;
+            }
+            if let Some((_, sampler)) = running.remove(&key) {
+                sampler.abort();
+                api.policies.samples.remove(&key);
+                usage.clear();
+            }
+            if let Some(autoscaler) = autoscaler {
+                let (sampler, handle) = abortable(sampler::run(api, &usage, key.clone(), autoscaler.clone()));
+                samplers.push(sampler);
+                running.insert(key, (autoscaler, handle));
+            }
+        }
+        tokio::select! {
+            batch = changes.next() => match batch {
+                Some(batch) => changed.extend(batch.events.iter().map(|event| event.key.clone())),
+                None => return,
+            },
+            Some(_) = samplers.next() => {}
+        }
+    }
+}
+
+/// Returns the parts of an autoscaler whose change needs a new sampler.
+fn version(autoscaler: &Object) -> (&str, i64, Option<u64>) {
+    (
+        &autoscaler.metadata.uid,
+        autoscaler.metadata.generation,
+        sample_seconds(autoscaler),
+    )
+}

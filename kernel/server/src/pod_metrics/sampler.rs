@@ -1,0 +1,214 @@
+//! Takes the samples of one autoscaler: finds the pods of each metric, reads them, and turns counters into rates.
+use super::{ReadError, Reading, exposition::SeriesSum, scrape::scrape, usage::UsageCache};
+use crate::api_server::ApiServer;
+use futures::future::join_all;
+use sampan_api::{
+    ApiError, Key, LabelSelector, Object, Selection, kinds,
+    validate::autoscaling::{metric_source, sample_seconds},
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::Semaphore;
+
+/// Selects the pods that report external metrics.
+const EXPORTERS: &str = "sampan.dev/external-metrics=true";
+
+/// Concurrent requests to pods for one autoscaler.
+const MAX_SCRAPES: usize = 32;
+
+/// Pods that have not been scraped after this time have no value in the sample.
+const SCRAPES_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Pods = Result<Vec<Arc<Object>>, ApiError>;
+
+/// The values of one metric in a sample.
+#[derive(Default, Serialize)]
+struct Measured {
+    /// Thousandths of the metric's unit, by the uids of pods.
+    pods: BTreeMap<String, i64>,
+    /// The cause of the first missing value.
+    problem: Option<String>,
+    /// The readings, for the rates of the next sample.
+    #[serde(skip)]
+    readings: HashMap<String, Reading>,
+}
+
+struct Sampler<'a> {
+    api: &'a ApiServer,
+    usage: &'a UsageCache,
+    namespace: &'a str,
+    scrapes: Semaphore,
+    started: Instant,
+}
+
+/// Publishes samples until the future is dropped.
+pub async fn run(api: &ApiServer, usage: &UsageCache, key: Key, autoscaler: Arc<Object>) {
+    let (spec, store) = (autoscaler.field_value("spec"), &api.policies.samples);
+    let (Some(seconds), Some(metrics)) = (sample_seconds(&autoscaler), spec["metrics"].as_array()) else {
+        return;
+    };
+    let sampler = Sampler {
+        api,
+        usage,
+        namespace: &key.namespace,
+        scrapes: Semaphore::new(MAX_SCRAPES),
+        started: Instant::now(),
+    };
+    let (mut since_ms, mut at_ms) = (None, api.replica.now_millis());
+    let mut measured: Vec<Measured> = metrics.iter().map(|_| Measured::default()).collect();
+    loop {
+        let pods = sampler.pods_of(&spec["scaleTargetRef"]);
+        let shared_with = store.select(
+            &key,
+            pods.iter().flatten().map(|pod| pod.metadata.name.clone()).collect(),
+        );
+        let each = metrics.iter().zip(measured);
+        measured = join_all(each.map(|(metric, before)| sampler.measure(metric, &pods, before, at_ms))).await;
+
+        // Samples are due at multiples of the interval, so that autoscalers share the calls of nodes. A rate over less
+        // than a third of the interval would be imprecise.
+        let (now_ms, interval_ms) = (api.replica.now_millis(), seconds * 1000);
+        let next_ms = (now_ms + interval_ms / 3).next_multiple_of(interval_ms);
+        // The first readings only start the rates.
+        if let Some(since_ms) = since_ms {
+            let sample = json!({"sinceMs": since_ms, "atMs": at_ms, "nextMs": next_ms, "sharedWith": shared_with,
+                "metrics": measured});
+            store.publish(&key, &autoscaler, &sample);
+        }
+        tokio::time::sleep(Duration::from_millis(next_ms - now_ms)).await;
+        (since_ms, at_ms) = (Some(at_ms), next_ms);
+    }
+}
+
+impl Sampler<'_> {
+    async fn measure(&self, metric: &Value, of_target: &Pods, before: Measured, at_ms: u64) -> Measured {
+        let (source, mut measured) = (metric_source(metric), Measured::default());
+        let is_external = metric["type"] == "External";
+        let pods = match metric["type"].as_str() {
+            Some("External") => LabelSelector::parse(EXPORTERS).map(|labels| self.selected(labels)),
+            Some("Object") => self.pods_of(&source["describedObject"]),
+            _ => of_target.clone(),
+        };
+        let mut pods = pods.unwrap_or_else(|error| {
+            measured.problem = Some(error.message);
+            Vec::new()
+        });
+        pods.retain(|pod| pod.metadata.deletion_timestamp.is_none() && pod.field_value("status")["phase"] == "Running");
+        let readings = join_all(pods.iter().map(|pod| self.read(source, pod, at_ms))).await;
+        for (pod, reading) in pods.iter().zip(readings) {
+            let uid = &pod.metadata.uid;
+            let value = reading.and_then(|reading| {
+                measured.readings.insert(uid.clone(), reading);
+                thousandths(reading, before.readings.get(uid)).ok_or(ReadError::NoRate)
+            });
+            match value {
+                Ok(value) => drop(measured.pods.insert(uid.clone(), value)),
+                // Each exporter has only some of the external metrics.
+                Err(ReadError::NoSeries) if is_external => {}
+                Err(error) => {
+                    measured
+                        .problem
+                        .get_or_insert_with(|| format!("pod {}: {error}", pod.metadata.name));
+                }
+            }
+        }
+        if is_external && measured.pods.is_empty() && measured.problem.is_none() {
+            measured.problem = Some(format!("no running pod with the label {EXPORTERS} reports it"));
+        }
+        measured
+    }
+
+    async fn read(&self, source: &Value, pod: &Object, at_ms: u64) -> Result<Reading, ReadError> {
+        if let Some(resource) = source["name"].as_str() {
+            return self
+                .usage
+                .read(self.api, pod, resource, source["container"].as_str(), at_ms)
+                .await;
+        }
+        let metric = &source["metric"];
+        let mut sum = SeriesSum::new(
+            metric["name"].as_str().unwrap_or_default(),
+            selector(metric["selector"].clone())?,
+        );
+        let permit = tokio::time::timeout(SCRAPES_TIMEOUT, self.scrapes.acquire()).await;
+        let _permit = permit.map_err(|_| ReadError::Timeout("the pods before it".to_owned()))?;
+        // Boxed, since most pods of a large target only wait for a permit.
+        Box::pin(scrape(self.api, pod, &mut sum)).await?;
+        sum.finish(self.started.elapsed().as_millis() as u64)
+    }
+
+    /// Returns the pod that a reference names, or the pods that its object selects.
+    fn pods_of(&self, reference: &Value) -> Pods {
+        let text = |field: &str| reference[field].as_str().unwrap_or_default();
+        let key = Key::new(kinds::of_name(text("kind"))?.resource, self.namespace, text("name"));
+        let object = self
+            .api
+            .replica
+            .snapshot()
+            .get(&key)
+            .ok_or_else(|| ApiError::not_found(&key))?;
+        let labels = match text("kind") {
+            "Pod" => return Ok(vec![object]),
+            "ReplicationController" => Some(selector(
+                json!({"matchLabels": object.field_value("spec")["selector"]}),
+            )?),
+            _ => LabelSelector::of(&object),
+        };
+        Ok(labels.map(|labels| self.selected(labels)).unwrap_or_default())
+    }
+
+    fn selected(&self, labels: LabelSelector) -> Vec<Arc<Object>> {
+        let selection = Selection {
+            namespace: self.namespace.to_owned(),
+            labels,
+            ..Selection::of("pods")
+        };
+        self.api
+            .replica
+            .snapshot()
+            .list(&selection)
+            .map(|(_, pod)| pod)
+            .collect()
+    }
+}
+
+fn selector(json: Value) -> Result<LabelSelector, ApiError> {
+    LabelSelector::from_json(&serde_json::from_value(json).unwrap_or_default())
+}
+
+/// Returns a gauge's value or a counter's increase per second; `None` for a counter that is new or was reset.
+fn thousandths(reading: Reading, before: Option<&Reading>) -> Option<i64> {
+    let value = match (reading, before) {
+        (Reading::Gauge(value), _) => value,
+        (
+            Reading::Counter { total, at_ms },
+            Some(&Reading::Counter {
+                total: earlier,
+                at_ms: since_ms,
+            }),
+        ) if total >= earlier && at_ms > since_ms => (total - earlier) * 1000.0 / (at_ms - since_ms) as f64,
+        _ => return None,
+    };
+    Some((value * 1000.0).round() as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_counter_has_a_rate_unless_it_or_its_clock_started_again() {
+        let counter = |total, at_ms| Reading::Counter { total, at_ms };
+        let before = counter(10.0, 5000);
+        assert_eq!(thousandths(counter(13.0, 20_000), Some(&before)), Some(200));
+        assert_eq!(thousandths(counter(13.0, 20_000), None), None);
+        assert_eq!(thousandths(counter(1.0, 20_000), Some(&before)), None);
+        assert_eq!(thousandths(counter(13.0, 5000), Some(&before)), None);
+        assert_eq!(thousandths(Reading::Gauge(1.5), None), Some(1500));
+    }
+}

@@ -1,0 +1,76 @@
+//! `status.history`: the earlier recommendations and changes that stabilization windows and scaling policies count.
+//!
+//! A recommendation is stored with the time at which another one replaced it, so a steady load causes no writes.
+use crate::{items, millis};
+use sampan_sdk::{Value, serde_json::json};
+
+/// A number of replicas and a time.
+type Entry = (i64, u64);
+
+pub struct History {
+    recommended: Option<i64>,
+    /// Earlier recommendations, each with the time at which it was last replaced.
+    replaced: Vec<Entry>,
+    /// Replicas that were added, or removed if negative; the oldest first.
+    changes: Vec<Entry>,
+    /// When the status was last written.
+    pub written_ms: u64,
+}
+
+impl History {
+    pub fn from_json(json: &Value) -> Self {
+        let entry = |entry: &Value| Some((entry["replicas"].as_i64()?, entry["atMs"].as_u64()?));
+        let entries = |field: &str| items(&json[field]).iter().filter_map(entry).collect();
+        History {
+            recommended: json["recommended"].as_i64(),
+            replaced: entries("replaced"),
+            changes: entries("changes"),
+            written_ms: millis(&json["writtenMs"]),
+        }
+    }
+
+    pub fn to_json(&self) -> Value {
+        let entry = |(replicas, at_ms): &Entry| json!({"replicas": replicas, "atMs": at_ms});
+        let entries = |list: &[Entry]| (!list.is_empty()).then(|| list.iter().map(entry).collect::<Value>());
+        json!({"recommended": self.recommended, "replaced": entries(&self.replaced), "changes": entries(&self.changes),
+            "writtenMs": self.written_ms})
+    }
+
+    /// Records a recommendation. Before the first one, the current replicas count as recommended.
+    pub fn record_recommendation(&mut self, replicas: i64, current: i64, at_ms: u64) {
+        let before = self.recommended.replace(replicas).unwrap_or(current);
+        if before != replicas {
+            self.replaced.retain(|(earlier, _)| *earlier != replicas);
+            self.replaced.push((before, at_ms));
+        }
+    }
+
+    pub fn record_change(&mut self, added: i64, at_ms: u64) {
+        self.changes.push((added, at_ms));
+    }
+
+    /// Returns the recommendations that were replaced after a time.
+    pub fn recommendations_after(&self, start_ms: u64) -> impl Iterator<Item = i64> {
+        after(&self.replaced, start_ms)
+    }
+
+    /// Returns the replicas that were added after a time, less those removed.
+    pub fn added_after(&self, start_ms: u64) -> i64 {
+        after(&self.changes, start_ms).sum()
+    }
+
+    pub fn last_change_ms(&self) -> u64 {
+        self.changes.last().map_or(0, |(_, at_ms)| *at_ms)
+    }
+
+    /// Removes the entries up to a time.
+    pub fn expire(&mut self, until_ms: u64) {
+        self.replaced.retain(|(_, at_ms)| *at_ms > until_ms);
+        self.changes.retain(|(_, at_ms)| *at_ms > until_ms);
+    }
+}
+
+fn after(entries: &[Entry], start_ms: u64) -> impl Iterator<Item = i64> {
+    let recent = entries.iter().filter(move |(_, at_ms)| *at_ms > start_ms);
+    recent.map(|(replicas, _)| *replicas)
+}

@@ -1,0 +1,228 @@
+//! The controller `autoscaler`: sets the replicas of the targets of HorizontalPodAutoscalers, by Kubernetes' rules.
+//!
+//! The leader measures the pods, and the snapshot has its latest sample. Earlier decisions are in the autoscaler's
+//! status. So the controller keeps nothing between calls, and another leader or plugin continues where it stopped.
+mod behavior;
+mod history;
+mod metric;
+mod pods;
+mod quantity;
+mod status;
+mod target;
+
+use behavior::Behavior;
+use metric::{Metric, Proposal};
+use sampan_sdk::{
+    Value,
+    controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
+    serde_json::json,
+};
+use status::{ABLE, ACTIVE, Status};
+use target::Target;
+
+const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
+
+/// Time that the leader usually needs for a sample.
+const SAMPLING_MS: u64 = 200;
+
+/// Delay before the next look for a sample that is missing or late.
+const RETRY_MS: u64 = 500;
+
+/// A sample whose successor is later than this is not used.
+const MAX_LATE_MS: u64 = 60_000;
+
+#[derive(Default)]
+pub struct Autoscaler;
+
+impl Controller for Autoscaler {
+    fn describe() -> Description {
+        let summary = "Sets the replicas of each HorizontalPodAutoscaler's target by the metrics of pods.";
+        description("autoscaler", env!("CARGO_PKG_VERSION"), summary)
+    }
+
+    fn watches() -> Vec<Watch> {
+        vec![Watch::For(AUTOSCALERS)]
+    }
+
+    fn access() -> Option<Access> {
+        use target::{CONTROLLERS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS};
+        Some(Access {
+            reads: &["pods", DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, CONTROLLERS],
+            writes: &[AUTOSCALERS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, CONTROLLERS],
+        })
+    }
+
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        let Some(autoscaler) = snapshot.get(key).filter(|autoscaler| !autoscaler.is_deleting()) else {
+            return Ok(plan);
+        };
+        let sample = latest_sample(&autoscaler, snapshot, now_ms);
+        let next = sample
+            .as_ref()
+            .and_then(|sample| (millis(&sample["nextMs"]) + SAMPLING_MS).checked_sub(now_ms));
+        plan.requeue_after(key, next.filter(|delay| *delay > 0).unwrap_or(RETRY_MS));
+
+        let mut status = Status::of(&autoscaler, now_ms);
+        match Target::of(&autoscaler, snapshot) {
+            Ok(target) => {
+                if let Some(Rescale {
+                    replicas,
+                    reason,
+                    at_ms,
+                }) = decide(&autoscaler, &target, sample.as_ref(), &mut status)
+                {
+                    plan.patch(&target.object, json!({"spec": {"replicas": replicas}}));
+                    plan.normal(
+                        &autoscaler,
+                        "SuccessfulRescale",
+                        format!("New size: {replicas}; reason: {reason}"),
+                    );
+                    status.history.record_change(replicas - target.replicas, at_ms);
+                    status.rescaled(target.replicas, replicas);
+                }
+            }
+            Err(cause) => status.fail(ABLE, "FailedGetScale", &cause),
+        }
+        status.write(&mut plan);
+        Ok(plan)
+    }
+}
+
+/// Returns the leader's sample for this generation of the autoscaler. `docs/autoscaling.md` has its format.
+fn latest_sample(autoscaler: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Option<Value> {
+    let name = format!("{}/metrics", autoscaler.name());
+    let mut found = snapshot.get(&Key::new(AUTOSCALERS, &autoscaler.key.namespace, &name))?;
+    let is_of_this = found.uid() == autoscaler.uid() && found.generation() == autoscaler.generation();
+    let sample = found.json["sample"].take();
+    (is_of_this && now_ms <= millis(&sample["nextMs"]) + MAX_LATE_MS).then_some(sample)
+}
+
+/// A change of the target's replicas.
+struct Rescale {
+    replicas: i64,
+    reason: String,
+    /// The time from which scaling policies count it.
+    at_ms: u64,
+}
+
+/// Returns the change that the target needs now, and records the reasons in the status.
+fn decide(
+    autoscaler: &Object,
+    target: &Target<'_>,
+    sample: Option<&Value>,
+    status: &mut Status<'_>,
+) -> Option<Rescale> {
+    let (behavior, current) = (Behavior::of(autoscaler), target.replicas);
+    if !autoscaler.has_condition(ABLE, "True") {
+        status.set(ABLE, true, "SucceededGetScale", "the target exists");
+        status.set_replicas(current, current);
+    }
+    if current == 0 {
+        status.set_replicas(0, 0);
+        status.clear_metrics();
+        status.set(
+            ACTIVE,
+            false,
+            "ScalingDisabled",
+            "the target has 0 replicas: scale it up to resume autoscaling",
+        );
+        return None;
+    }
+    // A sample from before the last change shows the load of another number of pods.
+    let sample = sample.filter(|sample| millis(&sample["atMs"]) > status.history.last_change_ms())?;
+    let at_ms = millis(&sample["atMs"]);
+    status.set_replicas(current, current);
+    if let Some(other) = sample["sharedWith"].as_str() {
+        let cause = format!("the autoscaler \"{other}\" selects the same pods: delete one of the two");
+        status.fail(ACTIVE, "AmbiguousSelector", &cause);
+        return None;
+    }
+    let (replicas, reason) = if current > behavior.max {
+        (
+            behavior.max,
+            "Current number of replicas above Spec.MaxReplicas".to_owned(),
+        )
+    } else if current < behavior.min {
+        (
+            behavior.min,
+            "Current number of replicas below Spec.MinReplicas".to_owned(),
+        )
+    } else {
+        let (recommended, metric) = recommend(autoscaler, target, sample, status)?;
+        match behavior.apply(current, recommended, at_ms, status) {
+            more if more > current => (more, format!("{metric} above target")),
+            fewer => (fewer, "All metrics below target".to_owned()),
+        }
+    };
+    (replicas != current).then_some(Rescale {
+        replicas,
+        reason,
+        at_ms,
+    })
+}
+
+/// Returns the highest number of replicas that a metric proposes, and the metric's name. While a metric is unknown, the
+/// others cannot scale down.
+fn recommend(
+    autoscaler: &Object,
+    target: &Target<'_>,
+    sample: &Value,
+    status: &mut Status<'_>,
+) -> Option<(i64, String)> {
+    let (pods, tolerance) = (target.pods(), Behavior::of(autoscaler).tolerance());
+    let (mut highest, mut failure) = (None, None);
+    status.clear_metrics();
+    for (at, spec) in items(&autoscaler.spec()["metrics"]).iter().enumerate() {
+        let metric = Metric::new(spec, sample, at, tolerance.clone());
+        match metric.propose(target, &pods) {
+            Ok(Proposal { replicas, current }) => {
+                let has_moved = metric.has_moved(&autoscaler.status()["currentMetrics"][at], &current);
+                status.add_metric(metric.status(current), has_moved);
+                if highest.as_ref().is_none_or(|(most, _)| replicas > *most) {
+                    highest = Some((replicas, metric.to_string()));
+                }
+            }
+            Err(cause) => {
+                let (reason, cause) = (metric.failure_reason(), format!("cannot get {metric}: {cause}"));
+                status.add_failed_metric(&reason, &cause);
+                failure.get_or_insert((reason, cause));
+            }
+        }
+    }
+    if let Some((reason, cause)) = failure
+        && highest.as_ref().is_none_or(|(replicas, _)| *replicas < target.replicas)
+    {
+        status.set(ACTIVE, false, &reason, &cause);
+        status.warn(
+            "FailedComputeMetricsReplicas",
+            "the replicas stay as they are while a metric is unknown",
+        );
+        return None;
+    }
+    let (replicas, metric) = highest?;
+    status.set(
+        ACTIVE,
+        true,
+        "ValidMetricFound",
+        &format!("the replicas follow {metric}"),
+    );
+    Some((replicas, metric))
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn millis(value: &Value) -> u64 {
+    value.as_u64().unwrap_or_default()
+}
+
+sampan_sdk::export_controller!(Autoscaler);
+
+#[cfg(test)]
+mod tests;
