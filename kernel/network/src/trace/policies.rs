@@ -58,7 +58,7 @@ impl TraceContext<'_> {
         let (of, port) = (said_policies(&named), packet.port);
         let text = match rules.len() {
             0 => format!("no rule in {of}: nothing is allowed {toward} {other}"),
-            rules => format!("none of {rules} rules of {of} allows it {toward} {other}, port {port}"),
+            _ => format!("no rule of {of} allows it {toward} {other}, port {port}"),
         };
         steps.push(step(what, text, Verdict::Stops, way));
         false

@@ -229,7 +229,7 @@ fn a_service_leads_to_each_of_its_endpoints() {
 fn it_stops_where_it_is_stopped() {
     assert_eq!(
         trace(true, "10.42.0.2", "10.42.0.3", 22, PacketLocation::Pod),
-        ["ingress: none of 1 rules of policies default/all, default/b-in allows it from 10.42.0.2, port 22 Stops"]
+        ["ingress: no rule of policies default/all, default/b-in allows it from 10.42.0.2, port 22 Stops"]
     );
     assert_eq!(
         trace(true, "10.42.0.3", "10.42.0.2", 80, PacketLocation::Pod),
@@ -256,7 +256,7 @@ fn it_stops_where_it_is_stopped() {
 fn others_come_in_and_leave() {
     assert_eq!(
         trace(true, "10.42.1.2", "10.42.0.3", 8080, from("n2")),
-        ["ingress: none of 1 rules of policies default/all, default/b-in allows it from 10.42.1.2, port 8080 Stops"]
+        ["ingress: no rule of policies default/all, default/b-in allows it from 10.42.1.2, port 8080 Stops"]
     );
     assert_eq!(
         trace(true, "10.42.1.2", "10.42.0.2", 80, from("n2")),

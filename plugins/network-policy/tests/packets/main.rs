@@ -8,7 +8,7 @@ use sampan_sdk::{
     Value,
     network::{Address, Entry, Op, Protocol, Rule, address},
     serde_json::json,
-    testing::{Datapath, Rng},
+    testing::{Datapath, Rng, network_node},
 };
 
 fn pod(namespace: &str, name: &str, labels: &Value, node: &str, ip: &str, port: u16) -> Value {
@@ -219,28 +219,31 @@ fn nobody_is_isolated_without_a_policy_and_an_empty_one_isolates_all() {
         "deny",
         &json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}),
     )]);
-    let entries = datapath.entries();
-    let [Entry::Rules(rules)] = &entries[..] else {
-        panic!("{entries:?}")
+    datapath.apply(&[
+        network_node("here", "10.244.1.0/24", "192.0.2.1"),
+        network_node("there", "10.244.2.0/24", "192.0.2.2"),
+    ]);
+    let allowed = |datapath: &Datapath<NetworkPolicy>, ingress| {
+        let packet = |other| Packet {
+            ingress,
+            other,
+            protocol: "TCP",
+            port: 80,
+        };
+        ["192.0.2.1", "192.0.2.2", "10.244.2.1"].map(|other| passes(&datapath.entries(), "red", "p", &packet(other)))
     };
-    assert_eq!(
-        (rules.ingress.as_deref(), rules.egress.as_deref()),
-        (Some(&[][..]), Some(&[][..]))
-    );
-    datapath.apply(&[policy("red", "allow", &json!({"podSelector": {}, "egress": [{}]}))]);
-    let entries = datapath.entries();
-    let [Entry::Rules(rules)] = &entries[..] else {
-        panic!("{entries:?}")
-    };
-    assert_eq!(
-        rules.egress.as_deref(),
-        Some(
-            &[Rule {
-                peers: None,
-                ports: None
-            }][..]
-        )
-    );
+    assert_eq!(allowed(&datapath, true), [false; 3]);
+    assert_eq!(allowed(&datapath, false), [true, false, false], "only its own node");
+    let proxies = json!({"from": [{"namespaceSelector": {"matchLabels": {"name": "ingress-nginx"}}}]});
+    datapath.apply(&[policy(
+        "red",
+        "allow",
+        &json!({"podSelector": {}, "egress": [{}], "ingress": [proxies]}),
+    )]);
+    assert_eq!(allowed(&datapath, false), [true; 3]);
+    assert_eq!(allowed(&datapath, true), [false, false, true]);
+    datapath.delete("Node", "", "there");
+    assert_eq!(allowed(&datapath, true), [false; 3]);
 }
 
 /// The usual rules for names select DNS, which is no pod here. They open no other port of the node.
