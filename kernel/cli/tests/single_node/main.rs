@@ -7,6 +7,7 @@ mod applications;
 mod autoscaling;
 mod cluster;
 mod crashes;
+mod database;
 mod debian_images;
 mod full_disk;
 mod leftovers;

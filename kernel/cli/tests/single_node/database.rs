@@ -1,0 +1,113 @@
+//! Test of PostgreSQL as a StatefulSet on a claim: no committed row is lost, whatever is killed while it writes.
+use crate::{
+    cluster::{Cluster, is_root},
+    leftovers,
+    registry::{Registry, TOOLS},
+    tools::have,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
+
+const MANIFEST: &str = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      containers:
+      - name: db
+        image: REGISTRY/postgres:1
+        env: [{name: POSTGRES_PASSWORD, value: example}]
+        volumeMounts: [{name: data, mountPath: /var/lib/postgresql/data}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {storageClassName: image, accessModes: [ReadWriteOnce], resources: {requests: {storage: 256Mi}}}
+";
+
+fn psql(address: &str) -> Command {
+    let mut psql = Command::new("psql");
+    psql.args([
+        "-XAtq",
+        &format!("postgres://postgres:example@{address}?connect_timeout=2"),
+    ]);
+    psql
+}
+
+/// Waits until the database answers, and returns its address.
+fn address(cluster: &Cluster) -> String {
+    const CREATE: &str = "create table if not exists rows (id uuid default gen_random_uuid())";
+    cluster.until("get pod db-0 -o jsonpath={.status.podIP}", |address| {
+        !address.is_empty() && psql(address).args(["-c", CREATE]).output().unwrap().status.success()
+    })
+}
+
+fn kill_shim(cluster: &mut Cluster) {
+    let (shim, _) = cluster.processes(&cluster.list("pods"))[0];
+    kill_process(Pid::from_raw(shim).unwrap(), Signal::KILL).unwrap();
+}
+
+fn delete_pod(cluster: &mut Cluster) {
+    cluster.ok("delete pod db-0");
+}
+
+fn kill_agent_and_server(cluster: &mut Cluster) {
+    cluster.kill();
+    cluster.again();
+}
+
+/// Ends all processes and mounts, as a reboot does.
+fn restart_node(cluster: &mut Cluster) {
+    cluster.kill();
+    leftovers::wipe(&cluster.data(), &BTreeSet::new());
+    cluster.again();
+}
+
+#[test]
+fn postgres_keeps_every_committed_row() {
+    if !is_root() || !have(&TOOLS) || !have(&["pg_createcluster", "mkfs.ext4"]) {
+        return;
+    }
+    if !Path::new("/dev/loop-control").exists() {
+        return eprintln!("SKIPPED: needs loop devices");
+    }
+    let registry = Registry::start();
+    registry.push_postgres();
+    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--insecure-registry", &registry.host]);
+    let applied = cluster.feed("apply -f -", &MANIFEST.replace("REGISTRY", &registry.host));
+    assert_eq!(applied.code, 0, "{applied:?}");
+    let inserts = cluster.file(
+        "inserts.sql",
+        &"insert into rows default values returning id;\n".repeat(100_000),
+    );
+    let mut committed = BTreeSet::new();
+    for fault in [kill_shim, delete_pod, kill_agent_and_server, restart_node] {
+        let output = cluster.file("committed", "");
+        let mut writer = psql(&address(&cluster))
+            .args(["-f", &inserts, "-o", &output])
+            .spawn()
+            .unwrap();
+        cluster.until("get pods", |_| {
+            fs::read_to_string(&output).unwrap().lines().count() > 50
+        });
+        cluster.note();
+        fault(&mut cluster);
+        writer.kill().unwrap();
+        writer.wait().unwrap();
+        committed.extend(fs::read_to_string(&output).unwrap().lines().map(str::to_owned));
+    }
+    let stored = psql(&address(&cluster))
+        .args(["-c", "select id from rows"])
+        .output()
+        .unwrap();
+    let stored = String::from_utf8(stored.stdout)
+        .unwrap()
+        .lines()
+        .map(str::to_owned)
+        .collect();
+    assert_eq!(committed.difference(&stored).count(), 0, "of {} rows", committed.len());
+    cluster.finish();
+}
