@@ -13,6 +13,7 @@ mod scheduler;
 mod service;
 mod snapshot;
 mod start;
+mod storage;
 mod store;
 mod swap;
 mod testbed;
@@ -27,6 +28,8 @@ use clap::{Parser, ValueEnum};
 enum Bench {
     /// Container start, compared with runc, and the time from `apply` to a running pod (needs root)
     Start,
+    /// Time from a new claim to a running pod, and durable writes in its volume, for each class (needs root)
+    Storage,
     /// Memory and CPU of an idle cluster, and the size of the binary
     Footprint,
     /// Punctuality of all kinds of probes with 200 pods on a node (needs root and a static busybox)
@@ -96,6 +99,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Placement => tokio::task::spawn_blocking(placement::run).await??,
         Bench::Probes => probes::run(args.pods.unwrap_or(probes::PODS)).await?,
         Bench::Swap => swap::run(args.nodes.unwrap_or(scheduler::NODES)).await?,
+        Bench::Storage => storage::run().await?,
         Bench::Up => up::run().await?,
         Bench::Wasm => tokio::task::spawn_blocking(wasm::run).await??,
         Bench::Scheduler => {

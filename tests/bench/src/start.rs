@@ -47,7 +47,7 @@ pub async fn run() -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-fn executable(path: &Path, bytes: &[u8]) -> Result<()> {
+pub fn executable(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::write(path, bytes)?;
     Ok(fs::set_permissions(path, fs::Permissions::from_mode(0o755))?)
 }
@@ -265,7 +265,7 @@ async fn measure_applies(cluster: &Cluster, home: &Path) -> Result<Vec<f64>> {
     Ok(samples)
 }
 
-async fn until_runs(watcher: &mut sampan_cli::session::Watcher, name: &str) -> Result<()> {
+pub async fn until_runs(watcher: &mut sampan_cli::session::Watcher, name: &str) -> Result<()> {
     loop {
         match watcher.next().await? {
             WatchEvent::Added(pod) | WatchEvent::Modified(pod) if pod.value["metadata"]["name"] == name => {
