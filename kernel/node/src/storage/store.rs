@@ -132,8 +132,10 @@ impl Store {
     /// Returns the names of the images that have a mount point, and optionally those of volumes in memory.
     fn mounted(&self, memory_too: bool) -> Vec<String> {
         let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
-        let mounted = entries
-            .filter(|entry| entry.path().join(MOUNT).exists() && (memory_too || entry.path().join(IMAGE).exists()));
+        // A file system that has shut down answers with an error.
+        let mounted = entries.filter(|entry| {
+            entry.path().join(MOUNT).try_exists().unwrap_or(true) && (memory_too || entry.path().join(IMAGE).exists())
+        });
         mounted
             .filter_map(|entry| entry.file_name().into_string().ok())
             .collect()
@@ -151,14 +153,16 @@ impl Store {
         result
     }
 
-    /// Thaws the images that a killed agent was copying.
+    /// Thaws the images that a killed agent was copying. Goes on after an error, and returns the first.
     pub fn thaw_all(&self) -> io::Result<()> {
-        for name in self.mounted(false) {
-            if let Some(path) = self.lock(&name)?.mounted_at()? {
-                ioctl::thaw(&File::open(path)?)?;
-            }
-        }
-        Ok(())
+        let thaw = |name: &String| {
+            let entry = self.lock(name)?;
+            entry
+                .mounted_at()?
+                .map_or(Ok(()), |path| ioctl::thaw(&File::open(path)?))
+        };
+        let results: Vec<_> = self.mounted(false).iter().map(thaw).collect();
+        results.into_iter().collect()
     }
 }
 
@@ -320,6 +324,10 @@ impl Entry<'_> {
 
     fn unmount(&self) -> io::Result<()> {
         let path = self.dir.join(MOUNT);
+        // Another process may keep the file system alive, and the image must be complete for a copy.
+        if let Ok(Some(root)) = self.mounted_at() {
+            let _ = File::open(root).map(rustix::fs::syncfs);
+        }
         // A file system that has shut down fails `stat`, so it is not asked whether it is mounted.
         match mount::unmount(&path, UnmountFlags::NOFOLLOW) {
             Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
