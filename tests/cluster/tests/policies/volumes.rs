@@ -106,7 +106,12 @@ async fn static_volumes(plane: &ControlPlane) {
         plane.create(volume(name, "manual", size, "c")).await;
     }
     pods(plane, "early", &["first"; 3], json!({})).await;
-    until_event(plane, "not found").await;
+    let condition = |plane: &ControlPlane| get(plane, "pods", "early-0")["status"]["conditions"][0].to_string();
+    plane
+        .until("the pod says why it waits", |plane| {
+            condition(plane).contains("not found")
+        })
+        .await;
     let mut selective = claim("selective", "manual");
     selective["spec"]["selector"] = json!({"matchLabels": {"name": "huge"}});
     for (name, claim, expected) in [

@@ -127,7 +127,7 @@ impl SchedulingLoop {
     }
 
     /// Returns the plan that writes why a pod waits; `None` if it was reported already and nothing else changed.
-    fn unschedulable(&self, id: u32, node: Option<&str>, changed: bool, message: &str) -> Option<Plan> {
+    pub(super) fn unschedulable(&self, id: u32, node: Option<&str>, changed: bool, message: &str) -> Option<Plan> {
         let pod = self.mirror.pods.get(id)?;
         let new = self.events.warning_once(&pod.key, "FailedScheduling", message);
         if !new && !changed {

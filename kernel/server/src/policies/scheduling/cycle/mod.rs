@@ -13,7 +13,7 @@ use super::{
     queue::GroupRequirements,
 };
 use failure_bisector::{BisectResult, Call, Unit};
-use sampan_api::{Key, plugin};
+use sampan_api::{Key, Plan, plugin};
 use sampan_sandbox::{
     CallError,
     scheduler::{Placement, Pod, PodGroup},
@@ -190,19 +190,16 @@ impl SchedulingLoop {
         }
     }
 
-    /// Returns whether a pod of a unit exceeds the contract's limits. If so, the pods get an event, and are held until
-    /// they change.
-    fn exceeds_limits(&mut self, unit: &Unit) -> bool {
+    /// Returns whether a pod of a unit exceeds the contract's limits or waits for a claim. If so, the pods get an event
+    /// and a plan with their condition, and are held until they or their claims change.
+    fn is_refused(&mut self, unit: &Unit, reports: &mut Vec<Plan>) -> bool {
         let refused = |id: &u32| self.mirror.pods.get(*id).and_then(|pod| pod.info.refused.clone());
         let Some(why) = unit.pods.iter().find_map(refused) else {
             return false;
         };
         for id in &unit.pods {
             self.queue.hold(*id);
-            if let Some(pod) = self.mirror.pods.get(*id) {
-                let message = format!("it cannot be scheduled: {why}");
-                self.events.warning_once(&pod.key, "FailedScheduling", &message);
-            }
+            reports.extend(self.unschedulable(*id, None, false, &format!("it cannot be scheduled: {why}")));
         }
         true
     }
@@ -235,7 +232,12 @@ impl SchedulingLoop {
         let taken = self.queue.take(super::BATCH, Instant::now(), needs);
         self.report_incomplete(&taken.incomplete);
         let mut call = Call::new(&taken.pods, &taken.groups);
-        call.units.retain(|unit| !self.exceeds_limits(unit));
+        let mut reports = Vec::new();
+        call.units.retain(|unit| !self.is_refused(unit, &mut reports));
+        if let Some(term) = self.term.filter(|_| !reports.is_empty()) {
+            // If this fails, the events still have the reason.
+            let _ = self.replica.commit_blocking_in(term, reports);
+        }
         (!call.units.is_empty()).then_some(call)
     }
 }
