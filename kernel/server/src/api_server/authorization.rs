@@ -257,6 +257,22 @@ mod tests {
     }
 
     #[test]
+    fn a_node_reports_only_on_its_own_volumes() {
+        let key = Key::new(storage::VOLUMES, "", "v");
+        let mut volume = crate::new_object(storage::VOLUMES, "v").unwrap();
+        volume
+            .metadata
+            .labels
+            .insert(storage::NODE_LABEL.to_owned(), "n1".to_owned());
+        let plan = Write::new(key.clone(), Operation::Create(volume)).into();
+        let state = Snapshot::default().after(&plan, 0).unwrap();
+        assert_eq!(
+            ["n1", "n2"].map(|node| is_among(Which::OwnData, node, &key, &state)),
+            [true, false]
+        );
+    }
+
+    #[test]
     fn an_ingress_shows_its_secrets() {
         let spec = serde_json::json!({"tls": [{"hosts": ["a.example"]}, {"secretName": "s"}]});
         let ingress = Object::default().with_field("spec", &spec);

@@ -32,3 +32,12 @@ impl Driver for Hostile {
 }
 
 sampan_sdk::export_storage!(Hostile);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    #[should_panic(expected = "an unknown parameter is ignored")]
+    fn the_conformance_suite_rejects_it() {
+        sampan_sdk::testing::storage::conformance::<super::Hostile>(&[]);
+    }
+}
