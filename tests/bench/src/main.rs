@@ -1,6 +1,7 @@
 //! Benchmarks: `cargo run --release -p bench -- NAME [--json]`. Each prints its results, their targets, and the results
 //! of a peer in the same run; a missing peer is reported.
 mod baseline;
+mod controllers;
 mod dns;
 mod failover;
 mod figure;
@@ -46,6 +47,8 @@ enum Bench {
     Scheduler,
     /// Time and memory per node and per pod with very many of them
     Scale,
+    /// Objects per second that the controllers of workloads give their pods or Jobs
+    Controllers,
     /// Durable puts, linearizable reads and lists, compared with etcd
     Store,
     /// Ten thousand watchers of one change, compared with etcd
@@ -110,6 +113,7 @@ async fn main() -> anyhow::Result<()> {
             let nodes = args.nodes.unwrap_or(scheduler::scale::NODES);
             scheduler::scale::run(nodes, args.pods.unwrap_or(scheduler::scale::PODS)).await?
         }
+        Bench::Controllers => controllers::run().await?,
         Bench::Store => store::run(&args.case).await?,
         Bench::Watch => watch::run().await?,
         Bench::Failover => failover::run().await?,
