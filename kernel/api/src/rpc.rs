@@ -10,6 +10,25 @@ pub use generated::*;
 /// The descriptors of the protocol, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/sampan.descriptors.bin"));
 
+/// Most bytes of stdin that a client of `Exec` may have sent without an acknowledgement.
+pub const STDIN_WINDOW: usize = 2 << 20;
+
+/// Largest HTTP/2 frame that servers and nodes accept, in bytes. With the default of 16 KiB, a stream of stdin or of an image
+/// needs many more system calls.
+pub const MAX_FRAME_SIZE: u32 = 512 << 10;
+
+impl From<exec_request::Input> for ExecRequest {
+    fn from(input: exec_request::Input) -> Self {
+        ExecRequest { input: Some(input) }
+    }
+}
+
+impl From<exec_response::Output> for ExecResponse {
+    fn from(output: exec_response::Output) -> Self {
+        ExecResponse { output: Some(output) }
+    }
+}
+
 impl From<&crate::Key> for Key {
     fn from(key: &crate::Key) -> Self {
         Key {

@@ -7,6 +7,7 @@ mod config;
 mod containers;
 mod cron_jobs;
 mod endpoints;
+mod ephemeral;
 mod hosts;
 mod ingress;
 mod jobs;
@@ -57,9 +58,6 @@ pub fn object_of(object: &Object, json: &[u8], unknown: FieldValidation) -> Resu
     let mut warnings = unknown_fields(object, report.unknown, unknown)?;
     if kind.kind == "NetworkPolicy" {
         network::add_warnings(&value["spec"], &mut warnings);
-    }
-    if let Some((path, spec)) = pod_spec(kind, &value["spec"]) {
-        containers::add_warnings(path, spec, &mut warnings);
     }
     Ok(warnings)
 }
@@ -200,6 +198,7 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
     volumes::volumes(path, pod_spec, causes);
     storage::pod(path, pod_spec, causes);
     containers::containers(path, pod_spec, causes);
+    ephemeral::containers(path, pod_spec, kind.kind != "Pod", causes);
     scheduling::tolerations(path, pod_spec, causes);
     labels_of_template(object, causes);
     if kind.kind == "Pod" {

@@ -1,8 +1,9 @@
-//! Serves logs, images, port forwarding and certificate renewal over gRPC, for the control plane and administrators
-//! only.
+//! Serves logs, images, sessions, port forwarding and certificate renewal over gRPC, for the control plane and
+//! administrators only.
 mod authorization;
 mod certificate;
 mod compare;
+mod exec;
 mod forward;
 mod images;
 mod logs;
@@ -20,6 +21,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::Arc,
+    time::Duration,
 };
 use tokio::{net::TcpListener, sync::watch};
 use tokio_stream::Stream;
@@ -27,6 +29,9 @@ use tonic::{
     Request, Response, Status, Streaming,
     transport::{Server, server::TcpIncoming},
 };
+
+/// Interval and timeout of pings, by which the sessions of a lost server end.
+const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -79,6 +84,9 @@ fn on(node: Arc<Node>, listener: TcpListener) -> Result<ServeFuture, StartError>
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let incoming = TlsIncoming::new(incoming, &node.credentials, Clients::Known)?;
     let router = Server::builder()
+        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE))
+        .max_frame_size(rpc::MAX_FRAME_SIZE)
         .add_service(OwnCertificateServer::new(certificate::OwnCertificateService {
             node: node.clone(),
         }))
@@ -143,6 +151,13 @@ impl rpc::runtime_server::Runtime for Service {
         forward::forward(&self.node, request.into_inner())
             .await
             .map(Response::new)
+    }
+
+    type ExecStream = ResponseStream<rpc::ExecResponse>;
+
+    async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
+        authorization::check(&request)?;
+        exec::exec(&self.node, request.into_inner()).await.map(Response::new)
     }
 
     async fn trace(&self, request: Request<rpc::TraceRequest>) -> Result<Response<rpc::TraceResponse>, Status> {

@@ -115,6 +115,8 @@ pub enum Feature {
     /// PersistentVolumes, claims, StorageClasses, VolumeSnapshots, and plugins of the world `storage`. A server of level 7
     /// refuses such objects when it applies them, and schedules pods without regard to their volumes.
     Storage,
+    /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
+    EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
     GeneratedNames,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
@@ -156,6 +158,7 @@ impl Feature {
             Feature::Ipam => 6,
             Feature::SystemObjects => 8,
             Feature::Storage => 8,
+            Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,

@@ -2,16 +2,19 @@
 mod child;
 mod exec;
 mod processes;
+mod session;
 mod start;
+mod stdio;
 
 pub use exec::Exec;
+pub use session::{Command, OpenedStreams, session_error};
 pub use start::{PodContext, start};
 
 use crate::{
     cgroup::Cgroup,
     container_log::{Lines, LogFile, now},
     files,
-    protocol::{ContainerSpec, ContainerState, Phase, Reason, START_ERROR_CODE},
+    protocol::{ContainerSpec, ContainerState, ErrorKind, Phase, Reason, Rootfs, START_ERROR_CODE, ShimError},
     sys,
     termination::{self, OutputEnd},
 };
@@ -19,7 +22,9 @@ use rustix::{
     fd::OwnedFd,
     io::{Errno, read},
 };
-use std::{fs, path::Path};
+use session::Attachment;
+use std::{collections::BTreeMap, fs, path::Path};
+use stdio::Stdio;
 
 /// Bytes read from a pipe at once.
 const CHUNK_SIZE: usize = 64 << 10;
@@ -30,8 +35,8 @@ const MAX_FINAL_OUTPUT: usize = 1 << 20;
 /// State of an output pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamState {
-    /// More output may come.
-    Open,
+    /// This many bytes were read, and more may come.
+    Open(usize),
     /// All writers have closed it.
     Ended,
 }
@@ -47,8 +52,11 @@ pub struct Container {
     pub state: ContainerState,
     /// The container's spec; commands that run in it get the same privileges.
     spec: ContainerSpec,
-    /// Pipes of stdout and stderr, until they end.
+    /// stdout and stderr, from the start of its program until they end.
     pub streams: [Option<Stream>; 2],
+    stdio: Stdio,
+    /// Attached clients, by their connections.
+    pub attached: BTreeMap<u32, Attachment>,
     /// Pipe on which the child reports why its program cannot run. Open from the fork until the program runs.
     pub launch: Option<OwnedFd>,
     failure: Vec<u8>,
@@ -92,6 +100,8 @@ impl Container {
             },
             spec: spec.clone(),
             streams: [None, None],
+            stdio: Stdio::default(),
+            attached: BTreeMap::new(),
             launch: None,
             failure: Vec::new(),
             waiting: None,
@@ -103,7 +113,7 @@ impl Container {
         }
     }
 
-    /// Copies available output of a stream to the log.
+    /// Copies available output of a stream to the log, and queues it for attached clients.
     pub fn pump(&mut self, stream: usize) -> StreamState {
         let Some(open) = &mut self.streams[stream] else {
             return StreamState::Ended;
@@ -118,12 +128,14 @@ impl Container {
                 if source.is_some_and(|source| source.fallback_to_logs) {
                     self.output.push(&chunk[..length]);
                 }
-                StreamState::Open
+                StreamState::Open(length)
             }
-            Err(Errno::AGAIN | Errno::INTR) => StreamState::Open,
+            Err(Errno::AGAIN | Errno::INTR) => StreamState::Open(0),
             Err(_) => StreamState::Ended,
         };
-        if flow == StreamState::Ended {
+        if let StreamState::Open(length) = flow {
+            self.copy_output(stream, &chunk[..length]);
+        } else {
             open.lines.end(now(), &mut out);
             self.streams[stream] = None;
         }
@@ -141,9 +153,9 @@ impl Container {
                 && self.streams[stream]
                     .as_ref()
                     .is_some_and(|stream| readable(&stream.pipe))
-                && self.pump(stream) == StreamState::Open
+                && let StreamState::Open(length @ 1..) = self.pump(stream)
             {
-                taken += CHUNK_SIZE;
+                taken += length;
             }
         }
     }
@@ -162,6 +174,13 @@ impl Container {
             }
         }
         self.launch = None;
+        if self.failure.is_empty()
+            && let Err(error) = self.open_streams()
+        {
+            self.failure = format!("cannot receive its terminal: {error}").into();
+            // Without its master the terminal hangs up, which the first process of a namespace ignores.
+            let _ = self.signal(libc::SIGKILL);
+        }
         if self.failure.is_empty() {
             self.state.phase = Phase::Running;
             self.state.started_at = Some(now());
@@ -170,6 +189,15 @@ impl Container {
         let what = String::from_utf8_lossy(&self.failure);
         self.state.message = format!("cannot start container \"{}\": {what}", self.state.name);
         Some(false)
+    }
+
+    fn open_streams(&mut self) -> std::io::Result<()> {
+        self.stdio.receive_terminal()?;
+        for (at, name) in ["stdout", "stderr"].into_iter().enumerate() {
+            let lines = Lines::new(name);
+            self.streams[at] = self.stdio.outputs[at].take().map(|pipe| Stream { pipe, lines });
+        }
+        Ok(())
     }
 
     /// Kills processes that would outlive the container. This is called before its first process is reaped, so that its
@@ -184,6 +212,7 @@ impl Container {
     /// Records the end of its first process, by an exit code or a signal.
     pub fn ended(&mut self, code: Option<i32>, signal: Option<i32>, dir: &Path) {
         self.drain();
+        self.stdio = Stdio::default();
         let oom_kills = self.cgroup.oom_kills();
         let state = &mut self.state;
         let started = state.started_at.is_some();
@@ -215,6 +244,24 @@ impl Container {
         if let Err(error) = saved {
             eprintln!("cannot write {}/exit.json: {error}", own.display());
         }
+    }
+
+    /// Returns the process whose namespace a container joins that has this one as its target.
+    pub fn as_target(&self, of: &ContainerSpec) -> Result<i32, ShimError> {
+        let (kind, why) = if self.spec.rootfs == Rootfs::Host || of.rootfs == Rootfs::Host {
+            (
+                ErrorKind::StartFailed,
+                "a Wasm container has no process namespace: leave out the target",
+            )
+        } else if self.state.phase != Phase::Running {
+            (ErrorKind::Conflict, "it is not running")
+        } else {
+            return Ok(self.state.pid);
+        };
+        Err(ShimError::new(
+            kind,
+            format!("cannot target container \"{}\": {why}", self.state.name),
+        ))
     }
 
     /// Sends a signal to the first process, or SIGKILL to all of them.

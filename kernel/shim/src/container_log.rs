@@ -132,6 +132,11 @@ impl Lines {
         }
     }
 
+    /// Returns the output that waits for the end of its line.
+    pub fn incomplete(&self) -> &[u8] {
+        &self.begun
+    }
+
     /// Takes output, and appends complete lines, and parts of maximum length, to `out`.
     pub fn push(&mut self, mut data: &[u8], time: u64, out: &mut Vec<u8>) {
         while !data.is_empty() {

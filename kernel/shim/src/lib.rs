@@ -9,6 +9,7 @@
 //! `DIR/shim.sock` is a stream socket that carries one JSON value per line, at most [`protocol::MAX_LINE`] bytes long.
 //! The client sends [`protocol::Call`]s and the shim answers with [`protocol::Message`]s: one reply per call, in the
 //! order of completion and matched by `id`, and events in between after the client has sent `watch`.
+//! A connection can instead carry one session: see [`protocol::SessionRequest`].
 //!
 //! # Files in `DIR`
 //! `pod.json` (from the agent), `shim.json` (the shim's process: [`protocol::ShimInfo`]), `shim.sock`, `shim.log` (the
@@ -18,6 +19,7 @@ mod cgroup;
 pub mod client;
 mod container;
 mod container_log;
+pub mod descriptors;
 mod device;
 mod error;
 mod files;

@@ -1,4 +1,8 @@
 //! Protocol between agent and shim, and the formats of the shim's files.
+mod session;
+
+pub use session::{AttachSession, Descriptor, ExecSession, Opened, SessionRequest, WindowSize};
+
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -55,6 +59,12 @@ pub struct ContainerSpec {
     pub args: Vec<String>,
     /// Environment as `NAME=value`. Nothing is added or inherited.
     pub env: Vec<String>,
+    /// Keep the input open for attached clients. Otherwise it is empty.
+    pub stdin: bool,
+    /// Close the input after the first client that has used it.
+    pub stdin_once: bool,
+    /// Run the program on a terminal.
+    pub tty: bool,
     /// Working directory, created if missing. None: `/`.
     pub cwd: Option<String>,
     /// User and groups of the process.
@@ -206,6 +216,15 @@ pub struct Call {
 pub enum Request {
     /// Start a container; answered by [`Reply::Started`] once its program runs.
     Start(Box<ContainerSpec>),
+    /// Start an ephemeral container, as [`Request::Start`]. A shim without sessions refuses it.
+    StartEphemeral {
+        /// The container.
+        spec: Box<ContainerSpec>,
+        /// The running container whose process namespace it joins.
+        target: Option<String>,
+    },
+    /// Open or control the session of this connection. It is opened by [`Reply::Opened`].
+    Session(SessionRequest),
     /// Send a signal to a container's first process. SIGKILL is sent to all of its processes.
     Signal {
         /// Name of the container.
@@ -285,6 +304,8 @@ pub enum Reply {
     },
     /// A command in a container has ended.
     ExecSync(ExecResult),
+    /// A session is open.
+    Opened(Opened),
 }
 
 /// Result of a command in a container.
@@ -308,6 +329,8 @@ pub enum Event {
     Started(ContainerState),
     /// A container has ended. Its log is complete, and `exit.json` is written.
     Exited(ContainerState),
+    /// The process of this connection's session has ended with this exit code; 128 + signal if a signal ended it.
+    SessionEnded(i32),
 }
 
 /// State of a container.

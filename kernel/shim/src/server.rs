@@ -2,9 +2,10 @@
 mod exec;
 mod peer;
 mod requests;
+mod sessions;
 
 use crate::{
-    container::{Container, Exec, PodContext, StreamState},
+    container::{Command, Container, Exec, PodContext},
     protocol::{Call, ErrorKind, Event, Message, Outcome, Phase, Reply, ShimError},
     sys,
 };
@@ -38,6 +39,10 @@ enum Source {
     Output(u32, usize),
     /// The output of a command in a container.
     Exec(u32),
+    /// The report pipe of this peer's command.
+    Command(u32),
+    /// A pipe to a client that is attached to this container.
+    Attached(u32),
 }
 
 impl Source {
@@ -48,7 +53,9 @@ impl Source {
             Source::Peer(number) => (2, number),
             Source::Launch(number) => (3, number),
             Source::Exec(number) => (4, number),
-            Source::Output(number, stream) => (5 + stream as u64, number),
+            Source::Command(number) => (5, number),
+            Source::Attached(number) => (6, number),
+            Source::Output(number, stream) => (7 + stream as u64, number),
         };
         epoll::EventData::new_u64(kind << 32 | u64::from(number))
     }
@@ -61,7 +68,9 @@ impl Source {
             2 => Source::Peer(number),
             3 => Source::Launch(number),
             4 => Source::Exec(number),
-            kind => Source::Output(number, (kind - 5) as usize),
+            5 => Source::Command(number),
+            6 => Source::Attached(number),
+            kind => Source::Output(number, (kind - 7) as usize),
         }
     }
 }
@@ -81,8 +90,10 @@ pub struct Server {
     context: PodContext,
     peers: BTreeMap<u32, Peer>,
     containers: BTreeMap<u32, Container>,
-    /// Commands that run in containers.
+    /// Commands of probes and hooks.
     execs: BTreeMap<u32, Exec>,
+    /// Commands of sessions, by their peers.
+    commands: BTreeMap<u32, Command>,
     /// Cgroups of removed containers that still contain processes.
     leftover: Vec<crate::cgroup::Cgroup>,
     next: u32,
@@ -103,6 +114,7 @@ impl Server {
             peers: BTreeMap::new(),
             containers: BTreeMap::new(),
             execs: BTreeMap::new(),
+            commands: BTreeMap::new(),
             leftover: Vec::new(),
             next: 1,
             closing: None,
@@ -118,7 +130,8 @@ impl Server {
                 return Ok(());
             }
             let retry = (self.closing.is_some() || self.untidy()).then_some(RETRY_DELAY);
-            let timeout = retry.into_iter().chain(self.expire_execs()).min().map(timespec);
+            let timeouts = [retry, self.expire_execs(), self.expire_commands()];
+            let timeout = timeouts.into_iter().flatten().min().map(timespec);
             events.clear();
             match epoll::wait(&self.epoll, spare_capacity(&mut events), timeout.as_ref()) {
                 Ok(_) | Err(io::Errno::INTR) => {}
@@ -138,13 +151,13 @@ impl Server {
             Source::Peer(peer) => self.serve_peer(peer, flags),
             Source::Launch(number) => self.launched(number),
             Source::Output(number, stream) => {
-                if let Some(container) = self.containers.get_mut(&number)
-                    && container.pump(stream) == StreamState::Ended
-                {
-                    // The closed pipe is no longer in the epoll set.
-                    container.streams[stream] = None;
+                if let Some(container) = self.containers.get_mut(&number) {
+                    container.pump(stream);
                 }
+                self.resume_output(number, stream);
             }
+            Source::Attached(number) => self.resume_outputs(number),
+            Source::Command(peer) => self.command_launched(peer),
             Source::Exec(number) => {
                 if let Some(exec) = self.execs.get_mut(&number) {
                     exec.pump();
@@ -187,6 +200,9 @@ impl Server {
             Vec::new()
         };
         for line in lines {
+            if !self.peers.contains_key(&number) {
+                return;
+            }
             match serde_json::from_slice::<Call>(&line) {
                 Ok(call) => self.answer(number, call),
                 Err(error) => {
@@ -212,8 +228,7 @@ impl Server {
             return;
         };
         if peer.gone {
-            self.peers.remove(&number);
-            return;
+            return self.disconnect(number);
         }
         let flags = if peer.has_output() {
             epoll::EventFlags::IN | epoll::EventFlags::OUT
@@ -221,7 +236,7 @@ impl Server {
             epoll::EventFlags::IN
         };
         if epoll::modify(&self.epoll, &peer.stream, Source::Peer(number).encode(), flags).is_err() {
-            self.peers.remove(&number);
+            self.disconnect(number);
         }
     }
 
@@ -278,6 +293,7 @@ impl Server {
                 None => {
                     self.context.ended(pid);
                     self.exec_ended(pid, code, signal);
+                    self.command_ended(pid, code.unwrap_or(128 + signal.unwrap_or(0)));
                 }
             }
         }
@@ -302,6 +318,7 @@ impl Server {
                 }),
             );
         }
+        self.watch_outputs(number);
         self.tell(&Event::Started(state));
     }
 
@@ -320,6 +337,7 @@ impl Server {
                 Err(ShimError::new(ErrorKind::StartFailed, state.message.clone())),
             );
         }
+        self.detach_all(number);
         self.tell(&Event::Exited(state));
     }
 }

@@ -11,6 +11,7 @@ const TYPES: &[(&str, Rule)] = &[
     ("Container", pull_policy),
     ("DaemonSetUpdateStrategy", rolling_update),
     ("DeploymentStrategy", rolling_update),
+    ("EphemeralContainer", pull_policy),
     ("HorizontalPodAutoscalerBehavior", scaling_rules),
     ("JobSpec", job),
     ("LimitRangeItem", container_limits),

@@ -52,20 +52,6 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Vec<Cause>) {
     }
 }
 
-/// Warns of containers that expect input or a terminal: many manifests have these fields without any need.
-pub(super) fn add_warnings(path: &str, spec: &Value, warnings: &mut Vec<String>) {
-    for kind in ["containers", "initContainers"] {
-        for (number, container) in list(&spec[kind]) {
-            for field in ["stdin", "tty"].into_iter().filter(|field| container[*field] == true) {
-                warnings.push(format!(
-                    "{path}.{kind}[{number}].{field} has no effect: containers have an empty input and no terminal; use a \
-                     command that needs neither, such as sleep infinity"
-                ));
-            }
-        }
-    }
-}
-
 /// Checks that each probe and hook does one thing.
 fn handlers(at: &str, container: &Value, causes: &mut Vec<Cause>) {
     for probe in PROBES {
@@ -77,7 +63,7 @@ fn handlers(at: &str, container: &Value, causes: &mut Vec<Cause>) {
     }
 }
 
-fn variables(at: &str, container: &Value, causes: &mut Vec<Cause>) {
+pub(super) fn variables(at: &str, container: &Value, causes: &mut Vec<Cause>) {
     for (number, variable) in list(&container["env"]) {
         let at = format!("{at}.env[{number}].valueFrom");
         let source = &variable["valueFrom"];
@@ -147,21 +133,6 @@ mod tests {
             panic!("{more}: {wrong:?}")
         };
         assert!(at == field && message.contains(said), "{more}: {at}: {message}");
-    }
-
-    #[test]
-    fn a_container_that_expects_input_gets_a_warning() {
-        let pod = |stdin: bool| {
-            let container = json!({"name": "c", "image": "i", "stdin": stdin, "tty": false});
-            let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [container]}});
-            manifest(pod.to_string().as_bytes()).unwrap().1
-        };
-        assert_eq!(pod(false), Vec::<String>::new());
-        let warnings = pod(true);
-        assert!(
-            warnings.len() == 1 && warnings[0].starts_with("spec.containers[0].stdin has no effect"),
-            "{warnings:?}"
-        );
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) fn pod(path: &str, spec: &Value, restart_policies: &[&str], causes: &
         add(format!("{path}.containers"), "required: at least one", causes);
     }
     let mut names = BTreeSet::new();
-    for kind in ["containers", "initContainers"] {
+    for kind in ["containers", "initContainers", "ephemeralContainers"] {
         for (at, one) in list(&spec[kind]) {
             container(&format!("{path}.{kind}[{at}]"), one, &mut names, causes);
         }

@@ -61,7 +61,7 @@ pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Vec<Cause>) {
         }
         volume(&at, one, causes);
     }
-    for kind in ["containers", "initContainers"] {
+    for kind in ["containers", "initContainers", "ephemeralContainers"] {
         for (number, container) in list(&spec[kind]) {
             let at = format!("{path}.{kind}[{number}].volumeMounts");
             mounts(&at, &container["volumeMounts"], &names, causes);

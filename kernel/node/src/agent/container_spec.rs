@@ -62,6 +62,9 @@ impl ContainerSpecBuilder {
         let base = ContainerSpec {
             name: self.container.name.clone(),
             attempt: self.attempt,
+            stdin: self.container.stdin == Some(true),
+            stdin_once: self.container.stdin_once == Some(true),
+            tty: self.container.tty == Some(true),
             oom_score_adj: limits.oom_score_adj.max(node.oom_floor),
             log: Some(log),
             termination_message: Some(self.termination_message()?),

@@ -193,8 +193,10 @@ impl PodController {
         match self.pods.get_mut(&uid) {
             Some(entry) => {
                 let names = |desired: &Desired| desired.containers.iter().map(|c| c.name.clone()).collect::<Vec<_>>();
-                // The containers of a pod never change.
-                if names(&entry.desired) == names(&desired) && entry.desired.deletion != Deletion::Gone {
+                // The containers of a pod never change, but ephemeral ones are added.
+                if names(&desired).starts_with(&names(&entry.desired)) && entry.desired.deletion != Deletion::Gone {
+                    let count = desired.containers.len();
+                    entry.actual.containers.resize_with(count, Default::default);
                     let (before, after) = (&entry.desired.pod.metadata, &desired.pod.metadata);
                     if before.labels != after.labels || before.annotations != after.annotations {
                         entry.actual.volumes.expedite();
@@ -404,10 +406,10 @@ fn event(
     at: Millis,
 ) -> NodeEvent {
     let field_path = container.and_then(|index| desired.containers.get(index)).map(|spec| {
-        let list = if spec.role == Role::Main {
-            "containers"
-        } else {
-            "initContainers"
+        let list = match spec.role {
+            Role::Init | Role::Sidecar => "initContainers",
+            Role::Main => "containers",
+            Role::Ephemeral => "ephemeralContainers",
         };
         format!("spec.{list}{{{}}}", spec.name)
     });

@@ -8,8 +8,9 @@ use crate::{
     reconcile::{Desired, Index, Report},
     runtime::{CallError, ShimClient},
 };
+use k8s_openapi::api::core::v1::Pod;
 use sampan_container::Kind;
-use sampan_shim::{ErrorKind, Reply, Request};
+use sampan_shim::{ContainerSpec, ErrorKind, Reply, Request};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
@@ -100,11 +101,12 @@ async fn try_start(
         );
     }
     let uid = builder.desired.uid.clone();
+    let pod = builder.desired.pod.clone();
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
     let spec = spawn_blocking(move || builder.spec(prepared))
         .await
         .map_err(not_created)??;
-    match link.call(Request::Start(Box::new(spec))).await {
+    match link.call(request(&pod, spec)).await {
         Ok(Reply::Started { warnings, .. }) => {
             for message in warnings {
                 node.report(
@@ -120,10 +122,33 @@ async fn try_start(
             Ok(())
         }
         Ok(_) => Ok(()),
-        Err(CallError::Refused(error)) if error.kind == ErrorKind::StartFailed => {
-            Err(StartFailure::NotStarted(error.message))
+        Err(error) => Err(failure(&name, error)),
+    }
+}
+
+fn request(pod: &Pod, spec: ContainerSpec) -> Request {
+    let spec = Box::new(spec);
+    let mut ephemeral = pod
+        .spec
+        .iter()
+        .flat_map(|pod| pod.ephemeral_containers.iter().flatten());
+    match ephemeral.find(|container| container.name == spec.name) {
+        Some(container) => {
+            let target = container.target_container_name.clone().filter(|name| !name.is_empty());
+            Request::StartEphemeral { spec, target }
         }
-        Err(error) => Err(not_created(format!("container {name}: {error}")).into()),
+        None => Request::Start(spec),
+    }
+}
+
+fn failure(name: &str, error: CallError) -> StartFailure {
+    match error {
+        CallError::Refused(error) if error.kind == ErrorKind::StartFailed => StartFailure::NotStarted(error.message),
+        CallError::Refused(error) if error.kind == ErrorKind::Unsupported => {
+            let message = "the pod was started by a version of Sampan without ephemeral containers: replace the pod";
+            StartFailure::NotStarted(message.to_owned())
+        }
+        error => not_created(format!("container {name}: {error}")).into(),
     }
 }
 

@@ -4,6 +4,7 @@
 //! Only [`volumes`] and [`storage`] access the disk.
 pub mod command;
 pub mod env;
+pub mod ephemeral;
 pub mod fields;
 pub mod limits;
 pub mod security;

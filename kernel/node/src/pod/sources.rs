@@ -25,7 +25,9 @@ impl SourceNames {
     pub fn of(pod: &Pod) -> Self {
         let mut wanted = SourceNames::of_volumes(pod);
         let Some(spec) = &pod.spec else { return wanted };
-        for container in spec.init_containers.iter().flatten().chain(&spec.containers) {
+        let ephemeral = super::ephemeral::containers(spec);
+        let init = spec.init_containers.iter().flatten();
+        for container in init.chain(&spec.containers).chain(&ephemeral) {
             wanted.environment(container);
         }
         wanted

@@ -192,7 +192,7 @@ fn sandbox_lost(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut 
         "SandboxChanged",
         "Pod sandbox changed, it will be killed and re-created.",
     );
-    if desired.containers.iter().any(|spec| spec.role != Role::Main) {
+    if desired.containers.iter().any(|spec| spec.role.is_init()) {
         again_from_the_start(desired, actual);
     }
 }

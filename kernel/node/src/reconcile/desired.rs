@@ -19,8 +19,9 @@ pub struct Desired {
     pub deletion: Deletion,
     /// Longest time that it may be active after its start time, in milliseconds.
     pub active_deadline: Option<Millis>,
-    /// Init containers and sidecars in their order, then the others.
+    /// Init containers and sidecars in their order, then the main containers, then the ephemeral ones.
     pub containers: Vec<ContainerSpec>,
+    ephemeral: Vec<core::Container>,
     /// True if it has volumes with files of ConfigMaps, Secrets or the downward API.
     pub has_api_volumes: bool,
     /// True if it has limits of local storage that the kernel does not enforce.
@@ -51,6 +52,15 @@ pub enum Role {
     /// An init container that always restarts: it is started in order, and then runs beside the others.
     Sidecar,
     Main,
+    /// Added to a running pod. It runs once, and has no effect on the pod's phase and conditions.
+    Ephemeral,
+}
+
+impl Role {
+    /// Returns whether such a container is among the pod's `initContainers`.
+    pub fn is_init(self) -> bool {
+        matches!(self, Role::Init | Role::Sidecar)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -134,8 +144,10 @@ impl Desired {
             let sidecar = container.restart_policy.as_deref() == Some("Always");
             ContainerSpec::new(container, if sidecar { Role::Sidecar } else { Role::Init })
         });
+        let ephemeral = crate::pod::ephemeral::containers(&spec);
         let containers = init
             .chain(spec.containers.iter().map(|c| ContainerSpec::new(c, Role::Main)))
+            .chain(ephemeral.iter().map(|c| ContainerSpec::new(c, Role::Ephemeral)))
             .collect();
         let grace = seconds(spec.termination_grace_period_seconds.unwrap_or(30));
         let deletion = match (
@@ -154,6 +166,7 @@ impl Desired {
             deletion,
             active_deadline: spec.active_deadline_seconds.map(seconds),
             containers,
+            ephemeral,
             has_api_volumes: spec.volumes.iter().flatten().any(is_from_api),
             limits_storage: limits_storage(&spec),
             pod,
@@ -168,7 +181,8 @@ impl Desired {
     /// Returns the container in the pod's spec.
     pub fn container(&self, index: usize) -> Option<&core::Container> {
         let spec = self.pod.spec.as_ref()?;
-        spec.init_containers.iter().flatten().chain(&spec.containers).nth(index)
+        let init = spec.init_containers.iter().flatten();
+        init.chain(&spec.containers).chain(&self.ephemeral).nth(index)
     }
 
     /// Returns the index of a container in [`Desired::containers`].

@@ -48,7 +48,8 @@ pub fn restore(
         .init_container_statuses
         .iter()
         .flatten()
-        .chain(status.container_statuses.iter().flatten());
+        .chain(status.container_statuses.iter().flatten())
+        .chain(status.ephemeral_container_statuses.iter().flatten());
     for seen in statuses {
         if let Some(index) = desired.index_of(&seen.name) {
             actual.containers[index] = container(desired, index, seen, now);

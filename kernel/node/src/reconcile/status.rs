@@ -20,15 +20,16 @@ pub struct NodeFacts {
 
 /// Returns the pod's current status, and records the transition times of its conditions in `actual`.
 pub fn status(desired: &Desired, actual: &mut Actual, facts: &NodeFacts, now: Millis) -> core::PodStatus {
-    let statuses = |init: bool| {
+    let statuses = |is_listed: fn(Role) -> bool| {
         let pairs = desired.containers.iter().zip(&actual.containers);
-        let of_kind = pairs.filter(|(spec, _)| (spec.role != Role::Main) == init);
+        let of_kind = pairs.filter(|(spec, _)| is_listed(spec.role));
         let list: Vec<_> = of_kind
             .map(|(spec, container)| container_status(desired, actual, spec, container))
             .collect();
         (!list.is_empty() && !actual.never_began()).then_some(list)
     };
-    let (init, main) = (statuses(true), statuses(false));
+    let (init, main) = (statuses(Role::is_init), statuses(|role| role == Role::Main));
+    let ephemeral = statuses(|role| role == Role::Ephemeral);
     let phase = phase(desired, actual);
     let conditions = conditions(desired, actual, phase, now);
     let terminal = actual.terminal.as_ref();
@@ -39,6 +40,7 @@ pub fn status(desired: &Desired, actual: &mut Actual, facts: &NodeFacts, now: Mi
         conditions: Some(conditions),
         init_container_statuses: init,
         container_statuses: main,
+        ephemeral_container_statuses: ephemeral,
         host_ip: facts.addresses.first().cloned(),
         host_ips: Some(
             facts
@@ -82,7 +84,7 @@ fn container_status(
         }
     }
     // An init container is ready when it has succeeded.
-    let mut ready = container.ready;
+    let mut ready = container.ready && spec.role != Role::Ephemeral;
     if spec.role == Role::Init {
         ready = container.state.ended().is_some_and(|ended| ended.code == 0);
         started = container.state.is_running();
@@ -110,10 +112,10 @@ fn container_status(
 }
 
 fn waiting(desired: &Desired, actual: &Actual, spec: &ContainerSpec, waiting: &Waiting) -> core::ContainerStateWaiting {
-    let has_init = desired.containers.iter().any(|c| c.role != Role::Main);
+    let has_init = desired.containers.iter().any(|c| c.role.is_init());
     let (reason, message) = match waiting.reason.as_str() {
         "" if spec.role == Role::Main && has_init && !actual.initialized => ("PodInitializing", actual.trouble.clone()),
-        "" if has_init && spec.role != Role::Main => ("PodInitializing", actual.trouble.clone()),
+        "" if spec.role.is_init() => ("PodInitializing", actual.trouble.clone()),
         "" => ("ContainerCreating", actual.trouble.clone()),
         reason => (
             reason,
@@ -182,11 +184,13 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
 
 fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) -> Vec<core::PodCondition> {
     let finished = matches!(phase, "Succeeded" | "Failed");
-    let unready: Vec<&str> = names(desired, actual, |spec, c| spec.role != Role::Init && !c.ready);
+    let unready: Vec<&str> = names(desired, actual, |spec, c| {
+        matches!(spec.role, Role::Sidecar | Role::Main) && !c.ready
+    });
     let incomplete: Vec<&str> = names(desired, actual, |spec, c| match spec.role {
         Role::Init => c.state.ended().is_none_or(|ended| ended.code != 0),
         Role::Sidecar => !c.started,
-        Role::Main => false,
+        Role::Main | Role::Ephemeral => false,
     });
     let because = |reason: &str, message: String| (Some(reason.to_owned()), Some(message));
     let nothing = (None, None);

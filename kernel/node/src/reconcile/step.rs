@@ -108,6 +108,7 @@ fn restarts(desired: &Desired, spec: &ContainerSpec, code: i32) -> RestartDecisi
     let always = match spec.role {
         Role::Sidecar => true,
         Role::Init => false,
+        Role::Ephemeral => return RestartDecision::Done,
         Role::Main => desired.restart == Restart::Always,
     };
     match (always, code, desired.restart) {
@@ -122,9 +123,9 @@ fn start(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconci
     let mut initialized = true;
     for (index, spec) in desired.containers.iter().enumerate() {
         match spec.role {
-            Role::Main if !initialized => break,
+            Role::Main if !initialized => continue,
             // Earlier init containers have not finished.
-            Role::Init | Role::Sidecar if !initialized && !actual.initialized => break,
+            Role::Init | Role::Sidecar if !initialized && !actual.initialized => continue,
             Role::Init if actual.initialized => continue,
             Role::Main if hook::holds_back(desired, actual, index) => continue,
             _ => {}
@@ -134,7 +135,7 @@ fn start(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconci
         initialized &= match spec.role {
             Role::Init => container.state.ended().is_some_and(|ended| ended.code == 0),
             Role::Sidecar => actual.initialized || container.started,
-            Role::Main => true,
+            Role::Main | Role::Ephemeral => true,
         };
     }
     actual.initialized |= initialized;

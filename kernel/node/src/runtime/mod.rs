@@ -3,9 +3,11 @@
 //! A shim is a separate process that holds a pod's namespaces and waits for its containers. It does not know the
 //! cluster, and outlives the agent: see `sampan-shim`.
 mod launch;
+mod session;
 mod shim_client;
 
 pub use launch::{alive, launch};
+pub use session::{Session, SessionControl, SessionEvents};
 pub use shim_client::{CallError, ShimClient, ShimEvent};
 
 use crate::reconcile::{Exit, RestoredContainer};

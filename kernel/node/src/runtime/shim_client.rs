@@ -46,10 +46,7 @@ impl ShimClient {
         dir: &Path,
         heard: impl Fn(ShimEvent) + Send + 'static,
     ) -> io::Result<(Self, Vec<ContainerState>)> {
-        // The path may be longer than a socket address allows, so it is opened by a descriptor.
-        let handle = std::fs::File::open(dir)?;
-        let path = format!("/proc/self/fd/{}/shim.sock", handle.as_raw_fd());
-        let (reader, writer) = UnixStream::connect(path).await?.into_split();
+        let (reader, writer) = dial(dir).await?.into_split();
         let (calls, receiver) = mpsc::unbounded_channel();
         let link = ShimClient { calls };
         let conversation = ShimConnection {
@@ -76,6 +73,14 @@ impl ShimClient {
         self.calls.send((request, answer)).map_err(|_| CallError::Gone)?;
         wait.await.map_err(|_| CallError::Gone)?
     }
+}
+
+/// Connects to the socket of the shim of `dir`.
+pub(super) async fn dial(dir: &Path) -> io::Result<UnixStream> {
+    // The path may be longer than a socket address allows, so it is opened by a descriptor.
+    let handle = std::fs::File::open(dir)?;
+    let path = format!("/proc/self/fd/{}/shim.sock", handle.as_raw_fd());
+    UnixStream::connect(path).await
 }
 
 struct ShimConnection {

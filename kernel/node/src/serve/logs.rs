@@ -20,7 +20,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
         .views
         .get(&namespace, &pod)
         .ok_or_else(|| ApiError::not_found(&Key::new("pods", &namespace, &pod)))?;
-    let container = container(&view, &request)?;
+    let container = container(&view, &pod, &request.container)?;
     let attempt = attempt(container, &request)?;
     let path = node.log_path(&view.uid, &container.name, attempt);
     if request.previous && !path.exists() {
@@ -59,39 +59,20 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
     Ok(Box::pin(ReceiverStream::new(chunks).map(answer)))
 }
 
-fn container<'a>(view: &'a PodView, request: &rpc::LogsRequest) -> Result<&'a ContainerView, ApiError> {
-    let names = || {
-        view.containers
-            .iter()
-            .map(|c| c.name.as_str())
-            .collect::<Vec<_>>()
-            .join(", ")
+/// Returns the container with a name, or the only one if the name is empty.
+pub(super) fn container<'a>(view: &'a PodView, pod: &str, name: &str) -> Result<&'a ContainerView, ApiError> {
+    let found = match view.containers.as_slice() {
+        [only] if name.is_empty() => Some(only),
+        all => all.iter().find(|container| container.name == name),
     };
-    if request.container.is_empty() {
-        return match view.containers.as_slice() {
-            [only] => Ok(only),
-            _ => {
-                let message = format!(
-                    "a container name must be specified for pod {}, choose one of: {}",
-                    request.pod,
-                    names()
-                );
-                Err(ApiError::bad_request(message))
-            }
-        };
-    }
-    view.containers
-        .iter()
-        .find(|container| container.name == request.container)
-        .ok_or_else(|| {
-            let message = format!(
-                "pod {} has no container {}: choose one of: {}",
-                request.pod,
-                request.container,
-                names()
-            );
-            ApiError::bad_request(message)
+    found.ok_or_else(|| {
+        let names: Vec<_> = view.containers.iter().map(|c| c.name.as_str()).collect();
+        let names = names.join(", ");
+        ApiError::bad_request(match name {
+            "" => format!("a container name must be specified for pod {pod}, choose one of: {names}"),
+            _ => format!("pod {pod} has no container {name}: choose one of: {names}"),
         })
+    })
 }
 
 /// Returns the requested run: the latest that started, or the previous one.
@@ -167,11 +148,7 @@ mod tests {
                 uid: "u1".into(),
                 containers: names.iter().map(|name| one(name)).collect(),
             };
-            let request = rpc::LogsRequest {
-                container: wanted.into(),
-                ..rpc::LogsRequest::default()
-            };
-            container(&view, &request)
+            container(&view, "web", wanted)
                 .map(|container| container.name.clone())
                 .map_err(|error| error.message)
         };

@@ -73,6 +73,7 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .http2_max_header_list_size(MAX_HEADERS)
+        .max_frame_size(rpc::MAX_FRAME_SIZE)
         .max_concurrent_streams(MAX_STREAMS)
         .concurrency_limit_per_connection(MAX_CALLS)
         .layer(AuthLayer {

@@ -2,7 +2,10 @@
 use super::{ApiServer, ResponseStream};
 use futures::StreamExt;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Object, Selection, rpc::runtime_client::RuntimeClient};
+use sampan_api::{
+    ApiError, Key, Object, Selection,
+    rpc::{self, runtime_client::RuntimeClient},
+};
 use sampan_tls::{Credentials, Tcp};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tonic::{
@@ -14,6 +17,8 @@ use tonic::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const MAX_CHUNK_BYTES: usize = 64 << 20;
+/// Flow control window of a connection, in bytes. Each client that stops reading holds 2 MiB of it, and must not stall the others.
+const CONNECTION_WINDOW: u32 = 1 << 30;
 
 /// Connections to nodes, created on first use.
 pub struct NodeClients {
@@ -94,6 +99,8 @@ impl NodeClients {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| wrong(&error))?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_frame_size(rpc::MAX_FRAME_SIZE)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE);
         Ok(endpoint.connect_with_connector_lazy(dialer))

@@ -1,4 +1,5 @@
 //! The gRPC service for logs, images and connections to pods. It forwards calls to the nodes.
+mod exec;
 mod images;
 
 use super::{
@@ -152,6 +153,13 @@ impl rpc::runtime_server::Runtime for Runtime {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
             Err(status) => Err(node.explain(status).into()),
         }
+    }
+
+    type ExecStream = ResponseStream<rpc::ExecResponse>;
+
+    async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
+        authorization::check_admin(&caller(&request)?, "exec into or attach to pods")?;
+        Ok(Response::new(exec::forward(&self.0, request.into_inner()).await?))
     }
 
     async fn trace(&self, request: Request<rpc::TraceRequest>) -> Result<Response<rpc::TraceResponse>, Status> {

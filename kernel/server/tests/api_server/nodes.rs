@@ -185,6 +185,12 @@ impl rpc::runtime_server::Runtime for Echo {
         }
         Ok(Response::new(futures::stream::iter(answers)))
     }
+    type ExecStream = futures::stream::Empty<Result<rpc::ExecResponse, Status>>;
+
+    async fn exec(&self, _: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
+        Err(Status::unimplemented("an older agent"))
+    }
+
     async fn list_peers(&self, _: Request<rpc::ListPeersRequest>) -> Result<Response<rpc::ListPeersResponse>, Status> {
         let peer = rpc::Peer {
             node: self.0.to_owned(),

@@ -1,6 +1,6 @@
 //! The child's side of a start, from the fork to the execution of its program. The child is single-threaded and has a
 //! copy of the shim's memory. It reports any error on the report pipe, which closes when the program is executed.
-use super::{exec::ContainerNamespaces, start::ChildPlan};
+use super::{exec::ContainerNamespaces, start::ChildPlan, stdio};
 use crate::{
     error::{ErrorContext, SetupError, reason},
     paths::{FileKind, Root},
@@ -87,6 +87,10 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     }
     umask(Mode::from_raw_mode(0o022));
     enter_directory(plan)?;
+    if let Some(size) = plan.terminal {
+        let entered = stdio::enter_terminal(&plan.stdio[0], size, &spec.user, plan.isolated);
+        entered.doing(|| "cannot create a terminal".to_owned())?;
+    }
     for (resource, soft, hard) in &plan.rlimits {
         sys::set_rlimit(*resource, *soft, *hard).doing(|| "cannot set a resource limit".to_owned())?;
     }

@@ -3,11 +3,12 @@ use super::{
     Container, PodContext,
     processes::{clone_into, namespace},
     start::{ChildPlan, output, set_nonblocking, strings},
+    stdio,
 };
 use crate::{
     error::{ErrorContext, SetupError},
     privileges,
-    protocol::{ErrorKind, ExecResult, ExecSync, MAX_EXEC_OUTPUT, Phase, Rootfs, ShimError},
+    protocol::{ErrorKind, ExecResult, ExecSync, MAX_EXEC_OUTPUT, Phase, Rootfs, ShimError, WindowSize},
     sys,
 };
 use rustix::{
@@ -16,6 +17,7 @@ use rustix::{
     thread::{LinkNameSpaceType, move_into_link_name_space},
 };
 use std::{
+    fmt::Display,
     fs::File,
     io::{self, Read},
     path::PathBuf,
@@ -75,27 +77,18 @@ impl Exec {
         request: &ExecSync,
         caller: (u32, u64),
     ) -> Result<Exec, ShimError> {
-        let name = &request.container;
-        let refuse = |kind, why: &str| {
-            Err(ShimError::new(
-                kind,
-                format!("cannot run a command in container \"{name}\": {why}"),
-            ))
-        };
-        if container.spec.rootfs == Rootfs::Host {
-            return refuse(ErrorKind::Invalid, "a Wasm container has no programs to run");
-        }
-        if container.state.phase != Phase::Running {
-            return refuse(ErrorKind::Conflict, "it is not running");
-        }
-        if request.args.first().is_none_or(String::is_empty) {
-            return refuse(ErrorKind::Invalid, "no command specified");
-        }
-        fork(context, container, request, caller).map_err(|SetupError(why)| {
-            ShimError::new(
-                ErrorKind::System,
-                format!("cannot run a command in container \"{name}\": {why}"),
-            )
+        check(container, &request.args)?;
+        let failed = |error| refusal(container, ErrorKind::System, error);
+        let (pipe, stdio) = merged_output().map_err(failed)?;
+        let (pid, report) = fork(context, container, &request.args, stdio, None).map_err(failed)?;
+        Ok(Exec {
+            pid,
+            caller,
+            deadline: Instant::now() + Duration::from_millis(request.timeout),
+            timed_out: false,
+            pipe: Some(pipe),
+            output: Vec::new(),
+            report,
         })
     }
 
@@ -138,13 +131,7 @@ impl Exec {
     /// Returns the result of a command that has ended, by an exit code or a signal.
     pub fn ended(mut self, code: Option<i32>, signal: Option<i32>) -> Result<ExecResult, ShimError> {
         self.pump();
-        let mut failure = String::new();
-        let _ = File::from(self.report)
-            .take(MAX_EXEC_OUTPUT as u64)
-            .read_to_string(&mut failure);
-        if !failure.is_empty() {
-            return Err(ShimError::new(ErrorKind::StartFailed, failure));
-        }
+        read_report(self.report)?;
         Ok(ExecResult {
             exit_code: code.unwrap_or(128 + signal.unwrap_or(0)),
             timed_out: self.timed_out,
@@ -153,21 +140,64 @@ impl Exec {
     }
 }
 
-fn fork(
+/// Checks that a command can run in a container.
+pub(super) fn check(container: &Container, args: &[String]) -> Result<(), ShimError> {
+    let (kind, why) = if container.spec.rootfs == Rootfs::Host {
+        (
+            ErrorKind::Invalid,
+            "a Wasm container has no programs to run; `sampan debug` adds a container that has",
+        )
+    } else if container.state.phase != Phase::Running {
+        (ErrorKind::Conflict, "it is not running")
+    } else if args.first().is_none_or(String::is_empty) {
+        (ErrorKind::Invalid, "no command specified")
+    } else {
+        return Ok(());
+    };
+    Err(refusal(container, kind, why))
+}
+
+pub(super) fn refusal(container: &Container, kind: ErrorKind, why: impl Display) -> ShimError {
+    let name = &container.state.name;
+    ShimError::new(kind, format!("cannot run a command in container \"{name}\": {why}"))
+}
+
+/// Returns the error that a child has written to its report pipe, if any.
+pub(super) fn read_report(report: OwnedFd) -> Result<(), ShimError> {
+    let mut failure = Vec::new();
+    let _ = File::from(report)
+        .take(MAX_EXEC_OUTPUT as u64)
+        .read_to_end(&mut failure);
+    if failure.is_empty() {
+        return Ok(());
+    }
+    Err(ShimError::new(
+        ErrorKind::StartFailed,
+        String::from_utf8_lossy(&failure),
+    ))
+}
+
+/// Returns a pipe, and streams without input whose stdout and stderr both lead to it.
+fn merged_output() -> Result<(OwnedFd, [OwnedFd; 3]), SetupError> {
+    let (pipe, stdout) = output()?;
+    set_nonblocking(&pipe).doing(|| "cannot set up a pipe".to_owned())?;
+    let stdin = File::open("/dev/null").doing(|| "cannot open /dev/null".to_owned())?;
+    let stderr = stdout.try_clone().doing(|| "cannot set up a pipe".to_owned())?;
+    Ok((pipe, [stdin.into(), stdout, stderr]))
+}
+
+/// Starts a process in a container, and returns its pid and its report pipe.
+pub(super) fn fork(
     context: &mut PodContext,
     container: &Container,
-    request: &ExecSync,
-    caller: (u32, u64),
-) -> Result<Exec, SetupError> {
+    args: &[String],
+    stdio: [OwnedFd; 3],
+    terminal: Option<WindowSize>,
+) -> Result<(i32, OwnedFd), SetupError> {
     let spec = &container.spec;
     let capabilities = privileges::capability_mask(&spec.capabilities)?;
     let (report_in, report) = output()?;
-    let (pipe, stdout) = output()?;
-    for end in [&report_in, &pipe] {
-        set_nonblocking(end).doing(|| "cannot set up a pipe".to_owned())?;
-    }
-    let stdin = File::open("/dev/null").doing(|| "cannot open /dev/null".to_owned())?;
-    let stderr = stdout.try_clone().doing(|| "cannot set up a pipe".to_owned())?;
+    set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
     let joined = ContainerNamespaces::open(container.state.pid).doing(|| "cannot open its namespaces".to_owned())?;
     let plan = ChildPlan {
         spec,
@@ -175,25 +205,17 @@ fn fork(
         join: Some(joined),
         root: rustix::process::geteuid().is_root(),
         target: PathBuf::new(),
-        args: strings(&request.args, "argument")?,
-        env: strings(&spec.env, "variable")?,
+        args: strings(args, "argument")?,
+        env: stdio::environment(spec, terminal.is_some())?,
         capabilities,
         rlimits: privileges::resource_limits(spec)?,
         filter: (!spec.unconfined).then(|| context.filter(capabilities)),
         cgroup: &container.cgroup,
-        stdio: [stdin.into(), stdout, stderr],
+        stdio,
+        terminal,
         report,
     };
     let processes = namespace(&container.state.pid.to_string(), "pid");
     let processes = processes.doing(|| "cannot open a pid namespace".to_owned())?;
-    let pid = clone_into(&plan, 0, &processes)?;
-    Ok(Exec {
-        pid,
-        caller,
-        deadline: Instant::now() + Duration::from_millis(request.timeout),
-        timed_out: false,
-        pipe: Some(pipe),
-        output: Vec::new(),
-        report: report_in,
-    })
+    Ok((clone_into(&plan, 0, &processes)?, report_in))
 }

@@ -29,7 +29,7 @@ const NOBODY: u32 = 65_534;
 pub(super) enum ProcessNamespace {
     Own,
     Node,
-    /// That of the pod.
+    /// That of the pod, or of the target of an ephemeral container.
     Shared(OwnedFd),
 }
 

@@ -1,15 +1,16 @@
 //! The parent's side of a start. As much as possible is prepared before the fork, so that the child has little to do.
 use super::{
-    Container, Stream, child,
+    Container, child,
     exec::ContainerNamespaces,
     processes::{self, ProcessNamespace, namespace},
+    stdio::{self, Stdio},
 };
 use crate::{
     cgroup::{Cgroup, Hierarchy},
-    container_log::{Lines, LogFile},
+    container_log::LogFile,
     error::{ErrorContext, SetupError, reason},
     privileges,
-    protocol::{ContainerSpec, Limits, MAX_LAYERS, PodSpec, Rootfs},
+    protocol::{ContainerSpec, Limits, MAX_LAYERS, PodSpec, Rootfs, WindowSize},
     seccomp::Filter,
     sys::{self, Forked},
 };
@@ -60,18 +61,17 @@ impl PodContext {
     }
 
     /// Returns the process namespace for a new container.
-    fn processes(&mut self, isolated: bool) -> Result<ProcessNamespace, SetupError> {
+    fn processes(&mut self, isolated: bool, join: Option<i32>) -> Result<ProcessNamespace, SetupError> {
         if !isolated || self.pod.host_pid {
             return Ok(ProcessNamespace::Node);
         }
-        if !self.pod.share_processes {
+        if !self.pod.share_processes && join.is_none() {
             return Ok(ProcessNamespace::Own);
         }
-        let first = match self.first_process {
+        let first = match join.or(self.first_process) {
             Some(first) => first,
-            None => processes::create(&self.dir)?,
+            None => *self.first_process.insert(processes::create(&self.dir)?),
         };
-        self.first_process = Some(first);
         let shared = namespace(&first.to_string(), "pid");
         let shared = shared.doing(|| "cannot open the pod's process namespace".to_owned())?;
         Ok(ProcessNamespace::Shared(shared))
@@ -103,11 +103,14 @@ pub(super) struct ChildPlan<'a> {
     pub filter: Option<Rc<Filter>>,
     pub cgroup: &'a Cgroup,
     pub stdio: [OwnedFd; 3],
+    /// Size of the terminal that the child creates. `stdio` is then the socket for its master.
+    pub terminal: Option<WindowSize>,
     pub report: OwnedFd,
 }
 
-/// Starts a container. When this returns its program may not run yet: the launch pipe reports that.
-pub fn start(context: &mut PodContext, spec: &ContainerSpec) -> Result<Container, SetupError> {
+/// Starts a container. When this returns its program may not run yet: the launch pipe reports that. It joins the process
+/// namespace of the process `join`, if given.
+pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) -> Result<Container, SetupError> {
     check(&context.pod, spec)?;
     let capabilities = privileges::capability_mask(&spec.capabilities)?;
     let rlimits = privileges::resource_limits(spec)?;
@@ -117,7 +120,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec) -> Result<Container
         Some(context.filter(capabilities))
     };
     let isolated = spec.rootfs != Rootfs::Host;
-    let processes = context.processes(isolated)?;
+    let processes = context.processes(isolated, join)?;
     let own = context.dir.join(&spec.name);
     let target = own.join("rootfs");
     fs::create_dir_all(&target).doing(|| format!("cannot make {}", target.display()))?;
@@ -130,11 +133,8 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec) -> Result<Container
         .map(|log| LogFile::open(log).doing(|| format!("cannot open the log {}", log.path.display())));
     container.log = log.transpose()?;
     let (report_in, report_out) = pipe_with(PipeFlags::CLOEXEC).doing(|| "cannot make a pipe".to_owned())?;
-    let ((stdout_in, stdout), (stderr_in, stderr)) = (output()?, output()?);
-    for pipe in [&report_in, &stdout_in, &stderr_in] {
-        set_nonblocking(pipe).doing(|| "cannot set up a pipe".to_owned())?;
-    }
-    let stdin = fs::File::open("/dev/null").doing(|| "cannot open /dev/null".to_owned())?;
+    set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
+    let (stdio, child_stdio) = Stdio::open(&spec.user, spec.stdin, spec.tty)?;
     (container.cgroup, container.warnings) = cgroup(context, spec)?;
 
     let plan = ChildPlan {
@@ -144,12 +144,13 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec) -> Result<Container
         root: rustix::process::geteuid().is_root(),
         target,
         args: strings(&spec.args, "argument")?,
-        env: strings(&spec.env, "variable")?,
+        env: stdio::environment(spec, spec.tty)?,
         capabilities,
         rlimits,
         filter,
         cgroup: &container.cgroup,
-        stdio: [stdin.into(), stdout, stderr],
+        stdio: child_stdio,
+        terminal: spec.tty.then(WindowSize::default),
         report: report_out,
     };
     let pid = match fork(&plan, &processes) {
@@ -164,12 +165,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec) -> Result<Container
     container.state.pid = pid;
     container.owns_processes = matches!(processes, ProcessNamespace::Own);
     container.launch = Some(report_in);
-    container.streams = [(stdout_in, "stdout"), (stderr_in, "stderr")].map(|(pipe, name)| {
-        Some(Stream {
-            pipe,
-            lines: Lines::new(name),
-        })
-    });
+    container.stdio = stdio;
     Ok(container)
 }
 

@@ -1,8 +1,14 @@
 //! Non-blocking connection to one client, with one message per line.
-use crate::protocol::{MAX_LINE, Message};
+use crate::{
+    descriptors,
+    protocol::{MAX_LINE, Message},
+};
 use std::{
     io::{ErrorKind, Read, Write},
-    os::unix::net::UnixStream,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::net::UnixStream,
+    },
 };
 
 /// Limit of pending output in bytes. A client that exceeds it is disconnected; it can connect again and request the
@@ -59,6 +65,14 @@ impl Peer {
             Err(error) => eprintln!("cannot write a message: {error}"),
         }
         self.flush();
+    }
+
+    /// Sends a message with descriptors. They cannot be queued, so a client with pending output is disconnected.
+    pub fn send_with(&mut self, message: &Message, passed: &[OwnedFd]) {
+        let passed: Vec<_> = passed.iter().map(AsFd::as_fd).collect();
+        let mut line = serde_json::to_vec(message).unwrap_or_default();
+        line.push(b'\n');
+        self.gone |= self.has_output() || descriptors::send(&self.stream, &line, &passed).ok() != Some(line.len());
     }
 
     pub fn flush(&mut self) {

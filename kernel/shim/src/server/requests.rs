@@ -17,10 +17,15 @@ impl Server {
     pub(super) fn answer(&mut self, peer: u32, call: Call) {
         let id = call.id;
         let result = match call.request {
-            Request::Start(spec) => match self.start(peer, id, &spec) {
+            Request::Start(spec) => match self.start(peer, id, &spec, None) {
                 Ok(()) => return,
                 Err(error) => Err(error),
             },
+            Request::StartEphemeral { spec, target } => match self.start(peer, id, &spec, target.as_deref()) {
+                Ok(()) => return,
+                Err(error) => Err(error),
+            },
+            Request::Session(request) => return self.answer_session(peer, id, &request),
             Request::Signal { container, signal } => self.signal(&container, signal),
             Request::State => Ok(self.state()),
             Request::ExecSync(exec) => match self.exec(&exec, (peer, id)) {
@@ -55,7 +60,7 @@ impl Server {
     }
 
     /// Starts a container. The caller is answered when its program runs, unless this fails.
-    fn start(&mut self, peer: u32, id: u64, spec: &ContainerSpec) -> Result<(), ShimError> {
+    fn start(&mut self, peer: u32, id: u64, spec: &ContainerSpec, target: Option<&str>) -> Result<(), ShimError> {
         let name = &spec.name;
         if !is_name(name) {
             let message = format!("container name \"{name}\": expected a DNS label, as in \"web-1\"");
@@ -64,6 +69,8 @@ impl Server {
         if self.closing.is_some() {
             return Err(ShimError::new(ErrorKind::Conflict, "this pod is being shut down"));
         }
+        let join = target.map(|target| self.containers[&self.find(target)?].as_target(spec));
+        let join = join.transpose()?;
         if let Ok(before) = self.find(name) {
             if self.containers[&before].state.phase != Phase::Exited {
                 return Err(ShimError::new(
@@ -74,10 +81,11 @@ impl Server {
             self.forget(before);
         }
         let number = self.number();
-        match container::start(&mut self.context, spec) {
+        match container::start(&mut self.context, spec, join) {
             Ok(mut container) => {
                 container.waiting = Some((peer, id));
-                let watched = self.watch_container(number, &container);
+                let watch = |launch| self.watch(launch, Source::Launch(number));
+                let watched = container.launch.iter().try_for_each(watch);
                 self.containers.insert(number, container);
                 watched.map_err(|error| {
                     let _ = self.containers[&number].signal(libc::SIGKILL);
@@ -97,18 +105,6 @@ impl Server {
                 Err(ShimError::new(ErrorKind::StartFailed, message))
             }
         }
-    }
-
-    fn watch_container(&self, number: u32, container: &Container) -> rustix::io::Result<()> {
-        if let Some(launch) = &container.launch {
-            self.watch(launch, Source::Launch(number))?;
-        }
-        for (at, stream) in container.streams.iter().enumerate() {
-            if let Some(stream) = stream {
-                self.watch(&stream.pipe, Source::Output(number, at))?;
-            }
-        }
-        Ok(())
     }
 
     fn signal(&self, name: &str, signal: i32) -> Result<Reply, ShimError> {

@@ -223,6 +223,9 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         as_sound_as(stored, &json)?;
         immutable::changed(stored, next)?;
     }
+    if &*key.resource == "pods" {
+        super::ephemeral::check(completed.as_ref().or(stored), next, state)?;
+    }
     if let (Some(stored), Some(completed)) = (stored, &completed) {
         keep_template(stored, completed, next);
     }

@@ -178,6 +178,7 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
 fn comparable(spec: &Value) -> serde_json::Map<String, Value> {
     let mut spec = spec.as_object().cloned().unwrap_or_default();
     spec.remove("tolerations");
+    spec.remove("ephemeralContainers");
     spec.remove("activeDeadlineSeconds");
     for name in ["priority", "priorityClassName", "preemptionPolicy", "schedulingGates"] {
         spec.remove(name);

@@ -2,6 +2,7 @@
 mod admission;
 mod apply;
 mod commit;
+mod ephemeral;
 mod eviction;
 mod immutable;
 mod ip_families;

@@ -1,0 +1,105 @@
+//! The direction from the process to the client: earlier output from the log, stdout and stderr.
+use super::Client;
+use crate::runtime::SessionEvents;
+use bytes::Bytes;
+use futures::FutureExt;
+use rustix::{buffer::spare_capacity, io::Errno};
+use sampan_api::rpc::exec_response::Output;
+use sampan_shim::Descriptor;
+use std::{collections::HashMap, io, os::fd::OwnedFd, pin::pin, time::Duration};
+use tokio::{
+    fs::File,
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader, Interest, unix::AsyncFd},
+    sync::oneshot,
+};
+
+/// Most output in one message, in bytes: the capacity of a pipe.
+const CHUNK_SIZE: usize = 64 << 10;
+
+/// Time for which processes that a command has left in the background can keep its output open.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Most bytes that are read after that time, since such a process may write forever. No pipe holds more.
+const MAX_FINAL_OUTPUT: usize = 4 << 20;
+
+/// Sends all output of a session, and returns the exit code of its process.
+pub async fn send(
+    mut streams: HashMap<Descriptor, OwnedFd>,
+    logged: u64,
+    mut events: SessionEvents,
+    client: &Client,
+) -> io::Result<i32> {
+    if let Some(log) = streams.remove(&Descriptor::Log) {
+        replay(log, logged, client).await?;
+    }
+    let (running, ended) = oneshot::channel::<()>();
+    let overdue = ended.then(|_| tokio::time::sleep(DRAIN_TIMEOUT)).shared();
+    let (code, (), ()) = tokio::try_join!(
+        events.exit_code().inspect(|_| drop(running)),
+        copy(
+            streams.remove(&Descriptor::Stdout),
+            Output::Stdout,
+            overdue.clone(),
+            client
+        ),
+        copy(streams.remove(&Descriptor::Stderr), Output::Stderr, overdue, client),
+    )?;
+    Ok(code)
+}
+
+/// Sends the output in the first bytes of a log, whose lines are `TIME STREAM F|P TEXT`.
+async fn replay(log: OwnedFd, length: u64, client: &Client) -> io::Result<()> {
+    let log = File::from_std(log.into()).take(length);
+    let mut lines = BufReader::with_capacity(CHUNK_SIZE, log).split(b'\n');
+    while let Some(line) = lines.next_segment().await? {
+        let fields: Vec<_> = line.splitn(4, |byte| *byte == b' ').collect();
+        let [_, stream, tag, text] = fields[..] else { continue };
+        let data = [text, if tag == b"F" { b"\n" } else { b"" }].concat().into();
+        let output = if stream == b"stderr" {
+            Output::Stderr
+        } else {
+            Output::Stdout
+        };
+        client.send(output(data)).await;
+    }
+    Ok(())
+}
+
+/// Sends a stream until it ends, or until it is overdue and empty.
+async fn copy(
+    stream: Option<OwnedFd>,
+    output: fn(Bytes) -> Output,
+    overdue: impl Future<Output = ()>,
+    client: &Client,
+) -> io::Result<()> {
+    let Some(stream) = stream else { return Ok(()) };
+    let stream = AsyncFd::with_interest(stream, Interest::READABLE)?;
+    let mut overdue = pin!(overdue);
+    loop {
+        tokio::select! {
+            data = stream.async_io(Interest::READABLE, read) => match data? {
+                Some(data) => client.send(output(data)).await,
+                None => return Ok(()),
+            },
+            () = &mut overdue => break,
+        }
+    }
+    let mut sent = 0;
+    while sent < MAX_FINAL_OUTPUT
+        && let Ok(Some(data)) = read(stream.get_ref())
+    {
+        sent += data.len();
+        client.send(output(data)).await;
+    }
+    Ok(())
+}
+
+/// Reads without waiting. Returns `None` at the end, which a terminal reports as `EIO`.
+fn read(stream: &OwnedFd) -> io::Result<Option<Bytes>> {
+    let mut data = Vec::with_capacity(CHUNK_SIZE);
+    match rustix::io::read(stream, spare_capacity(&mut data)) {
+        Ok(0) | Err(Errno::IO) => Ok(None),
+        Ok(_) => Ok(Some(data.into())),
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,49 @@
+//! Forwards the sessions of `exec` and `attach` to the pod's node.
+use crate::api_server::{ApiServer, ResponseStream};
+use futures::{StreamExt, stream};
+use sampan_api::{
+    ApiError,
+    rpc::{self, exec_request::Input},
+};
+use tokio::sync::oneshot;
+use tonic::{Code, Streaming};
+
+/// Opens a session at the node, and returns its responses.
+///
+/// # Errors
+/// If the pod has no node, or the node refuses or cannot be reached.
+pub async fn forward(
+    api: &ApiServer,
+    mut requests: Streaming<rpc::ExecRequest>,
+) -> Result<ResponseStream<rpc::ExecResponse>, ApiError> {
+    let Some(Input::Start(mut start)) = requests.message().await?.and_then(|first| first.input) else {
+        return Err(ApiError::bad_request("the first message must be `start`"));
+    };
+    if start.namespace.is_empty() {
+        sampan_api::DEFAULT_NAMESPACE.clone_into(&mut start.namespace);
+    }
+    let mut node = api.node_of_pod(&start.namespace, &start.pod)?;
+    // The node ends the session with its requests. They end when the client fails, and when the responses are dropped.
+    let (responding, dropped) = oneshot::channel::<()>();
+    let rest = tokio_stream::StreamExt::map_while(requests, Result::ok).take_until(dropped);
+    let responses = match node
+        .client
+        .exec(stream::iter([Input::Start(start).into()]).chain(rest))
+        .await
+    {
+        Ok(responses) => node.chunks(responses.into_inner()),
+        Err(status) if status.code() == Code::Unimplemented => {
+            let message = format!(
+                "node \"{}\" runs a version of Sampan without exec and attach: upgrade it",
+                node.name
+            );
+            return Err(ApiError::bad_request(message));
+        }
+        Err(status) => return Err(node.explain(status)),
+    };
+    let closing = api.closing.clone();
+    Ok(Box::pin(responses.take_until(async move {
+        closing.cancelled().await;
+        drop(responding);
+    })))
+}
