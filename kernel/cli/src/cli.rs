@@ -85,6 +85,16 @@ pub enum Command {
     Edit(commands::edit::EditArgs),
     /// Print the logs of a container in a pod
     Logs(commands::logs::LogsArgs),
+    /// Execute a command in a container
+    Exec(commands::exec::ExecArgs),
+    /// Attach to a running container
+    Attach(commands::attach::AttachArgs),
+    /// Copy files and directories to and from containers
+    Cp(commands::cp::CpArgs),
+    /// Run an image in a new pod
+    Run(commands::run::RunArgs),
+    /// Examine a pod or a node from a new container
+    Debug(commands::debug::DebugArgs),
     /// Inspect the pod network: trace a packet, list connections between nodes
     Net(commands::net::NetArgs),
     /// Forward one or more local ports to a pod
@@ -271,6 +281,11 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Delete(args) => done(commands::delete::run(args, &global.session()?).await),
         Command::Edit(args) => done(commands::edit::run(args, &global.session()?).await),
         Command::Logs(args) => done(commands::logs::run(args, &global.session()?).await),
+        Command::Exec(args) => commands::exec::run(args, &global.session()?).await,
+        Command::Attach(args) => commands::attach::run(args, &global.session()?).await,
+        Command::Cp(args) => commands::cp::run(args, &global.session()?).await,
+        Command::Run(args) => commands::run::run(args, global).await,
+        Command::Debug(args) => commands::debug::run(args, &global.session()?).await,
         Command::Net(args) => done(commands::net::run(args, &global.session()?).await),
         Command::PortForward(args) => done(commands::port_forward::run(args, &global.session()?).await),
         Command::Scale(args) => done(commands::scale::run(args, &global.session()?).await),

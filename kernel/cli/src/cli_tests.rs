@@ -38,6 +38,12 @@ fn what_users_say_is_understood() {
         "sampan delete pod web --grace-period=0 --force",
         "sampan delete -f a.yaml --wait=false",
         "sampan logs -f deploy/web --tail=-1 --since=5m -c main",
+        "sampan exec -it deploy/web -c main -- sh -c date",
+        "sampan attach web-0 -it --detach-keys=ctrl-x,x",
+        "sampan cp team/web-0:/etc/hosts hosts --no-preserve",
+        "sampan run -it --rm shell --image=busybox:1 --restart=Never --env A=1 --command -- sh -l",
+        "sampan debug web-0 --copy-to=copy --set-image=*=web:2 --share-processes=false --same-node",
+        "sampan debug node/n1 -it --image=busybox:1 --profile=sysadmin --attach=false",
         "sampan logs web-0 --since-time=2026-03-01T12:00:00+01:00 --timestamps",
         "sampan scale deploy/web --replicas=3",
         "sampan autoscale deployment web --min=2 --max=10 --cpu=60%",
@@ -145,6 +151,7 @@ fn flags_that_would_have_no_effect_are_refused() {
         "sampan top pod web-0 -A",
         "sampan create cm m --from-env-file=a.env --from-literal=a=b",
         "sampan create secret generic m --from-env-file=a.env --from-file=b",
+        "sampan debug web-0 --image=busybox:1 --replace",
         "sampan logs web-0 --since=5m --since-time=2026-03-01T12:00:00Z",
     ] {
         assert!(parse(line).is_err(), "{line}");

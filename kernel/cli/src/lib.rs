@@ -19,6 +19,7 @@ pub mod manifest;
 pub mod owner_pods;
 pub mod print;
 pub mod progress;
+pub mod remote;
 pub mod session;
 pub mod targets;
 pub mod terminal;

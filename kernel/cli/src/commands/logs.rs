@@ -2,15 +2,16 @@
 mod lines;
 
 use crate::{
-    doc::{Doc, at, list, plain, text},
+    doc::{Doc, list, text},
     failure::ErrorTracker,
     owner_pods,
     print::age,
+    remote,
     session::Session,
     targets::{self, Scope},
     terminal,
 };
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -25,9 +26,6 @@ const EXAMPLES: &str = "Examples:
   sampan logs job/primes
   sampan logs web-0 -c sidecar --previous --timestamps --since=5m
   sampan logs web-0 --since-time=2026-03-01T12:00:00Z";
-
-/// Annotation that names the container to use without `-c`.
-const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// The most by which the clocks of this machine and of a node may differ for `--since-time`. Seconds.
 const MAX_CLOCK_DIFFERENCE: u64 = 60;
@@ -175,47 +173,14 @@ async fn pods(args: &LogsArgs, session: &Session) -> Result<Vec<Doc>> {
 
 /// Returns the containers of a pod whose logs are requested.
 fn containers(args: &LogsArgs, pod: &Doc) -> Result<Vec<String>> {
-    let names = |field: &str| {
-        list(&pod.value, field)
-            .iter()
-            .map(|c| text(c, "/name").to_owned())
-            .collect::<Vec<_>>()
-    };
-    let (init, main) = (names("/spec/initContainers"), names("/spec/containers"));
-    let all: Vec<String> = init.iter().chain(&main).cloned().collect();
     if args.all_containers {
-        return Ok(all);
+        let lists = ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"];
+        let all = lists.iter().flat_map(|field| list(&pod.value, field));
+        return Ok(all.map(|container| text(container, "/name").to_owned()).collect());
     }
-    let wanted = args.container.clone().or_else(|| args.args.get(1).cloned());
-    if let Some(wanted) = wanted {
-        if !all.contains(&wanted) {
-            bail!(
-                "container {wanted} is not valid for pod {}: it has {}",
-                pod.name(),
-                all.join(", ")
-            );
-        }
-        return Ok(vec![wanted]);
-    }
-    let said = plain(&at(&pod.value, "/metadata/annotations")[DEFAULT_CONTAINER]);
-    if all.contains(&said) {
-        return Ok(vec![said]);
-    }
-    let first = main
-        .first()
-        .cloned()
-        .ok_or_else(|| anyhow!("pod {} has no containers", pod.name()))?;
-    if all.len() > 1 {
-        let listed = main
-            .iter()
-            .cloned()
-            .chain(init.iter().map(|name| format!("{name} (init)")));
-        eprintln!(
-            "Defaulted container \"{first}\" out of: {}",
-            listed.collect::<Vec<_>>().join(", ")
-        );
-    }
-    Ok(vec![first])
+    let wanted = args.container.as_ref().or(args.args.get(1));
+    let container = remote::pods::container(pod, wanted.map(String::as_str), false)?;
+    Ok(vec![text(container, "/name").to_owned()])
 }
 
 async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session) -> Result<()> {

@@ -23,7 +23,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("apply edit-last-applied", LAST_APPLIED),
     ("apply set-last-applied", LAST_APPLIED),
     ("apply view-last-applied", LAST_APPLIED),
-    ("attach", "`sampan logs -f POD` follows the output of a container"),
     ("auth reconcile", ROLES),
     ("certificate approve", SIGNING),
     ("certificate deny", SIGNING),
@@ -44,20 +43,8 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("config set-credentials", CONTEXTS),
     ("config unset", CONTEXTS),
     (
-        "cp",
-        "`sampan image build` puts files into an image; a config map as a volume brings small ones into a pod",
-    ),
-    (
         "create token",
         "service accounts have no tokens; `sampan token create` makes one for a machine that joins",
-    ),
-    (
-        "debug",
-        "`sampan describe pod NAME`, `sampan logs NAME --previous` and `sampan net trace` show what is wrong",
-    ),
-    (
-        "exec",
-        "`sampan logs POD` reads the output of a container, and `sampan port-forward` connects to its ports",
     ),
     (
         "krew",
@@ -72,10 +59,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     (
         "proxy",
         "the servers speak gRPC, not HTTP; `sampan port-forward` connects to pods and services",
-    ),
-    (
-        "run",
-        "use `sampan create deployment NAME --image=IMAGE`, or `sampan create job` for a task that ends",
     ),
     ("set subject", ROLES),
 ];
@@ -138,8 +121,8 @@ mod tests {
                 "if the command exists now, remove it from the table"
             );
         }
-        let text = said("-n team exec -it web -- sh").unwrap();
-        assert!(text.starts_with("there is no `sampan exec`"), "{text}");
+        let text = said("-n team proxy -p 8001").unwrap();
+        assert!(text.starts_with("there is no `sampan proxy`"), "{text}");
     }
 
     #[test]

@@ -57,6 +57,11 @@ pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {
         list(pod, "/status/containerStatuses"),
         page,
     );
+    let ephemeral = list(pod, "/spec/ephemeralContainers");
+    if !ephemeral.is_empty() {
+        let statuses = list(pod, "/status/ephemeralContainerStatuses");
+        containers(0, "Ephemeral Containers", ephemeral, statuses, page);
+    }
     conditions(pod, page);
     volumes(0, list(pod, "/spec/volumes"), page);
     page.field(0, "QoS Class", quality(pod));

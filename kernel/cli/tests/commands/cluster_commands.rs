@@ -101,7 +101,7 @@ fn output_that_cannot_be_written_is_an_error() {
 fn missing_commands_name_what_to_use_instead() {
     let stage = TestServer::new();
     for (command, instead) in [
-        ("exec -it web -- sh", "sampan logs"),
+        ("proxy -p 8001", "sampan port-forward"),
         ("auth reconcile -f roles.yaml", "there are no roles"),
         ("certificate approve csr", "sampan token create"),
     ] {

@@ -24,8 +24,11 @@ const OF_OBJECTS: [&str; 15] = [
 ];
 
 /// Commands whose arguments are the names of one kind.
-const OF_KINDS: [(&str, &str); 9] = [
+const OF_KINDS: [(&str, &str); 12] = [
     ("logs", "pods"),
+    ("exec", "pods"),
+    ("attach", "pods"),
+    ("debug", "pods"),
     ("port-forward", "pods"),
     ("cordon", "nodes"),
     ("uncordon", "nodes"),

@@ -207,7 +207,7 @@ pub async fn create(
 }
 
 /// Prints a manifest in place of creating the object. As in kubectl, it has a namespace only with `--namespace`.
-fn print_only(value: Value, namespace: Option<&str>, says: &WriteArgs, done: &str) -> Result<()> {
+pub(super) fn print_only(value: Value, namespace: Option<&str>, says: &WriteArgs, done: &str) -> Result<()> {
     says.say(&in_namespace(value, namespace)?, done)
 }
 

@@ -41,7 +41,7 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
     ),
     (
         "--cascade --grace-period --timeout --wait",
-        &["apply", "replace"],
+        &["apply", "replace", "run"],
         "`sampan delete` has it, if the object should be deleted first",
     ),
     (
@@ -79,6 +79,7 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
         &["set env"],
         "`sampan get TYPE/NAME -o yaml` prints the config map or secret that a variable refers to",
     ),
+    ("--retries", &["cp"], "repeat the command if it fails"),
     ("--limit-bytes", &["logs"], "`--tail=LINES` limits the output"),
     (
         "--insecure-skip-tls-verify-backend",

@@ -1,0 +1,100 @@
+//! The privileges of a debug container: kubectl's profiles, and the fields of `--custom`.
+use super::{push, remove};
+use crate::{manifest, targets};
+use anyhow::{Context, Result, anyhow, bail};
+use clap::{Args, ValueEnum};
+use sampan_api::rpc::PatchType;
+use sampan_server::api_server::merge::Patch;
+use serde_json::{Value, json};
+use std::{fs::File, path::PathBuf};
+
+/// Fields that `--custom` cannot set.
+const FIXED: [&str; 5] = ["name", "command", "image", "lifecycle", "volumeDevices"];
+
+#[derive(Debug, Args)]
+pub struct ProfileArgs {
+    /// Privileges of the debug container
+    #[arg(long, value_enum, default_value = "general")]
+    profile: Profile,
+    /// JSON or YAML file with further fields of the debug container
+    #[arg(long, value_name = "FILE")]
+    custom: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Profile {
+    /// SYS_PTRACE in a pod; the namespaces and files of a node
+    General,
+    /// No more than any container
+    Baseline,
+    /// No root and no capabilities
+    Restricted,
+    /// NET_ADMIN and NET_RAW; the namespaces of a node
+    Netadmin,
+    /// Privileged; the namespaces and files of a node
+    Sysadmin,
+}
+
+impl ProfileArgs {
+    /// Gives a container the privileges to examine its pod.
+    pub fn apply_in_pod(&self, container: &mut Value) {
+        let mut allow = |name: &str| push(&mut container["securityContext"]["capabilities"]["add"], name.into());
+        match self.profile {
+            Profile::General => allow("SYS_PTRACE"),
+            Profile::Netadmin => ["NET_ADMIN", "NET_RAW"].into_iter().for_each(allow),
+            Profile::Sysadmin => container["securityContext"]["privileged"] = true.into(),
+            Profile::Baseline => remove(container, "securityContext"),
+            Profile::Restricted => {
+                container["securityContext"] = json!({
+                    "runAsNonRoot": true,
+                    "allowPrivilegeEscalation": false,
+                    "capabilities": {"drop": ["ALL"]},
+                    "seccompProfile": {"type": "RuntimeDefault"},
+                });
+            }
+        }
+    }
+
+    /// Gives a pod and its container the privileges to examine their node.
+    pub fn apply_on_node(&self, spec: &mut Value, container: &mut Value) {
+        if self.profile != Profile::General {
+            self.apply_in_pod(container);
+        }
+        if matches!(self.profile, Profile::General | Profile::Netadmin | Profile::Sysadmin) {
+            for field in ["hostNetwork", "hostPID", "hostIPC"] {
+                spec[field] = true.into();
+            }
+        }
+        if matches!(self.profile, Profile::General | Profile::Sysadmin) {
+            spec["volumes"] = json!([{"name": "host-root", "hostPath": {"path": "/"}}]);
+            container["volumeMounts"] = json!([{"name": "host-root", "mountPath": "/host"}]);
+        }
+    }
+
+    /// Merges the fields of `--custom` into a container.
+    pub fn customize(&self, container: &mut Value) -> Result<()> {
+        let Some(path) = &self.custom else { return Ok(()) };
+        let name = path.display().to_string();
+        let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+        let documents =
+            manifest::parse(&manifest::read_text(file, &name)?).map_err(|error| anyhow!("{name}:{error}"))?;
+        let mut fields = match &documents[..] {
+            [only] if only.value.is_object() => only.value.clone(),
+            _ => bail!("{name} must contain one object with fields of a container"),
+        };
+        if let Some(field) = FIXED.iter().find(|field| fields.get(field).is_some()) {
+            bail!("{name}: {field} cannot be set by a custom profile");
+        }
+        fields["name"] = container["name"].clone();
+        // Lists merge by the keys that they have in a pod.
+        let (kind, in_pod) = (
+            targets::kind("pods")?,
+            |one: &Value| json!({"spec": {"containers": [one]}}),
+        );
+        let merged = Patch::read(PatchType::Strategic, in_pod(&fields).to_string().as_bytes())
+            .and_then(|patch| patch.apply(kind, in_pod(container)))
+            .map_err(|error| anyhow!("{name}: {}", error.message))?;
+        *container = merged["spec"]["containers"][0].clone();
+        Ok(())
+    }
+}

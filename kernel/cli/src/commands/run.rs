@@ -1,0 +1,232 @@
+//! `run`: creates a pod of one container, and attaches to it if asked.
+use super::{
+    attach::{NewContainerArgs, last_end, pair},
+    create,
+    write_args::{DryRun, WriteArgs},
+};
+use crate::{
+    cli::Global,
+    doc::{Doc, text},
+    failure::{self, ErrorTracker},
+    print::age,
+    remote::{End, Interrupts, pods},
+    session::{Session, WriteOptions},
+    targets, terminal,
+};
+use anyhow::{Context, Result, anyhow, bail};
+use clap::Args;
+use sampan_api::rpc::{self, PatchType};
+use sampan_server::api_server::merge::Patch;
+use serde_json::{Value, json};
+use std::{process::ExitCode, time::Duration};
+
+const EXAMPLES: &str = "Examples:
+  sampan run web --image=nginx:1.28 --port=80 --expose
+  sampan run -it --rm shell --image=busybox:1.37 --restart=Never -- sh
+  sampan run web --image=nginx:1.28 --dry-run=client -o yaml";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct RunArgs {
+    /// Name of the pod and of its container
+    name: String,
+    /// Arguments in place of the image's, after `--` if they have flags
+    args: Vec<String>,
+    /// Image of the container
+    #[arg(long)]
+    image: String,
+    /// Use the arguments as the command, in place of the image's entrypoint
+    #[arg(long)]
+    command: bool,
+    #[command(flatten)]
+    container: NewContainerArgs,
+    /// Keep stdin open after the first session
+    #[arg(long)]
+    leave_stdin_open: bool,
+    /// Delete the pod when the session ends
+    #[arg(long)]
+    rm: bool,
+    /// Restart policy of the pod
+    #[arg(long, default_value = "Always", value_parser = ["Always", "OnFailure", "Never"])]
+    restart: String,
+    /// Labels of the pod, comma separated [default: run=NAME]
+    #[arg(short = 'l', long)]
+    labels: Option<String>,
+    /// Annotation of the pod; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+    annotations: Vec<(String, String)>,
+    /// Port on which the container listens
+    #[arg(long)]
+    port: Option<u16>,
+    /// Also create a ClusterIP service for the port
+    #[arg(long, requires = "port")]
+    expose: bool,
+    /// Run the container in privileged mode
+    #[arg(long)]
+    privileged: bool,
+    /// Patch of the generated pod
+    #[arg(long, value_name = "JSON")]
+    overrides: Option<String>,
+    /// Type of that patch
+    #[arg(long, value_name = "TYPE", default_value = "merge", value_parser = ["json", "merge", "strategic"])]
+    override_type: String,
+    /// Time to wait until the container runs
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = age::parse_duration)]
+    pod_running_timeout: Duration,
+    #[command(flatten)]
+    says: WriteArgs,
+}
+
+pub async fn run(args: RunArgs, global: &Global) -> Result<ExitCode> {
+    let (says, attaches) = (&args.says, args.container.attaches());
+    if args.rm && !attaches {
+        bail!("--rm should only be used for attached containers");
+    }
+    if attaches && says.dry_run != DryRun::None {
+        bail!("--dry-run=[server|client] can't be used with attached containers options (--attach, --stdin, or --tty)");
+    }
+    let manifests = args.manifests()?;
+    if attaches {
+        return run_attached(&args, &manifests, &global.session()?).await;
+    }
+    let session = (!says.on_client()).then(|| global.session()).transpose()?;
+    for (at, manifest) in manifests.into_iter().enumerate() {
+        if at > 0 && matches!(says.output, Some(crate::print::Format::Yaml)) {
+            println!("---");
+        }
+        match &session {
+            Some(session) => says.say(&create_one(&manifest, says.on_server(), session).await?, "created")?,
+            None => create::print_only(manifest, global.given_namespace(), says, "created")?,
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_attached(args: &RunArgs, manifests: &[Value], session: &Session) -> Result<ExitCode> {
+    let mut interrupts = Interrupts::catch()?;
+    let mut created = Vec::new();
+    let attached = async {
+        for manifest in manifests {
+            created.push(create_one(manifest, false, session).await?);
+        }
+        tokio::select! {
+            end = attach(args, &created[0], session) => end,
+            signal = interrupts.next() => Ok(End::Interrupted(signal)),
+        }
+    };
+    let mut tally = ErrorTracker::default();
+    let end = tally.note(attached.await);
+    for doc in created.iter().filter(|_| args.rm) {
+        if tally.note(delete(doc, session).await).is_some() && !args.container.quiet {
+            terminal::note(&format!("{} \"{}\" deleted", doc.kind.singular, doc.name()));
+        }
+    }
+    tally.finish()?;
+    Ok(end.map_or(ExitCode::FAILURE, ExitCode::from))
+}
+
+/// Attaches to the pod, and says why its container has failed, if it has.
+async fn attach(args: &RunArgs, pod: &Doc, session: &Session) -> Result<End> {
+    let (name, timeout) = (
+        text(pods::container(pod, None, true)?, "/name"),
+        args.pod_running_timeout,
+    );
+    let end = args.container.attach(pod, name, timeout, session).await?;
+    if matches!(end, End::Exited(1..))
+        && let Ok(pod) = pods::wait(pod, timeout, session, |pod| last_end(pod, name).is_some()).await
+        && let Some(state) = last_end(&pod, name)
+    {
+        let (reason, message) = (text(state, "/reason"), text(state, "/message"));
+        let line = format!(
+            "pod {}/{} terminated ({reason})\n{message}",
+            pod.namespace(),
+            pod.name()
+        );
+        terminal::note(terminal::printable(&line).trim_end());
+    }
+    Ok(end)
+}
+
+/// Creates an object without unknown fields, and returns it.
+///
+/// # Errors
+/// As [`Session::create`].
+pub async fn create_one(manifest: &Value, dry_run: bool, session: &Session) -> Result<Doc> {
+    let unknown = rpc::FieldValidation::Strict;
+    let written = session.create(manifest, WriteOptions { dry_run, unknown }).await?;
+    written.warn();
+    written.object.context("the server returned no object")
+}
+
+/// Deletes an object, unless it is gone.
+///
+/// # Errors
+/// As [`Session::delete`].
+pub async fn delete(doc: &Doc, session: &Session) -> Result<()> {
+    let request = rpc::DeleteRequest {
+        key: Some((&doc.key()).into()),
+        uid: doc.uid().to_owned(),
+        ..rpc::DeleteRequest::default()
+    };
+    match session.delete(request).await {
+        Err(error) if !failure::is_not_found(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+impl RunArgs {
+    /// Returns the pod, and then its Service if it gets one.
+    fn manifests(&self) -> Result<Vec<Value>> {
+        let labels = match &self.labels {
+            Some(labels) => targets::pairs(labels)?.into(),
+            None => json!({"run": self.name}),
+        };
+        let metadata = json!({"name": self.name, "labels": labels});
+        let spec =
+            json!({"containers": [self.container()?], "dnsPolicy": "ClusterFirst", "restartPolicy": self.restart});
+        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
+        for (key, value) in &self.annotations {
+            pod["metadata"]["annotations"][key] = json!(value);
+        }
+        let mut manifests = vec![self.overridden(pod)?];
+        if self.expose {
+            let spec = json!({"selector": labels, "ports": [{"port": self.port, "targetPort": self.port}]});
+            manifests.push(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+        }
+        Ok(manifests)
+    }
+
+    fn container(&self) -> Result<Value> {
+        let mut container = json!({"name": self.name, "image": self.image});
+        self.container.apply(&mut container)?;
+        if self.container.stdin && !self.leave_stdin_open {
+            container["stdinOnce"] = true.into();
+        }
+        if !self.args.is_empty() {
+            container[if self.command { "command" } else { "args" }] = json!(self.args);
+        }
+        if let Some(port) = self.port {
+            container["ports"] = json!([{"containerPort": port}]);
+        }
+        if self.privileged {
+            container["securityContext"] = json!({"privileged": true});
+        }
+        Ok(container)
+    }
+
+    fn overridden(&self, pod: Value) -> Result<Value> {
+        let Some(patch) = &self.overrides else { return Ok(pod) };
+        let of = match self.override_type.as_str() {
+            "json" => PatchType::Json,
+            "strategic" => PatchType::Strategic,
+            _ => PatchType::Merge,
+        };
+        let kind = targets::kind("pods")?;
+        let patched = Patch::read(of, patch.as_bytes()).and_then(|patch| patch.apply(kind, pod));
+        let pod = patched.map_err(|error| anyhow!("--overrides: {}", error.message))?;
+        if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
+            bail!("--overrides: the result is not a pod");
+        }
+        Ok(pod)
+    }
+}
