@@ -3,6 +3,7 @@
 mod baseline;
 mod controllers;
 mod dns;
+mod exec;
 mod failover;
 mod figure;
 mod footprint;
@@ -31,6 +32,8 @@ enum Bench {
     Start,
     /// Time from a new claim to a running pod, and durable writes in its volume, for each class (needs root)
     Storage,
+    /// Latency and stdin throughput of `sampan exec`, compared with `runc exec` (needs root)
+    Exec,
     /// Memory and CPU of an idle cluster, and the size of the binary
     Footprint,
     /// Punctuality of all kinds of probes with 200 pods on a node (needs root and a static busybox)
@@ -98,6 +101,7 @@ async fn main() -> anyhow::Result<()> {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let figures = match args.bench {
         Bench::Start => start::run().await?,
+        Bench::Exec => tokio::task::spawn_blocking(exec::run).await??,
         Bench::Footprint => tokio::task::spawn_blocking(footprint::run).await??,
         Bench::Placement => tokio::task::spawn_blocking(placement::run).await??,
         Bench::Probes => probes::run(args.pods.unwrap_or(probes::PODS)).await?,

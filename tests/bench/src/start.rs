@@ -159,14 +159,14 @@ impl Pod {
 }
 
 /// runc with a bundle, for comparison.
-struct Runc {
+pub struct Runc {
     root: PathBuf,
     bundle: PathBuf,
 }
 
 impl Runc {
     /// Returns `None` if runc is not installed.
-    fn find(home: &Path, rootfs: &Path) -> Result<Option<Self>> {
+    pub fn find(home: &Path, rootfs: &Path) -> Result<Option<Self>> {
         let (root, bundle) = (home.join("runc"), home.join("bundle"));
         fs::create_dir_all(&bundle)?;
         let made = Command::new("runc").arg("spec").current_dir(&bundle).status();
@@ -184,7 +184,7 @@ impl Runc {
         Ok(Some(Runc { root, bundle }))
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new("runc");
         command
             .arg("--root")

@@ -31,6 +31,7 @@ mod rolling_upgrade;
 mod server_crashes;
 mod server_isolation;
 mod server_startup;
+mod sessions;
 mod steady_clients;
 #[path = "../single_node/tools.rs"]
 mod tools;

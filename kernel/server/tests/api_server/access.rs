@@ -300,6 +300,8 @@ async fn an_agent_has_no_business_elsewhere() {
             .await
             .unwrap_err(),
     );
+    let mut runtime = RuntimeClient::new(channel.clone());
+    forbidden(runtime.exec(futures::stream::empty()).await.unwrap_err());
     let beat = |node: &str| futures::stream::iter([rpc::HeartbeatRequest { node: node.to_owned() }]);
     let mut nodes = NodesClient::new(channel);
     let mut answers = nodes.heartbeat(beat("n1")).await.unwrap().into_inner();

@@ -201,6 +201,13 @@ impl Testbed {
         command
     }
 
+    /// Returns a `sampan` command for a thread that is on the first host already.
+    pub fn client(&self) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.env("SAMPAN_CONFIG", self.path("config-0"));
+        command
+    }
+
     fn node(&mut self, host: usize, verb: &[&str]) -> Result<()> {
         let log = self.home.path().join(format!("said-{host}"));
         let (name, data) = (format!("h{host}"), self.data(host));

@@ -29,7 +29,7 @@ impl Group {
     }
 
     /// Returns a `sampan` command that runs on a host with that host's contexts. The machine's cgroups stay visible.
-    fn command(&self, host: usize, args: &str) -> Command {
+    pub fn command(&self, host: usize, args: &str) -> Command {
         let mut command = self.network.command(host, &self.binaries[host]);
         if let Some(offset) = self.clocks[host] {
             // Only the wall clock is wrong; the monotonic clock is not.

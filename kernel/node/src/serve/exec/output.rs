@@ -54,7 +54,8 @@ async fn replay(log: OwnedFd, length: u64, client: &Client) -> io::Result<()> {
     while let Some(line) = lines.next_segment().await? {
         let fields: Vec<_> = line.splitn(4, |byte| *byte == b' ').collect();
         let [_, stream, tag, text] = fields[..] else { continue };
-        let data = [text, if tag == b"F" { b"\n" } else { b"" }].concat().into();
+        let end: &[u8] = if tag == b"F" { b"\n" } else { b"" };
+        let data = [text, end].concat().into();
         let output = if stream == b"stderr" {
             Output::Stderr
         } else {
