@@ -10,7 +10,7 @@ use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, kinds, rpc};
 use serde_json::{Map, Value};
 
 /// Kinds that `all` stands for.
-const ALL: [&str; 9] = [
+const ALL: [&str; 10] = [
     "pods",
     "replicationcontrollers",
     "services",
@@ -18,6 +18,7 @@ const ALL: [&str; 9] = [
     "deployments",
     "replicasets",
     "statefulsets",
+    "horizontalpodautoscalers",
     "cronjobs",
     "jobs",
 ];
@@ -313,11 +314,13 @@ mod tests {
             ("deployments.apps/web", "deployments/web"),
             (
                 "all",
-                "pods replicationcontrollers services daemonsets deployments replicasets statefulsets cronjobs jobs",
+                "pods replicationcontrollers services daemonsets deployments replicasets statefulsets horizontalpodautoscalers \
+                 cronjobs jobs",
             ),
             (
                 "all,po,cm",
-                "pods replicationcontrollers services daemonsets deployments replicasets statefulsets cronjobs jobs configmaps",
+                "pods replicationcontrollers services daemonsets deployments replicasets statefulsets horizontalpodautoscalers \
+                 cronjobs jobs configmaps",
             ),
         ] {
             assert_eq!(read(args).unwrap().join(" "), expected, "{args}");

@@ -39,7 +39,7 @@ fn workload(cluster: &Cluster, kind: &str, name: &str) {
     fs::create_dir(&data).unwrap();
     let container = json!({"name": "app", "image": IMAGE, "imagePullPolicy": "Never", "command": ["sh", "-c", SCRIPT],
         "ports": [{"containerPort": 8080}], "volumeMounts": [{"name": "data", "mountPath": "/data"}],
-        "resources": {"requests": {"cpu": "100m"}, "limits": {"cpu": "100m"}}});
+        "resources": {"requests": {"cpu": "20m"}, "limits": {"cpu": "100m"}}});
     let pod = json!({"containers": [container], "volumes": [{"name": "data", "hostPath": {"path": data}}]});
     let (version, selector) = match kind {
         "ReplicationController" => ("v1", labels.clone()),
@@ -61,7 +61,7 @@ fn autoscaler(kind: &str, name: &str, max: u32, metrics: &[Value]) -> Value {
 }
 
 fn cpu() -> Value {
-    let target = json!({"type": "Utilization", "averageUtilization": 15});
+    let target = json!({"type": "Utilization", "averageUtilization": 75});
     json!({"type": "Resource", "resource": {"name": "cpu", "target": target}})
 }
 
@@ -151,8 +151,6 @@ fn every_scalable_kind_is_scaled(cluster: &Cluster) {
     wait_for_text(cluster, "rs", "the autoscaler \"second\" selects the same pods");
     cluster.ok("delete hpa second");
     cluster.ok("wait hpa/rs --for=condition=ScalingActive");
-    // The node may have room for no more than the pods of the other cases.
-    cluster.ok("delete rs/rs sts/sts rc/rc");
 }
 
 fn the_command_creates_autoscalers(cluster: &Cluster) {

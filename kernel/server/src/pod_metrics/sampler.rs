@@ -131,9 +131,10 @@ impl Sampler<'_> {
                 .await;
         }
         let metric = &source["metric"];
+        let selector = serde_json::from_value(metric["selector"].clone()).unwrap_or_default();
         let mut sum = SeriesSum::new(
             metric["name"].as_str().unwrap_or_default(),
-            selector(metric["selector"].clone())?,
+            LabelSelector::from_json(&selector)?,
         );
         let permit = tokio::time::timeout(SCRAPES_TIMEOUT, self.scrapes.acquire()).await;
         let _permit = permit.map_err(|_| ReadError::Timeout("the pods before it".to_owned()))?;
@@ -152,13 +153,10 @@ impl Sampler<'_> {
             .snapshot()
             .get(&key)
             .ok_or_else(|| ApiError::not_found(&key))?;
-        let labels = match text("kind") {
-            "Pod" => return Ok(vec![object]),
-            "ReplicationController" => Some(selector(
-                json!({"matchLabels": object.field_value("spec")["selector"]}),
-            )?),
-            _ => LabelSelector::of(&object),
-        };
+        if object.kind == "Pod" {
+            return Ok(vec![object]);
+        }
+        let labels = LabelSelector::of(&object);
         Ok(labels.map(|labels| self.selected(labels)).unwrap_or_default())
     }
 
@@ -175,10 +173,6 @@ impl Sampler<'_> {
             .map(|(_, pod)| pod)
             .collect()
     }
-}
-
-fn selector(json: Value) -> Result<LabelSelector, ApiError> {
-    LabelSelector::from_json(&serde_json::from_value(json).unwrap_or_default())
 }
 
 /// Returns a gauge's value or a counter's increase per second; `None` for a counter that is new or was reset.
