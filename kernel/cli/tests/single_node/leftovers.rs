@@ -76,7 +76,9 @@ fn mounts(below: &Path) -> Vec<PathBuf> {
         .lines()
         .filter_map(|line| line.split(' ').nth(4))
         .map(PathBuf::from);
-    points.filter(|point| point.starts_with(below)).collect()
+    points
+        .filter(|point| point.starts_with(below) && point != below)
+        .collect()
 }
 
 fn cgroups(uid: &str) -> Vec<PathBuf> {

@@ -328,7 +328,7 @@ impl State {
                 }
                 Operation::MergeStatus(patch) => {
                     let mut status = object.field_value("status");
-                    merge(&mut status, patch);
+                    merge(&mut status, &patch["status"]);
                     object.set_field("status", &status);
                 }
                 Operation::Delete(deletion) => {
