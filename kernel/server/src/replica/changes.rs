@@ -3,7 +3,7 @@ use super::{
     listeners::{EVERY, Listener},
     published::Published,
 };
-use sampan_api::Revision;
+use sampan_api::{Key, Revision};
 use sampan_state::Event;
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub(super) fn new(published: Arc<Published>, after: Revision, resources: Vec<String>) -> Self {
-        let listener = published.listen(after, &resources);
+    pub(super) fn new(published: Arc<Published>, after: Revision, resources: Vec<String>, only: Option<Key>) -> Self {
+        let listener = published.listen(after, &resources, only);
         Changes {
             published,
             listener,

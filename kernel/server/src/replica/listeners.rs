@@ -1,6 +1,6 @@
-//! Wakes listeners of changes: each listener is woken only by changes of its resources.
+//! Wakes listeners of changes: each listener is woken only by changes of its resources, or of its one object.
 use parking_lot::Mutex;
-use sampan_api::Revision;
+use sampan_api::{Key, Revision};
 use sampan_state::Event;
 use std::{
     collections::HashMap,
@@ -47,22 +47,26 @@ impl Listener {
     }
 }
 
-/// All listeners by resource. Dropped ones are removed at the next change of their resource.
+/// All listeners by resource or key. Dropped ones are removed at their next change, and before a collection grows.
 #[derive(Default)]
 pub struct Listeners {
     by_resource: HashMap<String, Vec<Weak<Listener>>>,
+    /// Nodes watch each ConfigMap and Secret of their pods, so a change must not wake the listeners of all others.
+    by_key: HashMap<Key, Vec<Weak<Listener>>>,
 }
 
 impl Listeners {
     pub fn add(&mut self, resources: &[String], listener: &Arc<Listener>) {
         for resource in resources {
-            let listeners = self.by_resource.entry(resource.clone()).or_default();
-            // Watches come and go with pods, also of resources that never change.
-            if listeners.len() == listeners.capacity() {
-                listeners.retain(|listener| listener.strong_count() > 0);
-            }
-            listeners.push(Arc::downgrade(listener));
+            push(self.by_resource.entry(resource.clone()).or_default(), listener);
         }
+    }
+
+    pub fn add_for_key(&mut self, key: Key, listener: &Arc<Listener>) {
+        if self.by_key.len() == self.by_key.capacity() {
+            self.by_key.retain(|_, listeners| listeners.iter().any(is_alive));
+        }
+        push(self.by_key.entry(key).or_default(), listener);
     }
 
     /// Marks changes as unread for their listeners, and returns those to wake.
@@ -72,6 +76,9 @@ impl Listeners {
         self.tell(EVERY, first.revision, &mut woken);
         let mut told: Vec<&str> = Vec::new();
         for event in events {
+            if let Some(listeners) = self.by_key.get_mut(&event.key) {
+                mark_unread(listeners, event.revision, &mut woken);
+            }
             let resource = &*event.key.resource;
             // A linear search, since few resources change at once.
             if !told.contains(&resource) {
@@ -85,9 +92,8 @@ impl Listeners {
     /// Marks everything since a revision as unread for all listeners, and returns those to wake.
     pub fn note_gap(&mut self, first: Revision) -> Vec<Arc<Listener>> {
         let mut woken = Vec::new();
-        let resources: Vec<String> = self.by_resource.keys().cloned().collect();
-        for resource in resources {
-            self.tell(&resource, first, &mut woken);
+        for listeners in self.by_resource.values_mut().chain(self.by_key.values_mut()) {
+            mark_unread(listeners, first, &mut woken);
         }
         woken
     }
@@ -96,19 +102,7 @@ impl Listeners {
         let Some(listeners) = self.by_resource.get_mut(resource) else {
             return;
         };
-        listeners.retain(|listener| {
-            let Some(listener) = listener.upgrade() else {
-                return false;
-            };
-            // A listener with unread changes has been woken already.
-            let mut unseen = listener.unseen.lock();
-            if unseen.is_none() {
-                *unseen = Some(first);
-                drop(unseen);
-                woken.push(listener);
-            }
-            true
-        });
+        mark_unread(listeners, first, woken);
         if listeners.is_empty() {
             self.by_resource.remove(resource);
         }
@@ -116,6 +110,64 @@ impl Listeners {
 
     /// Returns all listeners.
     pub fn all(&self) -> impl Iterator<Item = Arc<Listener>> {
-        self.by_resource.values().flatten().filter_map(Weak::upgrade)
+        self.by_resource
+            .values()
+            .chain(self.by_key.values())
+            .flatten()
+            .filter_map(Weak::upgrade)
+    }
+}
+
+fn is_alive(listener: &Weak<Listener>) -> bool {
+    listener.strong_count() > 0
+}
+
+fn push(listeners: &mut Vec<Weak<Listener>>, listener: &Arc<Listener>) {
+    if listeners.len() == listeners.capacity() {
+        listeners.retain(is_alive);
+    }
+    listeners.push(Arc::downgrade(listener));
+}
+
+fn mark_unread(listeners: &mut Vec<Weak<Listener>>, first: Revision, woken: &mut Vec<Arc<Listener>>) {
+    listeners.retain(|listener| {
+        let Some(listener) = listener.upgrade() else {
+            return false;
+        };
+        // A listener with unread changes has been woken already.
+        let mut unseen = listener.unseen.lock();
+        if unseen.is_none() {
+            *unseen = Some(first);
+            drop(unseen);
+            woken.push(listener);
+        }
+        true
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_state::EventKind;
+
+    #[test]
+    fn a_listener_of_one_object_is_woken_only_by_it_and_leaves_nothing_behind() {
+        let key = |number: u64| Key::new("secrets", "default", &number.to_string());
+        let change = |number| {
+            [Arc::new(Event {
+                kind: EventKind::Added,
+                revision: number,
+                key: key(number),
+                object: Arc::default(),
+                previous: None,
+            })]
+        };
+        let (mut listeners, kept) = (Listeners::default(), Listener::since(None));
+        listeners.add_for_key(key(7), &kept);
+        (0..1000).for_each(|number| listeners.add_for_key(key(number), &Listener::since(None)));
+        assert!(listeners.by_key.len() < 100);
+        assert!(listeners.note(&change(6)).is_empty());
+        assert_eq!((listeners.note(&change(7)).len(), kept.take()), (1, Some(7)));
+        assert_eq!(listeners.note_gap(8).len(), 1);
     }
 }

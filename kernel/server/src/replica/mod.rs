@@ -38,7 +38,7 @@ use deliveries::{Deliveries, Delivery};
 use driver::Driver;
 use published::{Published, Publisher};
 use request::Request;
-use sampan_api::{ApiError, Reason, Revision};
+use sampan_api::{ApiError, Key, Reason, Revision};
 use sampan_state::{
     Committed, Header, Progress, Snapshot, Store,
     eraftpb::{ConfChangeV2, Message},
@@ -345,11 +345,23 @@ impl ReplicaHandle {
     /// # Errors
     /// As [`ReplicaHandle::watch`].
     pub fn watch_only(&self, after: Revision, resources: Vec<String>) -> Result<Changes, ApiError> {
+        self.changes(after, resources, None)
+    }
+
+    /// Watches one object. Only its changes wake the reader, which may then get others of the same resource, too.
+    ///
+    /// # Errors
+    /// As [`ReplicaHandle::watch`].
+    pub fn watch_object(&self, after: Revision, key: Key) -> Result<Changes, ApiError> {
+        self.changes(after, vec![key.resource.to_string()], Some(key))
+    }
+
+    fn changes(&self, after: Revision, resources: Vec<String>, only: Option<Key>) -> Result<Changes, ApiError> {
         if self.published.is_closed() {
             return Err(closed());
         }
         self.snapshot().since(after)?;
-        Ok(Changes::new(self.published.clone(), after, resources))
+        Ok(Changes::new(self.published.clone(), after, resources, only))
     }
 
     /// Ends the thread after the requests queued before; later ones fail with `Unavailable`.

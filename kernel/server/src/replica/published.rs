@@ -4,7 +4,7 @@ use super::{
     listeners::{Listener, Listeners},
 };
 use parking_lot::{Mutex, RwLock};
-use sampan_api::Revision;
+use sampan_api::{Key, Revision};
 use sampan_state::Snapshot;
 use std::sync::{
     Arc,
@@ -29,12 +29,15 @@ impl Published {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Adds a listener for changes of resources after a revision.
-    pub fn listen(&self, after: Revision, resources: &[String]) -> Arc<Listener> {
+    /// Adds a listener for changes of resources, or only of one of their objects, after a revision.
+    pub fn listen(&self, after: Revision, resources: &[String], only: Option<Key>) -> Arc<Listener> {
         let mut listeners = self.listeners.lock();
         let missed = after < self.snapshot.read().revision();
         let listener = Listener::since(missed.then_some(after + 1));
-        listeners.add(resources, &listener);
+        match only {
+            Some(key) => listeners.add_for_key(key, &listener),
+            None => listeners.add(resources, &listener),
+        }
         listener
     }
 
@@ -144,7 +147,7 @@ mod tests {
         let published = publisher.published.clone();
         std::thread::scope(|scope| {
             for _ in 0..2 {
-                let mut changes = Changes::new(published.clone(), 0, vec![EVERY.to_owned()]);
+                let mut changes = Changes::new(published.clone(), 0, vec![EVERY.to_owned()], None);
                 scope.spawn(move || {
                     let mut seen = Vec::new();
                     let mut context = std::task::Context::from_waker(std::task::Waker::noop());

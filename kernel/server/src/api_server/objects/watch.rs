@@ -1,5 +1,11 @@
 //! Watches objects: sends the current ones, then the changes that match a selection.
-use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::selection_of};
+use super::{
+    super::ResponseStream,
+    super::authorization,
+    super::authorization::Verb,
+    ApiServer,
+    read::{selection_of, whole},
+};
 use crate::{pki::Identity, replica::Changes};
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
 use sampan_state::{Event, EventKind, Snapshot};
@@ -37,7 +43,10 @@ impl ApiServer {
             );
             return Err(ApiError::new(Reason::Expired, message));
         }
-        let changes = self.replica.watch_only(from, vec![selection.resource.clone()])?;
+        let changes = match only_object(&selection) {
+            Some(key) => self.replica.watch_object(from, key)?,
+            None => self.replica.watch_only(from, vec![selection.resource.clone()])?,
+        };
         let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let watcher = Watcher {
             who: who.clone(),
@@ -53,10 +62,16 @@ impl ApiServer {
     }
 }
 
+/// Returns the key of the one object that a selection names by resource, namespace and name.
+fn only_object(selection: &Selection) -> Option<Key> {
+    let name = selection.fields.name()?;
+    let is_one = selection.resource != "*" && !selection.namespace.is_empty();
+    is_one.then(|| Key::new(&selection.resource, &selection.namespace, name))
+}
+
 /// Checks the right to watch a selection. The right to one object suffices if the selection names it.
 fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<(), ApiError> {
-    let name = selection.fields.name().filter(|_| !selection.namespace.is_empty());
-    let key = Key::new(&selection.resource, &selection.namespace, name.unwrap_or_default());
+    let key = only_object(selection).unwrap_or_else(|| whole(selection));
     authorization::check(who, Verb::Watch, &key, state)
 }
 
