@@ -14,6 +14,9 @@ const OF_PODS: [&str; 7] = [
     "members",
 ];
 
+/// The Service `kubernetes`, whose endpoints are the servers.
+const API_FRONTEND: &str = " 10.96.0.1 . tcp . 443 ";
+
 /// Names of namespaces as links in `/proc/PID/fd` show them.
 const NAMESPACES: [&str; 7] = ["net:[", "mnt:[", "pid:[", "ipc:[", "uts:[", "user:[", "cgroup:["];
 
@@ -99,6 +102,8 @@ fn is_known(route: &str, ranges: &[(String, String)], host: usize) -> bool {
 /// Returns what the nftables datapath still has for pods.
 fn in_datapath(listing: &str) -> Vec<String> {
     let (mut left, mut set) = (Vec::new(), String::new());
+    // The elements of a set go on over several lines.
+    let listing = listing.replace(",\n", ",");
     for line in listing.lines().map(str::trim) {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["set" | "map", name, "{"] => set = name.to_owned(),
@@ -106,7 +111,8 @@ fn in_datapath(listing: &str) -> Vec<String> {
                 left.push(format!("chain {name}"));
             }
             ["elements", ..] if OF_PODS.iter().any(|of| set.trim_end_matches(['4', '6']).ends_with(of)) => {
-                left.push(format!("{set} {line}"));
+                let of_pods = line.split(',').filter(|element| !element.contains(API_FRONTEND));
+                left.extend(of_pods.map(|element| format!("{set} {}", element.trim())));
             }
             _ => {}
         }
