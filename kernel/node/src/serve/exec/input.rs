@@ -17,10 +17,7 @@ use std::{
     os::fd::OwnedFd,
     sync::atomic::{AtomicUsize, Ordering},
 };
-use tokio::{
-    io::{Interest, unix::AsyncFd},
-    sync::mpsc,
-};
+use tokio::{io::Interest, net::unix::pipe, sync::mpsc};
 use tonic::Streaming;
 
 /// Capacity of the pipe to stdin, in bytes: a large message takes one write.
@@ -52,7 +49,8 @@ impl Process {
         };
         // This fails for a terminal, and beyond the user's limit of pipe memory.
         let _ = rustix::pipe::fcntl_setpipe_size(&stdin, PIPE_SIZE);
-        let stdin = AsyncFd::with_interest(stdin, Interest::WRITABLE);
+        // A terminal is written like a pipe.
+        let stdin = pipe::Sender::from_owned_fd_unchecked(stdin);
         let stdin = stdin.map_err(|error| ApiError::internal(format!("cannot write to stdin: {error}")))?;
         let (queue, queued) = mpsc::unbounded_channel();
         let write = async {
@@ -113,7 +111,7 @@ impl Process {
     /// Writes the queued input, and then its end.
     async fn write(
         &self,
-        stdin: AsyncFd<OwnedFd>,
+        stdin: pipe::Sender,
         mut queued: mpsc::UnboundedReceiver<Bytes>,
         unacknowledged: &AtomicUsize,
         client: &Client,
@@ -150,15 +148,15 @@ impl Process {
     }
 }
 
-async fn write_all(stream: &AsyncFd<OwnedFd>, mut data: &[u8]) -> io::Result<()> {
+async fn write_all(stream: &pipe::Sender, mut data: &[u8]) -> io::Result<()> {
     while !data.is_empty() {
-        let mut ready = stream.writable().await?;
         // A full terminal that its processes have closed stays ready and takes nothing.
-        if ready.ready().is_write_closed() {
+        if stream.ready(Interest::WRITABLE).await?.is_write_closed() {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        if let Ok(written) = ready.try_io(|stream| Ok(rustix::io::write(stream, data)?)) {
-            data = &data[written?..];
+        match stream.try_write(data) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            written => data = &data[written?..],
         }
     }
     Ok(())

@@ -9,7 +9,8 @@ use sampan_shim::Descriptor;
 use std::{collections::HashMap, io, os::fd::OwnedFd, pin::pin, time::Duration};
 use tokio::{
     fs::File,
-    io::{AsyncBufReadExt, AsyncReadExt, BufReader, Interest, unix::AsyncFd},
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader},
+    net::unix::pipe,
     sync::oneshot,
 };
 
@@ -74,20 +75,23 @@ async fn copy(
     client: &Client,
 ) -> io::Result<()> {
     let Some(stream) = stream else { return Ok(()) };
-    let stream = AsyncFd::with_interest(stream, Interest::READABLE)?;
+    // A terminal is read like a pipe.
+    let stream = pipe::Receiver::from_owned_fd_unchecked(stream)?;
     let mut overdue = pin!(overdue);
     loop {
         tokio::select! {
-            data = stream.async_io(Interest::READABLE, read) => match data? {
-                Some(data) => client.send(output(data)).await,
-                None => return Ok(()),
+            ready = stream.readable() => match ready.and_then(|()| stream.try_io(|| read(&stream))) {
+                Ok(Some(data)) => client.send(output(data)).await,
+                Ok(None) => return Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::task::yield_now().await,
+                Err(error) => return Err(error),
             },
             () = &mut overdue => break,
         }
     }
     let mut sent = 0;
     while sent < MAX_FINAL_OUTPUT
-        && let Ok(Some(data)) = read(stream.get_ref())
+        && let Ok(Some(data)) = read(&stream)
     {
         sent += data.len();
         client.send(output(data)).await;
@@ -96,7 +100,7 @@ async fn copy(
 }
 
 /// Reads without waiting. Returns `None` at the end, which a terminal reports as `EIO`.
-fn read(stream: &OwnedFd) -> io::Result<Option<Bytes>> {
+fn read(stream: &pipe::Receiver) -> io::Result<Option<Bytes>> {
     let mut data = Vec::with_capacity(CHUNK_SIZE);
     match rustix::io::read(stream, spare_capacity(&mut data)) {
         Ok(0) | Err(Errno::IO) => Ok(None),
