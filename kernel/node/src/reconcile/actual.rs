@@ -208,7 +208,7 @@ pub struct Terminated {
 /// State of one probe of a running container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probing {
-    /// Start of the next probe, or of the one under way.
+    /// Due time of the next probe, or of the one under way.
     pub due: Millis,
     pub under_way: bool,
     pub successes: u32,

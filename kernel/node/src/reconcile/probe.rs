@@ -35,16 +35,18 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
         for (kind, probing) in &mut container.probes {
             // Only the startup probe runs until it has succeeded.
             let its_turn = (*kind == ProbeKind::Startup) != container.started;
-            if !its_turn || probing.under_way || spec.probe(*kind).is_none() {
+            let Some(probe) = spec.probe(*kind).filter(|_| its_turn && !probing.under_way) else {
                 continue;
-            }
+            };
             if now < probing.due {
                 step.wake(probing.due);
                 continue;
             }
             probing.under_way = true;
-            // The period counts from here, so that slow answers do not stretch it.
-            probing.due = now;
+            // Periods count from the due time, so that delays do not add up. Missed probes are not made up for.
+            if now - probing.due > probe.period / 2 {
+                probing.due = now;
+            }
             step.act(Action::Probe {
                 index,
                 kind: *kind,

@@ -181,7 +181,7 @@ fn a_probe_that_could_not_be_made_changes_nothing() {
 }
 
 #[test]
-fn slow_answers_do_not_stretch_the_period() {
+fn slow_answers_and_late_starts_do_not_stretch_the_period() {
     let mut play = probed("livenessProbe", http());
     run(&mut play);
     for good in [true, false] {
@@ -189,5 +189,11 @@ fn slow_answers_do_not_stretch_the_period() {
         answer(&mut play, ProbeKind::Liveness, good);
         assert!(play.after(9099).is_empty());
         assert_eq!(play.after(1).len(), 1);
+    }
+    answer(&mut play, ProbeKind::Liveness, true);
+    for (pause, next) in [(10_300, 9700), (60_000, 10_000)] {
+        play.after(pause);
+        answer(&mut play, ProbeKind::Liveness, true);
+        assert_eq!(play.wake_at, Some(play.now + next));
     }
 }
