@@ -250,10 +250,8 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Demo(args) => demo::run(args).await,
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Member(args) => {
-            let session = global.session()?;
-            commands::member::run(args, &session).await?;
-            global.learn(&session).await;
-            Ok(ExitCode::SUCCESS)
+            let command = async |session: &Session| commands::member::run(args, session).await;
+            done(global.learning(command).await)
         }
         Command::Certificate(args) => done(commands::certificate::run(args, global).await),
         Command::Snapshot(args) => done(commands::snapshot::run(args, global).await),
@@ -306,10 +304,8 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Plugin(args) => commands::plugin::run(args, global).await,
         Command::Image(args) => done(commands::image::run(args, global).await),
         Command::Status(args) => {
-            let session = global.session()?;
-            commands::status::run(&args, &session).await?;
-            global.learn(&session).await;
-            Ok(ExitCode::SUCCESS)
+            let command = async |session: &Session| commands::status::run(&args, session).await;
+            done(global.learning(command).await)
         }
         Command::Wasm(args) => Ok(commands::wasm::run(&args)),
         Command::Compile(args) => Ok(commands::compile::run(&args)),
@@ -353,6 +349,14 @@ impl Global {
     /// are about all of them, and `delete pods --all -n "$TEAM"` must not be one if the variable is empty.
     pub fn given_namespace(&self) -> Option<&str> {
         self.namespace.as_deref().filter(|namespace| !namespace.is_empty())
+    }
+
+    /// Runs a command about the servers, and then stores their addresses.
+    async fn learning(&self, command: impl AsyncFnOnce(&Session) -> Result<()>) -> Result<()> {
+        let session = self.session()?;
+        command(&session).await?;
+        self.learn(&session).await;
+        Ok(())
     }
 
     /// Writes the addresses of all servers into the context, so that later commands can fail over. Errors are only

@@ -220,7 +220,8 @@ async fn receive(
         })
     });
     let read = async move {
-        while let Some(response) = responses.message().await.map_err(|status| session.error(status))? {
+        let lost = |status| session.error(status).context("the session has ended early");
+        while let Some(response) = responses.message().await.map_err(lost)? {
             match response.output {
                 Some(Output::ExitCode(code)) => return Ok(End::Exited(code)),
                 Some(Output::Detached(_)) => return Ok(End::Detached),

@@ -66,7 +66,7 @@ pub fn ephemeral(cluster: &mut Cluster) {
         statuses[1]["state"]["running"].is_object() && statuses[1]["restartCount"] == 0,
         "{statuses}"
     );
-    assert!(cluster.ok("logs web -c second").contains("content"));
+    assert!(cluster.ok("logs web -c second").contains("cat /proc/1"));
 
     refused(cluster, &format!("debug web {IMAGE} -c main"), "is a duplicate");
     refused(
