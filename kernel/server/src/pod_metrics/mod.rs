@@ -63,7 +63,7 @@ enum ReadError {
     Malformed,
     #[error("it reports no series with this name and these labels")]
     NoSeries,
-    #[error("it has started recently, and a rate needs two samples")]
+    #[error("a rate needs two samples in a row: wait for the next one")]
     NoRate,
 }
 
