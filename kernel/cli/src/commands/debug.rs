@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::{io::IsTerminal, process::ExitCode, time::Duration};
 
 const EXAMPLES: &str = "Examples:
-  sampan debug -it web-0 --image=busybox:1.37 --target=nginx     # beside the processes of a container
+  sampan debug -it web-0 --image=busybox:1.37 --target=nginx     # sees the processes of nginx
   sampan debug -it web-0 --copy-to=web-debug -c nginx -- sh      # a copy with another command
   sampan debug web-0 --copy-to=web-debug --set-image='*=web:debug'
   sampan debug -it node/n1 --image=busybox:1.37                  # the node's files are in /host";
