@@ -20,7 +20,10 @@ impl Reconciliation<'_> {
             .and_then(|key| self.state.get(&key))
             .filter(|claim| is_for(volume, claim));
         if let Some(claim) = &claim {
-            self.plan.requeue_after(&claim.key, 0);
+            // A deleted claim requeues its volumes, and another finalizer may keep it for long.
+            if !claim.is_deleting() {
+                self.plan.requeue_after(&claim.key, 0);
+            }
             let bound_to = text(&claim.spec()["volumeName"]);
             if bound_to == volume.name() && volume.is_deleting() {
                 let message = format!("the volume stays until the claim {} is deleted", claim.name());
