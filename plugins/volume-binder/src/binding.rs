@@ -56,6 +56,12 @@ impl Reconciliation<'_> {
         } else if text(class_name).is_empty() {
             let message = "no persistent volumes available for this claim and no storage class is set";
             self.plan.normal(claim, "FailedBinding", message.to_owned());
+        } else if let (Some(class), Some(node)) = (&class, &node)
+            && !provision::is_allowed(claim, class, node)
+            && self.user_of(claim).is_none()
+        {
+            // The scheduler would send the next pod to the same node.
+            self.plan.patch(claim, annotation(SELECTED_NODE, None));
         } else if let Err(message) = self.provision(claim, class.as_ref(), node) {
             self.plan.warning(claim, "ProvisioningFailed", message);
             self.plan.requeue_after(&claim.key, 3 * RETRY_MS);

@@ -15,6 +15,16 @@ pub fn name(claim: &Object) -> String {
     format!("pvc-{}", claim.uid())
 }
 
+/// Returns whether a claim can only get an existing volume.
+fn is_static(claim: &Object, class: &Object) -> bool {
+    class.json["provisioner"] == "kubernetes.io/no-provisioner" || selector(claim).is_some()
+}
+
+/// Returns whether a class may create a claim's volume on this node.
+pub fn is_allowed(claim: &Object, class: &Object, node: &Object) -> bool {
+    !is_static(claim, class) && selects(&class.json["allowedTopologies"], node)
+}
+
 impl Reconciliation<'_> {
     /// `selected` is the node of the claim's first pod. An error says why there can be no volume now.
     pub fn provision(
@@ -28,7 +38,7 @@ impl Reconciliation<'_> {
             format!("no PersistentVolume matches, and there is no StorageClass {name}: `sampan get sc` lists them")
         })?;
         let driver = text(&class.json["provisioner"]);
-        if driver == "kubernetes.io/no-provisioner" || selector(claim).is_some() {
+        if is_static(claim, class) {
             return Err(
                 "no PersistentVolume matches, and none is made for a selector or without a provisioner: create one"
                     .to_owned(),
