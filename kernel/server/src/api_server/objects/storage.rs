@@ -5,10 +5,20 @@ use serde_json::json;
 
 const IMMUTABLE: &str = "field is immutable: delete the object and create it again";
 
-/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used.
+/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used. A manifest may be an
+/// export of another object, so the controller's requests to nodes are removed.
 pub fn as_new(object: &mut Object) {
     let finalizer = match object.kind.as_str() {
-        "PersistentVolume" => "kubernetes.io/pv-protection",
+        "VolumeSnapshot" => {
+            object.metadata.labels.remove(storage::NODE_LABEL);
+            object.metadata.annotations.remove(storage::SOURCE);
+            object.metadata.annotations.remove(storage::DELETE_DATA);
+            return;
+        }
+        "PersistentVolume" => {
+            object.metadata.annotations.remove(storage::DELETE_DATA);
+            "kubernetes.io/pv-protection"
+        }
         "PersistentVolumeClaim" => "kubernetes.io/pvc-protection",
         _ => return,
     };
@@ -126,4 +136,19 @@ fn check_resize(claim: &Object, bytes: Option<u64>, state: &Snapshot) -> Result<
         return Err("the claim's StorageClass does not allow expansion: set its allowVolumeExpansion".to_owned());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exported_snapshot_does_not_keep_its_source() {
+        let metadata = json!({"name": "s", "labels": {storage::NODE_LABEL: "n1"},
+            "annotations": {storage::SOURCE: "pvc-1", storage::DELETE_DATA: "true"}});
+        let json = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": metadata});
+        let mut snapshot = Object::from_value(&json).unwrap();
+        as_new(&mut snapshot);
+        assert!(snapshot.metadata.labels.is_empty() && snapshot.metadata.annotations.is_empty());
+    }
 }
