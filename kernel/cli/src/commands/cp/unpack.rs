@@ -3,7 +3,7 @@
 use crate::terminal;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::{
-    fs::{AtFlags, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2, renameat, unlinkat},
+    fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2, renameat, statat, unlinkat},
     io::Errno,
 };
 use std::{
@@ -172,6 +172,13 @@ fn parent<'a>(root: &File, path: &'a Path) -> Result<(File, &'a Path)> {
 /// Writes a file, which replaces an older one only when it is complete.
 fn write(root: &File, path: &Path, content: impl Read, size: u64, mode: Mode) -> Result<()> {
     let (directory, name) = parent(root, path)?;
+    // A private file stays private.
+    let mode = match statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Ok(old) if FileType::from_raw_mode(old.st_mode) == FileType::RegularFile => {
+            Mode::from_raw_mode(old.st_mode & 0o777)
+        }
+        _ => mode,
+    };
     let temporary = format!(".sampan-cp-{:016x}", rand::random::<u64>());
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let file = openat(&directory, &temporary, flags, mode)?;
@@ -248,6 +255,17 @@ mod tests {
             assert_eq!(fs::read_dir(home.path()).unwrap().count(), 2);
         }
         assert_eq!(to.join("soft").metadata().unwrap().permissions().mode() & 0o7777, 0o700);
+    }
+
+    #[test]
+    fn a_replaced_file_gains_no_permissions() {
+        let to = tempfile::tempdir().unwrap();
+        let file = to.path().join("file");
+        fs::write(&file, "old").unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        unpack(&archive(&[(Regular, "d/file", "new")])[..], Path::new("d"), to.path()).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "new");
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     #[test]
