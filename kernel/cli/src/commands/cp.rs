@@ -121,6 +121,9 @@ impl Container<'_> {
             let tested = self
                 .exec(&["test", "-d", &target], Streams::new(None, io::sink()))
                 .await;
+            if let Ok(end @ (End::Interrupted(_) | End::Exited(129..))) = tested {
+                return Ok(end);
+            }
             matches!(tested, Ok(End::Exited(0)))
         };
         let (directory, name) = if is_directory {
