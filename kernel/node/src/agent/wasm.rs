@@ -91,18 +91,21 @@ pub fn spec(
 /// Returns the program's name and arguments, as for any container. An image without a command has its own name as the
 /// entrypoint.
 fn arguments(container: &Container, image: &ImageConfig, variables: &BTreeMap<String, String>) -> Vec<String> {
-    if !image.entrypoint.is_empty() || !image.cmd.is_empty() {
-        return command::arguments(container, (&image.entrypoint, &image.cmd), variables);
-    }
     let reference = container.image.as_ref().and_then(|name| name.parse::<Reference>().ok());
     let name = reference
         .as_ref()
         .and_then(|image| image.repository().rsplit('/').next());
-    command::arguments(
-        container,
-        (&[name.unwrap_or(&container.name).to_owned()], &[]),
-        variables,
-    )
+    let name = name.unwrap_or(&container.name).to_owned();
+    let mut words = if image.entrypoint.is_empty() && image.cmd.is_empty() {
+        command::arguments(container, (std::slice::from_ref(&name), &[]), variables)
+    } else {
+        command::arguments(container, (&image.entrypoint, &image.cmd), variables)
+    };
+    // As `argv[0]`, a flag would be ignored without an error.
+    if words.first().is_some_and(|first| first.starts_with('-')) {
+        words.insert(0, name);
+    }
+    words
 }
 
 /// Returns the agent's variables that name the node's certificate authorities, for the runner's HTTPS.
@@ -158,6 +161,7 @@ mod tests {
         let mut image = ImageConfig::default();
         assert_eq!(of(&image, &[], &["-v"]), ["tool", "-v"]);
         assert_eq!(of(&image, &["/app.wasm"], &["-v"]), ["/app.wasm", "-v"]);
+        assert_eq!(of(&image, &["--dry-run"], &["x"]), ["tool", "--dry-run", "x"]);
         (image.entrypoint, image.cmd) = (vec!["/main.wasm".into()], vec!["serve".into()]);
         assert_eq!(of(&image, &[], &[]), ["/main.wasm", "serve"]);
     }
