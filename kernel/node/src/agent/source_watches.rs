@@ -16,8 +16,8 @@ const MAX_WATCHES: usize = 1024;
 #[derive(Default)]
 pub struct SourceWatches {
     watches: HashMap<Key, Watch>,
-    /// The objects of each pod, by its uid.
-    of_pods: HashMap<String, Vec<Key>>,
+    /// The number of containers and the objects of each pod, by its uid.
+    of_pods: HashMap<String, (usize, Vec<Key>)>,
 }
 
 struct Watch {
@@ -34,7 +34,9 @@ impl Drop for Watch {
 impl SourceWatches {
     /// Watches the objects of a pod, unless that is done already.
     pub fn add(&mut self, node: &Arc<Node>, desired: &Desired) {
-        if self.of_pods.contains_key(&desired.uid) {
+        // A new ephemeral container may name further objects.
+        let count = desired.containers.len();
+        if self.of_pods.get(&desired.uid).is_some_and(|(known, _)| *known == count) {
             return;
         }
         let names = SourceNames::of(&desired.pod);
@@ -52,12 +54,13 @@ impl SourceWatches {
                 watch.pods.insert(desired.uid.clone());
             }
         }
-        self.of_pods.insert(desired.uid.clone(), keys);
+        self.of_pods.insert(desired.uid.clone(), (count, keys));
     }
 
     /// Ends the watches that only this pod needed, and drops their objects from the cache.
     pub fn remove(&mut self, node: &Node, uid: &str) {
-        for key in self.of_pods.remove(uid).unwrap_or_default() {
+        let (_, keys) = self.of_pods.remove(uid).unwrap_or_default();
+        for key in keys {
             let Some(watch) = self.watches.get_mut(&key) else {
                 continue;
             };
