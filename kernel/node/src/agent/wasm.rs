@@ -45,13 +45,15 @@ pub fn spec(
             readonly: mount.read_only,
         });
     let mut args = arguments(&builder.container, image, variables).into_iter();
+    let term = base.tty.then(|| "TERM=xterm".to_owned());
+    let defaults: Vec<String> = term.into_iter().chain(image.env.iter().cloned()).collect();
     let runner = WorkloadSpec {
         digest: digest_of(&module),
         module,
         cache: Some(node.config.cache.clone()),
         program: args.next(),
         args: args.collect(),
-        env: env::environment(&image.env, variables, &dns::hostname(&builder.desired.pod, &node.dns)),
+        env: env::environment(&defaults, variables, &dns::hostname(&builder.desired.pod, &node.dns)),
         mounts: mounts.collect(),
         memory_limit: limits.memory,
         listen: listen(&builder.container, &builder.facts.pod_ips, node.config.rootless),
