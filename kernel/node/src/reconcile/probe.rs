@@ -77,7 +77,7 @@ pub(super) fn answered(
         let message = format!("{title} probe errored and resulted in unknown state: {message}");
         return step.event(Some(index), true, "Unhealthy", message);
     }
-    let counts = record(probing, probe, kind, *result == ProbeResult::Success, now);
+    let counts = record(probing, probe, kind, *result == ProbeResult::Success);
     if let ProbeResult::Failure(message) = result {
         if counts {
             step.event(
@@ -96,7 +96,7 @@ pub(super) fn answered(
 }
 
 /// Counts a result, and sets the time of the next probe. Returns whether a failure was counted.
-fn record(probing: &mut Probing, probe: &Probe, kind: ProbeKind, good: bool, now: Millis) -> bool {
+fn record(probing: &mut Probing, probe: &Probe, kind: ProbeKind, good: bool) -> bool {
     probing.tries += 1;
     if good {
         probing.was_good = true;
@@ -107,15 +107,17 @@ fn record(probing: &mut Probing, probe: &Probe, kind: ProbeKind, good: bool, now
     }
     probing.successes = 0;
     let quick = !probing.was_good && kind != ProbeKind::Liveness;
+    // Due times are whole periods apart; the times of answers may be less.
+    let due = probing.due;
     probing.due += if quick {
         (FIRST_PROBE_INTERVAL << probing.tries.min(12)).min(probe.period)
     } else {
         probe.period
     };
-    let counts = !quick || now >= probing.counted_at + probe.period;
+    let counts = !quick || due >= probing.counted_at + probe.period;
     if counts {
         probing.failures += 1;
-        probing.counted_at = now;
+        probing.counted_at = due;
     }
     counts
 }

@@ -127,15 +127,19 @@ fn a_startup_probe_that_never_succeeds_ends_the_container() {
     let start = play.now;
     run(&mut play);
     let mut actions = answer(&mut play, ProbeKind::Startup, false);
+    // Each answer comes a little faster than the one before.
+    let mut latency = 50;
     while actions.is_empty() {
         play.now = play.wake_at.unwrap();
         let asked = play.turn();
         assert!(matches!(asked[..], [Action::Probe { .. }]), "{asked:?}");
+        latency -= 1;
+        play.now += latency;
         actions = answer(&mut play, ProbeKind::Startup, false);
     }
     assert_eq!(actions, [Action::Stop { index: 0 }]);
     let took = play.now - start;
-    assert!((3000..6000).contains(&took), "{took} ms");
+    assert!((3000..4000).contains(&took), "{took} ms");
 }
 
 #[test]
