@@ -76,13 +76,23 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
             writes.push(account(&key.name)?);
         }
     }
-    if state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE)).is_none() {
+    let stored = state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE));
+    if stored.is_none() {
         match service(state) {
             Ok(write) => writes.push(write),
             Err(error) => tracing::warn!(%error, "cannot create the Service {SERVICE}"),
         }
     }
-    writes.extend(slices(state)?);
+    // An older cluster may have a user's Service of this name, whose connections must not go to the servers.
+    if stored.is_none_or(|stored| {
+        stored
+            .metadata
+            .labels
+            .get("component")
+            .is_some_and(|name| name == "apiserver")
+    }) {
+        writes.extend(slices(state)?);
+    }
     Ok(writes.into_iter().map(Plan::from).collect())
 }
 
