@@ -41,6 +41,7 @@ pub fn spec(
         .into_iter()
         .map(|mount| Mount {
             host: mount.source,
+            volume: mount.volume,
             guest: mount.target,
             readonly: mount.read_only,
         });

@@ -1,9 +1,13 @@
 //! The host's side of a workload's instance: WASI, within limits.
 use super::{egress::Egress, engine::WorkloadEngine, error::WorkloadError, spec::Mount};
 use crate::{limiter::Limiter, ticker::Ticker};
-use std::time::{Duration, Instant};
+use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat2};
+use std::{
+    os::fd::AsRawFd,
+    time::{Duration, Instant},
+};
 use wasmtime::{Store, UpdateDeadline};
-use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView, p1::WasiP1Ctx};
+use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView, p1::WasiP1Ctx};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 /// Destination of a workload's output.
@@ -54,6 +58,33 @@ impl WasiHttpView for Host {
             ctx: &mut self.http,
         }
     }
+}
+
+/// Gives an instance the directory of a mount. A part of a volume is opened without following links.
+fn preopen(wasi: &mut WasiCtxBuilder, mount: &Mount) -> wasmtime::Result<()> {
+    let permissions = if mount.readonly {
+        FsPerms::ReadOnly
+    } else {
+        FsPerms::ReadWrite
+    };
+    let Some(volume) = &mount.volume else {
+        return wasi.preopened_dir(&mount.host, &mount.guest, permissions).map(drop);
+    };
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let (root, part) = (
+        open(volume, flags, Mode::empty())?,
+        mount.host.strip_prefix(volume)?.join("."),
+    );
+    let dir = openat2(
+        root,
+        part,
+        flags,
+        Mode::empty(),
+        ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
+    )?;
+    // Wasmtime takes only paths.
+    let path = format!("/proc/self/fd/{}", dir.as_raw_fd());
+    wasi.preopened_dir(path, &mount.guest, permissions).map(drop)
 }
 
 impl Settings {
@@ -111,17 +142,11 @@ impl Settings {
             wasi.inherit_stdio();
         }
         for mount in &self.mounts {
-            let may = if mount.readonly {
-                FsPerms::ReadOnly
-            } else {
-                FsPerms::ReadWrite
-            };
-            wasi.preopened_dir(&mount.host, &mount.guest, may)
-                .map_err(|error| WorkloadError::Mount {
-                    host: mount.host.clone(),
-                    guest: mount.guest.clone(),
-                    reason: format!("{error:#}"),
-                })?;
+            preopen(&mut wasi, mount).map_err(|error| WorkloadError::Mount {
+                host: mount.host.clone(),
+                guest: mount.guest.clone(),
+                reason: format!("{error:#}"),
+            })?;
         }
         Ok(wasi.build_p1())
     }

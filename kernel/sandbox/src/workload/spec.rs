@@ -37,6 +37,8 @@ pub struct WorkloadSpec {
 pub struct Mount {
     /// Path on the node.
     pub host: PathBuf,
+    /// The volume of which `host` is a part. Workloads may replace directories in it by links at any time.
+    pub volume: Option<PathBuf>,
     /// Path in the workload.
     pub guest: String,
     #[serde(default)]

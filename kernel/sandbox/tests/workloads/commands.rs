@@ -174,6 +174,7 @@ fn it_sees_the_directories_it_is_given_and_no_other() {
     let spec = |readonly, args: &[&str]| {
         let mounts = vec![Mount {
             host: home.path().to_owned(),
+            volume: None,
             guest: "/data".to_owned(),
             readonly,
         }];
@@ -193,6 +194,7 @@ fn it_sees_the_directories_it_is_given_and_no_other() {
     assert_eq!(std::fs::read_to_string(home.path().join("new")).unwrap(), "written");
     let gone = Mount {
         host: home.path().join("gone"),
+        volume: None,
         guest: "/gone".to_owned(),
         readonly: true,
     };
@@ -205,6 +207,30 @@ fn it_sees_the_directories_it_is_given_and_no_other() {
         err.contains("cannot mount the directory") && err.contains("at /gone"),
         "{err}"
     );
+}
+
+#[test]
+fn a_part_of_a_volume_that_became_a_link_is_not_mounted() {
+    let home = tempfile::tempdir().unwrap();
+    let (volume, part) = (home.path().join("volume"), home.path().join("volume/part"));
+    std::fs::create_dir_all(&part).unwrap();
+    std::fs::write(part.join("file"), "inside").unwrap();
+    std::fs::write(home.path().join("file"), "outside").unwrap();
+    let mounts = vec![Mount {
+        host: part.clone(),
+        volume: Some(volume),
+        guest: "/data".to_owned(),
+        readonly: true,
+    }];
+    let spec = WorkloadSpec {
+        mounts,
+        ..command(&["read", "/data/file"])
+    };
+    assert!(output(&spec).1.contains("inside"));
+    std::fs::remove_dir_all(&part).unwrap();
+    std::os::unix::fs::symlink("..", &part).unwrap();
+    let (code, out, _) = output(&spec);
+    assert_eq!(code, 126, "{out}");
 }
 
 #[test]
