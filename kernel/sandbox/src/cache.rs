@@ -135,7 +135,7 @@ impl Cache {
             return Ok(kept);
         }
         match &self.compiler {
-            Compiler::Here => self.compile_here(engine, bytes, digest),
+            Compiler::Here(_) => self.compile_here(engine, bytes, digest),
             Compiler::ChildProcess(child) => {
                 let mut code = child.compile(self.purpose, bytes, &self.closed)?;
                 self.keep(engine, digest, &mut code)

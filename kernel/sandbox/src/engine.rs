@@ -72,7 +72,7 @@ impl PluginEngine {
     /// # Errors
     /// If this machine cannot run Wasmtime.
     pub fn new(cache: Option<PathBuf>) -> wasmtime::Result<Arc<Self>> {
-        Self::compiled_by(Compiler::Here, cache)
+        Self::compiled_by(Compiler::default(), cache)
     }
 
     /// As `new`, with another compiler.

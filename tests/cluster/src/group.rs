@@ -118,6 +118,7 @@ impl Group {
         config.name = format!("s{number}");
         config.ranges = self.ranges.filter(|_| enrolled.is_none());
         config.enrolled = enrolled;
+        config.compiler = crate::compiler();
         config.alone = alone;
         config.build = machine.build.clone();
         config.builtin_plugins = machine.builtins.clone();

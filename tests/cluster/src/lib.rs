@@ -7,6 +7,7 @@ use sampan_api::{
     plugin::{DEFAULT_SCHEDULER, Mode, PluginSpec, RESOURCE, World},
     rpc::{objects_client::ObjectsClient, plugins_client::PluginsClient},
 };
+use sampan_sandbox::{Compiler, Precompiled};
 use sampan_server::{BuiltinPlugin, Server, ServerConfig};
 use serde_json::{Value, json};
 use std::{
@@ -25,6 +26,13 @@ pub struct ControlPlane {
     _home: tempfile::TempDir,
 }
 
+/// Returns a compiler that has the code of the built-in plugins, as that of `sampan` does.
+#[allow(unsafe_code)] // Wasmtime cannot check machine code.
+fn compiler() -> Compiler {
+    // SAFETY: the build script of `sampan-builtin` made the table with Wasmtime.
+    Compiler::Here(unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) })
+}
+
 impl ControlPlane {
     /// Starts a control plane with the built-in plugins, of which `scheduler` is active. Compiled plugins are kept in
     /// `cache`.
@@ -33,6 +41,7 @@ impl ControlPlane {
         let home = tempfile::tempdir().expect("a temporary directory");
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let mut config = ServerConfig::new(home.path().join("server"), cache.to_owned(), listen);
+        config.compiler = compiler();
         let builtins = sampan_builtin::PLUGINS.iter();
         config.builtin_plugins = builtins
             .filter_map(|(name, bytes)| BuiltinPlugin::named(name, bytes))

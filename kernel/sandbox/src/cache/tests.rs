@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 const EMPTY: &[u8] = b"\0asm\x0d\0\x01\0";
 
 fn cache(dir: &Path) -> Cache {
-    Cache::new(Some(dir.to_owned()), Compiler::Here, Purpose::Plugin)
+    Cache::new(Some(dir.to_owned()), Compiler::default(), Purpose::Plugin)
 }
 
 fn get(engine: &Engine, dir: &Path) {

@@ -38,11 +38,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_STDERR_BYTES: u64 = 4096;
 
 /// How Wasm is compiled.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub enum Compiler {
     /// In this process: for tests and short-lived tools.
-    #[default]
-    Here,
+    Here(Precompiled),
     /// In a child process for each component.
     ChildProcess(ChildProcess),
 }
@@ -121,6 +120,12 @@ impl Bounds {
     }
 }
 
+impl Default for Compiler {
+    fn default() -> Self {
+        Compiler::Here(Precompiled::default())
+    }
+}
+
 impl Compiler {
     /// Compiles in child processes that run `program` with `args` and two more arguments, and call
     /// [`compile_for_parent`].
@@ -135,15 +140,16 @@ impl Compiler {
     /// Uses precompiled code where there is some.
     #[must_use]
     pub fn with_precompiled(mut self, precompiled: Precompiled) -> Self {
-        if let Compiler::ChildProcess(apart) = &mut self {
-            apart.precompiled = precompiled;
+        match &mut self {
+            Compiler::Here(own) => *own = precompiled,
+            Compiler::ChildProcess(child) => child.precompiled = precompiled,
         }
         self
     }
 
     pub(crate) fn precompiled(&self) -> Precompiled {
         match self {
-            Compiler::Here => Precompiled::default(),
+            Compiler::Here(precompiled) => *precompiled,
             Compiler::ChildProcess(apart) => apart.precompiled,
         }
     }

@@ -105,7 +105,7 @@ impl WorkloadEngine {
     /// # Errors
     /// If this machine cannot run Wasmtime.
     pub fn new(cache: Option<PathBuf>, pool: Pool) -> Result<Arc<Self>, WorkloadError> {
-        Self::compiled_by(Compiler::Here, cache, pool)
+        Self::compiled_by(Compiler::default(), cache, pool)
     }
 
     /// As `new`, with another compiler.

@@ -57,7 +57,7 @@ fn files(dir: &Path) -> BTreeSet<OsString> {
 fn a_child_compiles_the_same_code_as_this_process() {
     let home = tempfile::tempdir().unwrap();
     let (here, there) = (home.path().join("here"), home.path().join("there"));
-    let name = load(&engine(Compiler::Here, &here), &SCHEDULER).unwrap();
+    let name = load(&engine(Compiler::default(), &here), &SCHEDULER).unwrap();
     assert_eq!(load(&engine(apart(), &there), &SCHEDULER).unwrap(), name);
     assert_eq!(files(&here), files(&there));
     let code = |dir: &Path| fs::read(dir.join(files(dir).first().unwrap())).unwrap();
@@ -94,7 +94,7 @@ fn errors_of_the_compiler_are_returned() {
     let home = tempfile::tempdir().unwrap();
     let bad = [b"\0asm\x0d\0\x01\0".as_slice(), &[0x63; 40]].concat();
     let words = |compiler| load(&engine(compiler, home.path()), &bad).unwrap_err();
-    let (here, there) = (words(Compiler::Here), words(apart()));
+    let (here, there) = (words(Compiler::default()), words(apart()));
     assert_eq!(here.to_string(), there.to_string());
     assert!(!there.passes(), "{there}");
     assert!(files(home.path()).is_empty(), "{:?}", files(home.path()));

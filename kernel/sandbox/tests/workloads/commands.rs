@@ -75,7 +75,7 @@ fn a_core_module_is_a_command_too() {
         args: vec!["a".to_owned(), "b".to_owned()],
         ..WorkloadSpec::default()
     };
-    assert!(precompile(&Compiler::Here, &file, None, &cache).unwrap());
+    assert!(precompile(&Compiler::default(), &file, None, &cache).unwrap());
     // The program's name makes three.
     let (code, out, err) = output(&spec);
     assert!(
@@ -255,8 +255,8 @@ fn it_is_compiled_ahead_and_then_not_even_read() {
     let cache = home.path().join("cache");
     let module = support::workload("command");
     let digest = sampan_sandbox::digest_of(&std::fs::read(&module).unwrap());
-    assert!(precompile(&Compiler::Here, &module, Some(&digest), &cache).unwrap());
-    assert!(!precompile(&Compiler::Here, &module, Some(&digest), &cache).unwrap());
+    assert!(precompile(&Compiler::default(), &module, Some(&digest), &cache).unwrap());
+    assert!(!precompile(&Compiler::default(), &module, Some(&digest), &cache).unwrap());
     let spec = WorkloadSpec {
         module: home.path().join("gone.wasm"),
         digest: Some(digest),
@@ -296,7 +296,7 @@ fn figures() {
     let module = support::workload("command");
     let digest = sampan_sandbox::digest_of(&component);
     let started = Instant::now();
-    precompile(&Compiler::Here, &module, Some(&digest), home.path()).unwrap();
+    precompile(&Compiler::default(), &module, Some(&digest), home.path()).unwrap();
     println!("precompile: {:?}", started.elapsed());
     let started = Instant::now();
     let engine = WorkloadEngine::new(Some(home.path().to_owned()), Pool::of(0)).unwrap();
