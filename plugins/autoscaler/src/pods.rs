@@ -1,4 +1,4 @@
-//! What a pod requests, and whether its load counts yet.
+//! Reads a pod's requests, and decides if its load counts yet.
 use crate::{items, quantity, text};
 use sampan_sdk::{controller::Object, time};
 

@@ -1,4 +1,4 @@
-//! What the annotations of Ingresses say about the proxy's own behaviour: redirects to HTTPS, and timeouts. The routes
+//! Reads the annotations of Ingresses about the proxy's own behaviour: redirects to HTTPS, and timeouts. The routes
 //! of plugins have no such fields, so a route has the options of the oldest Ingress with its host and path.
 use crate::plugins::objects::ObjectChange;
 use k8s_openapi::api::networking::v1::Ingress;

@@ -289,7 +289,7 @@ async fn what_is_no_plugin_is_not_let_in() {
         (
             send(
                 Some(rpc::PluginHeader {
-                    world: "storage".to_owned(),
+                    world: "weather".to_owned(),
                     ..header("x")
                 }),
                 b"abc",

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// A connection that takes longer counts as blocked. The probes are repeated until all results are as expected.
-const PATIENCE: Duration = Duration::from_millis(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The port at which the nodes and the machine outside listen.
 const HOST_PORT: u16 = 7000;
@@ -100,8 +100,8 @@ fn probe(places: &Places, name: &'static str, host: usize, other: usize) -> Opti
         _ => return None,
     };
     Some(on(&places[&from].0, move || match name {
-        "ingress" => page_of(&format!("web-{host}"), to, PATIENCE).is_ok(),
-        _ => TcpStream::connect_timeout(&to, PATIENCE).is_ok(),
+        "ingress" => page_of(&format!("web-{host}"), to, CONNECT_TIMEOUT).is_ok(),
+        _ => TcpStream::connect_timeout(&to, CONNECT_TIMEOUT).is_ok(),
     }))
 }
 
@@ -126,7 +126,7 @@ fn expect(places: &Places, allowed: &str, policy: &str) {
             return;
         }
         assert!(begun.elapsed() < TIMEOUT, "{policy}: {wrong:?}");
-        std::thread::sleep(PATIENCE / 10);
+        std::thread::sleep(CONNECT_TIMEOUT / 10);
     }
 }
 
