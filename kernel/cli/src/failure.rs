@@ -122,9 +122,9 @@ mod tests {
     #[test]
     fn a_tally_remembers() {
         assert!(ErrorTracker::default().finish().is_ok());
-        let mut tally = ErrorTracker::default();
-        assert_eq!(tally.note(Ok(1)), Some(1));
-        assert_eq!(tally.note::<()>(Err(AlreadyReported.into())), None);
-        assert!(tally.finish().unwrap_err().is::<AlreadyReported>());
+        let mut errors = ErrorTracker::default();
+        assert_eq!(errors.note(Ok(1)), Some(1));
+        assert_eq!(errors.note::<()>(Err(AlreadyReported.into())), None);
+        assert!(errors.finish().unwrap_err().is::<AlreadyReported>());
     }
 }

@@ -217,14 +217,14 @@ impl TargetArgs {
         session: &Session,
         scope: &Scope,
         all: bool,
-        tally: &mut failure::ErrorTracker,
+        errors: &mut failure::ErrorTracker,
     ) -> Result<Vec<Doc>> {
         scope.check()?;
         let mut docs = Vec::new();
         for (target, namespace) in self.targets(session)? {
             match target.name {
                 Some(name) if scope.labels.is_empty() => {
-                    docs.extend(tally.note(session.get(&key(target.kind, &namespace, &name)).await));
+                    docs.extend(errors.note(session.get(&key(target.kind, &namespace, &name)).await));
                 }
                 Some(_) => bail!("name cannot be provided when a selector is specified"),
                 None if !all && scope.labels.is_empty() => {

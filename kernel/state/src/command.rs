@@ -23,7 +23,7 @@ pub struct Command {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Wire {
+struct EncodedCommand {
     #[prost(uint32, tag = "1")]
     version: u32,
     #[prost(uint64, tag = "2")]
@@ -40,7 +40,7 @@ struct Wire {
     idempotency_key: String,
 }
 
-/// Only the time of [`Wire`].
+/// Only the time of [`EncodedCommand`].
 #[derive(Clone, PartialEq, Message)]
 struct Time {
     #[prost(uint64, tag = "2")]
@@ -50,7 +50,7 @@ struct Time {
 impl Command {
     /// Encodes the command for the log.
     pub fn encode(&self) -> Bytes {
-        let wire = Wire {
+        let wire = EncodedCommand {
             version: VERSION,
             now_ms: self.now_ms,
             plans: self.plans.iter().map(rpc::Plan::from).collect(),
@@ -80,9 +80,9 @@ impl Command {
     pub fn stamped(encoded: &[u8], now_ms: u64) -> Bytes {
         let mut bytes = encoded.to_vec();
         // Writing to memory cannot fail.
-        let _ = Wire {
+        let _ = EncodedCommand {
             now_ms,
-            ..Wire::default()
+            ..EncodedCommand::default()
         }
         .encode(&mut bytes);
         bytes.into()
@@ -106,7 +106,8 @@ impl Command {
     /// Like [`Command::decode`], but replaces plans that cannot be read (an object is too large) by empty ones and
     /// returns their positions and errors: one bad plan must not fail the plans that were committed together with it.
     pub(crate) fn read(bytes: Bytes) -> Result<(Self, Vec<(usize, ApiError)>), ApiError> {
-        let wire = Wire::decode(bytes).map_err(|e| ApiError::internal(format!("a log entry is damaged: {e}")))?;
+        let wire =
+            EncodedCommand::decode(bytes).map_err(|e| ApiError::internal(format!("a log entry is damaged: {e}")))?;
         if wire.version != VERSION {
             let message = format!(
                 "a log entry has version {}, but this build reads version {VERSION}: start the build that wrote it",

@@ -61,7 +61,7 @@ pub struct ApplyArgs {
     #[command(flatten)]
     validate: Validate,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -72,7 +72,7 @@ pub struct ReplaceArgs {
     #[command(flatten)]
     validate: Validate,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// A checked manifest that is ready to be sent.
@@ -154,16 +154,16 @@ pub fn conclude(
     ready: &Ready,
     result: Result<Written>,
     done: Option<&str>,
-    says: &WriteArgs,
-    tally: &mut ErrorTracker,
+    write_flags: &WriteArgs,
+    errors: &mut ErrorTracker,
 ) {
     match result {
         Ok(written) => {
             written.warnings.iter().for_each(|warning| ready.manifest.warn(warning));
             let doc = written.object.as_ref().unwrap_or(&ready.doc);
-            tally.note(says.say(doc, done.unwrap_or(word(written.outcome))));
+            errors.note(write_flags.say(doc, done.unwrap_or(word(written.outcome))));
         }
-        Err(error) => tally.fail(&ready.manifest.locate_any(error)),
+        Err(error) => errors.fail(&ready.manifest.locate_any(error)),
     }
 }
 
@@ -192,43 +192,45 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
     if args.prune && sorted.ready.is_empty() && sorted.unknown.is_empty() {
         bail!("no objects passed to apply: no manifest has the labels \"{labels}\", so nothing is pruned");
     }
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let mut applied = BTreeSet::new();
     for (index, ready) in sorted.ready.iter().enumerate() {
         let result = with_server(index, args.apply(ready, session).await)?;
         let is_conflict = result.as_ref().err().and_then(failure::reason) == Some(Reason::Conflict);
         let done = args.mode.server_side.then_some("serverside-applied");
-        conclude(ready, result, done, &args.says, &mut tally);
+        conclude(ready, result, done, &args.write_flags, &mut errors);
         // A manifest with a revision conflicts if that is outdated, too.
         if args.mode.server_side && is_conflict && ready.doc.revision() == 0 {
             eprintln!("{}", server_side::CONFLICT_ADVICE);
         }
         applied.insert(ready.doc.key());
     }
-    sorted.unknown.iter().for_each(|error| tally.fail(error));
+    sorted.unknown.iter().for_each(|error| errors.fail(error));
     match pruning {
         // An object could be missing among the applied ones only because of an error.
-        Some(_) if tally.failed() => terminal::warn("nothing is pruned because of the errors above"),
+        Some(_) if errors.failed() => terminal::warn("nothing is pruned because of the errors above"),
         Some(pruning) => {
             let unselected = &sorted.unselected;
-            pruning.run(&applied, unselected, &args.says, session, &mut tally).await;
+            pruning
+                .run(&applied, unselected, &args.write_flags, session, &mut errors)
+                .await;
         }
         None => {}
     }
-    tally.finish()
+    errors.finish()
 }
 
 impl ApplyArgs {
     /// Refuses flags that contradict each other, by kubectl's rules, or that cannot be honoured.
     fn check(&self) -> Result<()> {
-        self.mode.check(self.validate.asked(&self.says).unknown)?;
-        if self.mode.server_side && (self.force || self.prune || self.says.on_client()) {
+        self.mode.check(self.validate.asked(&self.write_flags).unknown)?;
+        if self.mode.server_side && (self.force || self.prune || self.write_flags.on_client()) {
             bail!("--server-side cannot be used with --force, --prune or --dry-run=client");
         }
         if self.force && self.prune {
             bail!("--force cannot be used with --prune");
         }
-        if self.force && self.says.on_server() {
+        if self.force && self.write_flags.on_server() {
             bail!("--force cannot be used with --dry-run=server");
         }
         if self.prune && !self.all && targets::selector(self.selector.as_deref()).is_empty() {
@@ -238,11 +240,11 @@ impl ApplyArgs {
     }
 
     async fn apply(&self, ready: &Ready, session: &Session) -> Result<Written> {
-        if self.says.on_client() {
+        if self.write_flags.on_client() {
             ready.manifest.check_texts()?;
             return would_apply(&ready.doc, session).await;
         }
-        let options = self.validate.asked(&self.says);
+        let options = self.validate.asked(&self.write_flags);
         match self.mode.apply(&ready.doc, options, session).await {
             Err(error) if self.force && recreate::would_help(&error) => {
                 recreate::recreate(&ready.doc, options, session).await
@@ -261,17 +263,19 @@ async fn would_apply(doc: &Doc, session: &Session) -> Result<Written> {
 }
 
 pub async fn replace(args: ReplaceArgs, session: &Session) -> Result<()> {
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let sorted = sort(read_files(&args.files)?, None, session)?;
     for (index, ready) in sorted.ready.iter().enumerate() {
-        let result = if args.says.on_client() {
+        let result = if args.write_flags.on_client() {
             Ok(untried(&ready.doc, Outcome::Configured))
         } else {
-            session.replace(&ready.doc.value, args.validate.asked(&args.says)).await
+            session
+                .replace(&ready.doc.value, args.validate.asked(&args.write_flags))
+                .await
         };
         let result = with_server(index, result)?;
-        conclude(ready, result, Some("replaced"), &args.says, &mut tally);
+        conclude(ready, result, Some("replaced"), &args.write_flags, &mut errors);
     }
-    sorted.unknown.iter().for_each(|error| tally.fail(error));
-    tally.finish()
+    sorted.unknown.iter().for_each(|error| errors.fail(error));
+    errors.finish()
 }

@@ -19,11 +19,11 @@ use std::process::ExitCode;
 #[command(after_help = "Examples:\n  sampan auth whoami\n  sampan auth can-i delete pods")]
 pub struct AuthArgs {
     #[command(subcommand)]
-    what: What,
+    what: AuthCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum AuthCommand {
     /// Show the user and the groups of the context's certificate
     #[command(after_help = "Example:\n  sampan auth whoami -o json")]
     Whoami {
@@ -65,11 +65,11 @@ struct CanIArgs {
 
 pub async fn run(args: AuthArgs, session: &Session) -> Result<ExitCode> {
     match args.what {
-        What::Whoami { output } => {
+        AuthCommand::Whoami { output } => {
             whoami(output.as_ref(), session)?;
             Ok(ExitCode::SUCCESS)
         }
-        What::CanI(args) => can_i(&args, session).await,
+        AuthCommand::CanI(args) => can_i(&args, session).await,
     }
 }
 

@@ -28,7 +28,7 @@ pub struct AutoscaleArgs {
     #[command(flatten)]
     autoscaler: AutoscalerFlags,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// Fields of the new autoscaler.
@@ -65,14 +65,14 @@ pub async fn run(args: AutoscaleArgs, session: &Session) -> Result<()> {
         files: args.files,
         selector: None,
     };
-    let mut tally = ErrorTracker::default();
-    for doc in which.objects(session, &which.scope(false), false, &mut tally).await? {
-        tally.note(autoscale(&doc, flags, &args.says, session).await);
+    let mut errors = ErrorTracker::default();
+    for doc in which.objects(session, &which.scope(false), false, &mut errors).await? {
+        errors.note(autoscale(&doc, flags, &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
-async fn autoscale(doc: &Doc, flags: &AutoscalerFlags, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn autoscale(doc: &Doc, flags: &AutoscalerFlags, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     if !SCALABLE.contains(&doc.kind.kind) {
         bail!(
             "cannot autoscale {}: expected one of {}",
@@ -101,10 +101,10 @@ async fn autoscale(doc: &Doc, flags: &AutoscalerFlags, says: &WriteArgs, session
     let manifest = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
         "metadata": {"name": flags.name.as_deref().unwrap_or(doc.name())}, "spec": spec});
     let options = WriteOptions {
-        dry_run: says.on_server(),
+        dry_run: write_flags.on_server(),
         ..WriteOptions::default()
     };
-    create::create(manifest, doc.namespace(), options, says, "autoscaled", session).await
+    create::create(manifest, doc.namespace(), options, write_flags, "autoscaled", session).await
 }
 
 /// Parses the target of a metric. `unit` is that of a plain number.

@@ -30,11 +30,11 @@ pub struct CordonArgs {
 }
 
 pub async fn run(args: CordonArgs, cordoned: bool, session: &Session) -> Result<()> {
-    let mut tally = ErrorTracker::default();
-    for node in nodes(&args.nodes, args.selector.as_deref(), session, &mut tally).await? {
-        tally.note(set(&node, cordoned, args.dry_run, session).await);
+    let mut errors = ErrorTracker::default();
+    for node in nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await? {
+        errors.note(set(&node, cordoned, args.dry_run, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
 /// Returns the nodes that are named or selected.
@@ -42,7 +42,7 @@ pub async fn nodes(
     names: &[String],
     selector: Option<&str>,
     session: &Session,
-    tally: &mut ErrorTracker,
+    errors: &mut ErrorTracker,
 ) -> Result<Vec<Doc>> {
     let kind = kind("node")?;
     match (names, targets::selector(selector)) {
@@ -62,7 +62,7 @@ pub async fn nodes(
                     .strip_prefix("node/")
                     .or_else(|| name.strip_prefix("nodes/"))
                     .unwrap_or(name);
-                docs.extend(tally.note(session.get(&targets::key(kind, "", name)).await));
+                docs.extend(errors.note(session.get(&targets::key(kind, "", name)).await));
             }
             Ok(docs)
         }
@@ -80,6 +80,6 @@ pub async fn set(node: &Doc, cordoned: bool, dry_run: DryRun, session: &Session)
     }
     let value = if cordoned { Value::Bool(true) } else { Value::Null };
     let patch = json!({"spec": {"unschedulable": value}});
-    let says = WriteArgs { dry_run, output: None };
-    says.merge(node, &patch, 0, word, session).await
+    let write_flags = WriteArgs { dry_run, output: None };
+    write_flags.merge(node, &patch, 0, word, session).await
 }

@@ -88,9 +88,9 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
     if args.all && !scope.labels.is_empty() {
         bail!("cannot set --all and a selector at the same time");
     }
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let (targets, unknown) = args.targets(session)?;
-    let docs = objects(&args, targets, session, &scope, &mut tally).await?;
+    let docs = objects(&args, targets, session, &scope, &mut errors).await?;
     if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.kind.kind == "Pod") {
         terminal::warn(
             "Immediate deletion does not wait for confirmation that the running resource has been terminated. \
@@ -99,14 +99,14 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
     }
     let mut going = Vec::new();
     for doc in docs {
-        if let Some(outcome) = tally.note(args.delete(&doc, grace, session).await).flatten() {
+        if let Some(outcome) = errors.note(args.delete(&doc, grace, session).await).flatten() {
             args.say(&doc);
             if args.dry_run == DryRun::None && (outcome == Outcome::Deleting || args.cascade == Cascade::Foreground) {
                 going.push(doc);
             }
         }
     }
-    unknown.iter().for_each(|error| tally.fail(error));
+    unknown.iter().for_each(|error| errors.fail(error));
     if args.wait && !args.force {
         let all = async {
             for doc in &going {
@@ -128,7 +128,7 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
             }
         }
     }
-    tally.finish()
+    errors.finish()
 }
 
 async fn objects(
@@ -136,7 +136,7 @@ async fn objects(
     targets: Vec<NamespacedTarget>,
     session: &Session,
     scope: &Scope,
-    tally: &mut ErrorTracker,
+    errors: &mut ErrorTracker,
 ) -> Result<Vec<Doc>> {
     scope.check()?;
     let mut docs = Vec::new();
@@ -147,7 +147,7 @@ async fn objects(
                 Ok(doc) => docs.push(doc),
                 Err(error) if args.ignore_not_found && failure::is_not_found(&error) => {}
                 Err(error) if docs.is_empty() && failure::is_unreachable(&error) => return Err(error),
-                Err(error) => tally.fail(&error),
+                Err(error) => errors.fail(&error),
             },
             None if args.by_selector() => {
                 docs.extend(session.list(&scope.selection(target.kind, session)).await?.objects);

@@ -33,7 +33,7 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
     args.which.check_names(args.all_namespaces, false)?;
     let scope = args.which.scope(args.all_namespaces);
     scope.check()?;
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let mut docs = Vec::new();
     for (target, namespace) in args.which.targets(session)? {
         match &target.name {
@@ -49,11 +49,11 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
                         .filter(|doc| doc.name().starts_with(name.as_str()))
                         .collect();
                     if alike.is_empty() {
-                        tally.fail(&error);
+                        errors.fail(&error);
                     }
                     docs.extend(alike);
                 }
-                Err(error) => tally.fail(&error),
+                Err(error) => errors.fail(&error),
             },
             None => docs.extend(session.list(&scope.selection(target.kind, session)).await?.objects),
         }
@@ -65,5 +65,5 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
         let related = Related::of(doc, args.show_events, session).await?;
         print!("{}", describe::describe(doc, &related, Moment::now()));
     }
-    tally.finish()
+    errors.finish()
 }

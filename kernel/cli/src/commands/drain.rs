@@ -67,13 +67,13 @@ struct Sorted {
 }
 
 pub async fn run(args: DrainArgs, session: &Session) -> Result<()> {
-    let mut tally = ErrorTracker::default();
-    for node in cordon::nodes(&args.nodes, args.selector.as_deref(), session, &mut tally).await? {
+    let mut errors = ErrorTracker::default();
+    for node in cordon::nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await? {
         if let Err(error) = drain(&args, &node, session).await {
-            tally.fail(&error.context(format!("unable to drain node \"{}\"", node.name())));
+            errors.fail(&error.context(format!("unable to drain node \"{}\"", node.name())));
         }
     }
-    tally.finish()
+    errors.finish()
 }
 
 async fn drain(args: &DrainArgs, node: &Doc, session: &Session) -> Result<()> {

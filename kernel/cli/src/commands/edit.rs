@@ -35,19 +35,19 @@ pub struct EditArgs {
 }
 
 pub async fn run(args: EditArgs, session: &Session) -> Result<()> {
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let docs = args
         .which
-        .objects(session, &args.which.scope(false), true, &mut tally)
+        .objects(session, &args.which.scope(false), true, &mut errors)
         .await?;
     if docs.is_empty() {
-        tally.finish()?;
+        errors.finish()?;
         println!("nothing to edit");
         return Ok(());
     }
     let docs = docs.into_iter().map(Doc::without_managed_fields).collect();
     edit(docs, args.validate, session).await?;
-    tally.finish()
+    errors.finish()
 }
 
 async fn edit(docs: Vec<Doc>, validate: Validate, session: &Session) -> Result<()> {

@@ -79,7 +79,7 @@ pub async fn run(args: EventsArgs, session: &Session) -> Result<()> {
     docs.sort_by_key(|event| chronology(&event.value));
     let format = args.output.clone().unwrap_or_default();
     let kind = targets::kind("events")?;
-    let dress = TableOptions {
+    let table_options = TableOptions {
         wide: format == Format::Wide,
         namespace: args.all_namespaces,
         no_headers: args.no_headers,
@@ -94,10 +94,10 @@ pub async fn run(args: EventsArgs, session: &Session) -> Result<()> {
         }
         return Ok(());
     }
-    let mut lines = table::for_kind(kind, &dress);
+    let mut lines = table::for_kind(kind, &table_options);
     if format.is_table() {
         let now = Moment::now();
-        docs.iter().for_each(|doc| row(doc, &dress, now, &mut lines));
+        docs.iter().for_each(|doc| row(doc, &table_options, now, &mut lines));
         print!("{}", lines.take(!args.no_headers));
     } else {
         print!("{}", format.many(&docs, !args.no_headers)?);
@@ -110,7 +110,7 @@ pub async fn run(args: EventsArgs, session: &Session) -> Result<()> {
         terminal::flush();
         match watcher.next().await? {
             WatchEvent::Added(doc) | WatchEvent::Modified(doc) if args.wants(&doc) && format.is_table() => {
-                row(&doc, &dress, Moment::now(), &mut lines);
+                row(&doc, &table_options, Moment::now(), &mut lines);
                 print!("{}", lines.take(false));
             }
             WatchEvent::Added(doc) | WatchEvent::Modified(doc) if args.wants(&doc) => print!("{}", format.one(&doc)?),
@@ -120,9 +120,9 @@ pub async fn run(args: EventsArgs, session: &Session) -> Result<()> {
 }
 
 /// Adds an event's row, with the number of repetitions. As in kubectl, `get events` omits the number.
-fn row(event: &Doc, dress: &TableOptions, now: Moment, lines: &mut Table) {
-    let mut cells = table::cells(event, "", dress, now);
-    let when = usize::from(dress.namespace);
+fn row(event: &Doc, table_options: &TableOptions, now: Moment, lines: &mut Table) {
+    let mut cells = table::cells(event, "", table_options, now);
+    let when = usize::from(table_options.namespace);
     if let Some(cell) = cells.get_mut(when) {
         *cell = columns::seen(&event.value, now);
     }

@@ -31,7 +31,7 @@ pub struct ExposeArgs {
     #[command(flatten)]
     service: ServiceFlags,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// Fields of the new Service.
@@ -78,20 +78,20 @@ pub async fn run(args: ExposeArgs, session: &Session) -> Result<()> {
         files: args.files,
         selector: None,
     };
-    let mut tally = ErrorTracker::default();
-    for doc in which.objects(session, &which.scope(false), false, &mut tally).await? {
-        tally.note(expose(&doc, &args.service, &args.says, session).await);
+    let mut errors = ErrorTracker::default();
+    for doc in which.objects(session, &which.scope(false), false, &mut errors).await? {
+        errors.note(expose(&doc, &args.service, &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
-async fn expose(doc: &Doc, flags: &ServiceFlags, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn expose(doc: &Doc, flags: &ServiceFlags, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     let options = WriteOptions {
-        dry_run: says.on_server(),
+        dry_run: write_flags.on_server(),
         ..WriteOptions::default()
     };
     let service = service(doc, flags)?;
-    create::create(service, doc.namespace(), options, says, "exposed", session).await
+    create::create(service, doc.namespace(), options, write_flags, "exposed", session).await
 }
 
 /// Returns the manifest of the Service.

@@ -92,7 +92,7 @@ pub async fn run(args: GetArgs, session: &Session) -> Result<()> {
     if args.watch || args.watch_only {
         return watch(&args, scope, &targets, session).await;
     }
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let mut groups: Vec<(&'static KindInfo, Vec<Doc>)> = Vec::new();
     for (target, namespace) in &targets {
         let found = match &target.name {
@@ -103,11 +103,11 @@ pub async fn run(args: GetArgs, session: &Session) -> Result<()> {
                 Ok(doc) => vec![doc],
                 Err(error) if args.ignore_not_found && crate::failure::is_not_found(&error) => Vec::new(),
                 Err(error) => {
-                    tally.fail(&error);
+                    errors.fail(&error);
                     Vec::new()
                 }
             },
-            None => tally
+            None => errors
                 .note(session.list(&scope.selection(target.kind, session)).await)
                 .map_or(vec![], |l| l.objects),
         };
@@ -120,12 +120,12 @@ pub async fn run(args: GetArgs, session: &Session) -> Result<()> {
         groups.iter_mut().for_each(|(_, docs)| sort(docs, path));
     }
     // After an error, "No resources found" would be misleading.
-    if tally.failed() && groups.iter().all(|(_, docs)| docs.is_empty()) {
-        return tally.finish();
+    if errors.failed() && groups.iter().all(|(_, docs)| docs.is_empty()) {
+        return errors.finish();
     }
     let single = matches!(targets.as_slice(), [(Target { name: Some(_), .. }, _)]);
     show(&args, &groups, single, session)?;
-    tally.finish()
+    errors.finish()
 }
 
 fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, session: &Session) -> Result<()> {
@@ -150,7 +150,12 @@ fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, 
         }
         print!(
             "{}",
-            listing(kind, docs, &args.dress(&format, groups.len() > 1, kind), Moment::now())
+            listing(
+                kind,
+                docs,
+                &args.table_options(&format, groups.len() > 1, kind),
+                Moment::now()
+            )
         );
     }
     if first && !single {
@@ -169,7 +174,7 @@ impl GetArgs {
         }
     }
 
-    fn dress(&self, format: &Format, several: bool, kind: &KindInfo) -> TableOptions {
+    fn table_options(&self, format: &Format, several: bool, kind: &KindInfo) -> TableOptions {
         TableOptions {
             wide: *format == Format::Wide,
             namespace: self.all_namespaces && kind.namespaced,
@@ -184,12 +189,12 @@ impl GetArgs {
 }
 
 /// Formats a table of objects of one kind.
-pub fn listing(kind: &KindInfo, docs: &[Doc], dress: &TableOptions, now: Moment) -> String {
-    let mut table = table::for_kind(kind, dress);
+pub fn listing(kind: &KindInfo, docs: &[Doc], table_options: &TableOptions, now: Moment) -> String {
+    let mut table = table::for_kind(kind, table_options);
     for doc in docs {
-        table.row(table::cells(doc, "", dress, now));
+        table.row(table::cells(doc, "", table_options, now));
     }
-    table.to_text(!dress.no_headers)
+    table.to_text(!table_options.no_headers)
 }
 
 /// Sorts numbers and quantities by value and everything else as text. Objects without the field come first.
@@ -220,7 +225,7 @@ fn compare(a: Option<&Value>, b: Option<&Value>) -> Ordering {
 /// Prints the changes of a watch.
 struct Lines {
     format: Format,
-    dress: TableOptions,
+    table_options: TableOptions,
     table: Table,
     headers: bool,
     event_names: bool,
@@ -250,13 +255,13 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
         0
     };
     let format = args.output.clone().unwrap_or_default();
-    let dress = args.dress(&format, false, target.kind);
+    let table_options = args.table_options(&format, false, target.kind);
     let mut lines = Lines {
-        table: table::for_kind(target.kind, &dress),
-        headers: !dress.no_headers,
-        event_names: dress.events,
+        table: table::for_kind(target.kind, &table_options),
+        headers: !table_options.no_headers,
+        event_names: table_options.events,
         format,
-        dress,
+        table_options,
     };
     let mut watcher = session.watch(selection, revision);
     let mut gathered: Option<Vec<Doc>> = (!args.watch_only).then(Vec::new);
@@ -289,7 +294,7 @@ impl Lines {
         if self.format.is_table() {
             let now = Moment::now();
             for (event, doc) in changes {
-                self.table.row(table::cells(doc, event, &self.dress, now));
+                self.table.row(table::cells(doc, event, &self.table_options, now));
             }
             print!("{}", self.table.take(std::mem::take(&mut self.headers)));
         } else {

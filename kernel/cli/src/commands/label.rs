@@ -45,7 +45,7 @@ pub struct LabelArgs {
     #[arg(long)]
     list: bool,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// Labels or annotations: the field, and the words for its changes.
@@ -80,10 +80,10 @@ pub async fn run(args: LabelArgs, map: &MetadataMap, session: &Session) -> Resul
         selector: args.selector.clone(),
     };
     which.check_names(args.all_namespaces, args.all)?;
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let scope = which.scope(args.all_namespaces);
     for doc in which
-        .objects(session, &scope, args.all || args.list, &mut tally)
+        .objects(session, &scope, args.all || args.list, &mut errors)
         .await?
     {
         if args.list {
@@ -95,20 +95,22 @@ pub async fn run(args: LabelArgs, map: &MetadataMap, session: &Session) -> Resul
             continue;
         }
         if let Err(error) = change(&args, map, &doc, &changes, session).await {
-            tally.fail(&error);
+            errors.fail(&error);
         }
     }
-    tally.finish()
+    errors.finish()
 }
 
 async fn change(args: &LabelArgs, map: &MetadataMap, doc: &Doc, changes: &Changes, session: &Session) -> Result<()> {
     let before = doc.at(&format!("/metadata/{}", map.field));
     let (patch, done) = difference(before, changes, args.overwrite, map)?;
     if patch.is_empty() {
-        return args.says.say(doc, &format!("not {}", map.done));
+        return args.write_flags.say(doc, &format!("not {}", map.done));
     }
     let patch = json!({"metadata": {map.field: patch}});
-    args.says.merge(doc, &patch, args.resource_version, done, session).await
+    args.write_flags
+        .merge(doc, &patch, args.resource_version, done, session)
+        .await
 }
 
 /// Returns the merge patch of the map, and kubectl's word for the change.

@@ -109,16 +109,16 @@ pub async fn run(args: LogsArgs, session: &Session) -> Result<()> {
     }
     let prefix = args.prefix || (args.all_pods && sources.len() > 1);
     if args.follow && sources.len() > 1 {
-        let mut tally = ErrorTracker::default();
+        let mut errors = ErrorTracker::default();
         for result in join_all(sources.iter().map(|source| read(&args, source, prefix, session))).await {
-            tally.note(result);
+            errors.note(result);
         }
-        return if args.ignore_errors { Ok(()) } else { tally.finish() };
+        return if args.ignore_errors { Ok(()) } else { errors.finish() };
     }
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     for source in &sources {
         match read(&args, source, prefix, session).await {
-            Err(error) if sources.len() > 1 && args.ignore_errors => tally.fail(&error),
+            Err(error) if sources.len() > 1 && args.ignore_errors => errors.fail(&error),
             result => result?,
         }
     }

@@ -18,11 +18,11 @@ const EXAMPLES: &str = "Examples:
 #[command(after_help = EXAMPLES)]
 pub struct MemberArgs {
     #[command(subcommand)]
-    what: What,
+    what: MemberCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum MemberCommand {
     /// List the servers with their roles and replication lag
     #[command(after_help = "Examples:\n  sampan member list\n  sampan member list -o wide")]
     List {
@@ -55,8 +55,8 @@ enum What {
 
 pub async fn run(args: MemberArgs, session: &Session) -> Result<()> {
     match args.what {
-        What::List { output } => list(output.as_ref(), session).await,
-        What::Promote { name } => {
+        MemberCommand::List { output } => list(output.as_ref(), session).await,
+        MemberCommand::Promote { name } => {
             let request = || rpc::PromoteMemberRequest { name: name.clone() };
             session
                 .retry(|| async { session.membership().promote_member(request()).await })
@@ -64,7 +64,7 @@ pub async fn run(args: MemberArgs, session: &Session) -> Result<()> {
             println!("member \"{name}\" votes once it has caught up");
             Ok(())
         }
-        What::Remove { name } => {
+        MemberCommand::Remove { name } => {
             let request = || rpc::RemoveMemberRequest { name: name.clone() };
             session
                 .once(async { session.membership().remove_member(request()).await })
@@ -72,7 +72,7 @@ pub async fn run(args: MemberArgs, session: &Session) -> Result<()> {
             println!("member \"{name}\" removed");
             Ok(())
         }
-        What::Lead { name } => {
+        MemberCommand::Lead { name } => {
             let request = || rpc::TransferLeadershipRequest { name: name.clone() };
             let leader = session
                 .once(async { session.membership().transfer_leadership(request()).await })

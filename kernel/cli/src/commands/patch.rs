@@ -34,7 +34,7 @@ pub struct PatchArgs {
     #[arg(long, value_parser = ["status"])]
     subresource: Option<String>,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -54,10 +54,10 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         Kind::Merge => rpc::PatchType::Merge,
         Kind::Json => rpc::PatchType::Json,
     };
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     for doc in args
         .which
-        .objects(session, &args.which.scope(false), false, &mut tally)
+        .objects(session, &args.which.scope(false), false, &mut errors)
         .await?
     {
         let request = rpc::PatchRequest {
@@ -66,7 +66,7 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
             status: args.subresource.is_some(),
             ..rpc::PatchRequest::default()
         };
-        let Some(written) = tally.note(args.says.patch(&doc, request, session).await) else {
+        let Some(written) = errors.note(args.write_flags.patch(&doc, request, session).await) else {
             continue;
         };
         written.warn();
@@ -75,9 +75,9 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         } else {
             "patched"
         };
-        tally.note(args.says.say(written.object.as_ref().unwrap_or(&doc), word));
+        errors.note(args.write_flags.say(written.object.as_ref().unwrap_or(&doc), word));
     }
-    tally.finish()
+    errors.finish()
 }
 
 impl PatchArgs {

@@ -74,7 +74,7 @@ impl FromStr for Ports {
 }
 
 /// The pod that connections are forwarded to.
-struct Way {
+struct ForwardTarget {
     session: Session,
     namespace: String,
     pod: String,
@@ -97,7 +97,7 @@ pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
         "Pod" => named.clone(),
         _ => owner_pods::pods_of(&named, session).await?.remove(0),
     };
-    let way = Arc::new(Way {
+    let way = Arc::new(ForwardTarget {
         session: session.clone(),
         namespace: pod.namespace().to_owned(),
         pod: pod.name().to_owned(),
@@ -195,7 +195,7 @@ fn remote(named: &Doc, pod: &Doc, wanted: &str) -> Result<u16> {
     }
 }
 
-async fn accept(listener: TcpListener, port: u16, way: Arc<Way>) -> Result<()> {
+async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
         println!("Handling connection for {}", listener.local_addr()?.port());
@@ -209,7 +209,7 @@ async fn accept(listener: TcpListener, port: u16, way: Arc<Way>) -> Result<()> {
 }
 
 /// Forwards the data of one connection in both directions.
-async fn carry(stream: TcpStream, port: u16, way: &Way) -> Result<()> {
+async fn carry(stream: TcpStream, port: u16, way: &ForwardTarget) -> Result<()> {
     stream.set_nodelay(true)?;
     let (reads, mut writes) = stream.into_split();
     let first = PortForwardRequest {

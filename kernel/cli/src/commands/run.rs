@@ -74,29 +74,32 @@ pub struct RunArgs {
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = age::parse_duration)]
     pod_running_timeout: Duration,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 pub async fn run(args: RunArgs, global: &Global) -> Result<ExitCode> {
-    let (says, attaches) = (&args.says, args.container.attaches());
+    let (write_flags, attaches) = (&args.write_flags, args.container.attaches());
     if args.rm && !attaches {
         bail!("--rm should only be used for attached containers");
     }
-    if attaches && says.dry_run != DryRun::None {
+    if attaches && write_flags.dry_run != DryRun::None {
         bail!("--dry-run=[server|client] can't be used with attached containers options (--attach, --stdin, or --tty)");
     }
     let manifests = args.manifests()?;
     if attaches {
         return run_attached(&args, &manifests, &global.session()?).await;
     }
-    let session = (!says.on_client()).then(|| global.session()).transpose()?;
+    let session = (!write_flags.on_client()).then(|| global.session()).transpose()?;
     for (at, manifest) in manifests.into_iter().enumerate() {
-        if at > 0 && matches!(says.output, Some(crate::print::Format::Yaml)) {
+        if at > 0 && matches!(write_flags.output, Some(crate::print::Format::Yaml)) {
             println!("---");
         }
         match &session {
-            Some(session) => says.say(&create_one(&manifest, says.on_server(), session).await?, "created")?,
-            None => create::print_only(manifest, global.given_namespace(), says, "created")?,
+            Some(session) => write_flags.say(
+                &create_one(&manifest, write_flags.on_server(), session).await?,
+                "created",
+            )?,
+            None => create::print_only(manifest, global.given_namespace(), write_flags, "created")?,
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -114,14 +117,14 @@ async fn run_attached(args: &RunArgs, manifests: &[Value], session: &Session) ->
             signal = interrupts.next() => Ok(End::Interrupted(signal)),
         }
     };
-    let mut tally = ErrorTracker::default();
-    let end = tally.note(attached.await);
+    let mut errors = ErrorTracker::default();
+    let end = errors.note(attached.await);
     for doc in created.iter().filter(|_| args.rm) {
-        if tally.note(delete(doc, session).await).is_some() && !args.container.quiet {
+        if errors.note(delete(doc, session).await).is_some() && !args.container.quiet {
             terminal::note(&format!("{} \"{}\" deleted", doc.kind.singular, doc.name()));
         }
     }
-    tally.finish()?;
+    errors.finish()?;
     Ok(end.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 

@@ -25,22 +25,22 @@ pub struct ScaleArgs {
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
     args.which.check_names(false, args.all)?;
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     for doc in args
         .which
-        .objects(session, &args.which.scope(false), args.all, &mut tally)
+        .objects(session, &args.which.scope(false), args.all, &mut errors)
         .await?
     {
         if !matches!(
             doc.kind.kind,
             "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController"
         ) {
-            tally.fail(&anyhow!(
+            errors.fail(&anyhow!(
                 "cannot scale {}: only deployments, replica sets, stateful sets and replication controllers can be scaled",
                 doc.full_name()
             ));
@@ -49,7 +49,7 @@ pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
         let now = doc.at("/spec/replicas").as_i64().unwrap_or(1);
         if args.current_replicas.is_some_and(|expected| expected != now) {
             let wanted = args.current_replicas.unwrap_or_default();
-            tally.fail(&anyhow!(
+            errors.fail(&anyhow!(
                 "expected replicas to be {wanted}, was {now}: {} is not scaled",
                 doc.full_name()
             ));
@@ -58,7 +58,7 @@ pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
         // With --current-replicas, the update must fail if the object has changed since.
         let expect = args.current_replicas.map_or(0, |_| doc.revision());
         let patch = json!({"spec": {"replicas": args.replicas}});
-        tally.note(args.says.merge(&doc, &patch, expect, "scaled", session).await);
+        errors.note(args.write_flags.merge(&doc, &patch, expect, "scaled", session).await);
     }
-    tally.finish()
+    errors.finish()
 }

@@ -52,11 +52,11 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub struct SnapshotArgs {
     #[command(subcommand)]
-    what: What,
+    what: SnapshotCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum SnapshotCommand {
     /// Save the cluster's state to a file
     #[command(after_help = SAVE)]
     Save {
@@ -99,10 +99,10 @@ enum What {
 
 pub async fn run(args: SnapshotArgs, global: &Global) -> Result<()> {
     match args.what {
-        What::Save { file, .. } if file == Path::new("-") => to_stdout(&global.session()?).await,
-        What::Save { file, force } => save(&file, force, &global.session()?).await,
-        What::Inspect { file, output } => inspect(&file, output.as_ref()),
-        What::Restore {
+        SnapshotCommand::Save { file, .. } if file == Path::new("-") => to_stdout(&global.session()?).await,
+        SnapshotCommand::Save { file, force } => save(&file, force, &global.session()?).await,
+        SnapshotCommand::Inspect { file, output } => inspect(&file, output.as_ref()),
+        SnapshotCommand::Restore {
             file,
             data_dir,
             name,

@@ -35,7 +35,7 @@ pub struct TaintArgs {
     #[arg(long)]
     overwrite: bool,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// A taint to set or to remove.
@@ -69,22 +69,28 @@ pub async fn run(mut args: TaintArgs, session: &Session) -> Result<()> {
         ..TargetArgs::default()
     };
     which.check_names(false, args.all)?;
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     for node in which
-        .objects(session, &which.scope(false), args.all, &mut tally)
+        .objects(session, &which.scope(false), args.all, &mut errors)
         .await?
     {
-        tally.note(taint(&node, &changes, args.overwrite, &args.says, session).await);
+        errors.note(taint(&node, &changes, args.overwrite, &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
-async fn taint(node: &Doc, changes: &Changes, overwrite: bool, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn taint(
+    node: &Doc,
+    changes: &Changes,
+    overwrite: bool,
+    write_flags: &WriteArgs,
+    session: &Session,
+) -> Result<()> {
     let (taints, done) = changes.applied(node, overwrite)?;
     let taints = if taints.is_empty() { Value::Null } else { taints.into() };
     let patch = json!({"spec": {"taints": taints}});
     // The list is replaced as a whole, so the update must fail if the node has changed since.
-    says.merge(node, &patch, node.revision(), done, session).await
+    write_flags.merge(node, &patch, node.revision(), done, session).await
 }
 
 impl Taint {

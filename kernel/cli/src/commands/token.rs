@@ -20,17 +20,17 @@ const EXAMPLES: &str = "Examples:
 #[command(after_help = EXAMPLES)]
 pub struct TokenArgs {
     #[command(subcommand)]
-    what: What,
+    what: TokenCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum TokenCommand {
     /// Create a token and print it; it cannot be displayed again
     #[command(after_help = "Example:\n  sampan token create --role server --single-use --ttl 10m")]
     Create {
         /// Role of the machines that join with this token
         #[arg(long, value_enum, default_value = "node")]
-        role: For,
+        role: RoleArg,
         /// Time until the token expires
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = age::parse_duration)]
         ttl: Duration,
@@ -54,7 +54,7 @@ enum What {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum For {
+enum RoleArg {
     /// Server, which also runs pods unless it joins with --no-agent
     Server,
     /// Node
@@ -63,7 +63,7 @@ enum For {
 
 pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
     match args.what {
-        What::Create {
+        TokenCommand::Create {
             role,
             ttl,
             single_use,
@@ -71,8 +71,8 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
         } => {
             let request = rpc::CreateTokenRequest {
                 role: match role {
-                    For::Server => "server".to_owned(),
-                    For::Node => "node".to_owned(),
+                    RoleArg::Server => "server".to_owned(),
+                    RoleArg::Node => "node".to_owned(),
                 },
                 ttl_seconds: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX),
                 single_use,
@@ -84,8 +84,8 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
             println!("{}", made.token);
             Ok(())
         }
-        What::List => list(session).await,
-        What::Revoke { ids } => {
+        TokenCommand::List => list(session).await,
+        TokenCommand::Revoke { ids } => {
             for id in ids {
                 // Accepts a whole token in place of its ID.
                 let id = id.split('.').nth(1).unwrap_or(&id);

@@ -140,7 +140,7 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
     }
     // The timeout is for all objects together.
     let end = tokio::time::Instant::now() + args.timeout;
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     for (target, namespace) in &waited {
         let name = format!("{}/{}", target.kind.plural, target.name.as_deref().unwrap_or_default());
         let spinner = progress::spinner(&format!("waiting for {name}"));
@@ -159,11 +159,11 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
                 crate::doc::typed(target.kind),
                 target.name.as_deref().unwrap_or_default()
             ),
-            Ok(false) => tally.fail(&anyhow::anyhow!("timed out waiting for the condition on {name}")),
-            Err(error) => tally.fail(&error),
+            Ok(false) => errors.fail(&anyhow::anyhow!("timed out waiting for the condition on {name}")),
+            Err(error) => errors.fail(&error),
         }
     }
-    tally.finish()
+    errors.finish()
 }
 
 async fn once(goal: &Goal, target: &Target, namespace: &str, session: &Session) -> Result<bool> {

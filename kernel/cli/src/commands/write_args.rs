@@ -55,9 +55,9 @@ pub struct Validate {
 
 impl Validate {
     /// Options of the write request.
-    pub fn asked(self, says: &WriteArgs) -> WriteOptions {
+    pub fn asked(self, write_flags: &WriteArgs) -> WriteOptions {
         WriteOptions {
-            dry_run: says.on_server(),
+            dry_run: write_flags.on_server(),
             unknown: self.validate,
         }
     }

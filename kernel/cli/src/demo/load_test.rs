@@ -32,29 +32,29 @@ pub struct Tally {
 
 /// Clients that send requests to all ready endpoints in turn.
 pub struct LoadTest {
-    pub tally: Arc<Tally>,
+    pub errors: Arc<Tally>,
     clients: Vec<JoinHandle<()>>,
 }
 
 impl LoadTest {
     /// Starts the clients. A response is a success if its body starts with `expected`.
     pub fn start(clients: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expected: &'static str) -> Self {
-        let tally = Arc::new(Tally::default());
-        let client = |number| tokio::spawn(run(number, endpoints.clone(), expected, tally.clone()));
+        let errors = Arc::new(Tally::default());
+        let client = |number| tokio::spawn(run(number, endpoints.clone(), expected, errors.clone()));
         LoadTest {
             clients: (0..clients).map(client).collect(),
-            tally,
+            errors,
         }
     }
 
     /// Stops the clients. Pending requests are not counted.
     pub fn stop(self) -> Arc<Tally> {
         self.clients.iter().for_each(JoinHandle::abort);
-        self.tally
+        self.errors
     }
 }
 
-async fn run(mut turn: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expected: &'static str, tally: Arc<Tally>) {
+async fn run(mut turn: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expected: &'static str, errors: Arc<Tally>) {
     loop {
         let ready = endpoints.borrow().clone();
         if let Some(endpoint) = ready.get(turn % ready.len().max(1)).copied() {
@@ -66,13 +66,13 @@ async fn run(mut turn: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expec
                 Ok(())
             }) {
                 Ok(()) => {
-                    tally.answered.fetch_add(1, Ordering::Relaxed);
+                    errors.answered.fetch_add(1, Ordering::Relaxed);
                     let millis = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-                    tally.slowest.fetch_max(millis, Ordering::Relaxed);
+                    errors.slowest.fetch_max(millis, Ordering::Relaxed);
                 }
                 Err(error) => {
-                    tally.failed.fetch_add(1, Ordering::Relaxed);
-                    if let Ok(mut failures) = tally.failures.lock()
+                    errors.failed.fetch_add(1, Ordering::Relaxed);
+                    if let Ok(mut failures) = errors.failures.lock()
                         && failures.len() < 5
                     {
                         failures.push(format!("{endpoint}: {error:#}"));

@@ -97,11 +97,11 @@ impl DemoSteps {
     fn check_requests(&mut self, loads: Vec<LoadTest>) {
         let (mut answered, mut failed, mut worst, mut failures) = (0, 0, 0, Vec::new());
         for load in loads {
-            let tally = load.stop();
-            answered += tally.answered.load(Ordering::Relaxed);
-            failed += tally.failed.load(Ordering::Relaxed);
-            worst = worst.max(tally.slowest.load(Ordering::Relaxed));
-            let first = tally.failures.lock().map(|failures| failures.clone());
+            let errors = load.stop();
+            answered += errors.answered.load(Ordering::Relaxed);
+            failed += errors.failed.load(Ordering::Relaxed);
+            worst = worst.max(errors.slowest.load(Ordering::Relaxed));
+            let first = errors.failures.lock().map(|failures| failures.clone());
             failures.extend(first.unwrap_or_default());
         }
         let details = match failures.first() {
@@ -148,10 +148,10 @@ async fn until_answered(loads: &[LoadTest]) -> u64 {
     let answered = || -> u64 {
         loads
             .iter()
-            .map(|load| load.tally.answered.load(Ordering::Relaxed))
+            .map(|load| load.errors.answered.load(Ordering::Relaxed))
             .sum()
     };
-    let failed = || loads.iter().any(|load| load.tally.failed.load(Ordering::Relaxed) > 0);
+    let failed = || loads.iter().any(|load| load.errors.failed.load(Ordering::Relaxed) > 0);
     let wanted = answered() + REQUESTS;
     while answered() < wanted && !failed() && started.elapsed() < STEP_TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;

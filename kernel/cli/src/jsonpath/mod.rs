@@ -4,7 +4,7 @@
 mod eval;
 mod parse;
 
-pub use parse::Wrong;
+pub use parse::ParseError;
 
 use serde_json::Value;
 
@@ -73,7 +73,7 @@ impl Template {
     ///
     /// # Errors
     /// The first syntax error, with its column.
-    pub fn parse(text: &str) -> Result<Self, Wrong> {
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
         parse::template(text)
     }
 
@@ -90,7 +90,7 @@ impl Path {
     ///
     /// # Errors
     /// The first syntax error, with its column.
-    pub fn parse(text: &str) -> Result<Self, Wrong> {
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
         parse::path(text)
     }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 /// A syntax error and its column.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error parsing jsonpath {text}, {message} at column {column}")]
-pub struct Wrong {
+pub struct ParseError {
     pub text: String,
     pub message: String,
     pub column: usize,
@@ -14,7 +14,7 @@ pub struct Wrong {
 /// Maximum nesting of unions and filters, whose paths can contain further ones.
 const MAX_DEPTH: usize = 16;
 
-pub(super) fn template(text: &str) -> Result<Template, Wrong> {
+pub(super) fn template(text: &str) -> Result<Template, ParseError> {
     let braced = if text.contains('{') {
         text.to_owned()
     } else {
@@ -25,7 +25,7 @@ pub(super) fn template(text: &str) -> Result<Template, Wrong> {
     Ok(Template { parts })
 }
 
-pub(super) fn path(text: &str) -> Result<Path, Wrong> {
+pub(super) fn path(text: &str) -> Result<Path, ParseError> {
     let text = text.trim();
     let inner = text
         .strip_prefix('{')
@@ -67,8 +67,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn wrong(&self, message: &str) -> Wrong {
-        Wrong {
+    fn wrong(&self, message: &str) -> ParseError {
+        ParseError {
             text: self.text.to_owned(),
             message: message.to_owned(),
             column: self.at + 1,
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn parts(&mut self, within_range: bool) -> Result<Vec<Part>, Wrong> {
+    fn parts(&mut self, within_range: bool) -> Result<Vec<Part>, ParseError> {
         let mut parts = Vec::new();
         let mut plain = String::new();
         while let Some(c) = self.peek() {
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn action(&mut self) -> Result<Part, Wrong> {
+    fn action(&mut self) -> Result<Part, ParseError> {
         if self.eat_word("range") {
             self.spaces();
             let path = self.path()?;
@@ -151,7 +151,7 @@ impl<'a> Reader<'a> {
         Ok(part)
     }
 
-    fn deeper(&mut self) -> Result<(), Wrong> {
+    fn deeper(&mut self) -> Result<(), ParseError> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
             Err(self.wrong("nested too deeply"))
@@ -160,7 +160,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn close(&mut self) -> Result<(), Wrong> {
+    fn close(&mut self) -> Result<(), ParseError> {
         self.spaces();
         match self.peek() {
             Some('}') => self.at += 1,
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn quoted(&mut self) -> Result<String, Wrong> {
+    fn quoted(&mut self) -> Result<String, ParseError> {
         let quote = self.peek();
         self.at += 1;
         let mut text = String::new();
@@ -200,7 +200,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn path(&mut self) -> Result<Path, Wrong> {
+    fn path(&mut self) -> Result<Path, ParseError> {
         let from_root = self.eat('$');
         if !from_root {
             self.eat('@');
@@ -253,7 +253,7 @@ impl<'a> Reader<'a> {
         name
     }
 
-    fn bracket(&mut self) -> Result<Step, Wrong> {
+    fn bracket(&mut self) -> Result<Step, ParseError> {
         self.at += 1;
         self.spaces();
         let step = if self.eat('*') {
@@ -274,7 +274,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Parses a field, `['a']`, or a union of paths, `['a.b','c']`.
-    fn names(&mut self) -> Result<Step, Wrong> {
+    fn names(&mut self) -> Result<Step, ParseError> {
         let mut names = vec![self.quoted()?];
         self.spaces();
         while self.eat(',') {
@@ -294,7 +294,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Parses indices and slices: `[0]`, `[-1]`, `[0,2]`, `[1:3]`, `[::2]`.
-    fn numbers(&mut self) -> Result<Step, Wrong> {
+    fn numbers(&mut self) -> Result<Step, ParseError> {
         let first = self.number()?;
         self.spaces();
         if self.eat(':') {
@@ -321,7 +321,7 @@ impl<'a> Reader<'a> {
         Ok(Step::Union(indices.into_iter().map(path).collect()))
     }
 
-    fn number(&mut self) -> Result<Option<i64>, Wrong> {
+    fn number(&mut self) -> Result<Option<i64>, ParseError> {
         let start = self.at;
         self.eat('-');
         while self.peek().is_some_and(|c| c.is_ascii_digit()) {
@@ -334,7 +334,7 @@ impl<'a> Reader<'a> {
         text.parse().map(Some).map_err(|_| self.wrong("invalid array index"))
     }
 
-    fn filter(&mut self) -> Result<Step, Wrong> {
+    fn filter(&mut self) -> Result<Step, ParseError> {
         if !self.eat('(') {
             return Err(self.wrong("expected ( after ?"));
         }
@@ -374,7 +374,7 @@ impl<'a> Reader<'a> {
             .map(|(_, comparison)| comparison)
     }
 
-    fn operand(&mut self) -> Result<Operand, Wrong> {
+    fn operand(&mut self) -> Result<Operand, ParseError> {
         match self.peek() {
             Some('@' | '$' | '.' | '[') => Ok(Operand::Path(self.path()?)),
             Some('"' | '\'') => Ok(Operand::Literal(Value::String(self.quoted()?))),

@@ -131,35 +131,40 @@ fn tone(header: &str, cell: &str) -> Color {
 }
 
 /// A table for objects of one kind.
-pub fn for_kind(kind: &sampan_api::KindInfo, dress: &TableOptions) -> Table {
+pub fn for_kind(kind: &sampan_api::KindInfo, table_options: &TableOptions) -> Table {
     let mut headers: Vec<String> = Vec::new();
-    headers.extend(dress.events.then(|| "EVENT".to_owned()));
-    headers.extend(dress.namespace.then(|| "NAMESPACE".to_owned()));
-    headers.extend(columns::shown(kind, dress.wide).map(|column| column.name.to_owned()));
+    headers.extend(table_options.events.then(|| "EVENT".to_owned()));
+    headers.extend(table_options.namespace.then(|| "NAMESPACE".to_owned()));
+    headers.extend(columns::shown(kind, table_options.wide).map(|column| column.name.to_owned()));
     headers.extend(
-        dress
+        table_options
             .label_columns
             .iter()
             .map(|key| key.rsplit('/').next().unwrap_or(key).to_uppercase()),
     );
-    headers.extend(dress.show_labels.then(|| "LABELS".to_owned()));
-    Table::new(headers).coloured(dress.colours)
+    headers.extend(table_options.show_labels.then(|| "LABELS".to_owned()));
+    Table::new(headers).coloured(table_options.colours)
 }
 
 /// An object's row in its kind's table.
-pub fn cells(doc: &Doc, event: &str, dress: &TableOptions, now: Moment) -> Vec<String> {
+pub fn cells(doc: &Doc, event: &str, table_options: &TableOptions, now: Moment) -> Vec<String> {
     let mut cells: Vec<String> = Vec::new();
-    cells.extend(dress.events.then(|| event.to_owned()));
-    cells.extend(dress.namespace.then(|| doc.namespace().to_owned()));
-    for column in columns::shown(doc.kind, dress.wide) {
+    cells.extend(table_options.events.then(|| event.to_owned()));
+    cells.extend(table_options.namespace.then(|| doc.namespace().to_owned()));
+    for column in columns::shown(doc.kind, table_options.wide) {
         cells.push(match column.name {
-            "NAME" if dress.show_kind => doc.full_name(),
+            "NAME" if table_options.show_kind => doc.full_name(),
             _ => (column.cell)(&doc.value, now),
         });
     }
     let labels = doc.at("/metadata/labels");
-    cells.extend(dress.label_columns.iter().map(|key| doc::plain(&labels[key.as_str()])));
-    if dress.show_labels {
+    cells.extend(
+        table_options
+            .label_columns
+            .iter()
+            .map(|key| doc::plain(&labels[key.as_str()])),
+    );
+    if table_options.show_labels {
         cells.push(columns::joined(labels));
     }
     cells

@@ -17,7 +17,7 @@ const MAX_OUTPUT: u64 = 256 << 10;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Answer {
+struct StoredCredentials {
     #[serde(default)]
     username: String,
     secret: String,
@@ -37,7 +37,7 @@ pub(super) async fn ask(name: &str, image: &Reference) -> io::Result<Secret> {
     let output = tokio::time::timeout(TIMEOUT, run(&format!("docker-credential-{name}"), &server)).await;
     let output = output.map_err(|_| io::Error::other(format!("it did not answer within {TIMEOUT:?}")))??;
     // The parser's message could quote the secret.
-    let answer: Answer =
+    let answer: StoredCredentials =
         serde_json::from_slice(&output).map_err(|_| io::Error::other("its answer is not JSON with a Secret"))?;
     if answer.secret.is_empty() {
         return Err(io::Error::other("its Secret is empty"));

@@ -21,7 +21,7 @@ pub struct ActivityTimer {
     /// Milliseconds since `start`.
     last: AtomicU64,
     /// The lowest limit, in seconds.
-    patience: AtomicU64,
+    min_idle_seconds: AtomicU64,
 }
 
 impl ActivityTimer {
@@ -29,7 +29,7 @@ impl ActivityTimer {
         Arc::new(ActivityTimer {
             start: Instant::now(),
             last: AtomicU64::new(0),
-            patience: AtomicU64::new(0),
+            min_idle_seconds: AtomicU64::new(0),
         })
     }
 
@@ -40,13 +40,13 @@ impl ActivityTimer {
 
     /// Raises all limits above this time, so that a connection outlasts the timeout of its request.
     pub fn outlast(&self, time: Duration) {
-        self.patience.fetch_max(time.as_secs() + 1, Ordering::Relaxed);
+        self.min_idle_seconds.fetch_max(time.as_secs() + 1, Ordering::Relaxed);
     }
 
     /// Returns once there was no progress for `limit`.
     pub async fn idle_for(&self, limit: Duration) {
         loop {
-            let limit = limit.max(Duration::from_secs(self.patience.load(Ordering::Relaxed)));
+            let limit = limit.max(Duration::from_secs(self.min_idle_seconds.load(Ordering::Relaxed)));
             let due = self.start + Duration::from_millis(self.last.load(Ordering::Relaxed)) + limit;
             if due <= Instant::now() {
                 return;

@@ -8,7 +8,7 @@ use super::{
 };
 use futures::future::BoxFuture;
 use http::{Request, Response, Uri, uri::PathAndQuery};
-use sampan_sandbox::workload::{self, Asked, FilterBody};
+use sampan_sandbox::workload::{self, FilterBody, RequestOrigin};
 use std::{pin::Pin, sync::Arc};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
@@ -22,7 +22,7 @@ pub trait Filters: Send + Sync + 'static {
     fn answer(
         &self,
         name: &str,
-        request_target: Asked,
+        request_target: RequestOrigin,
         request: Request<Body>,
         onward: Onward,
     ) -> Option<BoxFuture<'static, Response<Body>>>;
@@ -33,7 +33,13 @@ pub trait Filters: Send + Sync + 'static {
 pub struct NoFilters;
 
 impl Filters for NoFilters {
-    fn answer(&self, _: &str, _: Asked, _: Request<Body>, _: Onward) -> Option<BoxFuture<'static, Response<Body>>> {
+    fn answer(
+        &self,
+        _: &str,
+        _: RequestOrigin,
+        _: Request<Body>,
+        _: Onward,
+    ) -> Option<BoxFuture<'static, Response<Body>>> {
         None
     }
 }
@@ -42,9 +48,9 @@ impl Filters for NoFilters {
 const UNKNOWN_HOST: &str = "host.invalid";
 
 /// Describes a request's target for filters.
-pub fn request_target(context: &RequestContext) -> Asked {
+pub fn request_target(context: &RequestContext) -> RequestOrigin {
     let authority = context.request_target.authority.as_ref();
-    Asked {
+    RequestOrigin {
         authority: authority.map_or_else(|| UNKNOWN_HOST.to_owned(), ToString::to_string),
         https: context.client.https,
     }

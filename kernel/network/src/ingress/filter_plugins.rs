@@ -23,7 +23,7 @@ use sampan_api::{
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference, unix_millis};
 use sampan_sandbox::{
     Compiler, digest_of,
-    workload::{Asked, Filter},
+    workload::{Filter, RequestOrigin},
 };
 use serde_json::Value;
 use std::{
@@ -241,7 +241,7 @@ impl Filters for Arc<FilterRegistry> {
     fn answer(
         &self,
         name: &str,
-        request_target: Asked,
+        request_target: RequestOrigin,
         request: Request<Body>,
         onward: Onward,
     ) -> Option<BoxFuture<'static, Response<Body>>> {
@@ -285,7 +285,7 @@ async fn keep(
             if is_here || known.invalid.lock().contains_key(slot) {
                 continue;
             }
-            match bring(&mut machine, &plane, &make, wanted).await {
+            match instantiate(&mut machine, &plane, &make, wanted).await {
                 Ok(filter) => {
                     tracing::info!(
                         slot,
@@ -327,7 +327,7 @@ async fn keep(
     }
 }
 
-async fn bring(
+async fn instantiate(
     machine: &mut Option<FilterRuntime>,
     plane: &ControlPlane,
     make: impl Fn() -> Result<FilterRuntime, String>,

@@ -28,7 +28,7 @@ pub(crate) struct Netlink {
 
 /// The answers to one request.
 #[derive(Default)]
-struct Answers {
+struct NetlinkReplies {
     messages: Vec<RouteNetlinkMessage>,
     /// The table changed during the dump, so entries may be missing or doubled.
     interrupted: bool,
@@ -64,20 +64,20 @@ impl Netlink {
         Err(io::Error::new(io::ErrorKind::Interrupted, what))
     }
 
-    fn attempt(&mut self, request: &mut NetlinkMessage<RouteNetlinkMessage>) -> io::Result<Answers> {
+    fn attempt(&mut self, request: &mut NetlinkMessage<RouteNetlinkMessage>) -> io::Result<NetlinkReplies> {
         self.sequence += 1;
         request.header.sequence_number = self.sequence;
         request.finalize();
         let mut bytes = vec![0; request.buffer_len()];
         request.serialize(&mut bytes);
         self.socket.send(&bytes, 0)?;
-        let mut answers = Answers::default();
+        let mut answers = NetlinkReplies::default();
         while !self.receive(&mut answers)? {}
         Ok(answers)
     }
 
     /// Reads one datagram. Returns whether it was the last one of the answer.
-    fn receive(&mut self, answers: &mut Answers) -> io::Result<bool> {
+    fn receive(&mut self, answers: &mut NetlinkReplies) -> io::Result<bool> {
         let (datagram, _) = self.socket.recv_from_full()?;
         let mut rest = datagram.as_slice();
         while !rest.is_empty() {

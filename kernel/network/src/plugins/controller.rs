@@ -55,7 +55,7 @@ pub enum ControllerEvent {
     /// A requested plugin was loaded, or cannot be loaded.
     Loaded {
         name: String,
-        make: PluginKey,
+        plugin_key: PluginKey,
         result: Result<Box<Loaded>, String>,
     },
     /// A pod's interface exists. `ready` is notified when the plugins' plans for the pod are applied.
@@ -190,8 +190,12 @@ impl NetworkController {
                     self.resuming |= self.ingress_options.update(&change);
                 }
             }
-            ControllerEvent::Loaded { name, make, result } => {
-                if let Err(why) = self.registry.finish_loading(make, result) {
+            ControllerEvent::Loaded {
+                name,
+                plugin_key,
+                result,
+            } => {
+                if let Err(why) = self.registry.finish_loading(plugin_key, result) {
                     let failure = PluginFailure {
                         plugin: name,
                         why,

@@ -24,13 +24,13 @@ impl Failover {
     pub fn next<'a>(
         &mut self,
         assignment: &'a SlotAssignment,
-        sits: Option<&LoadedPlugin>,
+        current: Option<&LoadedPlugin>,
     ) -> Option<&'a LoadedPlugin> {
         let both = || assignment.active.iter().chain(&assignment.last_good);
         self.given_up_plugins
-            .retain(|member| both().any(|named| named == member));
-        let wanted = both().find(|member| !self.given_up_plugins.contains(member));
-        let wanted = wanted.filter(|member| sits != Some(member));
+            .retain(|loaded_plugin| both().any(|named| named == loaded_plugin));
+        let wanted = both().find(|loaded_plugin| !self.given_up_plugins.contains(loaded_plugin));
+        let wanted = wanted.filter(|loaded_plugin| current != Some(loaded_plugin));
         if wanted.is_some() && self.backoff.is_early(Instant::now()) {
             return None;
         }
@@ -55,17 +55,17 @@ impl Failover {
     }
 
     /// Records a failure. After three failures within a minute the plugin is given up.
-    pub fn failed(&mut self, member: LoadedPlugin, error: &CallError) -> PluginFailure {
+    pub fn failed(&mut self, loaded_plugin: LoadedPlugin, error: &CallError) -> PluginFailure {
         let now = Instant::now();
         let failure = PluginFailure {
-            plugin: member.name.clone(),
+            plugin: loaded_plugin.name.clone(),
             why: error.to_string(),
             given_up: self.breaker.failed(now),
         };
         self.backoff.failed(now, failure.given_up);
         if failure.given_up {
             self.breaker = CircuitBreaker::default();
-            self.given_up_plugins.push(member);
+            self.given_up_plugins.push(loaded_plugin);
         }
         failure
     }

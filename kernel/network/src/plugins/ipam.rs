@@ -101,14 +101,14 @@ impl Ipam {
         self.report(told);
     }
 
-    /// Returns the addresses of a pod, and assigns new ones if it has none. Waits up to `patience` for a plugin that is
+    /// Returns the addresses of a pod, and assigns new ones if it has none. Waits up to `load_timeout` for a plugin that is
     /// being loaded.
     ///
     /// # Errors
     /// A message for users.
-    pub async fn claim(self: Arc<Self>, pod: Pod, patience: Duration) -> Result<Addresses, String> {
+    pub async fn claim(self: Arc<Self>, pod: Pod, load_timeout: Duration) -> Result<Addresses, String> {
         let mut known = self.known.subscribe();
-        if timeout(patience, known.wait_for(|known| *known)).await.is_err() {
+        if timeout(load_timeout, known.wait_for(|known| *known)).await.is_err() {
             tracing::warn!(
                 pod = pod.name,
                 "no ipam plugin is loaded yet: the node assigns an address itself"
@@ -175,10 +175,10 @@ impl IpamState {
             (self.instance, self.failover) = Default::default();
             return None;
         };
-        let sits = self.instance.as_ref().map(|(member, _)| member);
-        let wanted = self.failover.next(&assignment, sits)?;
+        let current = self.instance.as_ref().map(|(loaded_plugin, _)| loaded_plugin);
+        let wanted = self.failover.next(&assignment, current)?;
         let holders: Vec<Holder> = self.holders.values().cloned().collect();
-        match bring(wanted, me, &holders) {
+        match instantiate(wanted, me, &holders) {
             Ok(plugin) => {
                 tracing::info!(plugin = wanted.name, "started the ipam plugin");
                 self.instance = Some((wanted.clone(), plugin));
@@ -194,37 +194,37 @@ impl IpamState {
         pod: &Pod,
         check: impl FnOnce(Ipv4Addr) -> Result<(), String>,
     ) -> Result<Option<Ipv4Addr>, IpamError> {
-        let Some((member, mut plugin)) = self.instance.take() else {
+        let Some((loaded_plugin, mut plugin)) = self.instance.take() else {
             return Ok(None);
         };
         let answer = plugin.claim(pod, check);
         let answer = match answer {
             Ok(address) => Ok(Some(address)),
             Err(CallError::Refused(words)) => Err(IpamError::Refused(shown(&words))),
-            Err(error) => return Err(IpamError::Failed(self.failover.failed(member, &error))),
+            Err(error) => return Err(IpamError::Failed(self.failover.failed(loaded_plugin, &error))),
         };
         self.failover.succeeded();
-        self.instance = Some((member, plugin));
+        self.instance = Some((loaded_plugin, plugin));
         answer
     }
 
     /// Calls the plugin, if one is running. A plugin that fails is removed.
     fn tell(&mut self, tell: impl FnOnce(&mut IpamPlugin) -> Result<(), CallError>) -> Result<(), PluginFailure> {
-        let Some((member, mut plugin)) = self.instance.take() else {
+        let Some((loaded_plugin, mut plugin)) = self.instance.take() else {
             return Ok(());
         };
         match tell(&mut plugin) {
             Ok(()) => {
-                self.instance = Some((member, plugin));
+                self.instance = Some((loaded_plugin, plugin));
                 Ok(())
             }
-            Err(error) => Err(self.failover.failed(member, &error)),
+            Err(error) => Err(self.failover.failed(loaded_plugin, &error)),
         }
     }
 }
 
-fn bring(member: &LoadedPlugin, me: &Identity, holders: &[Holder]) -> Result<IpamPlugin, CallError> {
-    let mut plugin = member.loaded.ipam()?;
+fn instantiate(loaded_plugin: &LoadedPlugin, me: &Identity, holders: &[Holder]) -> Result<IpamPlugin, CallError> {
+    let mut plugin = loaded_plugin.loaded.ipam()?;
     plugin.start(me)?;
     plugin.keep(holders)?;
     Ok(plugin)

@@ -105,23 +105,24 @@ impl PluginRegistry {
         let specs: Vec<(String, PluginSpec)> = specs
             .filter(|(_, spec)| spec.world == world && matches!(spec.mode, Mode::Active | Mode::LastGood))
             .collect();
-        let wanted = |make: &PluginKey| specs.iter().any(|(_, spec)| PluginKey::of(spec) == *make);
-        self.states.retain(|make, _| make.world != world || wanted(make));
+        let wanted = |plugin_key: &PluginKey| specs.iter().any(|(_, spec)| PluginKey::of(spec) == *plugin_key);
+        self.states
+            .retain(|plugin_key, _| plugin_key.world != world || wanted(plugin_key));
         let mut assignments: BTreeMap<String, SlotAssignment> = BTreeMap::new();
         for (name, spec) in specs {
-            let member = self.member(&name, &spec);
+            let loaded_plugin = self.loaded_plugin(&name, &spec);
             let assignment = assignments.entry(spec.slot).or_default();
             match spec.mode {
-                Mode::Active => assignment.active = member,
-                _ => assignment.last_good = member,
+                Mode::Active => assignment.active = loaded_plugin,
+                _ => assignment.last_good = loaded_plugin,
             }
         }
         assignments
     }
 
-    fn member(&mut self, name: &str, spec: &PluginSpec) -> Option<LoadedPlugin> {
-        let make = PluginKey::of(spec);
-        match self.states.get(&make) {
+    fn loaded_plugin(&mut self, name: &str, spec: &PluginSpec) -> Option<LoadedPlugin> {
+        let plugin_key = PluginKey::of(spec);
+        match self.states.get(&plugin_key) {
             Some(PluginState::Ready(loaded)) => Some(LoadedPlugin {
                 name: name.to_owned(),
                 loaded: loaded.clone(),
@@ -131,25 +132,25 @@ impl PluginRegistry {
                 let wanted = Arc::new(());
                 self.load_in_background(
                     name.to_owned(),
-                    make.clone(),
+                    plugin_key.clone(),
                     spec.config.clone(),
                     Arc::downgrade(&wanted),
                 );
-                self.states.insert(make, PluginState::Loading { _wanted: wanted });
+                self.states.insert(plugin_key, PluginState::Loading { _wanted: wanted });
                 None
             }
         }
     }
 
-    fn load_in_background(&self, name: String, make: PluginKey, config: Value, wanted: Weak<()>) {
+    fn load_in_background(&self, name: String, plugin_key: PluginKey, config: Value, wanted: Weak<()>) {
         let (engine, plane, inputs) = (self.engine.clone(), self.plane.clone(), self.inputs.clone());
         self.runtime.spawn(async move {
-            let Some(bytes) = fetch_while(&wanted, &plane, &name, &make).await else {
+            let Some(bytes) = fetch_while(&wanted, &plane, &name, &plugin_key).await else {
                 return;
             };
             let bytes: Arc<[u8]> = bytes.into();
             while wanted.strong_count() > 0 {
-                let (engine, of, bytes, config) = (engine.clone(), make.clone(), bytes.clone(), config.clone());
+                let (engine, of, bytes, config) = (engine.clone(), plugin_key.clone(), bytes.clone(), config.clone());
                 let load = move || load(&engine, &of, &bytes, &config);
                 let started = Instant::now();
                 let loaded = tokio::task::spawn_blocking(load).await;
@@ -162,20 +163,24 @@ impl PluginRegistry {
                     Ok(Err(LoadError::Invalid(why))) => Err(why),
                     Ok(Ok(loaded)) => {
                         let elapsed = started.elapsed();
-                        tracing::info!(plugin = name, digest = make.digest, ?elapsed, "loaded a plugin");
+                        tracing::info!(plugin = name, digest = plugin_key.digest, ?elapsed, "loaded a plugin");
                         Ok(Box::new(loaded))
                     }
                     Err(error) => Err(error.to_string()),
                 };
-                let _ = inputs.send(ControllerEvent::Loaded { name, make, result });
+                let _ = inputs.send(ControllerEvent::Loaded {
+                    name,
+                    plugin_key,
+                    result,
+                });
                 return;
             }
         });
     }
 
     /// Returns a plugin that is loaded already.
-    pub fn loaded(&self, make: &PluginKey) -> Option<Arc<Loaded>> {
-        match self.states.get(make) {
+    pub fn loaded(&self, plugin_key: &PluginKey) -> Option<Arc<Loaded>> {
+        match self.states.get(plugin_key) {
             Some(PluginState::Ready(loaded)) => Some(loaded.clone()),
             _ => None,
         }
@@ -196,13 +201,13 @@ impl PluginRegistry {
     /// Returns whether a plugin of a world is being loaded.
     pub fn is_loading_world(&self, world: World) -> bool {
         let mut states = self.states.iter();
-        states.any(|(make, state)| make.world == world && matches!(state, PluginState::Loading { .. }))
+        states.any(|(plugin_key, state)| plugin_key.world == world && matches!(state, PluginState::Loading { .. }))
     }
 
     /// Records that a plugin was loaded, or why it cannot be loaded. Returns this reason.
-    pub fn finish_loading(&mut self, make: PluginKey, result: Result<Box<Loaded>, String>) -> Result<(), String> {
+    pub fn finish_loading(&mut self, plugin_key: PluginKey, result: Result<Box<Loaded>, String>) -> Result<(), String> {
         // It is not needed any more.
-        let Some(state) = self.states.get_mut(&make) else {
+        let Some(state) = self.states.get_mut(&plugin_key) else {
             return Ok(());
         };
         match result {
@@ -219,9 +224,9 @@ impl PluginRegistry {
 }
 
 /// Fetches a component, with repeated attempts for as long as it is wanted.
-async fn fetch_while(wanted: &Weak<()>, plane: &ControlPlane, name: &str, make: &PluginKey) -> Option<Vec<u8>> {
+async fn fetch_while(wanted: &Weak<()>, plane: &ControlPlane, name: &str, plugin_key: &PluginKey) -> Option<Vec<u8>> {
     while wanted.strong_count() > 0 {
-        match fetch(plane, make).await {
+        match fetch(plane, plugin_key).await {
             Ok(bytes) => return Some(bytes),
             Err(error) => tracing::debug!(plugin = name, %error, "cannot fetch a plugin now"),
         }
@@ -234,22 +239,27 @@ async fn fetch_while(wanted: &Weak<()>, plane: &ControlPlane, name: &str, make: 
 ///
 /// # Errors
 /// If the servers refuse, or are unreachable.
-pub async fn fetch(plane: &ControlPlane, make: &PluginKey) -> Result<Vec<u8>, ApiError> {
-    let most = Limits::for_world(make.world).component;
-    plane.fetch_plugin(&make.digest, most).await
+pub async fn fetch(plane: &ControlPlane, plugin_key: &PluginKey) -> Result<Vec<u8>, ApiError> {
+    let most = Limits::for_world(plugin_key.world).component;
+    plane.fetch_plugin(&plugin_key.digest, most).await
 }
 
 /// Compiles the component of a plugin. Blocks until this is done.
 ///
 /// # Errors
 /// Why it cannot be loaded.
-pub fn load(engine: &Arc<PluginEngine>, make: &PluginKey, bytes: &[u8], config: &Value) -> Result<Loaded, LoadError> {
-    let digest = &make.digest;
+pub fn load(
+    engine: &Arc<PluginEngine>,
+    plugin_key: &PluginKey,
+    bytes: &[u8],
+    config: &Value,
+) -> Result<Loaded, LoadError> {
+    let digest = &plugin_key.digest;
     if digest_of(bytes) != *digest {
         let why = format!("the received bytes do not have the digest {digest}");
         return Err(LoadError::Invalid(why));
     }
-    let loaded = engine.load(make.world, bytes, config, Limits::for_world(make.world));
+    let loaded = engine.load(plugin_key.world, bytes, config, Limits::for_world(plugin_key.world));
     loaded.map_err(|error| {
         if error.passes() {
             LoadError::Transient(error.to_string())

@@ -33,7 +33,7 @@ impl PartialEq for LoadedPlugin {
 
 /// A running instance of a plugin.
 struct SlotInstance<P: Planner> {
-    member: LoadedPlugin,
+    loaded_plugin: LoadedPlugin,
     plugin: P,
     watches: BTreeSet<String>,
     tables: Vec<P::Table>,
@@ -74,11 +74,13 @@ impl<P: Planner> Slot<P> {
 
     /// Returns the name of the running plugin.
     pub fn decides(&self) -> Option<&str> {
-        self.instance.as_ref().map(|instance| instance.member.name.as_str())
+        self.instance
+            .as_ref()
+            .map(|instance| instance.loaded_plugin.name.as_str())
     }
 
     pub fn activation(&self, plugin: &LoadedPlugin) -> Activation {
-        let running = self.instance.as_ref().map(|instance| &instance.member);
+        let running = self.instance.as_ref().map(|instance| &instance.loaded_plugin);
         self.failover.activation(plugin, running)
     }
 
@@ -114,11 +116,11 @@ impl<P: Planner> Slot<P> {
             .candidate
             .as_ref()
             .or(self.instance.as_ref())
-            .map(|instance| &instance.member);
+            .map(|instance| &instance.loaded_plugin);
         let Some(wanted) = self.failover.next(assignment, last) else {
             return Ok(());
         };
-        match bring(wanted, me, taken) {
+        match instantiate(wanted, me, taken) {
             Ok(instance) => self.candidate = Some(instance),
             Err(error) => {
                 self.candidate = None;
@@ -155,7 +157,7 @@ impl<P: Planner> Slot<P> {
                 self.failover.succeeded();
                 Ok(ops)
             }
-            Err(error) => Err(self.failover.failed(instance.member, &error)),
+            Err(error) => Err(self.failover.failed(instance.loaded_plugin, &error)),
         }
     }
 
@@ -175,7 +177,7 @@ impl<P: Planner> Slot<P> {
                 self.failover.succeeded();
                 Ok(ops)
             }
-            Err(error) => Err(self.failover.failed(candidate.member, &error)),
+            Err(error) => Err(self.failover.failed(candidate.loaded_plugin, &error)),
         }
     }
 }
@@ -190,12 +192,16 @@ fn knows_all<P: Planner>(instance: &SlotInstance<P>, objects: &ObjectIndex) -> b
     needed.all(|resource| objects.is_synced(resource))
 }
 
-fn bring<P: Planner>(member: &LoadedPlugin, me: &Identity, taken: &[P::Table]) -> Result<SlotInstance<P>, CallError> {
-    let mut plugin = P::make(&member.loaded)?;
+fn instantiate<P: Planner>(
+    loaded_plugin: &LoadedPlugin,
+    me: &Identity,
+    taken: &[P::Table],
+) -> Result<SlotInstance<P>, CallError> {
+    let mut plugin = P::make(&loaded_plugin.loaded)?;
     let watches = plugin.watches()?.into_iter().collect();
     let tables = start(&mut plugin, me, taken)?;
     Ok(SlotInstance {
-        member: member.clone(),
+        loaded_plugin: loaded_plugin.clone(),
         plugin,
         watches,
         tables,

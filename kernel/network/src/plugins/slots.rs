@@ -68,8 +68,8 @@ impl<P: Planner> Slots<P> {
         for (name, assignment) in assignments {
             let taken = self.taken(&name);
             let slot = self.0.entry(name).or_default();
-            let seated = slot.assign(&assignment, me, &taken);
-            failures.extend(seated.err());
+            let assigned = slot.assign(&assignment, me, &taken);
+            failures.extend(assigned.err());
         }
         (ops, failures)
     }

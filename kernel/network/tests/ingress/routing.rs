@@ -7,7 +7,7 @@ use hyper::body::Frame;
 use sampan_network::ingress::{Body, Filters, Onward};
 use sampan_sandbox::{
     ingress::{Path, Route},
-    workload::Asked,
+    workload::RequestOrigin,
 };
 use std::sync::Arc;
 use tokio::{
@@ -141,7 +141,7 @@ impl Filters for HeaderFilter {
     fn answer(
         &self,
         name: &str,
-        asked: Asked,
+        asked: RequestOrigin,
         mut request: Request<Body>,
         onward: Onward,
     ) -> Option<BoxFuture<'static, Response<Body>>> {

@@ -165,13 +165,13 @@ mod tests {
     use serde_json::{Value, json};
     use std::fs;
 
-    struct Bench {
+    struct Fixture {
         _dir: tempfile::TempDir,
         dirs: PodDirs,
     }
 
     /// Creates the directories of a pod with 64 KiB in a volume, in a container's layer, and in a termination message.
-    fn bench() -> Bench {
+    fn bench() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         for path in ["volumes/cache/deep/file", "rootfs/main/upper/file", "termination/main"] {
@@ -186,7 +186,7 @@ mod tests {
             logs: at("logs"),
             files: [at("etc"), at("termination")],
         };
-        Bench { _dir: dir, dirs }
+        Fixture { _dir: dir, dirs }
     }
 
     fn said(volume: Value, limits: Value) -> Option<String> {

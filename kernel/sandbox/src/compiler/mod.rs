@@ -166,8 +166,8 @@ impl ChildProcess {
             .map_err(failed)?;
         let mut words = nameless().map_err(failed)?;
         let mut child = self.start(purpose, &exchange, &words).map_err(failed)?;
-        let patience = Bounds::of(wasm.len() as u64).wall;
-        let waited = wait(&mut child, patience, closed);
+        let time_limit = Bounds::of(wasm.len() as u64).wall;
+        let waited = wait(&mut child, time_limit, closed);
         if waited.is_err() {
             // Fails if the child has ended meanwhile.
             let _ = child.kill();
@@ -202,7 +202,7 @@ fn nameless() -> io::Result<File> {
 }
 
 /// Waits until the child ends.
-fn wait(child: &mut Child, patience: Duration, closed: &AtomicBool) -> Result<(), CompileError> {
+fn wait(child: &mut Child, time_limit: Duration, closed: &AtomicBool) -> Result<(), CompileError> {
     let failed = |error: rustix::io::Errno| CompileError::failed("cannot wait for the compiler", &error);
     let ended = pidfd_open(Pid::from_child(child), PidfdFlags::empty()).map_err(failed)?;
     let look = Timespec {
@@ -214,8 +214,8 @@ fn wait(child: &mut Child, patience: Duration, closed: &AtomicBool) -> Result<()
         if closed.load(Ordering::Relaxed) {
             return Err(CompileError::Failed("this process is shutting down".to_owned()));
         }
-        if begun.elapsed() > patience {
-            let words = format!("it took more than {} s and was stopped", patience.as_secs());
+        if begun.elapsed() > time_limit {
+            let words = format!("it took more than {} s and was stopped", time_limit.as_secs());
             return Err(CompileError::Failed(words));
         }
         match poll(

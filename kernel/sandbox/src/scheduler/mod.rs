@@ -34,26 +34,26 @@ pub const MAX_SPREAD: usize = 16;
 pub const MAX_TERMS: usize = 32;
 
 /// An instance of a scheduler.
-pub struct SchedulerPlugin(Edition);
+pub struct SchedulerPlugin(ContractVersion);
 
-enum Edition {
+enum ContractVersion {
     First(Box<Adapter>),
     Second(Box<Instance<SchedulerWorld>>),
 }
 
 impl SchedulerPlugin {
     pub(crate) fn first(instance: Instance<FormerWorld>) -> Self {
-        SchedulerPlugin(Edition::First(Box::new(Adapter::new(instance))))
+        SchedulerPlugin(ContractVersion::First(Box::new(Adapter::new(instance))))
     }
 
     pub(crate) fn second(instance: Instance<SchedulerWorld>) -> Self {
-        SchedulerPlugin(Edition::Second(Box::new(instance)))
+        SchedulerPlugin(ContractVersion::Second(Box::new(instance)))
     }
 
     pub(crate) fn describe(&mut self) -> Result<Description, CallError> {
         match &mut self.0 {
-            Edition::First(adapter) => adapter.describe(),
-            Edition::Second(instance) => instance.describe(),
+            ContractVersion::First(adapter) => adapter.describe(),
+            ContractVersion::Second(instance) => instance.describe(),
         }
     }
 
@@ -64,8 +64,8 @@ impl SchedulerPlugin {
     /// If the call fails; `Refused` if the mirror is not at `base`, or a change does not fit it.
     pub fn sync(&mut self, base: u64, next: u64, changes: &Changes) -> Result<(), CallError> {
         match &mut self.0 {
-            Edition::First(adapter) => adapter.sync(base, next, changes),
-            Edition::Second(instance) => {
+            ContractVersion::First(adapter) => adapter.sync(base, next, changes),
+            ContractVersion::Second(instance) => {
                 let policy = instance.world.sampan_scheduler_policy();
                 instance
                     .guarded
@@ -82,8 +82,8 @@ impl SchedulerPlugin {
     /// If the call fails; `Rubbish` if the answer does not fit the question.
     pub fn place(&mut self, pods: &[Pod], groups: &[PodGroup]) -> Result<Placement, CallError> {
         match &mut self.0 {
-            Edition::First(adapter) => adapter.place(pods, groups),
-            Edition::Second(instance) => {
+            ContractVersion::First(adapter) => adapter.place(pods, groups),
+            ContractVersion::Second(instance) => {
                 let policy = instance.world.sampan_scheduler_policy();
                 let placed = instance.guarded.call(|store| policy.call_place(store, pods, groups))?;
                 match check::placement(pods, groups, &placed) {
@@ -100,11 +100,11 @@ impl SchedulerPlugin {
     /// If the call fails; `Refused` if the plugin's contract has no explanations.
     pub fn explain(&mut self, pod: &Pod, most: u32) -> Result<Explanation, CallError> {
         match &mut self.0 {
-            Edition::First(_) => {
+            ContractVersion::First(_) => {
                 let words = "a scheduler of contract 0.1 does not explain its decisions: build it for contract 0.2";
                 Err(CallError::Refused(words.to_owned()))
             }
-            Edition::Second(instance) => {
+            ContractVersion::Second(instance) => {
                 let policy = instance.world.sampan_scheduler_policy();
                 let explained = instance.guarded.call(|store| policy.call_explain(store, *pod, most))?;
                 match check::explanation(&explained, most) {
@@ -117,18 +117,18 @@ impl SchedulerPlugin {
 
     /// Returns true if the plugin's contract has explanations.
     pub fn explains(&self) -> bool {
-        matches!(self.0, Edition::Second(_))
+        matches!(self.0, ContractVersion::Second(_))
     }
 
     /// Returns true if the plugin's contract has extended resources.
     pub fn receives_extended_resources(&self) -> bool {
-        matches!(self.0, Edition::Second(_))
+        matches!(self.0, ContractVersion::Second(_))
     }
 
     pub fn figures(&self) -> Figures {
         match &self.0 {
-            Edition::First(adapter) => adapter.figures(),
-            Edition::Second(instance) => instance.guarded.figures(),
+            ContractVersion::First(adapter) => adapter.figures(),
+            ContractVersion::Second(instance) => instance.guarded.figures(),
         }
     }
 }

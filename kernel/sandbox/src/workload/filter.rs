@@ -62,7 +62,7 @@ impl Default for FilterLimits {
 
 /// The original destination of a request.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct RequestOrigin {
     /// `shop.example:8080`
     pub authority: String,
     pub https: bool,

@@ -18,7 +18,7 @@ pub use command::ExitStatus;
 pub(crate) use engine::config;
 pub use engine::{Pool, WorkloadEngine};
 pub use error::WorkloadError;
-pub use filter::{Asked, BoxError, Failed, Filter, FilterBody, FilterLimits, Upstream};
+pub use filter::{BoxError, Failed, Filter, FilterBody, FilterLimits, RequestOrigin, Upstream};
 pub use program::{Kind, Program};
 pub use spec::{Mount, WorkloadSpec};
 pub use timing::{Timing, time_commands};

@@ -5,7 +5,7 @@ use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{Request, Response, body::Frame};
 use sampan_sandbox::{
     PluginEngine,
-    workload::{Asked, BoxError, Failed, Filter, FilterBody, FilterLimits, Pool, Upstream, WorkloadEngine},
+    workload::{BoxError, Failed, Filter, FilterBody, FilterLimits, Pool, RequestOrigin, Upstream, WorkloadEngine},
 };
 use serde_json::{Value, json};
 use std::{
@@ -91,7 +91,7 @@ type FilterAnswer = Result<(u16, String, String), Failed>;
 
 /// Returns the status, the filter's header, and the body.
 async fn ask(filter: &Arc<Filter>, onward: &Arc<Telling>, request: Request<FilterBody>) -> FilterAnswer {
-    let asked = Asked {
+    let asked = RequestOrigin {
         authority: "Shop.example".to_owned(),
         https: true,
     };
@@ -263,7 +263,7 @@ fn long_responses_are_streamed() {
         let filter = gate(&json!({}), limits);
         let (pieces, receiver) = mpsc::channel(1);
         let onward = Arc::new(Dripping(std::sync::Mutex::new(Some(receiver))));
-        let asked = Asked {
+        let asked = RequestOrigin {
             authority: "shop.example".to_owned(),
             https: false,
         };

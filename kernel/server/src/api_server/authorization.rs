@@ -58,7 +58,7 @@ impl Verb {
 
 /// The objects of a resource that an agent may access.
 #[derive(Clone, Copy, Debug)]
-enum Which {
+enum ObjectScope {
     All,
     /// The Node of its own name.
     OwnNode,
@@ -73,7 +73,7 @@ enum Which {
 }
 
 /// Rights of node agents. The group `system:masters` may do everything, all other users nothing.
-const AGENTS: &[(&[Verb], &[&str], Which)] = &[
+const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (
         &[Verb::Get, Verb::List, Verb::Watch],
         &[
@@ -89,28 +89,28 @@ const AGENTS: &[(&[Verb], &[&str], Which)] = &[
             "ingressclasses.networking.k8s.io",
             "plugins.sampan.dev",
         ],
-        Which::All,
+        ObjectScope::All,
     ),
-    (&[Verb::Get, Verb::Watch], &["secrets"], Which::NamedByOwnPods),
-    (&[Verb::Get], &["secrets"], Which::NamedByIngresses),
+    (&[Verb::Get, Verb::Watch], &["secrets"], ObjectScope::NamedByOwnPods),
+    (&[Verb::Get], &["secrets"], ObjectScope::NamedByIngresses),
     (
         &[Verb::Create, Verb::Update, Verb::Patch, Verb::UpdateStatus],
         &["nodes"],
-        Which::OwnNode,
+        ObjectScope::OwnNode,
     ),
-    (&[Verb::UpdateStatus, Verb::Finish], &["pods"], Which::OwnPods),
-    (&[Verb::Get], &[storage::CLAIMS], Which::All),
+    (&[Verb::UpdateStatus, Verb::Finish], &["pods"], ObjectScope::OwnPods),
+    (&[Verb::Get], &[storage::CLAIMS], ObjectScope::All),
     (
         &[Verb::Get, Verb::List, Verb::Watch],
         &[storage::VOLUMES, storage::SNAPSHOTS],
-        Which::All,
+        ObjectScope::All,
     ),
     (
         &[Verb::UpdateStatus],
         &[storage::VOLUMES, storage::SNAPSHOTS],
-        Which::OwnData,
+        ObjectScope::OwnData,
     ),
-    (&[Verb::Create, Verb::Patch], &["events"], Which::All),
+    (&[Verb::Create, Verb::Patch], &["events"], ObjectScope::All),
 ];
 
 /// Checks access to an object or, with an empty name, to all objects of a resource.
@@ -180,7 +180,7 @@ fn listed(groups: &[String]) -> String {
     }
 }
 
-fn is_among(which: Which, node: &str, key: &Key, state: &Snapshot) -> bool {
+fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool {
     // Returns whether an object in the same namespace names the key.
     let beside = |resource: &str, names: &dyn Fn(&Object) -> bool| {
         let selection = sampan_api::Selection {
@@ -190,20 +190,20 @@ fn is_among(which: Which, node: &str, key: &Key, state: &Snapshot) -> bool {
         !key.name.is_empty() && state.list(&selection).any(|(_, object)| names(&object))
     };
     match which {
-        Which::All => true,
-        Which::OwnNode => *key.name == *node,
+        ObjectScope::All => true,
+        ObjectScope::OwnNode => *key.name == *node,
         // A pod that no longer exists is reported as not found.
-        Which::OwnPods => state.get(key).is_none_or(|pod| bound_to(&pod, node)),
-        Which::OwnData => state.get(key).is_none_or(|object| {
+        ObjectScope::OwnPods => state.get(key).is_none_or(|pod| bound_to(&pod, node)),
+        ObjectScope::OwnData => state.get(key).is_none_or(|object| {
             object
                 .metadata
                 .labels
                 .get(storage::NODE_LABEL)
                 .is_some_and(|name| name == node)
         }),
-        Which::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
+        ObjectScope::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
         // Other types of Secrets are not readable through an Ingress.
-        Which::NamedByIngresses => {
+        ObjectScope::NamedByIngresses => {
             let is_certificate = |secret: std::sync::Arc<Object>| secret.field_value("type") == "kubernetes.io/tls";
             state.get(key).is_none_or(is_certificate)
                 && beside("ingresses.networking.k8s.io", &|ingress| {
@@ -267,7 +267,7 @@ mod tests {
         let plan = Write::new(key.clone(), Operation::Create(volume)).into();
         let state = Snapshot::default().after(&plan, 0).unwrap();
         assert_eq!(
-            ["n1", "n2"].map(|node| is_among(Which::OwnData, node, &key, &state)),
+            ["n1", "n2"].map(|node| is_among(ObjectScope::OwnData, node, &key, &state)),
             [true, false]
         );
     }

@@ -153,11 +153,11 @@ impl CertificateHolder {
 async fn answered<T>(
     role: &str,
     name: &str,
-    patience: Duration,
+    time_limit: Duration,
     answer: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, ApiError> {
     let away = |why: &str| ApiError::unavailable(format!("cannot reach {role} \"{name}\": {why}"));
-    match tokio::time::timeout(patience, answer).await {
+    match tokio::time::timeout(time_limit, answer).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) if !status.details().is_empty() => Err(status.into()),
         Ok(Err(status)) => {

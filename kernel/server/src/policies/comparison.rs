@@ -33,7 +33,7 @@ pub struct Side {
 
 /// A decision that differed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Differing {
+pub struct DifferingDecision {
     pub resource: String,
     pub namespace: String,
     pub name: String,
@@ -55,7 +55,7 @@ pub struct Comparison {
     tally: Tally,
     active: Side,
     candidate: Side,
-    differing: VecDeque<Differing>,
+    differing: VecDeque<DifferingDecision>,
 }
 
 /// A report of a comparison.
@@ -66,7 +66,7 @@ pub struct Report {
     pub tally: Tally,
     pub sides: [Side; 2],
     /// Newest first.
-    pub differing: Vec<Differing>,
+    pub differing: Vec<DifferingDecision>,
 }
 
 impl Tally {
@@ -129,7 +129,7 @@ impl Comparison {
     }
 
     /// Stores a decision that differed, and drops the oldest one if there are too many.
-    pub fn remember(&mut self, mut differing: Differing) {
+    pub fn remember(&mut self, mut differing: DifferingDecision) {
         for text in [&mut differing.active, &mut differing.candidate, &mut differing.why] {
             if text.len() > MAX_TEXT_BYTES {
                 text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
@@ -179,10 +179,10 @@ mod tests {
         };
         assert_eq!((comparison.tally(), all.all(), all.differed()), (all, 5, 3));
         for at_ms in 0..=MAX_DIFFERENCES as u64 {
-            comparison.remember(Differing {
+            comparison.remember(DifferingDecision {
                 at_ms,
                 why: "ä".repeat(MAX_TEXT_BYTES),
-                ..Differing::default()
+                ..DifferingDecision::default()
             });
         }
         let report = comparison.report(2);

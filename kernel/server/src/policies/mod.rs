@@ -13,7 +13,7 @@ mod slot_instances;
 #[cfg(test)]
 mod tests;
 
-pub use comparison::{Differing, MAX_DIFFERENCES as MAX_DIFFERING, Report as ComparisonReport, Side};
+pub use comparison::{DifferingDecision, MAX_DIFFERENCES as MAX_DIFFERING, Report as ComparisonReport, Side};
 pub use controllers::restart_controller;
 pub use events::EventRecorder;
 pub use registry::modes;

@@ -169,7 +169,7 @@ mod tests {
     };
 
     /// Reports each call; decides once for each change.
-    struct Teller {
+    struct RecordingHandler {
         told: Sender<String>,
         open: usize,
         /// Changes since the last resync, and how many are too many.
@@ -178,7 +178,7 @@ mod tests {
         looks: Arc<Mutex<usize>>,
     }
 
-    impl PolicyHandler for Teller {
+    impl PolicyHandler for RecordingHandler {
         fn watched_resources(&self) -> impl Iterator<Item = &str> {
             ["*"].into_iter()
         }
@@ -247,7 +247,7 @@ mod tests {
             leadership,
             stop: stop.clone(),
         };
-        let mut teller = Teller {
+        let mut teller = RecordingHandler {
             told,
             open: 0,
             kept: 0,

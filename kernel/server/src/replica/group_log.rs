@@ -17,7 +17,7 @@ const SILENT_TICKS_WITHOUT_LEADER: u64 = 25;
 
 /// A server's place in the group. The lists are of unreachable voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Standing {
+enum GroupRole {
     Leads(Vec<u64>),
     Follows(u64),
     Leaderless(Vec<u64>),
@@ -28,24 +28,24 @@ enum Standing {
 /// Remembers what was logged.
 #[derive(Default)]
 pub struct GroupLog {
-    logged: Option<Standing>,
+    logged: Option<GroupRole>,
     /// The current standing, and for how many ticks it has lasted.
-    current: Option<(Standing, u32)>,
+    current: Option<(GroupRole, u32)>,
 }
 
 impl GroupLog {
     /// Logs what has changed. Called at each tick.
     pub fn tick(&mut self, replica: &Replica) {
         match self.news(replica) {
-            Some((Standing::Follows(_), line)) => tracing::info!("{line}"),
-            Some((Standing::Leads(missing), line)) if missing.is_empty() => tracing::info!("{line}"),
+            Some((GroupRole::Follows(_), line)) => tracing::info!("{line}"),
+            Some((GroupRole::Leads(missing), line)) if missing.is_empty() => tracing::info!("{line}"),
             Some((_, line)) => tracing::warn!("{line}"),
             None => {}
         }
     }
 
     /// Returns the standing if it has changed, and the line to log.
-    fn news(&mut self, replica: &Replica) -> Option<(Standing, String)> {
+    fn news(&mut self, replica: &Replica) -> Option<(GroupRole, String)> {
         let members = replica.members();
         let voters = members.voters.len();
         // Before it has received the state a new member knows no voters; a single server has nothing to tell.
@@ -53,11 +53,11 @@ impl GroupLog {
             return None;
         }
         let now = match (replica.role(), replica.leader()) {
-            (Role::Leader, _) => Standing::Leads(replica.silent_voters(SILENT_TICKS)),
-            (_, 0) => Standing::Leaderless(replica.silent_voters(SILENT_TICKS_WITHOUT_LEADER)),
+            (Role::Leader, _) => GroupRole::Leads(replica.silent_voters(SILENT_TICKS)),
+            (_, 0) => GroupRole::Leaderless(replica.silent_voters(SILENT_TICKS_WITHOUT_LEADER)),
             // A learner keeps its leader until it hears from another one.
-            (_, leader) if replica.silent_voters(SILENT_TICKS).contains(&leader) => Standing::CutOff(leader),
-            (_, leader) => Standing::Follows(leader),
+            (_, leader) if replica.silent_voters(SILENT_TICKS).contains(&leader) => GroupRole::CutOff(leader),
+            (_, leader) => GroupRole::Follows(leader),
         };
         if !self.is_news(&now) {
             return None;
@@ -73,21 +73,21 @@ impl GroupLog {
     }
 
     /// Returns whether a standing has lasted, and was not logged last.
-    fn is_news(&mut self, now: &Standing) -> bool {
+    fn is_news(&mut self, now: &GroupRole) -> bool {
         let lasted = match self.current.take() {
             Some((before, ticks)) if before == *now => ticks.saturating_add(1),
             _ => 1,
         };
         self.current = Some((now.clone(), lasted));
         let needed = match now {
-            Standing::Leaderless(_) => LEADERLESS_TICKS,
-            Standing::Leads(_) | Standing::Follows(_) | Standing::CutOff(_) => SETTLED_TICKS,
+            GroupRole::Leaderless(_) => LEADERLESS_TICKS,
+            GroupRole::Leads(_) | GroupRole::Follows(_) | GroupRole::CutOff(_) => SETTLED_TICKS,
         };
         lasted >= needed && self.logged.as_ref() != Some(now)
     }
 }
 
-fn text(now: &Standing, before: Option<&Standing>, voters: usize, name: impl Fn(u64) -> String) -> String {
+fn text(now: &GroupRole, before: Option<&GroupRole>, voters: usize, name: impl Fn(u64) -> String) -> String {
     let reach = |missing: &[u64]| {
         let reached = format!("reaches {} of {voters} voting servers", voters - missing.len());
         if missing.is_empty() {
@@ -97,18 +97,18 @@ fn text(now: &Standing, before: Option<&Standing>, voters: usize, name: impl Fn(
         format!("{reached}; unreachable: {}", missing.join(", "))
     };
     match (now, before) {
-        (Standing::Leads(missing), Some(Standing::Leads(_))) => format!("this server {}", reach(missing)),
-        (Standing::Leads(missing), _) => format!("this server leads the cluster and {}", reach(missing)),
-        (Standing::Follows(leader), Some(Standing::Leaderless(_) | Standing::CutOff(_))) => {
+        (GroupRole::Leads(missing), Some(GroupRole::Leads(_))) => format!("this server {}", reach(missing)),
+        (GroupRole::Leads(missing), _) => format!("this server leads the cluster and {}", reach(missing)),
+        (GroupRole::Follows(leader), Some(GroupRole::Leaderless(_) | GroupRole::CutOff(_))) => {
             format!("this server has a leader again: {}", name(*leader))
         }
-        (Standing::Follows(leader), _) => format!("server {} leads the cluster", name(*leader)),
-        (Standing::Leaderless(missing), _) => format!(
+        (GroupRole::Follows(leader), _) => format!("server {} leads the cluster", name(*leader)),
+        (GroupRole::Leaderless(missing), _) => format!(
             "this server has no leader and {}. Without a majority, which is {}, nothing can be read or written",
             reach(missing),
             voters / 2 + 1
         ),
-        (Standing::CutOff(leader), _) => format!("this server hears nothing from its leader {}", name(*leader)),
+        (GroupRole::CutOff(leader), _) => format!("this server hears nothing from its leader {}", name(*leader)),
     }
 }
 
@@ -122,14 +122,14 @@ mod tests {
     };
 
     /// Returns the lines for these standings, each of which lasts for some ticks, in a group of three.
-    fn lines(standings: &[(Standing, u32)]) -> Vec<String> {
+    fn lines(standings: &[(GroupRole, u32)]) -> Vec<String> {
         let mut log = GroupLog::default();
         let mut lines = Vec::new();
-        for (standing, ticks) in standings {
+        for (group_role, ticks) in standings {
             for _ in 0..*ticks {
-                if log.is_news(standing) {
-                    lines.push(text(standing, log.logged.as_ref(), 3, |id| format!("s{id}")));
-                    log.logged = Some(standing.clone());
+                if log.is_news(group_role) {
+                    lines.push(text(group_role, log.logged.as_ref(), 3, |id| format!("s{id}")));
+                    log.logged = Some(group_role.clone());
                 }
             }
         }
@@ -139,16 +139,16 @@ mod tests {
     #[test]
     fn each_change_that_lasts_is_logged_once() {
         let lines = lines(&[
-            (Standing::Leaderless(vec![2, 3]), 10),
-            (Standing::Follows(2), 100),
-            (Standing::Leaderless(vec![2, 3]), 10),
-            (Standing::Follows(2), 100),
-            (Standing::Leaderless(vec![2, 3]), 100),
-            (Standing::Follows(3), 100),
-            (Standing::Leads(vec![2]), 1),
-            (Standing::Leads(vec![]), 100),
-            (Standing::Leads(vec![3]), 100),
-            (Standing::Leads(vec![]), 100),
+            (GroupRole::Leaderless(vec![2, 3]), 10),
+            (GroupRole::Follows(2), 100),
+            (GroupRole::Leaderless(vec![2, 3]), 10),
+            (GroupRole::Follows(2), 100),
+            (GroupRole::Leaderless(vec![2, 3]), 100),
+            (GroupRole::Follows(3), 100),
+            (GroupRole::Leads(vec![2]), 1),
+            (GroupRole::Leads(vec![]), 100),
+            (GroupRole::Leads(vec![3]), 100),
+            (GroupRole::Leads(vec![]), 100),
         ]);
         let expected = [
             "server s2 leads the cluster",

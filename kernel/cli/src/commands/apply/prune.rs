@@ -60,9 +60,9 @@ impl Pruning {
         &self,
         applied: &BTreeSet<Key>,
         unselected: &BTreeSet<Key>,
-        says: &WriteArgs,
+        write_flags: &WriteArgs,
         session: &Session,
-        tally: &mut ErrorTracker,
+        errors: &mut ErrorTracker,
     ) {
         let mut namespaces: BTreeSet<&str> = applied.iter().map(|key| &*key.namespace).collect();
         namespaces.remove("");
@@ -76,10 +76,10 @@ impl Pruning {
                     label_selector: self.labels.clone(),
                     ..rpc::Selection::default()
                 };
-                let listing = tally.note(session.list(&selection).await).unwrap_or_default();
+                let listing = errors.note(session.list(&selection).await).unwrap_or_default();
                 let superfluous = |doc: &&Doc| is_superfluous(doc, applied) && !unselected.contains(&doc.key());
                 for doc in listing.objects.iter().filter(superfluous) {
-                    tally.note(delete(doc, says, session).await);
+                    errors.note(delete(doc, write_flags, session).await);
                 }
             }
         }
@@ -104,13 +104,13 @@ fn is_superfluous(doc: &Doc, applied: &BTreeSet<Key>) -> bool {
     !is_being_deleted && was_applied && !applied.contains(&doc.key())
 }
 
-async fn delete(doc: &Doc, says: &WriteArgs, session: &Session) -> Result<()> {
-    if !says.on_client() {
+async fn delete(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result<()> {
+    if !write_flags.on_client() {
         let request = rpc::DeleteRequest {
             key: Some((&doc.key()).into()),
             uid: doc.uid().to_owned(),
             propagation: rpc::Propagation::Background.into(),
-            dry_run: says.on_server(),
+            dry_run: write_flags.on_server(),
             ..rpc::DeleteRequest::default()
         };
         match session.delete(request).await {
@@ -119,7 +119,7 @@ async fn delete(doc: &Doc, says: &WriteArgs, session: &Session) -> Result<()> {
             result => drop(result?),
         }
     }
-    says.say(doc, "pruned")
+    write_flags.say(doc, "pruned")
 }
 
 #[cfg(test)]

@@ -28,11 +28,11 @@ const EXAMPLES: &str = "Examples:
 #[command(after_help = EXAMPLES)]
 pub struct CertificateArgs {
     #[command(subcommand)]
-    what: What,
+    what: CertificateCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum CertificateCommand {
     /// List the certificates of the cluster and of the current context
     #[command(visible_alias = "ls", after_help = "Example:\n  sampan certificate list -o wide")]
     List(OutputArgs),
@@ -54,9 +54,9 @@ struct OutputArgs {
 /// If the server refuses the request, or the context's certificate is invalid.
 pub async fn run(args: CertificateArgs, global: &Global) -> Result<()> {
     match args.what {
-        What::List(args) => list(args.output, &global.session()?).await,
-        What::Show(args) => show(args.output.as_ref(), &ContextCertificate::of(&global.access()?)?),
-        What::Renew(args) => renew::run(args, global).await,
+        CertificateCommand::List(args) => list(args.output, &global.session()?).await,
+        CertificateCommand::Show(args) => show(args.output.as_ref(), &ContextCertificate::of(&global.access()?)?),
+        CertificateCommand::Renew(args) => renew::run(args, global).await,
     }
 }
 

@@ -35,7 +35,7 @@ pub struct DataArgs {
     #[arg(long)]
     append_hash: bool,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -79,7 +79,7 @@ struct TlsArgs {
     #[arg(long)]
     append_hash: bool,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// # Errors
@@ -109,10 +109,10 @@ pub fn config_map(args: &DataArgs) -> Result<Value> {
 /// # Errors
 /// If a file cannot be read, or is not a certificate or key as needed.
 pub fn secret(args: SecretArgs) -> Result<(Value, WriteArgs)> {
-    let (mut value, append_hash, says) = match args.kind {
-        SecretKind::Generic(args) => (generic(&args)?, args.data.append_hash, args.data.says),
-        SecretKind::Tls(args) => (tls(&args)?, args.append_hash, args.says),
-        SecretKind::DockerRegistry(args) => (registry(&args)?, args.append_hash, args.says),
+    let (mut value, append_hash, write_flags) = match args.kind {
+        SecretKind::Generic(args) => (generic(&args)?, args.data.append_hash, args.data.write_flags),
+        SecretKind::Tls(args) => (tls(&args)?, args.append_hash, args.write_flags),
+        SecretKind::DockerRegistry(args) => (registry(&args)?, args.append_hash, args.write_flags),
     };
     if append_hash {
         name_hash::append(&mut value);
@@ -121,7 +121,7 @@ pub fn secret(args: SecretArgs) -> Result<(Value, WriteArgs)> {
     if value["type"] == "" {
         value["type"] = "Opaque".into();
     }
-    Ok((value, says))
+    Ok((value, write_flags))
 }
 
 fn tls(args: &TlsArgs) -> Result<Value> {
@@ -307,7 +307,7 @@ mod tests {
             cert: cert.clone(),
             key: key.clone(),
             append_hash: false,
-            says: WriteArgs::default(),
+            write_flags: WriteArgs::default(),
         };
         let made = tls(&args(&cert, &key)).unwrap();
         assert_eq!(made["type"], "kubernetes.io/tls");

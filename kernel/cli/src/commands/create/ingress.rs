@@ -29,7 +29,7 @@ pub struct IngressArgs {
     #[arg(long, value_name = "KEY=VALUE")]
     annotation: Vec<String>,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 /// Returns the manifest of the Ingress.

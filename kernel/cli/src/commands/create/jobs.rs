@@ -23,7 +23,7 @@ pub struct JobArgs {
     #[arg(last = true)]
     command: Vec<String>,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ pub struct CronJobArgs {
     #[arg(last = true)]
     command: Vec<String>,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 fn job_spec(name: &str, image: Option<&str>, command: &[String], restart: &str) -> Value {

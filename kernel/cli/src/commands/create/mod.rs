@@ -52,13 +52,13 @@ pub struct CreateArgs {
     #[command(flatten)]
     validate: Validate,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<CreateCommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum CreateCommand {
     /// Create a namespace with the specified name
     #[command(visible_alias = "ns")]
     Namespace(NamespaceArgs),
@@ -101,7 +101,7 @@ struct NamespaceArgs {
     /// Name of the namespace
     name: String,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -122,7 +122,7 @@ struct DeploymentArgs {
     #[arg(last = true)]
     command: Vec<String>,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -131,7 +131,7 @@ struct ServiceAccountArgs {
     /// Name of the service account
     name: String,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
@@ -139,47 +139,50 @@ pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
         if args.files.filename.is_empty() {
             bail!("must specify -f FILE or the kind of the object: `sampan create --help` lists the kinds");
         }
-        return from_files(&args.files, args.validate, &args.says, &global.session()?).await;
+        return from_files(&args.files, args.validate, &args.write_flags, &global.session()?).await;
     };
     if args.files.recursive || !args.files.filename.is_empty() {
         bail!("cannot specify both -f and the kind of the object");
     }
-    let (value, says) = match what {
-        What::Job(JobArgs {
+    let (value, write_flags) = match what {
+        CreateCommand::Job(JobArgs {
             name,
             from: Some(from),
-            says,
+            write_flags,
             ..
-        }) => (jobs::from_cron_job(&name, &from, &global.session()?).await?, says),
+        }) => (
+            jobs::from_cron_job(&name, &from, &global.session()?).await?,
+            write_flags,
+        ),
         what => what.manifest()?,
     };
     // As in kubectl, flags may also stand before the kind.
-    let says = says.or(&args.says);
-    if says.on_client() {
+    let write_flags = write_flags.or(&args.write_flags);
+    if write_flags.on_client() {
         // Needs neither a server nor a context.
-        return print_only(value, global.given_namespace(), &says, "created");
+        return print_only(value, global.given_namespace(), &write_flags, "created");
     }
     let session = global.session()?;
-    let options = args.validate.asked(&says);
-    create(value, &session.namespace, options, &says, "created", &session).await
+    let options = args.validate.asked(&write_flags);
+    create(value, &session.namespace, options, &write_flags, "created", &session).await
 }
 
-impl What {
+impl CreateCommand {
     /// Returns the manifest of the object, and the output flags.
     fn manifest(self) -> Result<(Value, WriteArgs)> {
         Ok(match self {
-            What::Namespace(args) => (namespace(&args), args.says),
-            What::Deployment(args) => (deployment(&args)?, args.says),
-            What::Configmap(args) => (data::config_map(&args)?, args.says),
-            What::Secret(args) => data::secret(args)?,
-            What::Job(args) => (jobs::job(&args), args.says),
-            What::Cronjob(args) => (jobs::cron_job(&args), args.says),
-            What::Quota(args) => (quota::quota(&args)?, args.says),
-            What::Service(args) => service::service(args)?,
-            What::Ingress(args) => (ingress::ingress(&args)?, args.says),
-            What::Serviceaccount(args) => (service_account(&args), args.says),
-            What::Priorityclass(args) => (scheduling::priority_class(&args), args.says),
-            What::Poddisruptionbudget(args) => (scheduling::disruption_budget(&args)?, args.says),
+            CreateCommand::Namespace(args) => (namespace(&args), args.write_flags),
+            CreateCommand::Deployment(args) => (deployment(&args)?, args.write_flags),
+            CreateCommand::Configmap(args) => (data::config_map(&args)?, args.write_flags),
+            CreateCommand::Secret(args) => data::secret(args)?,
+            CreateCommand::Job(args) => (jobs::job(&args), args.write_flags),
+            CreateCommand::Cronjob(args) => (jobs::cron_job(&args), args.write_flags),
+            CreateCommand::Quota(args) => (quota::quota(&args)?, args.write_flags),
+            CreateCommand::Service(args) => service::service(args)?,
+            CreateCommand::Ingress(args) => (ingress::ingress(&args)?, args.write_flags),
+            CreateCommand::Serviceaccount(args) => (service_account(&args), args.write_flags),
+            CreateCommand::Priorityclass(args) => (scheduling::priority_class(&args), args.write_flags),
+            CreateCommand::Poddisruptionbudget(args) => (scheduling::disruption_budget(&args)?, args.write_flags),
         })
     }
 }
@@ -192,23 +195,23 @@ pub async fn create(
     value: Value,
     namespace: &str,
     options: WriteOptions,
-    says: &WriteArgs,
+    write_flags: &WriteArgs,
     done: &str,
     session: &Session,
 ) -> Result<()> {
-    if says.on_client() {
+    if write_flags.on_client() {
         let namespace = session.namespace_given.then_some(namespace);
-        return print_only(value, namespace, says, done);
+        return print_only(value, namespace, write_flags, done);
     }
     let doc = in_namespace(value, Some(namespace))?;
     let written = session.create(&doc.value, options).await?;
     written.warn();
-    says.say(written.object.as_ref().unwrap_or(&doc), done)
+    write_flags.say(written.object.as_ref().unwrap_or(&doc), done)
 }
 
 /// Prints a manifest in place of creating the object. As in kubectl, it has a namespace only with `--namespace`.
-pub(super) fn print_only(value: Value, namespace: Option<&str>, says: &WriteArgs, done: &str) -> Result<()> {
-    says.say(&in_namespace(value, namespace)?, done)
+pub(super) fn print_only(value: Value, namespace: Option<&str>, write_flags: &WriteArgs, done: &str) -> Result<()> {
+    write_flags.say(&in_namespace(value, namespace)?, done)
 }
 
 /// Sets the namespace of an object, unless its kind has none.
@@ -220,20 +223,20 @@ fn in_namespace(value: Value, namespace: Option<&str>) -> Result<Doc> {
     Ok(doc)
 }
 
-async fn from_files(files: &Files, validate: Validate, says: &WriteArgs, session: &Session) -> Result<()> {
-    let mut tally = ErrorTracker::default();
+async fn from_files(files: &Files, validate: Validate, write_flags: &WriteArgs, session: &Session) -> Result<()> {
+    let mut errors = ErrorTracker::default();
     let sorted = sort(read_files(files)?, None, session)?;
     for (index, ready) in sorted.ready.iter().enumerate() {
-        let result = if says.on_client() {
+        let result = if write_flags.on_client() {
             Ok(untried(&ready.doc, Outcome::Created))
         } else {
-            session.create(&ready.doc.value, validate.asked(says)).await
+            session.create(&ready.doc.value, validate.asked(write_flags)).await
         };
         let result = with_server(index, result)?;
-        conclude(ready, result, Some("created"), says, &mut tally);
+        conclude(ready, result, Some("created"), write_flags, &mut errors);
     }
-    sorted.unknown.iter().for_each(|error| tally.fail(error));
-    tally.finish()
+    sorted.unknown.iter().for_each(|error| errors.fail(error));
+    errors.finish()
 }
 
 fn namespace(args: &NamespaceArgs) -> Value {
@@ -298,9 +301,12 @@ mod tests {
         let Command::Create(args) = cli.command else {
             panic!("{line}");
         };
-        let (value, says) = args.what.unwrap().manifest().unwrap();
-        let says = says.or(&args.says);
-        assert!(says.on_client() && says.output == Some(Format::Name), "{says:?}");
+        let (value, write_flags) = args.what.unwrap().manifest().unwrap();
+        let write_flags = write_flags.or(&args.write_flags);
+        assert!(
+            write_flags.on_client() && write_flags.output == Some(Format::Name),
+            "{write_flags:?}"
+        );
         let doc = in_namespace(value, cli.global.given_namespace()).unwrap();
         assert_eq!((doc.namespace(), doc.name()), ("team", "x"));
     }
@@ -313,14 +319,14 @@ mod tests {
             replicas: 3,
             port: Some(80),
             command: vec![],
-            says: WriteArgs::default(),
+            write_flags: WriteArgs::default(),
         };
         let value = deployment(&args).unwrap();
         assert_eq!(value["spec"]["template"]["spec"]["containers"][0]["name"], "web-server");
         assert!(sampan_api::validate::manifest(value.to_string().as_bytes()).is_ok());
         let args = ServiceAccountArgs {
             name: "builder".into(),
-            says: WriteArgs::default(),
+            write_flags: WriteArgs::default(),
         };
         assert!(sampan_api::validate::manifest(service_account(&args).to_string().as_bytes()).is_ok());
     }

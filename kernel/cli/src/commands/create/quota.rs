@@ -16,7 +16,7 @@ pub struct QuotaArgs {
     #[arg(long, value_delimiter = ',')]
     scopes: Vec<String>,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 pub fn quota(args: &QuotaArgs) -> Result<Value> {

@@ -37,7 +37,7 @@ pub struct RegistryArgs {
     #[arg(long)]
     pub append_hash: bool,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 /// Returns the manifest of the Secret.

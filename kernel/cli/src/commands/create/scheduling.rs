@@ -25,7 +25,7 @@ pub struct PriorityClassArgs {
     #[arg(long, value_parser = ["PreemptLowerPriority", "Never"], default_value = "PreemptLowerPriority")]
     preemption_policy: String,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 /// Returns the manifest of the PriorityClass.
@@ -58,7 +58,7 @@ pub struct DisruptionBudgetArgs {
     #[arg(long, value_name = "PODS", value_parser = amount, conflicts_with = "min_available")]
     max_unavailable: Option<String>,
     #[command(flatten)]
-    pub says: WriteArgs,
+    pub write_flags: WriteArgs,
 }
 
 fn amount(text: &str) -> Result<String, String> {

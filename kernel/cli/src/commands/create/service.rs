@@ -58,7 +58,7 @@ struct ServiceFlags {
     #[arg(long, value_name = "PORT[:TARGET]", value_delimiter = ',')]
     tcp: Vec<String>,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 /// Returns the manifest of the Service, and the output flags.
@@ -95,7 +95,7 @@ pub fn service(args: ServiceArgs) -> Result<(Value, WriteArgs)> {
             (flags, spec)
         }
     };
-    Ok((manifest(&flags.name, spec), flags.says))
+    Ok((manifest(&flags.name, spec), flags.write_flags))
 }
 
 fn manifest(name: &str, mut spec: Value) -> Value {
@@ -135,7 +135,7 @@ mod tests {
         ServiceFlags {
             name: "web".into(),
             tcp: tcp.iter().map(|port| (*port).to_owned()).collect(),
-            says: WriteArgs::default(),
+            write_flags: WriteArgs::default(),
         }
     }
 

@@ -82,19 +82,19 @@ async fn differs(args: &DiffArgs, global: &Global) -> Result<bool> {
         None => args.files.read()?,
     };
     let sorted = sort(manifests, args.selector.as_deref(), &session)?;
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     let mut objects = Vec::new();
     for ready in &sorted.ready {
         let compared = compare(ready, &args.mode, &session).await;
-        objects.extend(tally.note(compared.map_err(|error| ready.manifest.locate_any(error))));
+        objects.extend(errors.note(compared.map_err(|error| ready.manifest.locate_any(error))));
     }
-    sorted.unknown.iter().for_each(|error| tally.fail(error));
+    sorted.unknown.iter().for_each(|error| errors.fail(error));
     let mut differs = false;
     match std::env::var(PROGRAM) {
         Ok(program) if !program.is_empty() => differs = with_program(&program, &objects)?,
         _ => objects.iter().for_each(|object| differs |= print(object)),
     }
-    tally.finish()?;
+    errors.finish()?;
     Ok(differs)
 }
 

@@ -223,7 +223,7 @@ fn rows(images: &[rpc::Image], wide: bool, now: Moment) -> String {
 }
 
 async fn remove(args: RemoveArgs, session: &Session) -> Result<()> {
-    let mut tally = crate::failure::ErrorTracker::default();
+    let mut errors = crate::failure::ErrorTracker::default();
     for image in args.images {
         let request = rpc::RemoveImageRequest {
             image: image.clone(),
@@ -232,7 +232,7 @@ async fn remove(args: RemoveArgs, session: &Session) -> Result<()> {
         let removed = session
             .once(async { session.runtime().remove_image(request).await.map(Response::new) })
             .await;
-        let Some(removed) = tally.note(removed) else { continue };
+        let Some(removed) = errors.note(removed) else { continue };
         warn_of_metadata(removed.metadata());
         let removed = removed.into_inner();
         removed.removed.iter().for_each(|name| println!("{name} removed"));
@@ -241,5 +241,5 @@ async fn remove(args: RemoveArgs, session: &Session) -> Result<()> {
         }
         println!("{} freed", size(removed.freed_bytes));
     }
-    tally.finish()
+    errors.finish()
 }

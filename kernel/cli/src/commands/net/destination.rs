@@ -15,7 +15,7 @@ const EXAMPLES: usize = 3;
 const EXPECTED: &str = "svc/NAME[.NAMESPACE][:PORT], pod/NAME:PORT or ADDRESS:PORT";
 
 #[derive(Debug)]
-pub struct To {
+pub struct TraceTarget {
     pub address: IpAddr,
     pub port: u16,
     pub protocol: String,
@@ -23,10 +23,10 @@ pub struct To {
 
 /// # Errors
 /// If the destination is malformed, does not exist or has no address; suggests what to use instead.
-pub async fn find(text: &str, namespace: &str, session: &Session) -> Result<To> {
+pub async fn find(text: &str, namespace: &str, session: &Session) -> Result<TraceTarget> {
     let (name, port) = split(text);
     if let Ok(address) = name.trim_matches(['[', ']']).parse() {
-        return Ok(To {
+        return Ok(TraceTarget {
             address,
             port: number(port, || format!("\"{text}\" has no port: expected ADDRESS:PORT"))?,
             protocol: "tcp".to_owned(),
@@ -74,7 +74,7 @@ fn number(port: &str, none: impl FnOnce() -> String) -> Result<u16> {
     }
 }
 
-fn of_service(service: &Doc, port: &str) -> Result<To> {
+fn of_service(service: &Doc, port: &str) -> Result<TraceTarget> {
     let name = service.full_name();
     if service.text("/spec/type") == "ExternalName" {
         let other = service.text("/spec/externalName");
@@ -82,7 +82,7 @@ fn of_service(service: &Doc, port: &str) -> Result<To> {
     }
     let port = owner_pods::service_port(service, port)?;
     let number = port["port"].as_u64().and_then(|number| u16::try_from(number).ok());
-    Ok(To {
+    Ok(TraceTarget {
         address: address(service, "/spec/clusterIP")?,
         port: number.context("the port has no number")?,
         protocol: port["protocol"].as_str().unwrap_or("TCP").to_ascii_lowercase(),
@@ -118,7 +118,7 @@ fn endpoints(slice: &Doc) -> Vec<String> {
     list(&slice.value, "/endpoints").iter().filter_map(of).collect()
 }
 
-fn of_pod(pod: &Doc, wanted: &str) -> Result<To> {
+fn of_pod(pod: &Doc, wanted: &str) -> Result<TraceTarget> {
     let name = pod.full_name();
     let containers = list(&pod.value, "/spec/containers").iter();
     let ports: Vec<Value> = containers
@@ -134,7 +134,7 @@ fn of_pod(pod: &Doc, wanted: &str) -> Result<To> {
         })?,
     };
     let protocol = named.and_then(|port| port["protocol"].as_str());
-    Ok(To {
+    Ok(TraceTarget {
         address: address(pod, "/status/podIP")?,
         port: number,
         protocol: protocol.unwrap_or("TCP").to_ascii_lowercase(),
@@ -164,7 +164,7 @@ mod tests {
         Doc::new(value).unwrap()
     }
 
-    fn said(to: Result<To>) -> String {
+    fn said(to: Result<TraceTarget>) -> String {
         match to {
             Ok(to) => format!("{} {}/{}", to.address, to.port, to.protocol),
             Err(error) => format!("{error:#}"),

@@ -25,11 +25,11 @@ const EXAMPLES: &str = "Examples:
 #[command(after_help = EXAMPLES)]
 pub struct NetArgs {
     #[command(subcommand)]
-    what: What,
+    what: NetCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum NetCommand {
     /// Trace the path of a packet from a pod: policies, Services, routes and nodes
     #[command(after_help = "Example:\n  sampan net trace client-5d9c svc/web:http")]
     Trace {
@@ -59,8 +59,8 @@ enum What {
 
 pub async fn run(args: NetArgs, session: &Session) -> Result<()> {
     match args.what {
-        What::Peers { output } => peers::run(&output.unwrap_or_default(), false, session).await,
-        What::Trace {
+        NetCommand::Peers { output } => peers::run(&output.unwrap_or_default(), false, session).await,
+        NetCommand::Trace {
             pod,
             destination,
             to_namespace,

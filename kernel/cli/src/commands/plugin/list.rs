@@ -35,7 +35,7 @@ pub async fn list(output: Option<Format>, session: &Session) -> Result<()> {
         print!("{}", format.many(&docs, true)?);
         return Ok(());
     }
-    let dress = TableOptions {
+    let table_options = TableOptions {
         wide: format == Format::Wide,
         colours: terminal::colours(),
         ..TableOptions::default()
@@ -47,9 +47,9 @@ pub async fn list(output: Option<Format>, session: &Session) -> Result<()> {
     };
     let events = session.list(&events).await?.objects;
     let now = Moment::now();
-    let mut lines = table::for_kind(kind, &dress).with("FAILED ON");
+    let mut lines = table::for_kind(kind, &table_options).with("FAILED ON");
     for doc in &docs {
-        let mut cells = table::cells(doc, "", &dress, now);
+        let mut cells = table::cells(doc, "", &table_options, now);
         cells.push(failed_on(doc, &events, now));
         lines.row(cells);
     }

@@ -85,7 +85,7 @@ fn table(sets: &[Doc]) -> String {
 }
 
 /// Rolls an object back to the pod template of a previous revision.
-pub async fn undo(doc: &Doc, wanted: i64, says: &WriteArgs, session: &Session) -> Result<()> {
+pub async fn undo(doc: &Doc, wanted: i64, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     if is_paused(doc) {
         bail!(
             "cannot roll back a paused deployment: resume it first with `sampan rollout resume {}`",
@@ -107,14 +107,14 @@ pub async fn undo(doc: &Doc, wanted: i64, says: &WriteArgs, session: &Session) -
     let template = template(set);
     if &template == doc.at("/spec/template") {
         let message = format!("skipped rollback (current template already matches revision {found})");
-        return says.say(doc, &message);
+        return write_flags.say(doc, &message);
     }
     // Fields that the older template lacks must be removed, so the patch sets them to null.
     let mut cause = json!({});
     cause[CHANGE_CAUSE] = set.value["metadata"]["annotations"][CHANGE_CAUSE].clone();
     let patched = difference(doc.at("/spec/template"), &template);
     let patch = json!({"metadata": {"annotations": cause}, "spec": {"template": patched}});
-    says.merge(doc, &patch, 0, "rolled back", session).await
+    write_flags.merge(doc, &patch, 0, "rolled back", session).await
 }
 
 /// Returns the replica set of the wanted revision, or for 0 the newest before the current one.

@@ -64,7 +64,7 @@ enum Verb {
         #[arg(long, default_value_t = 0)]
         to_revision: i64,
         #[command(flatten)]
-        says: WriteArgs,
+        write_flags: WriteArgs,
     },
     /// Restart a workload: replace its pods one after the other
     #[command(after_help = "Example:\n  sampan rollout restart deploy/web")]
@@ -72,7 +72,7 @@ enum Verb {
         #[command(flatten)]
         which: TargetArgs,
         #[command(flatten)]
-        says: WriteArgs,
+        write_flags: WriteArgs,
     },
     /// Mark a deployment as paused: changes to it are not rolled out
     #[command(after_help = "Example:\n  sampan rollout pause deploy/web")]
@@ -80,7 +80,7 @@ enum Verb {
         #[command(flatten)]
         which: TargetArgs,
         #[command(flatten)]
-        says: WriteArgs,
+        write_flags: WriteArgs,
     },
     /// Resume a paused deployment
     #[command(after_help = "Example:\n  sampan rollout resume deploy/web")]
@@ -88,12 +88,12 @@ enum Verb {
         #[command(flatten)]
         which: TargetArgs,
         #[command(flatten)]
-        says: WriteArgs,
+        write_flags: WriteArgs,
     },
 }
 
 pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
-    let mut tally = ErrorTracker::default();
+    let mut errors = ErrorTracker::default();
     match args.verb {
         Verb::Status {
             which,
@@ -101,46 +101,46 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
             timeout,
             revision,
         } => {
-            for doc in workloads(&which, session, &mut tally).await? {
-                tally.note(status::follow(&doc, watch, timeout, revision, session).await);
+            for doc in workloads(&which, session, &mut errors).await? {
+                errors.note(status::follow(&doc, watch, timeout, revision, session).await);
             }
         }
         Verb::History { which, revision } => {
-            for doc in workloads(&which, session, &mut tally).await? {
-                tally.note(history::show(&doc, revision, session).await);
+            for doc in workloads(&which, session, &mut errors).await? {
+                errors.note(history::show(&doc, revision, session).await);
             }
         }
         Verb::Undo {
             which,
             to_revision,
-            says,
+            write_flags,
         } => {
-            for doc in workloads(&which, session, &mut tally).await? {
-                tally.note(history::undo(&doc, to_revision, &says, session).await);
+            for doc in workloads(&which, session, &mut errors).await? {
+                errors.note(history::undo(&doc, to_revision, &write_flags, session).await);
             }
         }
-        Verb::Restart { which, says } => {
-            for doc in workloads(&which, session, &mut tally).await? {
-                tally.note(restart(&doc, &says, session).await);
+        Verb::Restart { which, write_flags } => {
+            for doc in workloads(&which, session, &mut errors).await? {
+                errors.note(restart(&doc, &write_flags, session).await);
             }
         }
-        Verb::Pause { which, says } => {
-            for doc in workloads(&which, session, &mut tally).await? {
-                tally.note(pause(&doc, true, &says, session).await);
+        Verb::Pause { which, write_flags } => {
+            for doc in workloads(&which, session, &mut errors).await? {
+                errors.note(pause(&doc, true, &write_flags, session).await);
             }
         }
-        Verb::Resume { which, says } => {
-            for doc in workloads(&which, session, &mut tally).await? {
-                tally.note(pause(&doc, false, &says, session).await);
+        Verb::Resume { which, write_flags } => {
+            for doc in workloads(&which, session, &mut errors).await? {
+                errors.note(pause(&doc, false, &write_flags, session).await);
             }
         }
     }
-    tally.finish()
+    errors.finish()
 }
 
 /// Returns the named or selected objects, which must be of kinds with rollouts.
-async fn workloads(which: &TargetArgs, session: &Session, tally: &mut ErrorTracker) -> Result<Vec<Doc>> {
-    let docs = which.objects(session, &which.scope(false), true, tally).await?;
+async fn workloads(which: &TargetArgs, session: &Session, errors: &mut ErrorTracker) -> Result<Vec<Doc>> {
+    let docs = which.objects(session, &which.scope(false), true, errors).await?;
     if let Some(other) = docs
         .iter()
         .find(|doc| !matches!(doc.kind.kind, "Deployment" | "StatefulSet" | "DaemonSet"))
@@ -157,7 +157,7 @@ fn is_paused(doc: &Doc) -> bool {
     doc.at("/spec/paused") == &Value::Bool(true)
 }
 
-async fn restart(doc: &Doc, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn restart(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     if is_paused(doc) {
         return Err(anyhow!(
             "can't restart paused {} (run `sampan rollout resume` first)",
@@ -167,10 +167,10 @@ async fn restart(doc: &Doc, says: &WriteArgs, session: &Session) -> Result<()> {
     let now = jiff::Timestamp::now();
     let now = format!("{now:.0}");
     let patch = json!({"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: now}}}}});
-    says.merge(doc, &patch, 0, "restarted", session).await
+    write_flags.merge(doc, &patch, 0, "restarted", session).await
 }
 
-async fn pause(doc: &Doc, paused: bool, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn pause(doc: &Doc, paused: bool, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     if doc.kind.kind != "Deployment" {
         bail!(
             "{} cannot be paused or resumed: set its updateStrategy to OnDelete or RollingUpdate",
@@ -184,5 +184,5 @@ async fn pause(doc: &Doc, paused: bool, says: &WriteArgs, session: &Session) -> 
     let value = if paused { Value::Bool(true) } else { Value::Null };
     let word = if paused { "paused" } else { "resumed" };
     let patch = json!({"spec": {"paused": value}});
-    says.merge(doc, &patch, 0, word, session).await
+    write_flags.merge(doc, &patch, 0, word, session).await
 }

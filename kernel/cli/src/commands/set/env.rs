@@ -43,7 +43,7 @@ pub struct EnvArgs {
     #[arg(long, conflicts_with = "output")]
     list: bool,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Clone, Debug, Default, Args)]
@@ -81,16 +81,24 @@ pub async fn run(args: EnvArgs, session: &Session) -> Result<()> {
     if changes.is_empty() && !args.list {
         bail!("at least one change is required: KEY=VALUE, KEY- or --from=configmap/NAME");
     }
-    let mut tally = ErrorTracker::default();
-    for doc in args.selected.objects(names, session, &mut tally).await? {
+    let mut errors = ErrorTracker::default();
+    for doc in args.selected.objects(names, session, &mut errors).await? {
         let done = if args.list {
             print_variables(&doc, &args.containers, &changes)
         } else {
-            change(&doc, &args.containers, &changes, args.overwrite, &args.says, session).await
+            change(
+                &doc,
+                &args.containers,
+                &changes,
+                args.overwrite,
+                &args.write_flags,
+                session,
+            )
+            .await
         };
-        tally.note(done);
+        errors.note(done);
     }
-    tally.finish()
+    errors.finish()
 }
 
 /// Reads the KEY=VALUE lines of a text. Other lines are comments.
@@ -154,7 +162,7 @@ async fn change(
     pattern: &str,
     changes: &Changes,
     overwrite: bool,
-    says: &WriteArgs,
+    write_flags: &WriteArgs,
     session: &Session,
 ) -> Result<()> {
     let mut changed = Vec::new();
@@ -176,7 +184,7 @@ async fn change(
     if changed.is_empty() {
         return Ok(());
     }
-    merge(doc, changed_containers(changed), "env updated", says, session).await
+    merge(doc, changed_containers(changed), "env updated", write_flags, session).await
 }
 
 /// Returns the containers whose names match. Warns if there are none.

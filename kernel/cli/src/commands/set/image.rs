@@ -19,21 +19,21 @@ pub struct ImageArgs {
     #[command(flatten)]
     selected: Selected,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 pub async fn run(args: ImageArgs, session: &Session) -> Result<()> {
     let (names, changes) = split(args.args);
     let images = images(&changes)?;
-    let mut tally = ErrorTracker::default();
-    for doc in args.selected.objects(names, session, &mut tally).await? {
-        tally.note(set(&doc, &images, &args.says, session).await);
+    let mut errors = ErrorTracker::default();
+    for doc in args.selected.objects(names, session, &mut errors).await? {
+        errors.note(set(&doc, &images, &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
-async fn set(doc: &Doc, images: &[(&str, &str)], says: &WriteArgs, session: &Session) -> Result<()> {
-    merge(doc, change(doc, images)?, "image updated", says, session).await
+async fn set(doc: &Doc, images: &[(&str, &str)], write_flags: &WriteArgs, session: &Session) -> Result<()> {
+    merge(doc, change(doc, images)?, "image updated", write_flags, session).await
 }
 
 /// Reads CONTAINER=IMAGE.

@@ -27,11 +27,11 @@ const EXAMPLES: &str = "Examples:
 #[command(after_help = EXAMPLES)]
 pub struct SetArgs {
     #[command(subcommand)]
-    what: What,
+    what: SetCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum SetCommand {
     /// Update the images of containers
     Image(image::ImageArgs),
     /// Update or list the environment variables of containers
@@ -47,11 +47,11 @@ enum What {
 
 pub async fn run(args: SetArgs, session: &Session) -> Result<()> {
     match args.what {
-        What::Image(args) => image::run(args, session).await,
-        What::Env(args) => env::run(args, session).await,
-        What::Resources(args) => resources::run(args, session).await,
-        What::Selector(args) => single::selector(args, session).await,
-        What::Serviceaccount(args) => single::service_account(args, session).await,
+        SetCommand::Image(args) => image::run(args, session).await,
+        SetCommand::Env(args) => env::run(args, session).await,
+        SetCommand::Resources(args) => resources::run(args, session).await,
+        SetCommand::Selector(args) => single::selector(args, session).await,
+        SetCommand::Serviceaccount(args) => single::service_account(args, session).await,
     }
 }
 
@@ -70,14 +70,14 @@ struct Selected {
 
 impl Selected {
     /// Returns the objects with these names, and those that the flags select.
-    async fn objects(self, names: Vec<String>, session: &Session, tally: &mut ErrorTracker) -> Result<Vec<Doc>> {
+    async fn objects(self, names: Vec<String>, session: &Session, errors: &mut ErrorTracker) -> Result<Vec<Doc>> {
         let which = TargetArgs {
             args: names,
             files: self.files,
             selector: self.selector,
         };
         which.check_names(false, self.all)?;
-        which.objects(session, &which.scope(false), self.all, tally).await
+        which.objects(session, &which.scope(false), self.all, errors).await
     }
 }
 
@@ -139,7 +139,7 @@ fn changed_containers(changes: Vec<(&'static str, Value)>) -> Value {
 
 /// Merges a change into the spec of an object's pods, and prints the result. As in kubectl, nothing is printed if the
 /// object already was like that.
-async fn merge(doc: &Doc, change: Value, done: &str, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn merge(doc: &Doc, change: Value, done: &str, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     let wrap = |value: Value, field: &&str| Value::Object(Map::from_iter([((*field).to_owned(), value)]));
     let patch = path(doc)?.iter().rev().fold(change, wrap);
     let request = PatchRequest {
@@ -147,11 +147,11 @@ async fn merge(doc: &Doc, change: Value, done: &str, says: &WriteArgs, session: 
         patch: patch.to_string().into(),
         ..PatchRequest::default()
     };
-    let written = says.patch(doc, request, session).await?;
+    let written = write_flags.patch(doc, request, session).await?;
     written.warn();
     match written.outcome {
         Outcome::Unchanged => Ok(()),
-        _ => says.say(written.object.as_ref().unwrap_or(doc), done),
+        _ => write_flags.say(written.object.as_ref().unwrap_or(doc), done),
     }
 }
 

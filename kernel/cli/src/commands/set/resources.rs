@@ -20,7 +20,7 @@ pub struct ResourcesArgs {
     #[command(flatten)]
     change: Change,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Clone, Debug, Default, Args)]
@@ -38,16 +38,16 @@ struct Change {
 
 pub async fn run(args: ResourcesArgs, session: &Session) -> Result<()> {
     let resources = args.change.resources()?;
-    let mut tally = ErrorTracker::default();
-    for doc in args.selected.objects(args.args, session, &mut tally).await? {
-        tally.note(set(&doc, &args.change, &resources, &args.says, session).await);
+    let mut errors = ErrorTracker::default();
+    for doc in args.selected.objects(args.args, session, &mut errors).await? {
+        errors.note(set(&doc, &args.change, &resources, &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
-async fn set(doc: &Doc, change: &Change, resources: &Value, says: &WriteArgs, session: &Session) -> Result<()> {
+async fn set(doc: &Doc, change: &Change, resources: &Value, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     let spec = change.of(doc, resources)?;
-    merge(doc, spec, "resource requirements updated", says, session).await
+    merge(doc, spec, "resource requirements updated", write_flags, session).await
 }
 
 impl Change {

@@ -23,7 +23,7 @@ pub struct SelectorArgs {
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     resource_version: u64,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -37,24 +37,24 @@ pub struct ServiceAccountArgs {
     #[command(flatten)]
     selected: Selected,
     #[command(flatten)]
-    says: WriteArgs,
+    write_flags: WriteArgs,
 }
 
 pub async fn selector(mut args: SelectorArgs, session: &Session) -> Result<()> {
     let labels = args.args.pop().context("the labels of the pods are missing")?;
     let labels = targets::pairs(&labels)?;
-    let mut tally = ErrorTracker::default();
-    for doc in args.selected.objects(args.args, session, &mut tally).await? {
-        tally.note(select(&doc, &labels, args.resource_version, &args.says, session).await);
+    let mut errors = ErrorTracker::default();
+    for doc in args.selected.objects(args.args, session, &mut errors).await? {
+        errors.note(select(&doc, &labels, args.resource_version, &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }
 
 async fn select(
     doc: &Doc,
     labels: &Map<String, Value>,
     expect: u64,
-    says: &WriteArgs,
+    write_flags: &WriteArgs,
     session: &Session,
 ) -> Result<()> {
     if doc.kind.kind != "Service" {
@@ -67,15 +67,17 @@ async fn select(
     let mut selector: Map<String, Value> = old.map(|(key, _)| (key.clone(), Value::Null)).collect();
     selector.extend(labels.clone());
     let patch = json!({"spec": {"selector": selector}});
-    says.merge(doc, &patch, expect, "selector updated", session).await
+    write_flags
+        .merge(doc, &patch, expect, "selector updated", session)
+        .await
 }
 
 pub async fn service_account(mut args: ServiceAccountArgs, session: &Session) -> Result<()> {
     let name = args.args.pop().context("the name of the service account is missing")?;
-    let mut tally = ErrorTracker::default();
-    for doc in args.selected.objects(args.args, session, &mut tally).await? {
+    let mut errors = ErrorTracker::default();
+    for doc in args.selected.objects(args.args, session, &mut errors).await? {
         let change = json!({"serviceAccountName": name});
-        tally.note(merge(&doc, change, "serviceaccount updated", &args.says, session).await);
+        errors.note(merge(&doc, change, "serviceaccount updated", &args.write_flags, session).await);
     }
-    tally.finish()
+    errors.finish()
 }

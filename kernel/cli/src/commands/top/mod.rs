@@ -18,11 +18,11 @@ use std::{cmp::Reverse, collections::HashSet};
 #[command(after_help = "Examples:\n  sampan top nodes\n  sampan top pods -A --sort-by=cpu")]
 pub struct TopArgs {
     #[command(subcommand)]
-    what: What,
+    what: TopCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum TopCommand {
     /// Display the resource usage of nodes
     #[command(visible_aliases = ["nodes", "no"])]
     Node(NodeArgs),
@@ -37,7 +37,7 @@ enum What {
 )]
 struct NodeArgs {
     #[command(flatten)]
-    shown: Shown,
+    shown: SelectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ struct NodeArgs {
   sampan top pods -l app=web")]
 struct PodArgs {
     #[command(flatten)]
-    shown: Shown,
+    shown: SelectionArgs,
     /// List pods across all namespaces
     #[arg(short = 'A', long, conflicts_with = "name")]
     all_namespaces: bool,
@@ -58,7 +58,7 @@ struct PodArgs {
 }
 
 #[derive(Debug, Args)]
-struct Shown {
+struct SelectionArgs {
     /// Name of the node or pod [default: all]
     name: Option<String>,
     /// Selector (label query) to filter on, as in app=web,tier!=db
@@ -83,12 +83,12 @@ const UNKNOWN: &str = "<unknown>";
 
 pub async fn run(args: TopArgs, session: &Session) -> Result<()> {
     match args.what {
-        What::Node(args) => nodes(&args.shown, session).await,
-        What::Pod(args) => pods(&args, session).await,
+        TopCommand::Node(args) => nodes(&args.shown, session).await,
+        TopCommand::Pod(args) => pods(&args, session).await,
     }
 }
 
-async fn nodes(shown: &Shown, session: &Session) -> Result<()> {
+async fn nodes(shown: &SelectionArgs, session: &Session) -> Result<()> {
     let nodes = shown.objects("nodes", false, session).await?;
     if nodes.is_empty() {
         terminal::tell_empty(None);
@@ -128,7 +128,7 @@ async fn pods(args: &PodArgs, session: &Session) -> Result<()> {
     Ok(())
 }
 
-impl Shown {
+impl SelectionArgs {
     /// Returns the named object, or the selected ones.
     async fn objects(&self, kind: &str, all_namespaces: bool, session: &Session) -> Result<Vec<Doc>> {
         let kind = targets::kind(kind)?;
@@ -245,7 +245,7 @@ mod tests {
 
     fn args(containers: bool, sort_by: Option<SortBy>) -> PodArgs {
         PodArgs {
-            shown: Shown {
+            shown: SelectionArgs {
                 name: None,
                 selector: None,
                 sort_by,

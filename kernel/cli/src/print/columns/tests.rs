@@ -14,9 +14,9 @@ fn docs(values: Vec<Value>) -> Vec<Doc> {
     values.into_iter().map(|value| Doc::new(value).unwrap()).collect()
 }
 
-fn show(values: Vec<Value>, dress: &TableOptions) -> String {
+fn show(values: Vec<Value>, table_options: &TableOptions) -> String {
     let docs = docs(values);
-    listing(docs[0].kind, &docs, dress, now())
+    listing(docs[0].kind, &docs, table_options, now())
 }
 
 fn wide() -> TableOptions {
@@ -153,7 +153,7 @@ fn deployments_replica_sets_and_jobs() {
         "NAME   READY   UP-TO-DATE   AVAILABLE   AGE    CONTAINERS   IMAGES      SELECTOR\n\
          web    2/3     3            2           3d4h   web,side     nginx:1,s   app=web\n"
     );
-    let dress = TableOptions {
+    let table_options = TableOptions {
         namespace: true,
         show_labels: true,
         label_columns: vec!["tier".into()],
@@ -161,7 +161,7 @@ fn deployments_replica_sets_and_jobs() {
         ..TableOptions::default()
     };
     assert_eq!(
-        show(vec![deployment], &dress),
+        show(vec![deployment], &table_options),
         "NAMESPACE   NAME                  READY   UP-TO-DATE   AVAILABLE   AGE    TIER   LABELS\n\
          team        deployment.apps/web   2/3     3            2           3d4h   a      app=web,tier=a\n"
     );

@@ -117,11 +117,11 @@ impl PluginComparer {
             Err(error) => return Ok(judged(Err(error.to_string()), Duration::ZERO)),
         };
         let slot = spec.slot.clone();
-        let scene = self
+        let comparison_inputs = self
             .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
-        let scene = self.completed(scene).await?;
-        let (outcome, took) = aside(move || ask(plugin, &scene, most)).await?;
+        let comparison_inputs = self.completed(comparison_inputs).await?;
+        let (outcome, took) = aside(move || ask(plugin, &comparison_inputs, most)).await?;
         Ok(judged(outcome.map_err(|error| error.to_string()), took))
     }
 
@@ -152,9 +152,9 @@ impl PluginComparer {
     /// follow them.
     async fn completed<P: ComparableWorld>(
         &self,
-        mut scene: ComparisonInputs<P>,
+        mut comparison_inputs: ComparisonInputs<P>,
     ) -> Result<ComparisonInputs<P>, String> {
-        for resource in std::mem::take(&mut scene.unknown) {
+        for resource in std::mem::take(&mut comparison_inputs.unknown) {
             let request = rpc::ListRequest {
                 selection: Some(rpc::Selection {
                     resource: resource.clone(),
@@ -169,11 +169,11 @@ impl PluginComparer {
             for object in answer.into_inner().objects {
                 let object = object.object().map_err(|error| failed(error.to_string()))?;
                 for change in objects.take(&resource, ObjectEvent::Applied(Box::new(object))) {
-                    scene.update(&change);
+                    comparison_inputs.update(&change);
                 }
             }
         }
-        Ok(scene)
+        Ok(comparison_inputs)
     }
 }
 
@@ -211,17 +211,22 @@ impl<P: ComparableWorld> ComparisonInputs<P> {
 /// Lets a fresh plugin plan for all objects. Blocks.
 fn ask<P: ComparableWorld>(
     mut plugin: P,
-    scene: &ComparisonInputs<P>,
+    comparison_inputs: &ComparisonInputs<P>,
     most: usize,
 ) -> (Result<PlanDifference, CallError>, Duration) {
-    if let Err(error) = slot::start(&mut plugin, &scene.me, &scene.taken) {
+    if let Err(error) = slot::start(&mut plugin, &comparison_inputs.me, &comparison_inputs.taken) {
         return (Err(error), Duration::ZERO);
     }
     let mut wanted = Tables::default();
     let asked = Instant::now();
-    let answer = plugin.plan(&scene.known, P::bounds(&scene.cluster_bounds), &mut wanted);
+    let answer = plugin.plan(
+        &comparison_inputs.known,
+        P::bounds(&comparison_inputs.cluster_bounds),
+        &mut wanted,
+    );
     let took = asked.elapsed();
-    let difference = answer.map(|_| PlanDifference::between::<P>(&scene.stands, &wanted, &scene.peers, most));
+    let difference = answer
+        .map(|_| PlanDifference::between::<P>(&comparison_inputs.stands, &wanted, &comparison_inputs.peers, most));
     (difference, took)
 }
 

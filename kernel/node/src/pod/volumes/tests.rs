@@ -3,7 +3,7 @@ use super::mounts::Mount;
 use super::*;
 use serde_json::{Value, json};
 
-struct Bench {
+struct Fixture {
     dir: tempfile::TempDir,
 }
 
@@ -22,9 +22,9 @@ fn sources_with(data: Value) -> Sources {
     }
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
-        Bench {
+        Fixture {
             dir: tempfile::tempdir().unwrap(),
         }
     }
@@ -74,7 +74,7 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn config_maps_and_secrets_become_files() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let place = bench
         .set_up(json!({"name": "v", "configMap": {"name": "conf"}}))
         .unwrap();
@@ -94,7 +94,7 @@ fn config_maps_and_secrets_become_files() {
 
 #[test]
 fn the_downward_api_and_projections() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let name = json!({"items": [{"path": "name", "fieldRef": {"fieldPath": "metadata.name"}}]});
     let place = bench.set_up(json!({"name": "d", "downwardAPI": name})).unwrap();
     assert_eq!(fs::read_to_string(place.join("name")).unwrap(), "web");
@@ -107,7 +107,7 @@ fn the_downward_api_and_projections() {
 
 #[test]
 fn what_is_wrong_is_said() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let error = |volume: Value| bench.set_up(volume).unwrap_err();
     let missing = error(json!({"name": "v", "configMap": {"name": "none"}}));
     assert_eq!(
@@ -136,7 +136,7 @@ fn what_is_wrong_is_said() {
 
 #[test]
 fn a_changed_object_changes_the_files_and_a_deleted_one_leaves_them() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let volume = || json!({"name": "v", "configMap": {"name": "conf"}});
     let place = bench.set_up(volume()).unwrap();
     let update = |sources: &Sources| {
@@ -154,7 +154,7 @@ fn a_changed_object_changes_the_files_and_a_deleted_one_leaves_them() {
 
 #[test]
 fn files_of_objects_are_mounted_read_only() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let path = bench
         .set_up(json!({"name": "v", "configMap": {"name": "conf"}}))
         .unwrap();
@@ -184,7 +184,7 @@ fn files_of_objects_are_mounted_read_only() {
 
 #[test]
 fn empty_dirs_are_kept_until_removed() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let volume = || json!({"name": "v", "emptyDir": {}});
     let place = bench.set_up(volume()).unwrap();
     assert_eq!(mode(&place), 0o777);
@@ -200,7 +200,7 @@ fn memory_volumes_are_mounted_and_unmounted() {
     if !rustix::process::geteuid().is_root() {
         return eprintln!("SKIPPED: needs root");
     }
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let place = bench
         .set_up(json!({"name": "m", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}))
         .unwrap();
@@ -214,7 +214,7 @@ fn memory_volumes_are_mounted_and_unmounted() {
 
 #[test]
 fn mounts_stay_in_their_volume() {
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let mount = bench
         .mounts(json!({"name": "v", "mountPath": "/data", "subPath": "a/b", "readOnly": true}))
         .unwrap();

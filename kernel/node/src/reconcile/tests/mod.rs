@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// A pod, its actual state, and a clock.
-struct Play {
+struct Fixture {
     desired: Desired,
     actual: Actual,
     now: Millis,
@@ -32,11 +32,11 @@ fn simple(restart: &str) -> Value {
     json!({"restartPolicy": restart, "containers": [{"name": "web", "image": "web:1"}]})
 }
 
-impl Play {
+impl Fixture {
     fn new(spec: Value) -> Self {
         let desired = Desired::new(Arc::new(pod(spec)));
         let now = 1_700_000_000_000;
-        Play {
+        Fixture {
             actual: Actual::new(&desired, now),
             desired,
             now,

@@ -2,29 +2,29 @@
 use super::*;
 
 /// Ends the running container, and returns the time until it is started again.
-fn crash(play: &mut Play, code: i32) -> Option<Millis> {
-    let died = play.now;
-    let mut actions = play.exit(0, code);
+fn crash(fixture: &mut Fixture, code: i32) -> Option<Millis> {
+    let died = fixture.now;
+    let mut actions = fixture.exit(0, code);
     while actions.is_empty() {
-        let wake = play.wake_at?;
-        play.now = wake;
-        actions = play.turn();
+        let wake = fixture.wake_at?;
+        fixture.now = wake;
+        actions = fixture.turn();
     }
     let [Action::Start { index: 0, attempt }] = actions[..] else {
         panic!("{actions:?}")
     };
-    let started = play.start_report(0, attempt);
-    play.report(started);
-    Some(play.now - died)
+    let started = fixture.start_report(0, attempt);
+    fixture.report(started);
+    Some(fixture.now - died)
 }
 
 #[test]
 fn crashes_back_off_from_ten_seconds_to_five_minutes() {
-    let mut play = Play::new(simple("Always"));
-    play.settle();
-    let waits: Vec<_> = (0..8).map(|_| crash(&mut play, 1).unwrap() / 1000).collect();
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    let waits: Vec<_> = (0..8).map(|_| crash(&mut fixture, 1).unwrap() / 1000).collect();
     assert_eq!(waits, [0, 10, 20, 40, 80, 160, 300, 300]);
-    let container = &play.status().container_statuses.unwrap()[0];
+    let container = &fixture.status().container_statuses.unwrap()[0];
     assert_eq!(container.restart_count, 8);
     assert_eq!(
         container
@@ -38,18 +38,18 @@ fn crashes_back_off_from_ten_seconds_to_five_minutes() {
         1
     );
     // The backoff is reset after ten minutes.
-    play.now += 601_000;
-    assert_eq!(crash(&mut play, 1), Some(0));
-    assert_eq!(crash(&mut play, 1), Some(10_000));
+    fixture.now += 601_000;
+    assert_eq!(crash(&mut fixture, 1), Some(0));
+    assert_eq!(crash(&mut fixture, 1), Some(10_000));
 }
 
 #[test]
 fn the_back_off_is_shown() {
-    let mut play = Play::new(simple("Always"));
-    play.settle();
-    crash(&mut play, 2);
-    play.exit(0, 2);
-    let status = play.status();
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    crash(&mut fixture, 2);
+    fixture.exit(0, 2);
+    let status = fixture.status();
     assert_eq!(status.phase.as_deref(), Some("Running"));
     let container = &status.container_statuses.unwrap()[0];
     let waiting = container.state.as_ref().unwrap().waiting.clone().unwrap();
@@ -68,49 +68,49 @@ fn the_back_off_is_shown() {
         2
     );
     assert!(!container.ready);
-    assert!(play.said("BackOff: Back-off restarting failed container web in pod web_default(u1)"));
+    assert!(fixture.said("BackOff: Back-off restarting failed container web in pod web_default(u1)"));
 }
 
 #[test]
 fn always_restarts_what_ended_well() {
-    let mut play = Play::new(simple("Always"));
-    play.settle();
-    assert_eq!(play.exit(0, 0), [Action::Start { index: 0, attempt: 1 }]);
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    assert_eq!(fixture.exit(0, 0), [Action::Start { index: 0, attempt: 1 }]);
 }
 
 #[test]
 fn a_clock_that_is_ahead_holds_nothing_up() {
-    let mut play = Play::new(simple("Always"));
-    play.settle();
-    let Report::Exited { index, attempt, exit } = play.exit_report(0, 1, 0) else {
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    let Report::Exited { index, attempt, exit } = fixture.exit_report(0, 1, 0) else {
         unreachable!()
     };
-    let finished_at = play.now + 3;
+    let finished_at = fixture.now + 3;
     let exit = Exit { finished_at, ..exit };
     assert_eq!(
-        play.report(Report::Exited { index, attempt, exit }),
+        fixture.report(Report::Exited { index, attempt, exit }),
         [Action::Start { index: 0, attempt: 1 }]
     );
 }
 
 #[test]
 fn on_failure_restarts_until_it_ends_well() {
-    let mut play = Play::new(simple("OnFailure"));
-    play.settle();
-    assert_eq!(crash(&mut play, 1), Some(0));
-    assert_eq!(play.phase(), "Running");
-    assert_eq!(play.exit(0, 0), [Action::RemoveSandbox]);
-    assert_eq!(play.phase(), "Succeeded");
+    let mut fixture = Fixture::new(simple("OnFailure"));
+    fixture.settle();
+    assert_eq!(crash(&mut fixture, 1), Some(0));
+    assert_eq!(fixture.phase(), "Running");
+    assert_eq!(fixture.exit(0, 0), [Action::RemoveSandbox]);
+    assert_eq!(fixture.phase(), "Succeeded");
 }
 
 #[test]
 fn one_of_two_ended_and_the_other_runs() {
-    let mut play = Play::new(json!({"restartPolicy": "Never", "containers": [
+    let mut fixture = Fixture::new(json!({"restartPolicy": "Never", "containers": [
         {"name": "a", "image": "a:1"}, {"name": "b", "image": "b:1"}]}));
-    play.settle();
-    assert!(play.exit(0, 5).is_empty());
-    assert_eq!(play.phase(), "Running");
-    let message = play
+    fixture.settle();
+    assert!(fixture.exit(0, 5).is_empty());
+    assert_eq!(fixture.phase(), "Running");
+    let message = fixture
         .status()
         .conditions
         .unwrap()
@@ -119,23 +119,23 @@ fn one_of_two_ended_and_the_other_runs() {
         .unwrap()
         .message;
     assert_eq!(message.as_deref(), Some("containers with unready status: [a]"));
-    play.exit(1, 0);
-    assert_eq!(play.phase(), "Failed");
+    fixture.exit(1, 0);
+    assert_eq!(fixture.phase(), "Failed");
 }
 
 #[test]
 fn out_of_memory_and_signals_are_told_apart() {
-    let mut play = Play::new(simple("Never"));
-    play.settle();
-    let Report::Exited { index, attempt, exit } = play.exit_report(0, 137, 9) else {
+    let mut fixture = Fixture::new(simple("Never"));
+    fixture.settle();
+    let Report::Exited { index, attempt, exit } = fixture.exit_report(0, 137, 9) else {
         unreachable!()
     };
-    play.report(Report::Exited {
+    fixture.report(Report::Exited {
         index,
         attempt,
         exit: Exit { oom: true, ..exit },
     });
-    let ended = play.status().container_statuses.unwrap()[0]
+    let ended = fixture.status().container_statuses.unwrap()[0]
         .state
         .clone()
         .unwrap()
@@ -149,14 +149,14 @@ fn out_of_memory_and_signals_are_told_apart() {
 
 #[test]
 fn what_cannot_be_created_is_tried_again_as_the_same_run() {
-    let mut play = Play::new(simple("Always"));
+    let mut fixture = Fixture::new(simple("Always"));
     let reason = "CreateContainerConfigError";
-    play.turn();
-    play.report(Report::SandboxReady {
+    fixture.turn();
+    fixture.report(Report::SandboxReady {
         ips: vec!["10.42.0.2".into()],
     });
-    let ready = play.image(0);
-    play.report(ready);
+    let ready = fixture.image(0);
+    fixture.report(ready);
     let message = || "configmap \"c\" not found".to_owned();
     let failed = |attempt| Report::NotCreated {
         index: 0,
@@ -164,36 +164,36 @@ fn what_cannot_be_created_is_tried_again_as_the_same_run() {
         reason,
         message: message(),
     };
-    assert!(play.report(failed(0)).is_empty());
-    assert_eq!(play.waits(0), reason);
-    assert!(play.said("Failed: Error: configmap \"c\" not found"));
-    assert_eq!(play.after(500), [Action::Start { index: 0, attempt: 0 }]);
-    play.report(failed(0));
-    assert!(play.after(999).is_empty());
-    assert_eq!(play.after(1), [Action::Start { index: 0, attempt: 0 }]);
-    assert_eq!(play.status().container_statuses.unwrap()[0].restart_count, 0);
+    assert!(fixture.report(failed(0)).is_empty());
+    assert_eq!(fixture.waits(0), reason);
+    assert!(fixture.said("Failed: Error: configmap \"c\" not found"));
+    assert_eq!(fixture.after(500), [Action::Start { index: 0, attempt: 0 }]);
+    fixture.report(failed(0));
+    assert!(fixture.after(999).is_empty());
+    assert_eq!(fixture.after(1), [Action::Start { index: 0, attempt: 0 }]);
+    assert_eq!(fixture.status().container_statuses.unwrap()[0].restart_count, 0);
 }
 
 #[test]
 fn what_cannot_be_started_counts_as_a_crash() {
-    let mut play = Play::new(simple("Always"));
-    play.turn();
-    play.report(Report::SandboxReady {
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.turn();
+    fixture.report(Report::SandboxReady {
         ips: vec!["10.42.0.2".into()],
     });
-    let ready = play.image(0);
-    play.report(ready);
+    let ready = fixture.image(0);
+    fixture.report(ready);
     let message = "exec /nope: no such file or directory".to_owned();
-    let at = play.now;
+    let at = fixture.now;
     let failed = |attempt| Report::NotStarted {
         index: 0,
         attempt,
         message: message.clone(),
         at,
     };
-    assert_eq!(play.report(failed(0)), [Action::Start { index: 0, attempt: 1 }]);
-    assert!(play.report(failed(1)).is_empty());
-    let container = &play.status().container_statuses.unwrap()[0];
+    assert_eq!(fixture.report(failed(0)), [Action::Start { index: 0, attempt: 1 }]);
+    assert!(fixture.report(failed(1)).is_empty());
+    let container = &fixture.status().container_statuses.unwrap()[0];
     assert_eq!(
         container.state.clone().unwrap().waiting.unwrap().reason.as_deref(),
         Some("CrashLoopBackOff")
@@ -204,23 +204,23 @@ fn what_cannot_be_started_counts_as_a_crash() {
 
 #[test]
 fn policy_always_asks_the_registry_at_each_start() {
-    let mut play = Play::new(json!({"containers": [{"name": "web", "image": "web"}]}));
-    play.settle();
-    assert_eq!(play.exit(0, 0), [Action::EnsureImage { index: 0 }]);
-    let ready = play.image(0);
-    assert_eq!(play.report(ready), [Action::Start { index: 0, attempt: 1 }]);
+    let mut fixture = Fixture::new(json!({"containers": [{"name": "web", "image": "web"}]}));
+    fixture.settle();
+    assert_eq!(fixture.exit(0, 0), [Action::EnsureImage { index: 0 }]);
+    let ready = fixture.image(0);
+    assert_eq!(fixture.report(ready), [Action::Start { index: 0, attempt: 1 }]);
 }
 
 #[test]
 fn reports_of_an_older_run_change_nothing() {
-    let mut play = Play::new(simple("Always"));
-    play.settle();
-    let late = play.exit_report(0, 1, 0);
-    assert_eq!(play.exit(0, 0), [Action::Start { index: 0, attempt: 1 }]);
-    let started = play.start_report(0, 1);
-    play.report(started);
-    assert!(play.report(late).is_empty());
-    assert!(play.actual.containers[0].state.is_running());
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    let late = fixture.exit_report(0, 1, 0);
+    assert_eq!(fixture.exit(0, 0), [Action::Start { index: 0, attempt: 1 }]);
+    let started = fixture.start_report(0, 1);
+    fixture.report(started);
+    assert!(fixture.report(late).is_empty());
+    assert!(fixture.actual.containers[0].state.is_running());
 }
 
 #[test]
@@ -244,24 +244,25 @@ fn pull_policies_default_as_kubernetes_does() {
 
 #[test]
 fn a_container_that_cannot_be_created_asks_the_registry_only_after_minutes() {
-    let mut play = Play::new(json!({"containers": [{"name": "web", "image": "web"}]}));
-    play.settle();
-    play.exit(0, 0);
-    let mut actions = play.report(play.image(0));
-    let begun = play.now;
-    while actions == [Action::Start { index: 0, attempt: 1 }] && play.now < begun + 600_000 {
+    let mut fixture = Fixture::new(json!({"containers": [{"name": "web", "image": "web"}]}));
+    fixture.settle();
+    fixture.exit(0, 0);
+    let mut actions = fixture.report(fixture.image(0));
+    let begun = fixture.now;
+    while actions == [Action::Start { index: 0, attempt: 1 }] && fixture.now < begun + 600_000 {
         let (reason, message) = ("CreateContainerConfigError", String::new());
         assert!(
-            play.report(Report::NotCreated {
-                index: 0,
-                attempt: 1,
-                reason,
-                message
-            })
-            .is_empty()
+            fixture
+                .report(Report::NotCreated {
+                    index: 0,
+                    attempt: 1,
+                    reason,
+                    message
+                })
+                .is_empty()
         );
-        actions = play.after(play.wake_at.unwrap() - play.now);
+        actions = fixture.after(fixture.wake_at.unwrap() - fixture.now);
     }
     assert_eq!(actions, [Action::EnsureImage { index: 0 }]);
-    assert!(play.now - begun > 240_000);
+    assert!(fixture.now - begun > 240_000);
 }

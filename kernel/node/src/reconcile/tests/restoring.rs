@@ -3,27 +3,27 @@ use super::*;
 
 #[test]
 fn what_was_written_is_remembered() {
-    let mut play = Play::new(simple("Always"));
-    play.settle();
-    play.exit(0, 1);
-    let started = play.start_report(0, 1);
-    play.report(started);
-    let written = play.status();
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    fixture.exit(0, 1);
+    let started = fixture.start_report(0, 1);
+    fixture.report(started);
+    let written = fixture.status();
     let survivor = |attempt, exit| RestoredContainer {
         index: 0,
         attempt,
         container_id: format!("sampan://u1/0-{attempt}"),
-        started_at: play.now,
+        started_at: fixture.now,
         exit,
     };
     let run = |survivors: Option<Vec<_>>| {
         let lives = survivors.is_some();
         restore(
-            &play.desired,
+            &fixture.desired,
             &written,
             survivors.unwrap_or_default(),
             lives,
-            play.now + 1000,
+            fixture.now + 1000,
         )
     };
 
@@ -48,107 +48,111 @@ fn what_was_written_is_remembered() {
         lost.containers[0].state.ended().unwrap().reason,
         "ContainerStatusUnknown"
     );
-    let step = reconcile(&play.desired, &mut lost, play.now + 11_000);
+    let step = reconcile(&fixture.desired, &mut lost, fixture.now + 11_000);
     assert!(step.actions.contains(&Action::CreateSandbox), "{step:?}");
 }
 
 #[test]
 fn a_finished_pod_is_not_run_again_by_a_new_agent() {
-    let mut play = Play::new(simple("Never"));
-    play.settle();
-    play.exit(0, 0);
-    play.report(Report::SandboxRemoved);
-    let written = play.status();
-    let mut again = restore(&play.desired, &written, Vec::new(), false, play.now);
-    let actions = reconcile(&play.desired, &mut again, play.now).actions;
+    let mut fixture = Fixture::new(simple("Never"));
+    fixture.settle();
+    fixture.exit(0, 0);
+    fixture.report(Report::SandboxRemoved);
+    let written = fixture.status();
+    let mut again = restore(&fixture.desired, &written, Vec::new(), false, fixture.now);
+    let actions = reconcile(&fixture.desired, &mut again, fixture.now).actions;
     assert_eq!(actions, [Action::RemoveSandbox], "what may be left is cleared away");
     let shown = status(
-        &play.desired,
+        &fixture.desired,
         &mut again,
         &NodeFacts {
             addresses: vec!["192.0.2.1".into()],
         },
-        play.now,
+        fixture.now,
     );
-    assert_eq!(shown, play.status());
+    assert_eq!(shown, fixture.status());
 }
 
 #[test]
 fn a_pod_that_never_restarts_fails_with_the_node() {
-    let mut play = Play::new(simple("Never"));
-    play.settle();
-    let written = play.status();
-    play.actual = restore(&play.desired, &written, Vec::new(), false, play.now);
-    assert_eq!(play.turn(), [Action::RemoveSandbox]);
-    assert_eq!(play.phase(), "Failed");
+    let mut fixture = Fixture::new(simple("Never"));
+    fixture.settle();
+    let written = fixture.status();
+    fixture.actual = restore(&fixture.desired, &written, Vec::new(), false, fixture.now);
+    assert_eq!(fixture.turn(), [Action::RemoveSandbox]);
+    assert_eq!(fixture.phase(), "Failed");
 }
 
 /// A Job's pod with an init container and a sidecar, whose work has ended.
-fn finished_with_sidecar(code: i32) -> Play {
+fn finished_with_sidecar(code: i32) -> Fixture {
     let helper = json!({"name": "helper", "image": "h:1", "restartPolicy": "Always"});
-    let mut play = Play::new(json!({"restartPolicy": "Never",
+    let mut fixture = Fixture::new(json!({"restartPolicy": "Never",
         "initContainers": [{"name": "first", "image": "i:1"}, helper],
         "containers": [{"name": "work", "image": "w:1"}]}));
-    play.settle();
-    play.exit(0, 0);
-    play.settle_start(1);
-    play.settle_start(2);
-    play.exit(2, code);
-    play
+    fixture.settle();
+    fixture.exit(0, 0);
+    fixture.settle_start(1);
+    fixture.settle_start(2);
+    fixture.exit(2, code);
+    fixture
 }
 
 #[test]
 fn a_finished_pod_with_a_sidecar_stays_as_it_is() {
     for (code, phase) in [(0, "Succeeded"), (3, "Failed")] {
-        let mut play = finished_with_sidecar(code);
-        assert_eq!(play.exit(1, 143), [Action::RemoveSandbox]);
-        play.report(Report::SandboxRemoved);
-        let before = play.status();
+        let mut fixture = finished_with_sidecar(code);
+        assert_eq!(fixture.exit(1, 143), [Action::RemoveSandbox]);
+        fixture.report(Report::SandboxRemoved);
+        let before = fixture.status();
         assert_eq!(before.phase.as_deref(), Some(phase));
-        play.restart_agent();
-        assert_eq!(play.turn(), [Action::RemoveSandbox], "what may be left is cleared away");
-        play.report(Report::SandboxRemoved);
-        assert_eq!(play.status(), before);
+        fixture.restart_agent();
+        assert_eq!(
+            fixture.turn(),
+            [Action::RemoveSandbox],
+            "what may be left is cleared away"
+        );
+        fixture.report(Report::SandboxRemoved);
+        assert_eq!(fixture.status(), before);
     }
 }
 
 #[test]
 fn a_pod_whose_work_has_ended_finishes_although_its_sidecar_was_lost() {
-    let mut play = finished_with_sidecar(0);
-    assert_eq!(play.phase(), "Running");
-    play.restart_agent();
-    assert_eq!(play.turn(), [Action::RemoveSandbox], "it is not run again");
-    assert_eq!(play.phase(), "Succeeded");
-    assert!(play.condition("Initialized"));
-    let status = play.status();
+    let mut fixture = finished_with_sidecar(0);
+    assert_eq!(fixture.phase(), "Running");
+    fixture.restart_agent();
+    assert_eq!(fixture.turn(), [Action::RemoveSandbox], "it is not run again");
+    assert_eq!(fixture.phase(), "Succeeded");
+    assert!(fixture.condition("Initialized"));
+    let status = fixture.status();
     let first = &status.init_container_statuses.unwrap()[0];
     assert_eq!(first.state.as_ref().unwrap().terminated.as_ref().unwrap().exit_code, 0);
 }
 
 #[test]
 fn a_pod_that_never_restarts_keeps_its_init_containers_when_its_shim_is_lost() {
-    let mut play = Play::new(json!({"restartPolicy": "Never",
+    let mut fixture = Fixture::new(json!({"restartPolicy": "Never",
         "initContainers": [{"name": "first", "image": "i:1"}], "containers": [{"name": "work", "image": "w:1"}]}));
-    play.settle();
-    play.exit(0, 0);
-    play.settle_start(1);
-    assert_eq!(play.report(Report::SandboxLost), [Action::RemoveSandbox]);
-    assert_eq!(play.phase(), "Failed");
-    assert!(play.condition("Initialized") && !play.said("SandboxChanged"));
+    fixture.settle();
+    fixture.exit(0, 0);
+    fixture.settle_start(1);
+    assert_eq!(fixture.report(Report::SandboxLost), [Action::RemoveSandbox]);
+    assert_eq!(fixture.phase(), "Failed");
+    assert!(fixture.condition("Initialized") && !fixture.said("SandboxChanged"));
 }
 
 #[test]
 fn a_pod_that_only_finalizers_keep_is_left_alone() {
-    let mut play = Play::new(simple("Never"));
-    play.settle();
-    let kept = |play: &mut Play, grace| {
-        play.delete(grace);
-        let mut pod = (*play.desired.pod).clone();
-        pod.status = Some(play.status());
+    let mut fixture = Fixture::new(simple("Never"));
+    fixture.settle();
+    let kept = |fixture: &mut Fixture, grace| {
+        fixture.delete(grace);
+        let mut pod = (*fixture.desired.pod).clone();
+        pod.status = Some(fixture.status());
         Desired::new(Arc::new(pod)).is_kept_by_finalizers()
     };
-    assert!(!kept(&mut play, 0), "it still runs");
-    play.exit(0, 137);
-    assert!(kept(&mut play, 0));
-    assert!(!kept(&mut play, 30), "its node has not reported its end yet");
+    assert!(!kept(&mut fixture, 0), "it still runs");
+    fixture.exit(0, 137);
+    assert!(kept(&mut fixture, 0));
+    assert!(!kept(&mut fixture, 30), "its node has not reported its end yet");
 }

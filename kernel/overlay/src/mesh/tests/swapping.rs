@@ -33,7 +33,7 @@ fn numbered(from: usize, to: usize, number: u32) -> Vec<u8> {
 }
 
 /// Nodes that all send packets to each other.
-struct Talk {
+struct AllToAll {
     net: Net,
     /// Sender and receiver of each packet.
     sent: Vec<(usize, usize)>,
@@ -42,10 +42,10 @@ struct Talk {
     silent: Vec<usize>,
 }
 
-impl Talk {
+impl AllToAll {
     fn of(count: usize, hub: Option<usize>) -> Self {
         let net = Net::of(count);
-        let mut talk = Talk {
+        let mut talk = AllToAll {
             net,
             sent: Vec::new(),
             each: Duration::from_millis(70),
@@ -157,7 +157,7 @@ fn commands(of: &[usize]) -> Vec<Vec<usize>> {
 #[test]
 fn a_mesh_becomes_a_star_and_a_mesh_again_in_any_order_and_nothing_is_lost() {
     for hub in 1..=3 {
-        let mut talk = Talk::of(3, MESH);
+        let mut talk = AllToAll::of(3, MESH);
         for order in commands(&[1, 2, 3]) {
             for gap in [0, 900].map(Duration::from_millis) {
                 for to in [Some(hub), MESH] {
@@ -174,7 +174,7 @@ fn a_mesh_becomes_a_star_and_a_mesh_again_in_any_order_and_nothing_is_lost() {
 #[test]
 fn another_becomes_the_hub_in_any_order_and_nothing_is_lost() {
     // By their names the first node dials all others, and the last one none.
-    let mut talk = Talk::of(4, Some(4));
+    let mut talk = AllToAll::of(4, Some(4));
     for order in commands(&[1, 2, 3, 4]) {
         for hub in [1, 4] {
             // The same configuration is applied repeatedly.
@@ -191,7 +191,7 @@ fn another_becomes_the_hub_in_any_order_and_nothing_is_lost() {
 #[test]
 fn repeated_changes_lose_nothing_and_leave_nothing() {
     for pause in [100, 1000, 2100, 4000].map(Duration::from_millis) {
-        let mut talk = Talk::of(3, MESH);
+        let mut talk = AllToAll::of(3, MESH);
         for _ in 0..10 {
             for to in [Some(2), MESH] {
                 talk.swap_all(&[3, 1, 2], to, Duration::from_millis(50));
@@ -210,7 +210,7 @@ fn repeated_changes_lose_nothing_and_leave_nothing() {
 #[test]
 fn a_route_waits_until_the_other_end_accepts_the_connection() {
     for order in [[1, 2, 3], [3, 2, 1]] {
-        let mut talk = Talk::of(3, Some(2));
+        let mut talk = AllToAll::of(3, Some(2));
         talk.silent.push(2);
         // Shorter than it takes to learn that the other end does not accept this node as a peer.
         talk.each = LATENCY / 2;
@@ -221,7 +221,7 @@ fn a_route_waits_until_the_other_end_accepts_the_connection() {
 
 #[test]
 fn the_old_way_stays_until_the_new_one_is_there() {
-    let mut talk = Talk::of(3, MESH);
+    let mut talk = AllToAll::of(3, MESH);
     talk.part(2, 1);
     talk.part(2, 3);
     talk.net.dead.push(1);
@@ -238,7 +238,7 @@ fn the_old_way_stays_until_the_new_one_is_there() {
 
 #[test]
 fn nothing_is_kept_for_long_if_the_new_way_is_never_there() {
-    let mut talk = Talk::of(3, MESH);
+    let mut talk = AllToAll::of(3, MESH);
     talk.net.dead.push(1);
     talk.silent.push(2);
     talk.net.seconds(8);
@@ -253,7 +253,7 @@ fn nothing_is_kept_for_long_if_the_new_way_is_never_there() {
 
 #[test]
 fn an_old_way_that_ends_is_left_at_once() {
-    let mut talk = Talk::of(3, MESH);
+    let mut talk = AllToAll::of(3, MESH);
     talk.swap_all(&[1, 2, 3], Some(2), Duration::from_millis(50));
     talk.run(Duration::from_millis(50));
     assert_eq!(talk.net.open(1), 2, "the old one and that to the hub");
@@ -269,7 +269,7 @@ fn an_old_way_that_ends_is_left_at_once() {
 
 #[test]
 fn removed_peers_are_not_in_the_status() {
-    let mut talk = Talk::of(3, MESH);
+    let mut talk = AllToAll::of(3, MESH);
     talk.swap(1, Some(2));
     let names = |net: &Net| {
         let status = net.hosts[0].mesh.status(net.now);
@@ -302,7 +302,7 @@ fn arrives(net: &mut Net, from: usize, by: usize, to: usize) -> bool {
 #[test]
 fn ranges_that_no_peer_has_are_refused_at_once() {
     // For a while a moved range is valid from both peers.
-    let mut talk = Talk::of(3, MESH);
+    let mut talk = AllToAll::of(3, MESH);
     let net = &mut talk.net;
     assert!(arrives(net, 3, 1, 1) && !arrives(net, 3, 2, 1));
     let now = net.now;

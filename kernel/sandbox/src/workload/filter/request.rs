@@ -1,6 +1,6 @@
 //! Handles a request in a new instance of a filter.
 use super::{
-    Asked, Failed, Filter, FilterBody, Upstream,
+    Failed, Filter, FilterBody, RequestOrigin, Upstream,
     upstream::{IdleTimer, UpstreamSender, inward, outward},
 };
 use crate::workload::{command::ExitStatus, egress::Egress, host::Host};
@@ -43,7 +43,7 @@ impl Filter {
     /// If the filter does not respond.
     pub async fn answer(
         self: Arc<Self>,
-        asked: Asked,
+        asked: RequestOrigin,
         request: Request<FilterBody>,
         onward: Arc<dyn Upstream>,
     ) -> Result<Response<FilterBody>, Failed> {
@@ -76,7 +76,7 @@ impl Filter {
 
     fn prepare(
         &self,
-        asked: &Asked,
+        asked: &RequestOrigin,
         mut request: Request<FilterBody>,
         onward: Arc<dyn Upstream>,
         pace: &Arc<IdleTimer>,

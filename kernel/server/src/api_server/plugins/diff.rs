@@ -2,7 +2,7 @@
 //! Plugins that run on nodes are compared there.
 use super::{Plugins, found};
 use crate::policies::{
-    Differing, MAX_DIFFERING, Policies, Side,
+    DifferingDecision, MAX_DIFFERING, Policies, Side,
     replay::{self, Scenario, scenario_of},
 };
 use sampan_api::{
@@ -148,7 +148,7 @@ fn side(side: &Side) -> PluginDiffSide {
     }
 }
 
-fn difference(one: Differing) -> rpc::PluginDifference {
+fn difference(one: DifferingDecision) -> rpc::PluginDifference {
     rpc::PluginDifference {
         resource: one.resource,
         namespace: one.namespace,

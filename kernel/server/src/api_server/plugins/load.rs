@@ -25,7 +25,7 @@ struct Sent {
 }
 
 /// A tested plugin: its spec, and the component's description of itself.
-struct Tried {
+struct CheckedPlugin {
     spec: PluginSpec,
     description: Description,
 }
@@ -238,7 +238,7 @@ impl Plugins {
         bytes: Bytes,
         mut spec: PluginSpec,
         world: Option<World>,
-    ) -> Result<Tried, ApiError> {
+    ) -> Result<CheckedPlugin, ApiError> {
         let engine = self.api.engine.clone();
         let config = spec.config.clone();
         let tried = self.aside(move || {
@@ -267,7 +267,7 @@ impl Plugins {
         if let Some(wrong) = spec.wrong_slot() {
             return Err(invalid(name, "spec.slot", wrong));
         }
-        Ok(Tried { spec, description })
+        Ok(CheckedPlugin { spec, description })
     }
 
     /// Runs work that compiles, in a thread of its own.
@@ -290,7 +290,7 @@ impl Plugins {
 
     /// Returns one plan with the object and its status. A replaced plugin keeps its mode, so an active one is replaced in
     /// place.
-    fn plan(&self, key: &Key, tried: &Tried, size: u64, before: Option<&Object>) -> Result<Plan, ApiError> {
+    fn plan(&self, key: &Key, tried: &CheckedPlugin, size: u64, before: Option<&Object>) -> Result<Plan, ApiError> {
         let status = PluginStatus {
             phase: "Ready".to_owned(),
             message: String::new(),

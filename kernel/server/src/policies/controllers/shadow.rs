@@ -5,7 +5,7 @@ use super::{
     verdict::{FailureLog, Verdict},
 };
 use crate::policies::{
-    comparison::{Differing, Side},
+    comparison::{DifferingDecision, Side},
     registry::LoadedPlugin,
     slot_instances::Role,
 };
@@ -56,7 +56,7 @@ impl ControllerLoop {
             let is_same = plan.as_ref().is_ok_and(|plan| plan.writes == decided.writes);
             // Both plugins always have a plan, so the numbers only say whether the plans are the same.
             if comparison.count(1, 1 + u32::from(!is_same)) {
-                comparison.remember(Differing {
+                comparison.remember(DifferingDecision {
                     resource: key.resource.to_string(),
                     namespace: key.namespace.to_string(),
                     name: key.name.to_string(),

@@ -154,10 +154,10 @@ impl ReplayRun {
         }
     }
 
-    fn words(&self, placement: &Placement, at: usize) -> Words {
+    fn words(&self, placement: &Placement, at: usize) -> DecisionText {
         let node = placement.nodes.get(at).copied().unwrap_or_default();
         let unplaced = placement.unplaced.iter().find(|one| one.pod as usize == at);
-        Words {
+        DecisionText {
             node: match (node, self.world.node_name(node)) {
                 (0, _) => String::new(),
                 (number, "") => format!("number {number}, which does not exist"),
@@ -211,7 +211,7 @@ impl ReplayRun {
 
 /// A decision in readable form.
 #[derive(Debug, PartialEq)]
-struct Words {
+struct DecisionText {
     node: String,
     why: String,
     victims: Vec<u32>,

@@ -12,7 +12,7 @@ pub struct Figures {
     /// The share of a node's CPU and memory that its pods request: mean and deviation over the nodes.
     pub cpu: Spread,
     pub memory: Spread,
-    /// The share of the free CPU and memory that is on nodes without room for a large pod ([`Large`]).
+    /// The share of the free CPU and memory that is on nodes without room for a large pod ([`LargePod`]).
     pub cpu_fragmented: f64,
     pub memory_fragmented: f64,
     /// Number of pods on a node, and in a zone.
@@ -30,16 +30,16 @@ pub struct Spread {
 
 /// The requests of a large pod: nine in ten pods request no more CPU, and nine in ten no more memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Large {
+pub struct LargePod {
     pub milli_cpu: u64,
     pub memory: u64,
 }
 
-impl Large {
+impl LargePod {
     /// Calculates it from the requests of all pods.
     pub fn of(asked: impl Iterator<Item = (u64, u64)>) -> Self {
         let (cpu, memory) = asked.unzip();
-        Large {
+        LargePod {
             milli_cpu: ninth_of_ten(cpu),
             memory: ninth_of_ten(memory),
         }
@@ -67,7 +67,7 @@ impl Spread {
 
 impl Figures {
     /// Calculates the figures of a cluster.
-    pub fn of(world: &ClusterModel, large: Large) -> Self {
+    pub fn of(world: &ClusterModel, large: LargePod) -> Self {
         let (mut cpu, mut memory, mut pods) = (Vec::new(), Vec::new(), Vec::new());
         let mut zones: BTreeMap<&str, f64> = BTreeMap::new();
         // All free resources, and those on nodes without room for a large pod.
@@ -124,19 +124,19 @@ mod tests {
     #[test]
     fn a_large_pod_is_one_that_nine_in_ten_do_not_exceed() {
         let pods = (1..=20).map(|n| (n * 100, 1 << n));
-        let large = Large {
+        let large = LargePod {
             milli_cpu: 1800,
             memory: 1 << 18,
         };
-        assert_eq!(Large::of(pods), large);
+        assert_eq!(LargePod::of(pods), large);
         assert_eq!(
-            Large::of([(7, 9)].into_iter()),
-            Large {
+            LargePod::of([(7, 9)].into_iter()),
+            LargePod {
                 milli_cpu: 7,
                 memory: 9
             }
         );
-        assert_eq!(Large::of([].into_iter()), Large::default());
+        assert_eq!(LargePod::of([].into_iter()), LargePod::default());
     }
 
     #[test]

@@ -17,7 +17,7 @@ mod state;
 mod tests;
 
 pub use compare::{Compared, Difference, compare};
-pub use figures::{Figures, Large, Spread};
+pub use figures::{Figures, LargePod, Spread};
 pub use messages::to_message;
 pub use recording::{End, Header, MAX_RECORDING_BYTES, Place, Recording, RecordingError, Writer};
 pub(in crate::policies) use recording::{Line, line};
@@ -112,10 +112,10 @@ impl Seconds {
 
 impl Scenario {
     /// Returns the requests of a large pod in this scenario; they do not depend on the plugin.
-    pub fn large(&self) -> Large {
+    pub fn large(&self) -> LargePod {
         let class = |one: &Candidate| self.world.class(one.pod.class);
         let asked = self.pods.iter().filter_map(class);
-        Large::of(asked.map(|class| (class.requests.milli_cpu, class.requests.memory)))
+        LargePod::of(asked.map(|class| (class.requests.milli_cpu, class.requests.memory)))
     }
 
     /// Returns the figures of the current placement.

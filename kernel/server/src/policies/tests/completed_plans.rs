@@ -3,7 +3,7 @@ use super::*;
 use sampan_api::schema;
 
 /// A server with the current feature level, on which controllers are active.
-struct Bench {
+struct Fixture {
     replica: ReplicaHandle,
     policies: Policies,
     _dir: tempfile::TempDir,
@@ -18,7 +18,7 @@ fn workload(kind: &str, name: &str, image: &Value) -> Object {
     Object::from_value(&json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec})).unwrap()
 }
 
-impl Bench {
+impl Fixture {
     fn start(controllers: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
@@ -31,7 +31,7 @@ impl Bench {
         let events = EventRecorder::start(replica.clone(), "test");
         let engine = PluginEngine::new(None).unwrap();
         let policies = Policies::start_led(replica.clone(), replica.leadership(), engine, &events);
-        Bench {
+        Fixture {
             replica,
             policies,
             _dir: dir,
@@ -60,7 +60,7 @@ impl Bench {
 
 #[test]
 fn a_controller_whose_pod_has_a_wrong_type_is_told_so_and_the_others_get_complete_pods() {
-    let bench = Bench::start(&["replicaset"]);
+    let bench = Fixture::start(&["replicaset"]);
     // So many failures in a row would roll the plugin back if they were its own.
     let names: Vec<String> = (0..6).map(|number| format!("wrong{number}")).collect();
     for name in &names {
@@ -100,7 +100,7 @@ fn a_controller_whose_pod_has_a_wrong_type_is_told_so_and_the_others_get_complet
 /// The controller compares the templates of a Deployment and of its ReplicaSets, and would create another one each time.
 #[test]
 fn a_deployment_has_one_replica_set_whether_it_has_its_defaults_or_not() {
-    let bench = Bench::start(&["deployment", "replicaset"]);
+    let bench = Fixture::start(&["deployment", "replicaset"]);
     commit(&bench.replica, workload("Deployment", "old", &json!("c:1")));
     let mut complete = workload("Deployment", "new", &json!("c:1"));
     schema::complete(&mut complete);

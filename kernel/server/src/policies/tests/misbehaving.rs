@@ -5,13 +5,13 @@ use sampan_api::plugin::{WriteLimits, access::default_grants};
 const PLUGIN: &str = "hostile-controller";
 
 /// A server on which the controller is active.
-struct Bench {
+struct Fixture {
     replica: ReplicaHandle,
     policies: Policies,
     _dir: tempfile::TempDir,
 }
 
-impl Bench {
+impl Fixture {
     fn start(spec: PluginSpec) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
@@ -30,7 +30,7 @@ impl Bench {
         let events = EventRecorder::start(replica.clone(), "test");
         let engine = PluginEngine::new(None).unwrap();
         let policies = Policies::start_led(replica.clone(), replica.leadership(), engine, &events);
-        Bench {
+        Fixture {
             replica,
             policies,
             _dir: dir,
@@ -88,7 +88,7 @@ impl Bench {
 
 #[test]
 fn an_object_that_makes_a_controller_trap_is_set_aside_until_it_changes() {
-    let bench = Bench::start(PluginSpec::default());
+    let bench = Fixture::start(PluginSpec::default());
     for (name, how) in [("a", ""), ("poison", "trap"), ("z", "")] {
         bench.map(name, how);
     }
@@ -126,7 +126,7 @@ fn an_object_that_makes_a_controller_trap_is_set_aside_until_it_changes() {
 
 #[test]
 fn a_controller_that_fails_on_everything_is_rolled_back_and_works_once_it_is_activated_again() {
-    let bench = Bench::start(PluginSpec::default());
+    let bench = Fixture::start(PluginSpec::default());
     let names = ["a", "b", "c", "d", "e"];
     names.iter().for_each(|name| bench.map(name, "trap"));
     let mode = || bench.plugin().field::<PluginSpec>("spec").unwrap().mode;
@@ -154,7 +154,7 @@ fn limited() -> PluginSpec {
 
 #[test]
 fn a_controller_that_writes_an_object_again_and_again_is_slowed_down_there() {
-    let bench = Bench::start(limited());
+    let bench = Fixture::start(limited());
     bench.map("contested", "fight");
     until("it is slowed down", || {
         !bench.events("contested", "ControllerThrottled").is_empty()
@@ -179,7 +179,7 @@ fn a_controller_that_writes_an_object_again_and_again_is_slowed_down_there() {
 
 #[test]
 fn a_controller_that_never_stops_creating_is_slowed_down() {
-    let bench = Bench::start(limited());
+    let bench = Fixture::start(limited());
     bench.map("first", "multiply");
     until("it is slowed down", || {
         !bench.events(PLUGIN, "ControllerThrottled").is_empty()
@@ -194,7 +194,7 @@ fn a_controller_that_never_stops_creating_is_slowed_down() {
 
 #[test]
 fn a_controller_reads_secrets_only_if_it_may_and_its_log_is_kept() {
-    let bench = Bench::start(PluginSpec {
+    let bench = Fixture::start(PluginSpec {
         grants: default_grants(),
         ..PluginSpec::default()
     });
@@ -219,7 +219,7 @@ fn a_controller_reads_secrets_only_if_it_may_and_its_log_is_kept() {
 
 #[test]
 fn a_controller_lists_objects_by_a_label_selector() {
-    let bench = Bench::start(PluginSpec::default());
+    let bench = Fixture::start(PluginSpec::default());
     for (name, labels) in [
         ("a", json!({"marked": ""})),
         ("b", json!({"marked": "yes"})),
@@ -240,7 +240,7 @@ fn a_controller_lists_objects_by_a_label_selector() {
 /// The API does not let in such a configuration, but an older build may have stored it.
 #[test]
 fn a_stored_configuration_with_an_unknown_key_is_named_in_the_status_and_an_event() {
-    let bench = Bench::start(PluginSpec {
+    let bench = Fixture::start(PluginSpec {
         config: json!({"weight": 3}),
         ..PluginSpec::default()
     });
@@ -261,7 +261,7 @@ fn a_stored_configuration_with_an_unknown_key_is_named_in_the_status_and_an_even
 /// A loop that reads the whole state again may have missed a change of the grants.
 #[test]
 fn grants_that_were_taken_away_unnoticed_are_gone_after_a_resync() {
-    let bench = Bench::start(PluginSpec::default());
+    let bench = Fixture::start(PluginSpec::default());
     bench.policies.shutdown();
     let (replica, events) = (&bench.replica, EventRecorder::start(bench.replica.clone(), "test"));
     let engine = PluginEngine::new(None).unwrap();

@@ -1,7 +1,7 @@
 //! Calls the shadow with the input of the active plugin, and compares their decisions.
 use super::{PlacementRequest, PlacementResponse, check, make, note_victims};
 use crate::policies::{
-    comparison::{Differing, Side},
+    comparison::{DifferingDecision, Side},
     scheduling::{
         Role, SchedulingLoop,
         mirror::Mirror,
@@ -61,7 +61,7 @@ fn side(placed: &Placement, took: Duration) -> Side {
     }
 }
 
-fn differing(mirror: &Mirror, pod: &Pod, nodes: [u32; 2], why: String, at_ms: u64) -> Differing {
+fn differing(mirror: &Mirror, pod: &Pod, nodes: [u32; 2], why: String, at_ms: u64) -> DifferingDecision {
     let name = |node: u32| {
         mirror
             .nodes
@@ -70,7 +70,7 @@ fn differing(mirror: &Mirror, pod: &Pod, nodes: [u32; 2], why: String, at_ms: u6
             .unwrap_or_default()
     };
     let key = mirror.pods.get(pod.id).map(|pod| pod.key.clone());
-    Differing {
+    DifferingDecision {
         resource: "pods".to_owned(),
         namespace: key.as_ref().map(|key| key.namespace.to_string()).unwrap_or_default(),
         name: key.map(|key| key.name.to_string()).unwrap_or_default(),

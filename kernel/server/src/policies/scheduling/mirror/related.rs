@@ -128,11 +128,11 @@ impl Budgets {
 
 /// The PodGroups, by namespace and name.
 #[derive(Debug, Default)]
-pub struct PodGroups(HashMap<String, BTreeMap<String, Said>>);
+pub struct PodGroups(HashMap<String, BTreeMap<String, PodGroupFields>>);
 
 /// The fields of a PodGroup.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Said {
+struct PodGroupFields {
     /// Minimum number of its pods: fewer are not placed.
     least: u32,
     /// How long the group is tried before it is put aside for a while.
@@ -142,12 +142,12 @@ struct Said {
 /// The default timeout of a PodGroup, as in Kubernetes' coscheduling plugin.
 const DEFAULT_GROUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Said {
+impl PodGroupFields {
     fn of(object: &Object) -> Self {
         let spec = object.field_value("spec");
         let number = |field: &str| spec[field].as_u64().and_then(|number| u32::try_from(number).ok());
         let timeout = number("scheduleTimeoutSeconds").filter(|seconds| *seconds > 0);
-        Said {
+        PodGroupFields {
             least: number("minMember").unwrap_or(1),
             timeout: timeout.map_or(DEFAULT_GROUP_TIMEOUT, |seconds| Duration::from_secs(seconds.into())),
         }
@@ -157,7 +157,7 @@ impl Said {
 impl PodGroups {
     /// Adds, updates or removes a group. Returns whether it has changed.
     pub fn put(&mut self, key: &Key, object: Option<&Object>) -> bool {
-        let said = object.map(Said::of);
+        let said = object.map(PodGroupFields::of);
         let known = self.0.entry(key.namespace.to_string()).or_default();
         let before = match said {
             Some(said) => known.insert(key.name.to_string(), said),
@@ -169,7 +169,7 @@ impl PodGroups {
         before != said
     }
 
-    fn said(&self, group: &Group) -> Option<&Said> {
+    fn said(&self, group: &Group) -> Option<&PodGroupFields> {
         self.0.get(&*group.namespace)?.get(&*group.name)
     }
 
