@@ -73,10 +73,12 @@ impl ControllerLoop {
             .map_or(&*refusal.message, |(_, why)| why);
         self.events
             .warning(&key, "FailedCreate", &format!("Error creating: {why}"));
-        // The key is tried again in any case.
-        let _ = self
-            .replica
-            .commit_blocking_in(term, vec![Plan { writes: plan.writes }]);
+        if !plan.writes.is_empty() {
+            // The key is tried again in any case.
+            let _ = self
+                .replica
+                .commit_blocking_in(term, vec![Plan { writes: plan.writes }]);
+        }
         let now = Instant::now();
         for (key, after) in plan.wake_ups.into_iter().filter(|(_, after)| !after.is_zero()) {
             self.queue.add(key, now + after);
