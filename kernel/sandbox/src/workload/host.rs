@@ -60,7 +60,7 @@ impl WasiHttpView for Host {
     }
 }
 
-/// Gives an instance the directory of a mount. A part of a volume is opened without following links.
+/// Gives an instance the directory of a mount. A part of a volume is resolved within the volume.
 fn preopen(wasi: &mut WasiCtxBuilder, mount: &Mount) -> wasmtime::Result<()> {
     let permissions = if mount.readonly {
         FsPerms::ReadOnly
@@ -80,7 +80,7 @@ fn preopen(wasi: &mut WasiCtxBuilder, mount: &Mount) -> wasmtime::Result<()> {
         part,
         flags,
         Mode::empty(),
-        ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
+        ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
     )?;
     // Wasmtime takes only paths.
     let path = format!("/proc/self/fd/{}", dir.as_raw_fd());
