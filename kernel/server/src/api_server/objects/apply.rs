@@ -65,6 +65,7 @@ impl ApiServer {
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let wanted = without_server_fields(&manifest.object).to_value();
+        authorization::check(who, Verb::Patch, &manifest.key, &self.replica.snapshot())?;
         check_uid(&manifest.key, &manifest.object, stored)?;
         if !stored.metadata.annotations.contains_key(LAST_APPLIED) {
             let message = format!(

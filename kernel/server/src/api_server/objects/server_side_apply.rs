@@ -30,6 +30,7 @@ impl ApiServer {
         for _ in 0..ATTEMPTS {
             let stored = self.replica.snapshot().get(&key);
             let result = if let Some(stored) = &stored {
+                authorization::check(who, Verb::Patch, &key, &self.replica.snapshot())?;
                 apply::check_uid(&key, &object, stored)?;
                 let change = Change {
                     key: key.clone(),
