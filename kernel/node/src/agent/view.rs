@@ -1,5 +1,5 @@
 //! View of the node's pods for requests to the agent: their containers, and the latest run of each.
-use crate::reconcile::{Actual, Desired, State};
+use crate::reconcile::{Actual, Desired, Role, State};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 
@@ -13,6 +13,7 @@ pub struct PodView {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerView {
     pub name: String,
+    pub ephemeral: bool,
     pub attempt: u32,
     /// Whether this run has started. If not, the previous run is the latest with a log.
     pub ran: bool,
@@ -26,6 +27,7 @@ impl PodView {
         let containers = desired.containers.iter().zip(&actual.containers);
         let containers = containers.map(|(spec, container)| ContainerView {
             name: spec.name.clone(),
+            ephemeral: spec.role == Role::Ephemeral,
             attempt: container.attempt,
             ran: container.ran,
             alive: container.state.is_alive(),

@@ -59,10 +59,10 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
     Ok(Box::pin(ReceiverStream::new(chunks).map(answer)))
 }
 
-/// Returns the container with a name, or the only one if the name is empty.
+/// Returns the container with a name, or, if the name is empty, the only one that is not ephemeral.
 pub(super) fn container<'a>(view: &'a PodView, pod: &str, name: &str) -> Result<&'a ContainerView, ApiError> {
     let found = match view.containers.as_slice() {
-        [only] if name.is_empty() => Some(only),
+        [only, rest @ ..] if name.is_empty() && rest.iter().all(|container| container.ephemeral) => Some(only),
         all => all.iter().find(|container| container.name == name),
     };
     found.ok_or_else(|| {
@@ -112,6 +112,7 @@ mod tests {
         let of = |attempt, ran, previous| {
             let container = ContainerView {
                 name: "web".into(),
+                ephemeral: false,
                 attempt,
                 ran,
                 alive: ran,
@@ -141,6 +142,7 @@ mod tests {
     fn the_container_that_is_meant() {
         let one = |name: &str| ContainerView {
             name: name.into(),
+            ephemeral: name == "debugger",
             ..ContainerView::default()
         };
         let of = |names: &[&str], wanted: &str| {
@@ -153,6 +155,7 @@ mod tests {
                 .map_err(|error| error.message)
         };
         assert_eq!(of(&["a"], "").unwrap(), "a");
+        assert_eq!(of(&["a", "debugger"], "").unwrap(), "a");
         assert_eq!(of(&["a", "b"], "b").unwrap(), "b");
         assert!(of(&["a", "b"], "").unwrap_err().contains("a, b"));
         assert!(of(&["a"], "x").unwrap_err().contains("no container x"));
