@@ -3,12 +3,14 @@ mod unpack;
 
 use crate::{
     doc::{Doc, text},
+    failure,
     remote::{self, End, Streams, pods},
     session::Session,
     targets,
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use sampan_api::Reason;
 use std::{
     io::{self, BufWriter, Write},
     os::unix::net::UnixStream,
@@ -117,14 +119,16 @@ impl Container<'_> {
         let source = from.canonicalize().context(unreadable.clone())?;
         let target = to.display().to_string();
         let is_directory = (target.ends_with('/') && !source.is_dir()) || {
-            // Without the program `test`, the destination is taken as the new name.
             let tested = self
                 .exec(&["test", "-d", &target], Streams::new(None, io::sink()))
                 .await;
-            if let Ok(end @ (End::Interrupted(_) | End::Exited(129..))) = tested {
-                return Ok(end);
+            match tested {
+                Ok(end @ (End::Interrupted(_) | End::Exited(129..))) => return Ok(end),
+                Ok(end) => end == End::Exited(0),
+                // Without the program `test`, the destination is taken as the new name.
+                Err(error) if failure::reason(&error) == Some(Reason::BadRequest) => false,
+                Err(error) => return Err(error),
             }
-            matches!(tested, Ok(End::Exited(0)))
         };
         let (directory, name) = if is_directory {
             (target, split(&from).1)
