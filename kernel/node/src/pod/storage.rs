@@ -53,7 +53,13 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
             .into_iter()
             .sum::<u64>()
     };
-    let all = spec.init_containers.iter().flatten().chain(&spec.containers);
+    let ephemeral = super::ephemeral::containers(spec);
+    let all = spec
+        .init_containers
+        .iter()
+        .flatten()
+        .chain(&spec.containers)
+        .chain(&ephemeral);
     let used: Vec<_> = all.map(|container| (container, of_container(container))).collect();
     total += used.iter().map(|(_, used)| used).sum::<u64>();
     total += dirs.files.iter().map(|dir| usage(dir)).sum::<u64>();
@@ -210,6 +216,15 @@ mod tests {
         assert_eq!(of("1Mi"), None);
         let message = "Pod ephemeral local storage usage exceeds the total limit of containers 160Ki.";
         assert_eq!(of("160Ki").as_deref(), Some(message));
+    }
+
+    #[test]
+    fn ephemeral_containers_count_for_the_pods_limit() {
+        let app = json!({"name": "app", "resources": {"limits": {"ephemeral-storage": "100Ki"}}});
+        let spec = json!({"containers": [app], "ephemeralContainers": [{"name": "main"}]});
+        let pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        let message = "Pod ephemeral local storage usage exceeds the total limit of containers 100Ki.";
+        assert_eq!(excess(&pod, &bench().dirs).as_deref(), Some(message));
     }
 
     #[test]
