@@ -23,6 +23,9 @@ const EXAMPLES: &str = "Examples:
   sampan debug web-0 --copy-to=web-debug --set-image='*=web:debug'
   sampan debug -it node/n1 --image=busybox:1.37                  # the node's files are in /host";
 
+/// Time after which `debug` says that the new container has no status yet.
+const HINT_DELAY: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DebugArgs {
@@ -69,6 +72,17 @@ pub async fn run(args: DebugArgs, session: &Session) -> Result<ExitCode> {
     if !args.new.attaches() {
         return Ok(ExitCode::SUCCESS);
     }
+    let reported = pods::wait(&pod, Duration::MAX, session, |pod| {
+        pods::status(pod, &container).is_object()
+    });
+    let reported = tokio::time::timeout(HINT_DELAY, reported).await.ok().transpose()?;
+    if reported.is_none() {
+        args.note(&format!(
+            "Waiting for a node to report container {container}. The pod may have no node, or its agent may be down \
+             or too old for ephemeral containers: see `sampan get nodes`."
+        ));
+    }
+    let pod = reported.unwrap_or(pod);
     Ok(args.new.attach(&pod, &container, Duration::MAX, session).await?.into())
 }
 
