@@ -1,5 +1,5 @@
 //! Terminal output: colours, warnings, errors, and closed pipes.
-#![allow(unsafe_code)] // signal(2) has no safe wrapper; it is called once, before any thread is started.
+#![allow(unsafe_code)] // signal(2) and sigaction(2) have no safe wrappers.
 use anyhow::{Context, Result};
 use sampan_api::rpc::NodeProblem;
 use std::io::{IsTerminal, Write};
@@ -92,6 +92,21 @@ pub fn complain(text: &str) {
 pub fn end_with_the_reader() {
     // SAFETY: called from `main` while the process has one thread; SIG_DFL is a valid disposition.
     unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+}
+
+/// Ignores SIGPIPE again, for a command that must clean up. A write to a closed pipe then returns an error.
+pub fn ignore_sigpipe() {
+    // SAFETY: SIG_IGN is a valid disposition, and runs no code.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
+}
+
+/// Returns whether SIGHUP is ignored, as under `nohup`.
+pub fn is_sighup_ignored() -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the current one there.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 /// Ends the process with this code if stdout cannot be written, as on a full disk: `print!` panics then.

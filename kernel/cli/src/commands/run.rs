@@ -18,7 +18,8 @@ use clap::Args;
 use sampan_api::rpc::{self, PatchType};
 use sampan_server::api_server::merge::Patch;
 use serde_json::{Value, json};
-use std::{process::ExitCode, time::Duration};
+use std::{io, process::ExitCode, time::Duration};
+use tokio::signal::unix::{self, SignalKind};
 
 const EXAMPLES: &str = "Examples:
   sampan run web --image=nginx:1.28 --port=80 --expose
@@ -107,13 +108,20 @@ pub async fn run(args: RunArgs, global: &Global) -> Result<ExitCode> {
 
 async fn run_attached(args: &RunArgs, manifests: &[Value], session: &Session) -> Result<ExitCode> {
     let mut interrupts = Interrupts::catch()?;
+    // A closed pipe or terminal must not end this process before it has deleted the pod.
+    if args.rm {
+        terminal::ignore_sigpipe();
+    }
+    let catches_hangup = args.rm && !terminal::is_sighup_ignored();
+    let mut hangup = catches_hangup.then(|| unix::signal(SignalKind::hangup())).transpose()?;
     let mut created = Vec::new();
     let attached = async {
         for manifest in manifests {
             created.push(create_one(manifest, false, session).await?);
         }
         tokio::select! {
-            end = attach(args, &created[0], session) => end,
+            end = attach(args, &created[0], session) => end.or_else(closed_pipe_as_signal),
+            Some(()) = async { hangup.as_mut()?.recv().await } => Ok(End::Interrupted(libc::SIGHUP)),
             signal = interrupts.next() => Ok(End::Interrupted(signal)),
         }
     };
@@ -126,6 +134,14 @@ async fn run_attached(args: &RunArgs, manifests: &[Value], session: &Session) ->
     }
     errors.finish()?;
     Ok(end.map_or(ExitCode::FAILURE, ExitCode::from))
+}
+
+/// Ends quietly if the reader of the output is gone, with the exit code of SIGPIPE.
+fn closed_pipe_as_signal(error: anyhow::Error) -> Result<End> {
+    match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+        Some(io::ErrorKind::BrokenPipe) => Ok(End::Interrupted(libc::SIGPIPE)),
+        _ => Err(error),
+    }
 }
 
 /// Attaches to the pod, and says why its container has failed, if it has.
