@@ -76,6 +76,7 @@ pub(crate) struct Credentials {
     pub(crate) secret: Option<Secret>,
     /// Source of the credentials, for error messages.
     pub(crate) origin: String,
+    helper_failure: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -106,15 +107,18 @@ struct Entry {
 
 impl Auth {
     /// Returns the credentials for an image's registry as the text of [`Auth::Entry`], for a pull on another machine.
+    /// The second value says why the credential helper failed, if it did.
     ///
     /// # Errors
     /// If the config file cannot be read or is invalid.
-    pub async fn entry(&self, image: &Reference) -> Result<Option<String>> {
-        Ok(match self.find(image).await?.secret {
+    pub async fn entry(&self, image: &Reference) -> Result<(Option<String>, Option<String>)> {
+        let found = self.find(image).await?;
+        let entry = match found.secret {
             Some(Secret::Basic { user, password }) => Some(STANDARD.encode(format!("{user}:{password}"))),
             Some(Secret::Identity(token)) => Some(STANDARD.encode(format!("{TOKEN_USER}:{token}"))),
             Some(Secret::Bearer(_)) | None => None,
-        })
+        };
+        Ok((entry, found.helper_failure))
     }
 
     /// Returns the credentials for an image's registry.
@@ -123,12 +127,14 @@ impl Auth {
             Self::Anonymous => Ok(Credentials {
                 secret: None,
                 origin: "no credentials were given".to_owned(),
+                helper_failure: None,
             }),
             Self::Entry(auth) => {
                 let secret = decode(auth).map_err(|reason| ImageError::malformed("credentials of the pull", reason))?;
                 Ok(Credentials {
                     secret: Some(secret),
                     origin: "with the credentials of the pull".to_owned(),
+                    helper_failure: None,
                 })
             }
             Self::Config(bytes) => find_in_secret(bytes, image),
@@ -152,7 +158,11 @@ async fn find_in_file(path: PathBuf, image: &Reference) -> Result<Credentials> {
     let what = path.display().to_string();
     let Some(bytes) = blocking(move || read(&path)).await? else {
         let origin = format!("no credentials were found: {what} does not exist");
-        return Ok(Credentials { secret: None, origin });
+        return Ok(Credentials {
+            secret: None,
+            origin,
+            helper_failure: None,
+        });
     };
     let config = ConfigFile::parse(&bytes, &what)?;
     let Some(name) = config.program(image) else {
@@ -162,10 +172,13 @@ async fn find_in_file(path: PathBuf, image: &Reference) -> Result<Credentials> {
         Ok(secret) => Ok(Credentials {
             secret: Some(secret),
             origin: format!("with the answer of the credential helper {name:?}"),
+            helper_failure: None,
         }),
         Err(error) => {
             let mut found = config.stored(&what, image)?;
-            found.origin += &format!("; the credential helper {name:?} failed: {error}");
+            let failure = format!("the credential helper {name:?} failed: {error}");
+            found.origin += &format!("; {failure}");
+            found.helper_failure = Some(failure);
             Ok(found)
         }
     }
@@ -216,11 +229,16 @@ impl ConfigFile {
                 return Ok(Credentials {
                     secret: Some(secret),
                     origin: format!("with the credentials of {place}"),
+                    helper_failure: None,
                 });
             }
         }
         let origin = format!("{what} has no entry for {}", image.registry());
-        Ok(Credentials { secret: None, origin })
+        Ok(Credentials {
+            secret: None,
+            origin,
+            helper_failure: None,
+        })
     }
 }
 

@@ -73,6 +73,11 @@ fn a_credential_helper_logs_in(cluster: &Cluster, host: &str) {
         let pull = ["image", "pull", "--always", &format!("{host}/busybox:1")];
         let pulled = cluster.run_with(&pull, "", &[("PATH", dir), ("DOCKER_CONFIG", dir)]);
         assert_eq!(pulled.code, code, "{config}: {pulled:?}");
+        assert_eq!(
+            pulled.err.contains("docker-credential-missing"),
+            code == 1,
+            "{pulled:?}"
+        );
     }
 }
 

@@ -63,7 +63,7 @@ async fn an_identity_token_is_exchanged() {
         let config = serde_json::json!({"auths": {image.registry(): {"auth": "YTo=", "identitytoken": token}}});
         Auth::Config(config.to_string().into_bytes())
     };
-    let forwarded = Auth::Entry(config("a+b").entry(&image).await.unwrap().unwrap());
+    let forwarded = Auth::Entry(config("a+b").entry(&image).await.unwrap().0.unwrap());
     for auth in [config("a+b"), forwarded] {
         scratch.store.pull(&image, &options(auth), quiet).await.unwrap();
     }

@@ -108,7 +108,18 @@ pub async fn run(args: ImageArgs, global: &Global) -> Result<()> {
 
 async fn pull(args: PullArgs, session: &Session) -> Result<()> {
     let reference: sampan_container::Reference = args.image.parse().context("invalid image name")?;
-    let auth = credentials::of_user().entry(&reference).await?.unwrap_or_default();
+    let (auth, helper_failure) = credentials::of_user().entry(&reference).await?;
+    let pulled = pull_with(args, auth.unwrap_or_default(), session).await;
+    // A credential helper also fails for a public registry, for which it has no entry.
+    if pulled.is_err()
+        && let Some(failure) = helper_failure
+    {
+        warn(&failure);
+    }
+    pulled
+}
+
+async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()> {
     let request = rpc::PullImageRequest {
         image: args.image.clone(),
         node: args.node,
