@@ -13,6 +13,9 @@ use tokio::{
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// Annotation of the volumes that were requested for a claim.
+const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+
 /// An object's generation, and whether its data is to be deleted. Other changes need no work.
 type Request = (i64, bool);
 
@@ -138,6 +141,8 @@ impl Storage {
                 let driver = self.drivers.of(&volume.ok_or(StorageError::Missing(source))?).await?;
                 self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
             }
+            // A volume that a user wrote names existing data, and the name may be mistyped.
+            None if !meta.annotations.contains_key(PROVISIONED_BY) => return Err(StorageError::Missing(name)),
             _ => {
                 let driver = self.drivers.of(object).await?;
                 self.blocking(move |storage| storage.provision(&driver, source.as_deref()))
