@@ -32,11 +32,15 @@ pub fn expand(claim: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
     }
 }
 
-/// Returns the size of a template if it exceeds that of a bound claim. Other claims cannot be changed.
+/// Returns the size of a template if it exceeds the request and the capacity of a bound claim. Other claims cannot be changed.
 fn larger_size<'a>(claim: &Object, template: &'a Value) -> Option<&'a str> {
     const SIZE: &str = "/spec/resources/requests/storage";
     let (has, wanted) = (claim.json.pointer(SIZE)?.as_str()?, template.pointer(SIZE)?.as_str()?);
-    (claim.phase() == "Bound" && bytes(wanted)? > bytes(has)?).then_some(wanted)
+    let capacity = claim.status()["capacity"]["storage"]
+        .as_str()
+        .and_then(bytes)
+        .unwrap_or(0.0);
+    (claim.phase() == "Bound" && bytes(wanted)? > bytes(has)?.max(capacity)).then_some(wanted)
 }
 
 /// Parses a quantity, exactly enough to compare sizes.
