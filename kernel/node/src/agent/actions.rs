@@ -13,7 +13,10 @@ use crate::{
 };
 use sampan_container::{Auth, Prepared};
 use sampan_shim::{Event, Phase, Reason, Request};
-use std::sync::Arc;
+use std::{fs, io, path::Path, sync::Arc};
+
+/// Number of further attempts to remove a pod's directory that gains files meanwhile.
+const REMOVE_RETRIES: usize = 10;
 
 /// Starts an action.
 pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
@@ -278,19 +281,34 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
     }
     let work = {
         let dir = dir.clone();
-        move || crate::pod::volumes::remove(&volumes).and_then(|()| std::fs::remove_dir_all(dir))
+        move || remove_pod_dir(&dir, &volumes)
     };
     let (records, storage, pod) = (node.records.clone(), node.storage.clone(), desired.pod.clone());
     tokio::spawn(async move {
         // Otherwise a late record could be written into a directory that is being removed.
         records.barrier().await;
         if let Ok(Err(error)) = tokio::task::spawn_blocking(work).await
-            && error.kind() != std::io::ErrorKind::NotFound
+            && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(dir = %dir.display(), %error, "cannot remove a pod's directory");
         }
         storage.unpublish(&pod).await;
     });
+}
+
+/// Removes a pod's directory with its volumes. Blocks.
+///
+/// Files can appear meanwhile: a late watch event of the pod writes its record again, and the start of a container may
+/// still be under way.
+fn remove_pod_dir(dir: &Path, volumes: &Path) -> io::Result<()> {
+    let remove = || crate::pod::volumes::remove(volumes).and_then(|()| fs::remove_dir_all(dir));
+    for _ in 0..REMOVE_RETRIES {
+        match remove() {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+            result => return result,
+        }
+    }
+    remove()
 }
 
 #[cfg(test)]
