@@ -15,7 +15,7 @@ use crate::{contexts::Access, doc::Doc, failure};
 use anyhow::Result;
 use parking_lot::Mutex;
 use sampan_api::{
-    Key, Reason,
+    Key, Reason, kinds,
     rpc::{
         self, WriteResponse, certificates_client::CertificatesClient, cluster_client::ClusterClient,
         membership_client::MembershipClient, objects_client::ObjectsClient, plugins_client::PluginsClient,
@@ -177,6 +177,10 @@ impl Session {
             // The revision of the pages has been compacted meanwhile. This cannot happen to a single page with all
             // objects.
             Err(error) if failure::reason(&error) == Some(Reason::Expired) => self.pages(selection, 0).await,
+            // An older server lacks the kind, so it has no such objects. `get all` and `--prune` list it anyway.
+            Err(error) if failure::is_not_found(&error) && kinds::of_resource(&selection.resource).is_some() => {
+                Ok(Listing::default())
+            }
             other => other,
         }
     }
