@@ -107,7 +107,9 @@ impl VethPair {
         rustix::thread::move_into_link_name_space(namespace.as_fd(), Some(rustix::thread::LinkNameSpaceType::Network))
             .map_err(io::Error::from)
             .context("enter its namespace")?;
-        self.pod_end()
+        self.pod_end()?;
+        // The node's end drops packets until a worker of Linux has noticed its carrier. A request for the link does that now.
+        node.index_of(&name).map(drop).context("find its interface")
     }
 
     fn node_end(&self, node: &mut Netlink, name: &str) -> Result<(), InterfaceError> {
@@ -306,12 +308,13 @@ mod tests {
     }
 
     fn links() -> String {
-        fs::read_to_string("/proc/net/dev").unwrap()
+        fs::read_to_string("/proc/thread-self/net/dev").unwrap()
     }
 
     #[tokio::test]
     async fn pods_reach_each_other_and_the_node() {
         let Some(a) = Namespace::new() else { return };
+        crate::interfaces::enter_new_namespace().unwrap();
         let b = Namespace::new().unwrap();
         let (wire_a, wire_b) = (veth("a", 2), veth("b", 3));
         let begun = Instant::now();
