@@ -133,6 +133,11 @@ fn a_node_that_starts_while_all_servers_are_down_reaches_its_peers() {
         let names = lookups(dns_of(group, host), "web.default.svc.cluster.local");
         // By then the agent has saved the desired state to disk.
         tokio::time::sleep(Duration::from_secs(12)).await;
+        until(group, "the agent has saved the Service's name", || {
+            let names = std::fs::read_to_string(group.data(host).join("node/dns.json"));
+            names.is_ok_and(|names| names.contains(&service.ip().to_string()))
+        })
+        .await;
         (0..SERVERS).for_each(|server| group.kill(server));
         group.kill(host);
         tokio::time::sleep(Duration::from_secs(1)).await;
