@@ -17,9 +17,13 @@ pub struct CompileArgs {
 /// Returns a compiler that runs child processes of this executable, even if the file has been replaced on disk. The
 /// built-in plugins are precompiled.
 pub fn apart() -> Compiler {
+    Compiler::in_child_process("/proc/self/exe", [NAME]).with_precompiled(precompiled())
+}
+
+/// Returns the machine code of the built-in plugins.
+pub fn precompiled() -> Precompiled {
     // SAFETY: the build script of `builtin` compiled the code with Wasmtime from these components, and it is constant.
-    let precompiled = unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) };
-    Compiler::in_child_process("/proc/self/exe", [NAME]).with_precompiled(precompiled)
+    unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) }
 }
 
 pub fn run(args: &CompileArgs) -> ExitCode {

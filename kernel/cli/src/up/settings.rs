@@ -1,5 +1,6 @@
 //! Settings of this machine's server and node, and the configurations made from them.
 use super::{data_dir, saved_flags::SavedFlags};
+use crate::commands::compile;
 use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result};
 use sampan_api::dual_stack::ClusterRanges;
@@ -92,7 +93,7 @@ impl Settings {
             snapshots: None,
             force_new_cluster: false,
             lifetimes: Lifetimes::default(),
-            compiler: Compiler::default(),
+            compiler: Compiler::Here(compile::precompiled()),
         }
     }
 
