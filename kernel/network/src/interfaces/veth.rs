@@ -389,7 +389,9 @@ mod tests {
                 let listener = b.inside(move || TcpListener::bind((address(3), 7000)).unwrap());
                 a.inside(move || {
                     let to = (address(3), 7000).into();
-                    TcpStream::connect_timeout(&to, Duration::from_millis(500)).unwrap()
+                    // A worker of Linux adds the address's local route, so a packet in the first moment can be lost.
+                    let connect = |_| TcpStream::connect_timeout(&to, Duration::from_millis(100)).ok();
+                    (0..5).find_map(connect).unwrap()
                 });
                 assert_eq!(listener.accept().unwrap().1.ip(), address(2));
                 TcpStream::connect_timeout(&(address(3), 7000).into(), Duration::from_millis(500)).unwrap();
