@@ -13,7 +13,6 @@ pub mod doc;
 pub mod doctor;
 pub mod failure;
 pub mod harness;
-pub mod jsonpath;
 pub mod kustomize;
 pub mod manifest;
 pub mod owner_pods;
@@ -26,3 +25,4 @@ pub mod terminal;
 pub mod up;
 
 pub use cli::main;
+pub use sampan_printers::jsonpath;

@@ -3,6 +3,8 @@ use crate::terminal;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
 
+pub use sampan_printers::size;
+
 /// Returns a progress bar of bytes. `total` is 0 if it is not known yet.
 pub fn bytes(what: &str, total: u64) -> ProgressBar {
     if !terminal::draws_progress() {
@@ -46,37 +48,5 @@ pub fn spinner(what: &str) -> ProgressBar {
 fn style(bar: &ProgressBar, template: &str) {
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
-    }
-}
-
-/// Formats a size: `512B`, `1.5KiB`, `23.4MiB`.
-pub fn size(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 {
-        format!("{bytes}B")
-    } else {
-        format!("{value:.1}{}", UNITS[unit])
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn sizes() {
-        for (bytes, text) in [
-            (0, "0B"),
-            (1023, "1023B"),
-            (1536, "1.5KiB"),
-            (5 << 20, "5.0MiB"),
-            (3 << 30, "3.0GiB"),
-        ] {
-            assert_eq!(super::size(bytes), text);
-        }
     }
 }

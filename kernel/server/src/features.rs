@@ -29,7 +29,7 @@ const NAME: &str = sampan_state::claims::CLUSTER.1;
 const DEFAULTS: &str = "defaults";
 
 /// The level of this build.
-pub const LEVEL: u32 = 8;
+pub const LEVEL: u32 = 9;
 
 /// The level of builds without feature levels, and of a state that records none.
 const FIRST: u32 = 1;

@@ -1,6 +1,6 @@
 //! Columns of HorizontalPodAutoscalers.
 use super::{AGE, Column, NAME, or_none, plainly};
-use crate::doc::{at, list, number, plain, text};
+use crate::json::{at, list, number, plain, text};
 use sampan_api::validate::autoscaling::metric_source;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! Columns and cells of workloads.
 use super::{AGE, Column, Moment, NAME, joined, lasting, or_none, plainly, selector, wide};
-use crate::doc::{at, is_true, list, number, text};
+use crate::json::{at, is_true, list, number, text};
 use serde_json::Value;
 
 const CONTAINERS: Column = wide("CONTAINERS", |o, _| containers(o));
@@ -79,7 +79,7 @@ fn controller(object: &Value) -> Option<String> {
         .iter()
         .find(|owner| owner["controller"] == true)?;
     let kind = sampan_api::kinds::of_name(text(owner, "/kind")).ok()?;
-    Some(format!("{}/{}", crate::doc::typed(kind), text(owner, "/name")))
+    Some(format!("{}/{}", crate::json::typed(kind), text(owner, "/name")))
 }
 
 /// Returns the desired replicas, by default 1.
@@ -130,7 +130,7 @@ pub fn completions(job: &Value) -> String {
 /// Returns the duration of a job until its end, or until now.
 pub fn duration(job: &Value, now: Moment) -> String {
     let end = match text(job, "/status/completionTime") {
-        "" if is_true(job, "Failed") => text(crate::doc::condition(job, "Failed"), "/lastTransitionTime"),
+        "" if is_true(job, "Failed") => text(crate::json::condition(job, "Failed"), "/lastTransitionTime"),
         end => end,
     };
     lasting(text(job, "/status/startTime"), end, now)

@@ -1,6 +1,6 @@
 //! Columns of PriorityClasses, PodDisruptionBudgets and PodGroups.
 use super::{AGE, Column, NAME, or_else, plainly};
-use crate::doc::{at, number, plain, text};
+use crate::json::{at, number, plain, text};
 use serde_json::Value;
 
 pub static PRIORITY_CLASSES: &[Column] = &[

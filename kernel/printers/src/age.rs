@@ -1,5 +1,5 @@
 //! Durations and times in kubectl's format: `5s`, `2m3s`, `3d4h`.
-use crate::doc::text;
+use crate::json::text;
 use serde_json::Value;
 
 /// The current time for ages in the output. Tests can set it.

@@ -11,7 +11,7 @@ pub use network::first;
 pub use pod::status as pod_status;
 
 use super::{Moment, age};
-use crate::doc::{at, condition, entries, is_true, list, number, plain, text};
+use crate::json::{at, condition, entries, is_true, list, number, plain, text};
 use sampan_api::KindInfo;
 use serde_json::Value;
 
@@ -153,9 +153,7 @@ static PLUGINS: &[Column] = &[
     plainly("DIGEST", |o, _| short_digest(text(o, "/spec/digest"))),
     AGE,
     wide("VERSION", |o, _| or_none(text(o, "/status/version"))),
-    wide("SIZE", |o, _| {
-        crate::progress::size(at(o, "/status/size").as_u64().unwrap_or(0))
-    }),
+    wide("SIZE", |o, _| crate::size(at(o, "/status/size").as_u64().unwrap_or(0))),
     wide("SUMMARY", |o, _| or_none(text(o, "/status/summary"))),
 ];
 
@@ -205,7 +203,8 @@ pub fn shown(kind: &KindInfo, wide: bool) -> impl Iterator<Item = &'static Colum
     of(kind).iter().filter(move |column| wide || !column.wide)
 }
 
-pub(crate) fn or_else(text: &str, other: &str) -> String {
+/// Returns the text, or `other` if it is empty.
+pub fn or_else(text: &str, other: &str) -> String {
     if text.is_empty() {
         other.to_owned()
     } else {
@@ -213,7 +212,8 @@ pub(crate) fn or_else(text: &str, other: &str) -> String {
     }
 }
 
-pub(crate) fn or_none(text: &str) -> String {
+/// Returns the text, or `<none>` if it is empty.
+pub fn or_none(text: &str) -> String {
     or_else(text, "<none>")
 }
 
@@ -364,7 +364,3 @@ fn lasting(start: &str, end: &str, now: Moment) -> String {
         None => now.since(start),
     }
 }
-
-#[cfg(test)]
-#[path = "tests.rs"]
-mod tests;

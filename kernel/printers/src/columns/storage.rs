@@ -1,6 +1,6 @@
 //! Columns of PersistentVolumes, claims, StorageClasses and snapshots.
 use super::{AGE, Column, NAME, or_none, plainly, wide};
-use crate::doc::{at, plain, text};
+use crate::json::{at, plain, text};
 use sampan_api::storage;
 use serde_json::Value;
 

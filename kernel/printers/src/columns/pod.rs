@@ -1,6 +1,6 @@
 //! Cells of pods. STATUS follows kubectl's rules.
 use super::Moment;
-use crate::doc::{at, is_true, list, number, text};
+use crate::json::{at, is_true, list, number, text};
 use serde_json::Value;
 
 /// Summary of the states of all containers.
@@ -74,7 +74,7 @@ fn summary(pod: &Value) -> Summary {
         restarts: 0,
         last_restart: String::new(),
     };
-    let scheduled = crate::doc::condition(pod, "PodScheduled");
+    let scheduled = crate::json::condition(pod, "PodScheduled");
     if scheduled["reason"] == "SchedulingGated" {
         "SchedulingGated".clone_into(&mut summary.reason);
     }

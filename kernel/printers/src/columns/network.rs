@@ -1,6 +1,6 @@
 //! Columns of Services, Endpoints, EndpointSlices, NetworkPolicies, Ingresses and IngressClasses.
 use super::{AGE, Column, NAME, joined, or_else, or_none, plainly, selector, wide};
-use crate::doc::{at, list, number, plain, text};
+use crate::json::{at, list, number, plain, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

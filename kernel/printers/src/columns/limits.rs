@@ -1,6 +1,6 @@
 //! Columns of ResourceQuotas.
 use super::{AGE, Column, NAME, plainly};
-use crate::doc::{entries, plain};
+use crate::json::{entries, plain};
 use serde_json::Value;
 
 pub static QUOTAS: &[Column] = &[

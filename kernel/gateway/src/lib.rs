@@ -1,0 +1,1 @@
+//! Kubernetes' REST API, as a translation to the gRPC calls of the API server.

@@ -1,0 +1,69 @@
+//! Reads fields of objects in JSON by pointer. A missing field reads as empty.
+use sampan_api::KindInfo;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// `deployment.apps`: the singular with its group.
+pub fn typed(kind: &KindInfo) -> String {
+    let group = kind.resource.strip_prefix(kind.plural).unwrap_or_default();
+    format!("{}{group}", kind.singular)
+}
+
+static NULL: Value = Value::Null;
+
+/// Returns the value at a JSON pointer, or null.
+pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
+    value.pointer(pointer).unwrap_or(&NULL)
+}
+
+/// Returns the string at a JSON pointer, or an empty one.
+pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    at(value, pointer).as_str().unwrap_or_default()
+}
+
+/// Returns the list at a JSON pointer, or an empty one.
+pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
+    at(value, pointer).as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+/// Joins the strings of the list at a JSON pointer with commas.
+pub fn texts(value: &Value, pointer: &str) -> String {
+    let all: Vec<&str> = list(value, pointer).iter().filter_map(Value::as_str).collect();
+    all.join(",")
+}
+
+/// Returns the entries of the map at a JSON pointer, sorted by key.
+pub fn entries<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = (&'a String, &'a Value)> {
+    at(value, pointer).as_object().into_iter().flatten()
+}
+
+/// Returns the map at a JSON pointer with its values as texts: labels or annotations, as selectors take them.
+pub fn text_map(value: &Value, pointer: &str) -> BTreeMap<String, String> {
+    let texts = entries(value, pointer).map(|(key, value)| (key.clone(), plain(value)));
+    texts.collect()
+}
+
+/// Returns the number at a JSON pointer, or 0.
+pub fn number(value: &Value, pointer: &str) -> i64 {
+    at(value, pointer).as_i64().unwrap_or_default()
+}
+
+/// Formats a scalar: strings without quotes, null as an empty string.
+pub fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Returns the condition of that type in `status.conditions`, or null.
+pub fn condition<'a>(value: &'a Value, name: &str) -> &'a Value {
+    let found = list(value, "/status/conditions").iter();
+    found.into_iter().find(|c| c["type"] == name).unwrap_or(&NULL)
+}
+
+/// Reports whether the condition of that type is `True`.
+pub fn is_true(value: &Value, name: &str) -> bool {
+    condition(value, name)["status"] == "True"
+}
