@@ -1,0 +1,166 @@
+//! The types of variables. A type says how JSON is read, as a duration or a double for example, and which fields exist.
+use serde_json::Value as Json;
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+
+/// Limit of a request's size in Kubernetes, which bounds lists without `maxItems`.
+const MAX_REQUEST_BYTES: u64 = 3 << 20;
+
+/// A type. Clones share their parts.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Type {
+    /// Any JSON, read by its own form.
+    #[default]
+    Dyn,
+    Bool,
+    Int,
+    Double,
+    String,
+    /// A string in base64.
+    Bytes,
+    /// A string such as `1h30m`.
+    Duration,
+    /// A string with a date, or a date and a time of RFC 3339.
+    Timestamp,
+    List(Arc<Collection>),
+    Map(Arc<Collection>),
+    Object(Arc<BTreeMap<String, Type>>),
+    Optional(Arc<Type>),
+}
+
+/// The items of a list, or the values of a map.
+#[derive(Debug, PartialEq)]
+pub struct Collection {
+    pub(crate) items: Type,
+    /// The largest number of items; 1 if nothing is known.
+    pub(crate) max: u64,
+    /// True for the list types `set` and `map`, which are equal in any order.
+    pub(crate) unordered: bool,
+}
+
+pub(crate) static DYN: Type = Type::Dyn;
+
+impl Type {
+    /// Returns the type of a structural OpenAPI schema. The caller bounds the schema's depth.
+    pub fn from_schema(schema: &Json) -> Type {
+        if schema["x-kubernetes-embedded-resource"] == true {
+            return Type::of_resource(schema);
+        }
+        let collection = |items: &Json, limit: &str, overhead: u64| {
+            let fitting = MAX_REQUEST_BYTES / (min_bytes(items) + overhead);
+            Arc::new(Collection {
+                items: Type::from_schema(items),
+                max: schema[limit].as_u64().unwrap_or(fitting),
+                unordered: matches!(schema["x-kubernetes-list-type"].as_str(), Some("set" | "map")),
+            })
+        };
+        match (schema["type"].as_str().unwrap_or_default(), schema["format"].as_str()) {
+            ("boolean", _) => Type::Bool,
+            ("integer", _) => Type::Int,
+            ("number", _) => Type::Double,
+            ("string", Some("byte")) => Type::Bytes,
+            ("string", Some("duration")) => Type::Duration,
+            ("string", Some("date" | "date-time")) => Type::Timestamp,
+            ("string", _) => Type::String,
+            ("array", _) => Type::List(collection(&schema["items"], "maxItems", 1)),
+            ("object", _) if schema["additionalProperties"].is_object() => {
+                Type::Map(collection(&schema["additionalProperties"], "maxProperties", 6))
+            }
+            ("object", _) if schema["properties"].is_object() => Type::Object(Arc::new(properties(schema))),
+            _ => Type::Dyn,
+        }
+    }
+
+    /// Returns the type of the schema of a whole object, which also has `apiVersion`, `kind` and the names in `metadata`.
+    pub fn of_resource(schema: &Json) -> Type {
+        let mut fields = properties(schema);
+        let mut metadata = properties(&schema["properties"]["metadata"]);
+        metadata.extend(["name", "generateName"].map(|name| (name.to_owned(), Type::String)));
+        fields.extend(["apiVersion", "kind"].map(|name| (name.to_owned(), Type::String)));
+        fields.insert("metadata".to_owned(), Type::Object(Arc::new(metadata)));
+        Type::Object(Arc::new(fields))
+    }
+
+    /// Returns the type of a property by its name in JSON, or of the values of a map.
+    pub fn property(&self, name: &str) -> &Type {
+        match self {
+            Type::Object(fields) => fields.get(name).unwrap_or(&DYN),
+            _ => self.items(),
+        }
+    }
+
+    /// Returns the type of the items of a list, or of the values of a map.
+    pub fn items(&self) -> &Type {
+        match self {
+            Type::List(collection) | Type::Map(collection) => &collection.items,
+            _ => &DYN,
+        }
+    }
+
+    /// Returns the type of a value that may be missing, as `oldSelf` is with `optionalOldSelf`.
+    pub fn optional(self) -> Type {
+        Type::Optional(Arc::new(self))
+    }
+
+    pub(crate) fn list_of(items: Type, max: u64) -> Type {
+        let unordered = false;
+        Type::List(Arc::new(Collection { items, max, unordered }))
+    }
+
+    pub(crate) fn max_items(&self) -> u64 {
+        match self {
+            Type::List(collection) | Type::Map(collection) => collection.max,
+            _ => 1,
+        }
+    }
+
+    pub(crate) fn is_unordered(&self) -> bool {
+        matches!(self, Type::List(list) if list.unordered)
+    }
+
+    /// Returns the name in JSON of a field in an expression, where `__dash__` stands for `-` and `__if__` for `if`.
+    pub(crate) fn unescaped<'a>(&self, field: &'a str) -> Cow<'a, str> {
+        if !matches!(self, Type::Object(_)) || !field.contains("__") {
+            return Cow::Borrowed(field);
+        }
+        let (mut name, mut rest) = (String::new(), field);
+        while let Some((before, after)) = rest.split_once("__")
+            && let Some((word, after)) = after.split_once("__")
+        {
+            name.push_str(before);
+            name.push_str(match word {
+                "underscores" => "__",
+                "dot" => ".",
+                "dash" => "-",
+                "slash" => "/",
+                keyword => keyword,
+            });
+            rest = after;
+        }
+        Cow::Owned(name + rest)
+    }
+}
+
+fn properties(schema: &Json) -> BTreeMap<String, Type> {
+    let properties = schema["properties"].as_object().into_iter().flatten();
+    properties
+        .map(|(name, schema)| (name.clone(), Type::from_schema(schema)))
+        .collect()
+}
+
+/// Returns the length of the shortest JSON that a schema allows.
+fn min_bytes(schema: &Json) -> u64 {
+    match (schema["type"].as_str().unwrap_or_default(), schema["format"].as_str()) {
+        ("boolean", _) => 4,
+        ("string", Some("date-time")) => 21,
+        ("string", Some("date")) => 12,
+        ("string", Some("duration")) => 3,
+        ("string" | "array", _) => 2,
+        ("object", _) => {
+            let required = schema["required"].as_array().into_iter().flatten();
+            let bytes = |name: &str| name.len() as u64 + 4 + min_bytes(&schema["properties"][name]);
+            let names: std::collections::BTreeSet<_> = required.filter_map(Json::as_str).collect();
+            2 + names.into_iter().map(bytes).sum::<u64>()
+        }
+        _ => 1,
+    }
+}
