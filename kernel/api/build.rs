@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "sampan/v1/objects.proto",
         "sampan/v1/cluster.proto",
         "sampan/v1/runtime.proto",
+        "sampan/v1/volumes.proto",
         "sampan/v1/peers.proto",
         "sampan/v1/certificates.proto",
     ];

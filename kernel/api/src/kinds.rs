@@ -68,6 +68,7 @@ static KINDS: &[KindInfo] = kinds! {
     "v1" "PersistentVolume" "persistentvolumes" "persistentvolumes" "persistentvolume" ["pv"] false;
     "v1" "PersistentVolumeClaim" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" ["pvc"] true;
     "storage.k8s.io/v1" "StorageClass" "storageclasses.storage.k8s.io" "storageclasses" "storageclass" ["sc"] false;
+    "storage.k8s.io/v1" "VolumeAttributesClass" "volumeattributesclasses.storage.k8s.io" "volumeattributesclasses" "volumeattributesclass" ["vac"] false;
     "snapshot.storage.k8s.io/v1" "VolumeSnapshot" "volumesnapshots.snapshot.storage.k8s.io" "volumesnapshots" "volumesnapshot" ["vs"] true;
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false;
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false;

@@ -6,6 +6,7 @@ use serde_json::Value;
 pub const VOLUMES: &str = "persistentvolumes";
 pub const CLAIMS: &str = "persistentvolumeclaims";
 pub const CLASSES: &str = "storageclasses.storage.k8s.io";
+pub const ATTRIBUTES_CLASSES: &str = "volumeattributesclasses.storage.k8s.io";
 pub const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
 
 /// Label of a driver's volume, and of a snapshot: the node that has the data.
@@ -16,6 +17,15 @@ pub const SOURCE: &str = "storage.sampan.dev/source";
 
 /// Annotation of a deleted volume or snapshot: its node is to delete the data.
 pub const DELETE_DATA: &str = "storage.sampan.dev/delete-data";
+
+/// Annotation of a volume: the node that its data is to move to. No pod starts with the volume meanwhile.
+pub const MOVE_TO: &str = "storage.sampan.dev/move-to";
+
+/// Annotation of a volume, and its finalizer: a node other than the volume's that may have a copy of the data.
+pub const SECOND_COPY: &str = "storage.sampan.dev/second-copy";
+
+/// The beginning of a volume's `status.message` while only pods keep it from moving.
+pub const MOVE_WAITS_FOR_PODS: &str = "the move waits until these pods have ended";
 
 /// Annotation of a claim: the node that its new volume is created on.
 pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
@@ -85,6 +95,19 @@ pub fn bytes(resources: &Value) -> Option<u64> {
         other => quantity::units(&other.to_string()),
     };
     u64::try_from(units.ok()?).ok()
+}
+
+/// Returns the node that a volume is moving to. Deleting the volume cancels its move.
+pub fn move_target(volume: &Object) -> Option<&str> {
+    let meta = &volume.metadata;
+    let (target, node) = (meta.annotations.get(MOVE_TO)?, meta.labels.get(NODE_LABEL)?);
+    (target != node && meta.deletion_timestamp.is_none()).then_some(target)
+}
+
+/// Returns whether a pod has a node and has not finished, and so may have its volumes mounted.
+pub fn holds_volumes(pod: &Value) -> bool {
+    pod["spec"]["nodeName"].as_str().is_some_and(|node| !node.is_empty())
+        && !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))
 }
 
 /// Returns the access modes in the spec of a claim or volume.

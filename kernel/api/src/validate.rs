@@ -181,6 +181,7 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "PersistentVolume" => storage::volume(object, spec, causes),
         "PersistentVolumeClaim" => storage::claim("spec", spec, causes),
         "StorageClass" => storage::class(value, causes),
+        "VolumeAttributesClass" => storage::attributes_class(value, causes),
         "VolumeSnapshot" => storage::snapshot(spec, causes),
         "HorizontalPodAutoscaler" => autoscaling::autoscaler(object, spec, causes),
         "PodGroup" => scheduling::pod_group(spec, causes),

@@ -145,6 +145,8 @@ pub enum Command {
     Certificate(commands::certificate::CertificateArgs),
     /// Manage the servers of the cluster: list, promote, remove, transfer leadership
     Member(commands::member::MemberArgs),
+    /// List volumes, read and write their files, and move them between nodes
+    Volume(commands::volume::VolumeArgs),
     /// Back up the cluster's state, inspect backups and restore them
     Snapshot(commands::snapshot::SnapshotArgs),
     /// Display the addresses of the control plane and of cluster services
@@ -282,6 +284,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Exec(args) => commands::exec::run(args, &global.session()?).await,
         Command::Attach(args) => commands::attach::run(args, &global.session()?).await,
         Command::Cp(args) => commands::cp::run(args, &global.session()?).await,
+        Command::Volume(args) => done(commands::volume::run(args, &global.session()?).await),
         Command::Run(args) => commands::run::run(args, global).await,
         Command::Debug(args) => commands::debug::run(args, &global.session()?).await,
         Command::Net(args) => done(commands::net::run(args, &global.session()?).await),

@@ -41,6 +41,8 @@ fn what_users_say_is_understood() {
         "sampan exec -it deploy/web -c main -- sh -c date",
         "sampan attach web-0 -it --detach-keys=ctrl-x,x",
         "sampan cp team/web-0:/etc/hosts hosts --no-preserve",
+        "sampan volume import data backup.tar --replace",
+        "sampan volume move data --to n2 --evict",
         "sampan run -it --rm shell --image=busybox:1 --restart=Never --env A=1 --command -- sh -l",
         "sampan debug web-0 --copy-to=copy --set-image=*=web:2 --share-processes=false --same-node",
         "sampan debug node/n1 -it --image=busybox:1 --profile=sysadmin --attach=false",

@@ -10,11 +10,12 @@ mod logs;
 mod peers;
 mod trace;
 mod usage;
+mod volumes;
 
 use crate::agent::{Node, StartError};
 use sampan_api::rpc::{
     self, node_plugins_server::NodePluginsServer, own_certificate_server::OwnCertificateServer,
-    runtime_server::RuntimeServer,
+    runtime_server::RuntimeServer, volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
 };
 use sampan_tls::{Clients, TlsIncoming};
 use std::{
@@ -91,6 +92,8 @@ fn on(node: Arc<Node>, listener: TcpListener) -> Result<ServeFuture, StartError>
             node: node.clone(),
         }))
         .add_service(NodePluginsServer::new(compare::NodePlugins { node: node.clone() }))
+        .add_service(VolumesServer::new(volumes::Service(node.storage.clone())))
+        .add_service(VolumeMovesServer::new(volumes::Service(node.storage.clone())))
         .add_service(RuntimeServer::new(Service { node }));
     Ok(Box::pin(async move {
         if let Err(error) = router.serve_with_incoming(incoming).await {

@@ -115,6 +115,12 @@ pub enum Feature {
     /// PersistentVolumes, claims, StorageClasses, VolumeSnapshots, and plugins of the world `storage`. A server of level 7
     /// refuses such objects when it applies them, and schedules pods without regard to their volumes.
     Storage,
+    /// VolumeAttributesClasses, and claims that name one. A server of level 8 refuses such classes when it applies them.
+    VolumeAttributes,
+    /// Moves of volumes between nodes. A server of level 8 schedules pods to a volume that is moving, and never finishes the move.
+    VolumeMoves,
+    /// Volumes of the type `image`. A server of level 8 refuses them in the pods that controllers create.
+    ImageVolumes,
     /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
     EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
@@ -158,6 +164,7 @@ impl Feature {
             Feature::Ipam => 6,
             Feature::SystemObjects => 8,
             Feature::Storage => 8,
+            Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
@@ -213,6 +220,7 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
     match resource {
         "leases.coordination.k8s.io" => require(state, Feature::SystemObjects),
         storage::VOLUMES | storage::CLAIMS | storage::CLASSES | storage::SNAPSHOTS => require(state, Feature::Storage),
+        storage::ATTRIBUTES_CLASSES => require(state, Feature::VolumeAttributes),
         "endpointslices.discovery.k8s.io"
         | "networkpolicies.networking.k8s.io"
         | "ingresses.networking.k8s.io"

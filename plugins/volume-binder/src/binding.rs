@@ -2,8 +2,8 @@
 use crate::{
     RETRY_MS, Reconciliation,
     objects::{
-        CLASSES, PROVISIONING, SELECTED_NODE, VOLUMES, annotation, capacity, claim_ref, data_bytes, data_error,
-        data_source, has_driver, is_for, items, node_of, request, selector, selects, text,
+        CLASSES, PROVISIONING, SELECTED_NODE, VOLUMES, annotation, attributes_class, capacity, claim_ref, data_bytes,
+        data_error, data_source, has_driver, is_for, items, node_of, request, selector, selects, text,
     },
     provision,
 };
@@ -108,7 +108,8 @@ impl Reconciliation<'_> {
         let mut patch = annotation("pv.kubernetes.io/bind-completed", Some("yes"));
         patch["spec"] = json!({"volumeName": name});
         self.plan.patch(claim, patch);
-        let status = json!({"phase": "Bound", "accessModes": spec["accessModes"], "capacity": spec["capacity"]});
+        let status = json!({"phase": "Bound", "accessModes": spec["accessModes"], "capacity": spec["capacity"],
+            "currentVolumeAttributesClassName": spec["volumeAttributesClassName"]});
         self.plan.patch_status(claim, status);
         if volume.annotation(PROVISIONING).is_some() {
             self.plan.normal(
@@ -123,6 +124,13 @@ impl Reconciliation<'_> {
         let node = node_of(volume).unwrap_or_default();
         let is_node_gone = self.get("nodes", node).is_none();
         let Some(error) = data_error(volume).or(is_node_gone.then_some("the node does not exist")) else {
+            if self
+                .get("nodes", node)
+                .is_some_and(|node| !node.has_condition("Ready", "True"))
+            {
+                let message = format!("the node {node} is not ready: start it, or delete it if it is gone for good");
+                self.plan.warning(claim, "ProvisioningFailed", message);
+            }
             return self.plan.requeue_after(&claim.key, RETRY_MS);
         };
         self.plan
@@ -152,6 +160,8 @@ fn mismatch(volume: &Object, claim: &Object) -> Option<&'static str> {
         Some("it is too small")
     } else if text(&volume.spec()["storageClassName"]) != text(&claim.spec()["storageClassName"]) {
         Some("its storageClassName differs")
+    } else if attributes_class(volume) != attributes_class(claim) {
+        Some("its volumeAttributesClassName differs")
     } else if !items(&claim.spec()["accessModes"])
         .iter()
         .all(|mode| offered.contains(mode))

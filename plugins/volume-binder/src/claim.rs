@@ -81,12 +81,9 @@ impl Reconciliation<'_> {
             self.plan.normal(claim, "ClaimInUse", message);
             // Its deletion goes unnoticed if another pod takes its name at once.
             self.plan.requeue_after(&claim.key, RETRY_MS);
-        } else if self.is_being_copied(text(&claim.spec()["volumeName"])) {
-            self.plan.normal(
-                claim,
-                "ClaimInUse",
-                "the claim stays until its copy is finished".to_owned(),
-            );
+        } else if let Some(copy) = self.unfinished_copy(text(&claim.spec()["volumeName"])) {
+            self.plan
+                .normal(claim, "ClaimInUse", format!("the claim stays until {copy}"));
             self.plan.requeue_after(&claim.key, RETRY_MS);
         } else {
             self.plan.patch(claim, finalizer(claim, PROTECTION, false));

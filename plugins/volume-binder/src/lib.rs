@@ -11,7 +11,7 @@ mod quantity;
 mod snapshot;
 mod volume;
 
-use objects::{CLAIMS, CLASSES, PLUGINS, SNAPSHOTS, VOLUMES};
+use objects::{ATTRIBUTES_CLASSES, CLAIMS, CLASSES, PLUGINS, SNAPSHOTS, VOLUMES};
 use sampan_sdk::controller::{
     Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
 };
@@ -32,7 +32,9 @@ impl Controller for VolumeBinder {
     }
 
     fn watches() -> Vec<Watch> {
-        [CLAIMS, VOLUMES, CLASSES, SNAPSHOTS, "pods"].map(Watch::For).to_vec()
+        [CLAIMS, VOLUMES, CLASSES, ATTRIBUTES_CLASSES, SNAPSHOTS, "pods"]
+            .map(Watch::For)
+            .to_vec()
     }
 
     fn predicates() -> Vec<Predicate> {
@@ -57,7 +59,7 @@ impl Controller for VolumeBinder {
             (VOLUMES, Some(volume)) => run.volume(&volume),
             (SNAPSHOTS, Some(snapshot)) => run.snapshot(&snapshot),
             ("pods", Some(pod)) => run.pod(&pod),
-            (CLASSES, Some(_)) => run.requeue_pending_claims(),
+            (CLASSES | ATTRIBUTES_CLASSES, Some(_)) => run.requeue_pending_claims(),
             (CLAIMS, None) => run.requeue_volumes_of(key),
             (VOLUMES, None) => {
                 let claims = Query::all(CLAIMS).only(&["metadata.uid", "spec.volumeName"]);

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 pub const VOLUMES: &str = "persistentvolumes";
 pub const CLAIMS: &str = "persistentvolumeclaims";
 pub const CLASSES: &str = "storageclasses.storage.k8s.io";
+pub const ATTRIBUTES_CLASSES: &str = "volumeattributesclasses.storage.k8s.io";
 pub const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
 pub const PLUGINS: &str = "plugins.sampan.dev";
 
@@ -17,6 +18,8 @@ pub const SOURCE: &str = "storage.sampan.dev/source";
 pub const DELETE_DATA: &str = "storage.sampan.dev/delete-data";
 /// Annotation of a new volume until it is bound. No pod has written to it, so it is never retained.
 pub const PROVISIONING: &str = "storage.sampan.dev/provisioning";
+/// Annotation of a volume: the node that its data is moving to.
+pub const MOVE_TO: &str = "storage.sampan.dev/move-to";
 pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 pub fn text(value: &Value) -> &str {
@@ -50,6 +53,11 @@ pub fn capacity(volume: &Object) -> u64 {
 
 pub fn request(claim: &Object) -> u64 {
     quantity::parse(&claim.spec()["resources"]["requests"]["storage"])
+}
+
+/// Returns the name of the VolumeAttributesClass of a claim or volume, which may be empty.
+pub fn attributes_class(object: &Object) -> &str {
+    text(&object.spec()["volumeAttributesClassName"])
 }
 
 pub fn data_source(claim: &Object) -> Option<&Value> {

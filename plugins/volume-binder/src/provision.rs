@@ -2,8 +2,8 @@
 use crate::{
     Reconciliation,
     objects::{
-        NODE, PLUGINS, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES, claim_ref, data_bytes, data_source, items, node_of,
-        selector, selects, text,
+        ATTRIBUTES_CLASSES, NODE, PLUGINS, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES, attributes_class, claim_ref,
+        data_bytes, data_source, items, node_of, selector, selects, text,
     },
     snapshot,
 };
@@ -45,6 +45,7 @@ impl Reconciliation<'_> {
             );
         }
         self.check_driver(driver)?;
+        let attributes = self.attributes(claim, driver)?;
         let source = data_source(claim)
             .map(|source| self.source(&claim.key.namespace, source))
             .transpose()?;
@@ -62,6 +63,12 @@ impl Reconciliation<'_> {
             ));
         }
         let mut volume = new_volume(claim, class, node.name());
+        if let Some(attributes) = attributes {
+            volume["spec"]["volumeAttributesClassName"] = attributes.name().into();
+            for (name, value) in attributes.json["parameters"].as_object().into_iter().flatten() {
+                volume["spec"]["csi"]["volumeAttributes"][name] = value.clone();
+            }
+        }
         if let Some((data, _)) = source {
             volume["metadata"]["annotations"][SOURCE] = data.into();
         }
@@ -72,6 +79,22 @@ impl Reconciliation<'_> {
             format!("the driver {driver} creates a volume on the node {}", node.name()),
         );
         Ok(())
+    }
+
+    /// Returns the claim's VolumeAttributesClass, if it names one.
+    fn attributes(&self, claim: &Object, driver: &str) -> Result<Option<Object>, String> {
+        let name = attributes_class(claim);
+        match self.get(ATTRIBUTES_CLASSES, name) {
+            None if name.is_empty() => Ok(None),
+            None => Err(format!(
+                "there is no VolumeAttributesClass \"{name}\": `sampan get vac` lists them"
+            )),
+            Some(class) if class.json["driverName"] == driver => Ok(Some(class)),
+            Some(class) => Err(format!(
+                "the VolumeAttributesClass {name} is for the driver {}, and the StorageClass has \"{driver}\": use two of one driver",
+                class.json["driverName"]
+            )),
+        }
     }
 
     fn check_driver(&self, driver: &str) -> Result<(), String> {

@@ -1,7 +1,9 @@
 //! VolumeSnapshots, and the protection of data while a node copies it.
 use crate::{
     RETRY_MS, Reconciliation,
-    objects::{CLAIMS, NODE, SNAPSHOTS, SOURCE, VOLUMES, data_bytes, data_error, finalizer, has_driver, node_of, text},
+    objects::{
+        CLAIMS, MOVE_TO, NODE, SNAPSHOTS, SOURCE, VOLUMES, data_bytes, data_error, finalizer, has_driver, node_of, text,
+    },
     quantity,
 };
 use sampan_sdk::controller::{Object, Query};
@@ -17,12 +19,9 @@ pub fn data_name(snapshot: &Object) -> String {
 impl Reconciliation<'_> {
     pub fn snapshot(&mut self, snapshot: &Object) {
         if snapshot.is_deleting() {
-            if self.is_being_copied(&data_name(snapshot)) {
-                self.plan.normal(
-                    snapshot,
-                    "SnapshotDeletePending",
-                    "a claim is being restored from it".to_owned(),
-                );
+            if let Some(copy) = self.unfinished_copy(&data_name(snapshot)) {
+                let message = format!("the snapshot stays until {copy}");
+                self.plan.normal(snapshot, "SnapshotDeletePending", message);
                 self.plan.requeue_after(&snapshot.key, RETRY_MS);
             } else if self.delete_data(snapshot) {
                 self.plan.patch(snapshot, finalizer(snapshot, PROTECTION, false));
@@ -66,18 +65,45 @@ impl Reconciliation<'_> {
         let claim =
             claim.ok_or_else(|| format!("the claim {name} does not exist, is not bound, or is being deleted"))?;
         let volume = self.get(VOLUMES, text(&claim.spec()["volumeName"])).filter(has_driver);
+        if volume
+            .as_ref()
+            .is_some_and(|volume| volume.annotation(MOVE_TO).is_some())
+        {
+            return Err(format!(
+                "the volume of the claim {name} is moving, and is copied afterwards"
+            ));
+        }
         let found = volume.and_then(|volume| Some((volume.name().to_owned(), node_of(&volume)?.to_owned())));
         found.ok_or_else(|| format!("the volume of the claim {name} has no driver that could copy it"))
     }
 
-    /// Returns whether a node has yet to report on a copy of this data.
-    pub fn is_being_copied(&self, data: &str) -> bool {
-        [VOLUMES, SNAPSHOTS].into_iter().any(|resource| {
-            let all = self
-                .state
-                .list(&Query::all(resource).only(&["metadata.annotations", "status.data"]));
-            all.iter()
-                .any(|copy| copy.annotation(SOURCE) == Some(data) && copy.status()["data"].is_null())
+    /// Describes a copy of this data that a node has yet to report on. One that is being deleted does not count, and neither
+    /// does one whose node has left the cluster.
+    pub fn unfinished_copy(&self, data: &str) -> Option<String> {
+        const FIELDS: &[&str] = &[
+            "metadata.annotations",
+            "metadata.deletionTimestamp",
+            "metadata.labels",
+            "status.data",
+        ];
+        let all = [VOLUMES, SNAPSHOTS]
+            .into_iter()
+            .flat_map(|resource| self.state.list(&Query::all(resource).only(FIELDS)));
+        let mut copies = all.filter(|copy| {
+            copy.annotation(SOURCE) == Some(data) && copy.status()["data"].is_null() && !copy.is_deleting()
+        });
+        copies.find_map(|copy| {
+            let node = self.get("nodes", node_of(&copy)?)?;
+            let advice = if node.has_condition("Ready", "True") {
+                ""
+            } else {
+                "; the node is not ready: start it, or delete the copy or the node"
+            };
+            Some(format!(
+                "the node {} has finished the copy {}{advice}",
+                node.name(),
+                copy.name()
+            ))
         })
     }
 }

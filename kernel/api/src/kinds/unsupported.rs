@@ -31,7 +31,6 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "VolumeSnapshotClass" ["vsclass"] "leave it out, and volumeSnapshotClassName, too: the volume's driver takes the snapshot";
     "VolumeSnapshotContent" ["vsc"] "use a VolumeSnapshot, which holds its data itself";
     "VolumeAttachment" [] VOLUMES;
-    "VolumeAttributesClass" ["vac"] VOLUMES;
     "CSIDriver" [] VOLUMES;
     "CSINode" [] VOLUMES;
     "CSIStorageCapacity" ["csistoragecapacities"] VOLUMES;

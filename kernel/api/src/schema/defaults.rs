@@ -13,6 +13,7 @@ const TYPES: &[(&str, Rule)] = &[
     ("DeploymentStrategy", rolling_update),
     ("EphemeralContainer", pull_policy),
     ("HorizontalPodAutoscalerBehavior", scaling_rules),
+    ("ImageVolumeSource", volume_pull_policy),
     ("JobSpec", job),
     ("LimitRangeItem", container_limits),
     ("NetworkPolicySpec", policy_types),
@@ -55,6 +56,10 @@ fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
 
 fn pull_policy(container: &mut Map<String, Value>) -> Defaults {
     vec![("imagePullPolicy", default_pull_policy(text(container, "image")).into())]
+}
+
+fn volume_pull_policy(source: &mut Map<String, Value>) -> Defaults {
+    vec![("pullPolicy", default_pull_policy(text(source, "reference")).into())]
 }
 
 /// Returns the pull policy of a container that sets none: `Always` for the tag `latest`, and for a name with neither tag nor

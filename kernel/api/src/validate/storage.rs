@@ -22,7 +22,7 @@ pub(super) fn claim(at: &str, spec: &Value, causes: &mut Vec<Cause>) {
         causes,
     );
     selector(format!("{at}.selector"), &spec["selector"], causes);
-    for field in ["storageClassName", "volumeName"] {
+    for field in ["storageClassName", "volumeAttributesClassName", "volumeName"] {
         if spec[field].as_str().is_some_and(|name| !name.is_empty()) {
             name(format!("{at}.{field}"), &spec[field], causes);
         }
@@ -139,6 +139,17 @@ pub(super) fn class(class: &Value, causes: &mut Vec<Cause>) {
         &["Immediate", "WaitForFirstConsumer"],
         causes,
     );
+}
+
+pub(super) fn attributes_class(class: &Value, causes: &mut Vec<Cause>) {
+    name("driverName".to_owned(), &class["driverName"], causes);
+    if class["parameters"].as_object().is_none_or(serde_json::Map::is_empty) {
+        add(
+            "parameters".to_owned(),
+            "required: at least one parameter of the driver",
+            causes,
+        );
+    }
 }
 
 pub(super) fn snapshot(spec: &Value, causes: &mut Vec<Cause>) {

@@ -11,12 +11,13 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The sources that volumes can have here. The table of types refuses all others.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "configMap",
     "downwardAPI",
     "emptyDir",
     "ephemeral",
     "hostPath",
+    "image",
     "persistentVolumeClaim",
     "projected",
     "secret",
@@ -76,6 +77,22 @@ fn volume(at: &str, volume: &Value, causes: &mut Vec<Cause>) {
     if *host_path != "" {
         one_of(&format!("{at}.hostPath.type"), host_path, &HOST_PATH_TYPES, causes);
     }
+    let image = &volume["image"];
+    if image.is_object() && image["reference"].as_str().is_none_or(str::is_empty) {
+        add(
+            format!("{at}.image.reference"),
+            "required: the name of an image",
+            causes,
+        );
+    }
+    if image["pullPolicy"] != "" {
+        one_of(
+            &format!("{at}.image.pullPolicy"),
+            &image["pullPolicy"],
+            &["Always", "IfNotPresent", "Never"],
+            causes,
+        );
+    }
     for source in FILE_SOURCES {
         files(&format!("{at}.{source}"), &volume[source], causes);
     }
@@ -119,6 +136,9 @@ fn mounts(at: &str, mounts: &Value, volumes: &BTreeSet<&str>, causes: &mut Vec<C
         }
         if !paths.insert(path) {
             add(field("mountPath"), format!("\"{path}\" is a duplicate"), causes);
+        }
+        if !text("recursiveReadOnly").is_empty() && mount["readOnly"] != true {
+            add(field("recursiveReadOnly"), "needs readOnly: set that, too", causes);
         }
         if !text("subPath").is_empty() && !text("subPathExpr").is_empty() {
             add(

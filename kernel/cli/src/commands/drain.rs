@@ -54,7 +54,7 @@ pub struct DrainArgs {
 }
 
 /// Delay before a retry if the disruption budget does not allow the eviction.
-const EVICTION_RETRY_DELAY: Duration = Duration::from_secs(5);
+pub const EVICTION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The pods of a node, by what happens to them.
 #[derive(Default)]

@@ -43,6 +43,7 @@ pub mod token;
 pub mod top;
 pub mod unsupported;
 pub mod version;
+pub mod volume;
 pub mod wait;
 pub mod wasm;
 pub mod write_args;

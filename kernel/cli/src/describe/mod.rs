@@ -130,6 +130,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "PersistentVolume" => storage::volume(doc, &mut page),
         "PersistentVolumeClaim" => storage::claim(doc, related, &mut page),
         "StorageClass" => storage::class(doc, &mut page),
+        "VolumeAttributesClass" => storage::attributes_class(doc, &mut page),
         "Plugin" => plugin::describe(doc, related, &mut page),
         _ => configuration::other(doc, &mut page),
     }

@@ -88,6 +88,20 @@ pub fn class(doc: &Doc, page: &mut Page) {
     );
 }
 
+pub fn attributes_class(doc: &Doc, page: &mut Page) {
+    page.field(0, "Name", doc.name());
+    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    page.field(0, "DriverName", doc.text("/driverName"));
+    page.map(0, "Parameters", doc.at("/parameters"));
+}
+
+/// Adds a pod's volume of the type `image`.
+pub fn image_source(level: usize, source: &Value, page: &mut Page) {
+    page.field(level, "Type", "Image (the files of an image, read-only)");
+    page.field(level, "Reference", text(source, "/reference"));
+    page.field(level, "PullPolicy", text(source, "/pullPolicy"));
+}
+
 /// Adds a pod's volume of the type `persistentVolumeClaim`.
 pub fn claim_source(level: usize, source: &Value, page: &mut Page) {
     page.field(level, "Type", "PersistentVolumeClaim (a claim in the same namespace)");

@@ -282,6 +282,7 @@ pub fn volumes(level: usize, volumes: &[Value], page: &mut Page) {
             }
             Some(("persistentVolumeClaim", source)) => super::storage::claim_source(level, source, page),
             Some(("ephemeral", source)) => super::storage::ephemeral_source(level, source, page),
+            Some(("image", source)) => super::storage::image_source(level, source, page),
             Some(("hostPath", source)) => {
                 page.field(level, "Type", "HostPath (bare host directory volume)");
                 page.field(level, "Path", text(source, "/path"));

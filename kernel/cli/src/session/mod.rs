@@ -19,7 +19,7 @@ use sampan_api::{
     rpc::{
         self, WriteResponse, certificates_client::CertificatesClient, cluster_client::ClusterClient,
         membership_client::MembershipClient, objects_client::ObjectsClient, plugins_client::PluginsClient,
-        runtime_client::RuntimeClient, write_response::Outcome,
+        runtime_client::RuntimeClient, volumes_client::VolumesClient, write_response::Outcome,
     },
 };
 use sampan_client::Servers;
@@ -147,6 +147,10 @@ impl Session {
 
     pub fn runtime(&self) -> RuntimeClient<Channel> {
         RuntimeClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
+    }
+
+    pub fn volumes(&self) -> VolumesClient<Channel> {
+        VolumesClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 
     /// Converts the error of a call to one for the user.

@@ -35,3 +35,5 @@ mod sessions;
 mod steady_clients;
 #[path = "../single_node/tools.rs"]
 mod tools;
+mod volume_moves;
+mod volume_trial;

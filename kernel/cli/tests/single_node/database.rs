@@ -1,14 +1,20 @@
-//! Test of PostgreSQL as a StatefulSet on a claim: no committed row is lost, whatever is killed while it writes.
+//! Test of PostgreSQL as a StatefulSet on a claim: no committed row is lost, whatever is killed while it writes,
+//! while its volume grows, and after a snapshot is restored.
 use crate::{
     cluster::{Cluster, is_root},
     leftovers,
     registry::{Registry, TOOLS},
     tools::have,
+    volumes::{apply, claim, until},
 };
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 const MANIFEST: &str = "
+{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: xfs}, provisioner: image, parameters: {fsType: xfs},
+  volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -25,7 +31,7 @@ spec:
         volumeMounts: [{name: data, mountPath: /var/lib/postgresql/data}]
   volumeClaimTemplates:
   - metadata: {name: data}
-    spec: {storageClassName: image, accessModes: [ReadWriteOnce], resources: {requests: {storage: 256Mi}}}
+    spec: {storageClassName: xfs, accessModes: [ReadWriteOnce], resources: {requests: {storage: 300Mi}}}
 ";
 
 fn psql(address: &str) -> Command {
@@ -50,6 +56,56 @@ fn kill_shim(cluster: &mut Cluster) {
     kill_process(Pid::from_raw(shim).unwrap(), Signal::KILL).unwrap();
 }
 
+fn kill_container(cluster: &mut Cluster) {
+    let (_, children) = cluster.processes(&cluster.list("pods")).remove(0);
+    kill_process(Pid::from_raw(children[0]).unwrap(), Signal::KILL).unwrap();
+    cluster.until(
+        "get pod db-0 -o jsonpath={.status.containerStatuses[0].restartCount}",
+        |count| count.trim() != "0",
+    );
+}
+
+fn expand(cluster: &mut Cluster) {
+    cluster.ok(r#"patch sts db --type=json -p [{"op":"replace","path":"/spec/volumeClaimTemplates/0/spec/resources/requests/storage","value":"400Mi"}]"#);
+    until(cluster, "get pvc data-db-0", "400Mi");
+}
+
+fn snapshot(cluster: &mut Cluster) {
+    let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": "noon"},
+        "spec": {"source": {"persistentVolumeClaimName": "data-db-0"}}});
+    apply(cluster, snapshot);
+    until(cluster, "get vs noon", "true");
+}
+
+fn ruin_and_restore(cluster: &Cluster) {
+    assert!(
+        psql(&address(cluster))
+            .args(["-c", "drop table rows"])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.ok("scale sts db --replicas 0");
+    cluster.ok("delete pvc data-db-0");
+    let mut restored = claim("data-db-0", "xfs", "400Mi");
+    restored["spec"]["dataSource"] =
+        json!({"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "noon"});
+    apply(cluster, restored);
+    cluster.ok("scale sts db --replicas 1");
+}
+
+fn stored_rows(cluster: &Cluster) -> BTreeSet<String> {
+    let stored = psql(&address(cluster))
+        .args(["-c", "select id from rows"])
+        .output()
+        .unwrap();
+    String::from_utf8(stored.stdout)
+        .unwrap()
+        .lines()
+        .map(str::to_owned)
+        .collect()
+}
+
 fn delete_pod(cluster: &mut Cluster) {
     cluster.ok("delete pod db-0");
 }
@@ -68,7 +124,7 @@ fn restart_node(cluster: &mut Cluster) {
 
 #[test]
 fn postgres_keeps_every_committed_row() {
-    if !is_root() || !have(&TOOLS) || !have(&["pg_createcluster", "mkfs.ext4"]) {
+    if !is_root() || !have(&TOOLS) || !have(&["pg_createcluster", "mkfs.xfs"]) {
         return;
     }
     if !Path::new("/dev/loop-control").exists() {
@@ -83,8 +139,17 @@ fn postgres_keeps_every_committed_row() {
         "inserts.sql",
         &"insert into rows default values returning id;\n".repeat(100_000),
     );
-    let mut committed = BTreeSet::new();
-    for fault in [kill_shim, delete_pod, kill_agent_and_server, restart_node] {
+    let (mut committed, mut before_snapshot) = (BTreeSet::new(), BTreeSet::new());
+    for fault in [
+        kill_container,
+        delete_pod,
+        kill_shim,
+        kill_agent_and_server,
+        expand,
+        restart_node,
+        snapshot,
+    ] {
+        before_snapshot.clone_from(&committed);
         let output = cluster.file("committed", "");
         let mut writer = psql(&address(&cluster))
             .args(["-f", &inserts, "-o", &output])
@@ -99,15 +164,13 @@ fn postgres_keeps_every_committed_row() {
         writer.wait().unwrap();
         committed.extend(fs::read_to_string(&output).unwrap().lines().map(str::to_owned));
     }
-    let stored = psql(&address(&cluster))
-        .args(["-c", "select id from rows"])
-        .output()
-        .unwrap();
-    let stored = String::from_utf8(stored.stdout)
-        .unwrap()
-        .lines()
-        .map(str::to_owned)
-        .collect();
-    assert_eq!(committed.difference(&stored).count(), 0, "of {} rows", committed.len());
+    assert_eq!(
+        committed.difference(&stored_rows(&cluster)).count(),
+        0,
+        "of {} rows",
+        committed.len()
+    );
+    ruin_and_restore(&cluster);
+    assert_eq!(before_snapshot.difference(&stored_rows(&cluster)).count(), 0);
     cluster.finish();
 }

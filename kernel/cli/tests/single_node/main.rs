@@ -26,5 +26,6 @@ mod sessions;
 mod test_server;
 mod toolchains;
 mod tools;
+mod volume_files;
 mod volumes;
 mod workloads;

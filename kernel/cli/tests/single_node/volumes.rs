@@ -28,19 +28,19 @@ const SIZE: &str = "echo $(($(busybox stat -f -c '%b*%S' .) >> 20))";
 const COUNT: &str =
     "trap 'exit 0' TERM; for n in $(seq 6000); do echo $n >> rows; busybox sync rows; echo $n; sleep 0.1; done";
 
-fn apply(cluster: &Cluster, manifest: impl ToString) {
+pub fn apply(cluster: &Cluster, manifest: impl ToString) {
     let done = cluster.feed("apply -f -", &manifest.to_string());
     assert_eq!(done.code, 0, "{done:?}");
 }
 
-fn claim(name: &str, class: impl Into<Value>, size: &str) -> Value {
+pub fn claim(name: &str, class: impl Into<Value>, size: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
         "spec": {"storageClassName": class.into(), "accessModes": ["ReadWriteOnce"],
             "resources": {"requests": {"storage": size}}}})
 }
 
 /// Returns a pod with the name of its claim, which runs a script in the volume.
-fn pod(name: &str, script: &str) -> Value {
+pub fn pod(name: &str, script: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"restartPolicy": "Never",
         "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}],
         "containers": [{"name": "c", "image": "busybox:1", "command": ["sh", "-c", script], "workingDir": "/data",
@@ -49,7 +49,7 @@ fn pod(name: &str, script: &str) -> Value {
 
 /// Runs a pod to its end, deletes it, and returns its output.
 #[track_caller]
-fn output(cluster: &Cluster, pod: &Value) -> String {
+pub fn output(cluster: &Cluster, pod: &Value) -> String {
     let name = pod["metadata"]["name"].as_str().unwrap();
     apply(cluster, pod);
     cluster.until(&format!("get pod {name} -o jsonpath={{.status.phase}}"), |phase| {
@@ -61,12 +61,12 @@ fn output(cluster: &Cluster, pod: &Value) -> String {
 }
 
 #[track_caller]
-fn until(cluster: &Cluster, command: &str, words: &str) {
+pub fn until(cluster: &Cluster, command: &str, words: &str) {
     cluster.until(command, |output| output.contains(words));
 }
 
 /// Returns the name of a claim's volume, and its directory on the node.
-fn volume_of(cluster: &Cluster, claim: &str) -> (String, PathBuf) {
+pub fn volume_of(cluster: &Cluster, claim: &str) -> (String, PathBuf) {
     let name = cluster.ok(&format!("get pvc {claim} -o jsonpath={{.spec.volumeName}}"));
     (
         name.trim().to_owned(),
@@ -80,7 +80,7 @@ fn expand(cluster: &Cluster, name: &str, class: &str, size: &str) {
 }
 
 /// Returns the number of loop devices with a file in this directory.
-fn loop_devices(dir: &Path) -> usize {
+pub fn loop_devices(dir: &Path) -> usize {
     let devices = fs::read_dir("/sys/block").unwrap().flatten();
     let files = devices.filter_map(|device| fs::read_to_string(device.path().join("loop/backing_file")).ok());
     files.filter(|file| Path::new(file).starts_with(dir)).count()

@@ -121,7 +121,7 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
 }
 
 /// Returns the credentials of the pod's `imagePullSecrets`. Missing Secrets are skipped, as in Kubernetes.
-async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
+pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     let spec = desired.pod.spec.as_ref();
     let names = spec
         .iter()

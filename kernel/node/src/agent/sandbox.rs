@@ -51,7 +51,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     if !node.config.rootless {
         volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid)).map_err(|error| error.message)?;
     }
-    mount_claims(node, desired).await?;
+    mount_volumes(node, desired).await?;
     let asks = |asked: fn(&core::PodSpec) -> Option<bool>| desired.pod.spec.as_ref().and_then(asked) == Some(true);
     let spec = PodSpec {
         hostname: dns::hostname(&desired.pod, &node.dns),
@@ -97,13 +97,15 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     Ok(addresses.texts())
 }
 
-/// Mounts the volumes of the pod's claims, before its shim copies the node's mounts.
-async fn mount_claims(node: &Node, desired: &Desired) -> Result<(), String> {
-    let published = node
-        .storage
-        .publish(&desired.pod, &node.volumes_dir(&desired.uid))
-        .await;
-    published.map_err(|error| {
+/// Mounts the pod's images and the volumes of its claims, before its shim copies the node's mounts.
+async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), String> {
+    let mounted = async {
+        super::volumes::mount_images(node, desired).await?;
+        node.storage
+            .publish(&desired.pod, &node.volumes_dir(&desired.uid))
+            .await
+    };
+    mounted.await.map_err(|error| {
         let note = Report::Note {
             container: None,
             warning: true,

@@ -1,12 +1,49 @@
-//! The periodic work on the volumes of running pods: their files follow ConfigMaps and Secrets, and their size is
-//! compared with the pod's limits.
-use super::node::Node;
+//! The agent's work on the volumes of pods: it pulls their images, lets their files follow ConfigMaps and Secrets, and
+//! compares their size with the pod's limits.
+use super::{actions::pull_secrets, node::Node};
 use crate::{
-    pod::{storage, volumes},
+    pod::{ConfigError, storage, volumes},
     reconcile::{Desired, Report},
 };
+use sampan_api::schema::default_pull_policy;
+use sampan_container::Prepared;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
+
+/// Pulls and mounts the volumes of the type `image`.
+///
+/// # Errors
+/// With the volume whose image is unavailable.
+pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigError> {
+    for volume in desired.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+        let Some(source) = &volume.image else { continue };
+        let failed = |message: String| ConfigError::mount(&volume.name, message);
+        if node.config.rootless {
+            return Err(failed(
+                "image volumes need root, which this node does not have".to_owned(),
+            ));
+        }
+        let image = source.reference.as_deref().unwrap_or_default();
+        let policy = source
+            .pull_policy
+            .as_deref()
+            .unwrap_or_else(|| default_pull_policy(image));
+        let present = node
+            .images
+            .ensure(image, policy, pull_secrets(node, desired).await, || {})
+            .await;
+        present.map_err(|error| failed(format!("{}: {}", error.reason, error.message)))?;
+        let prepared = node.images.prepare(image, &desired.uid).await;
+        let Prepared::Container { lowers, .. } = prepared.map_err(|error| failed(error.to_string()))? else {
+            return Err(failed(format!("{image} is a Wasm artifact, which has no files")));
+        };
+        let (dir, name) = (node.volumes_dir(&desired.uid), volume.name.clone());
+        let mounted = spawn_blocking(move || volumes::image::mount(&dir, &name, &lowers)).await;
+        let mounted = mounted.unwrap_or_else(|error| Err(error.into()));
+        mounted.map_err(|error| failed(format!("cannot mount {image}: {error}")))?;
+    }
+    Ok(())
+}
 
 /// Brings the files of ConfigMaps, Secrets and the downward API up to date, and reports the result.
 pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {

@@ -2,6 +2,7 @@
 mod atomic;
 pub mod claimed;
 mod files;
+pub mod image;
 mod mounts;
 
 pub use mounts::mounts;
@@ -23,7 +24,7 @@ pub struct VolumePath {
     /// True if its files are those of ConfigMaps, Secrets and the downward API. The agent keeps them up to date, and
     /// containers can only read them.
     pub from_api: bool,
-    /// True if it is a claim's, and no container may write to it.
+    /// True if it is a claim's or an image, and no container may write to it.
     pub read_only: bool,
 }
 
@@ -55,7 +56,7 @@ pub fn set_up(
             VolumePath {
                 path,
                 from_api,
-                read_only: false,
+                read_only: volume.image.is_some(),
             },
         );
     }
@@ -154,6 +155,10 @@ fn set_up_one(
         }
         return Ok(place);
     }
+    if volume.image.is_some() {
+        // It was mounted with the sandbox.
+        return Ok(place);
+    }
     let files = match files::files(pod, facts, sources, volume) {
         Ok(Some(files)) => files,
         Ok(None) => return Err(ConfigError::mount(name, format!("{}: use {SUPPORTED}", kind(volume)))),
@@ -165,7 +170,7 @@ fn set_up_one(
     Ok(place)
 }
 
-const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI, projected or a claim";
+const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI, projected, image or a claim";
 
 /// Describes the type of an unsupported volume.
 fn kind(volume: &core::Volume) -> String {

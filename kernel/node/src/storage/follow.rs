@@ -25,6 +25,9 @@ impl Storage {
             tracing::warn!(%error, "cannot thaw a volume");
         }
         self.unmount_unused(false).await;
+        if let Err(error) = self.blocking(Storage::remove_unfinished_copies).await {
+            tracing::warn!(%error, "cannot remove the unfinished copy of a moving volume");
+        }
         tokio::join!(self.watch(storage::VOLUMES), self.watch(storage::SNAPSHOTS));
     }
 

@@ -1,22 +1,29 @@
 //! Size and use of the volumes that pods have mounted, under the kubelet's names.
-use super::{Storage, StorageError};
-use rustix::fs::{StatVfs, statvfs};
+use super::{Storage, StorageError, usage::used_bytes};
+use rustix::fs::statvfs;
 use sampan_sandbox::storage::Backing;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The end of the name, the help, and the value.
-type Gauge = (&'static str, &'static str, fn(&StatVfs) -> u64);
+struct Stats {
+    capacity: u64,
+    available: u64,
+    used: u64,
+    inodes_free: u64,
+    inodes_used: u64,
+}
 
-const GAUGES: [Gauge; 3] = [
-    ("capacity_bytes", "Size of the volume's file system.", |of| {
-        of.f_blocks * of.f_frsize
+/// The end of the name, the help, and the value.
+type Gauge = (&'static str, &'static str, fn(&Stats) -> u64);
+
+const GAUGES: [Gauge; 6] = [
+    ("capacity_bytes", "Size of the volume.", |of| of.capacity),
+    ("available_bytes", "Free space in the volume.", |of| of.available),
+    ("used_bytes", "Used space in the volume.", |of| of.used),
+    ("inodes", "Most inodes in the volume.", |of| {
+        of.inodes_used + of.inodes_free
     }),
-    ("available_bytes", "Free space in the volume.", |of| {
-        of.f_bavail * of.f_frsize
-    }),
-    ("used_bytes", "Used space in the volume.", |of| {
-        of.f_blocks.saturating_sub(of.f_bfree) * of.f_frsize
-    }),
+    ("inodes_free", "Free inodes in the volume.", |of| of.inodes_free),
+    ("inodes_used", "Used inodes in the volume.", |of| of.inodes_used),
 ];
 
 impl Storage {
@@ -36,16 +43,36 @@ impl Storage {
         text
     }
 
-    /// Returns the volumes by their labels. Directories are left out: their figures would be those of the whole disk.
-    fn measure(&self) -> Result<BTreeMap<String, StatVfs>, StorageError> {
-        let volumes = self.store.uses()?.into_iter().filter_map(|(used, _)| {
-            self.store
-                .layout(&used.volume)
-                .ok()?
-                .filter(|layout| layout.backing != Backing::Directory)?;
+    /// Returns the volumes of drivers by their labels.
+    fn measure(&self) -> Result<BTreeMap<String, Stats>, StorageError> {
+        let uses = self.store.uses()?.into_iter();
+        let volumes: Vec<_> = uses
+            .filter_map(|(used, _)| Some((self.store.layout(&used.volume).ok()??, used)))
+            .collect();
+        let directories = volumes
+            .iter()
+            .filter(|(layout, _)| layout.backing == Backing::Directory);
+        let sizes = self
+            .sizes
+            .get(&directories.map(|(_, used)| used.path.as_path()).collect::<Vec<_>>());
+        let stats = volumes.iter().filter_map(|(layout, used)| {
+            let of = statvfs(&used.path).ok()?;
+            let mut stats = Stats {
+                capacity: of.f_blocks * of.f_frsize,
+                available: of.f_bavail * of.f_frsize,
+                used: used_bytes(&of),
+                inodes_free: of.f_ffree,
+                inodes_used: of.f_files.saturating_sub(of.f_ffree),
+            };
+            // The figures of a directory's file system are those of the whole disk.
+            if layout.backing == Backing::Directory {
+                (stats.used, stats.inodes_used) = *sizes.get(&used.path)?;
+                stats.capacity = layout.bytes;
+                stats.available = stats.available.min(layout.bytes.saturating_sub(stats.used));
+            }
             let labels = format!("namespace={:?},persistentvolumeclaim={:?}", used.namespace, used.claim);
-            Some((labels, statvfs(&used.path).ok()?))
+            Some((labels, stats))
         });
-        Ok(volumes.collect())
+        Ok(stats.collect())
     }
 }

@@ -2,21 +2,27 @@
 //!
 //! `follow` watches the objects whose data is on this node, and `provision` creates and expands that data. `publish` mounts
 //! it for pods. Both ask `drivers` what to do, and do it in the `store`. Every step can be repeated after a crash.
+mod access;
+mod archive;
 mod drivers;
+mod fence;
 mod follow;
 mod image;
 mod ioctl;
 mod metrics;
+mod moving;
 mod ownership;
 mod provision;
 mod publish;
 mod store;
+mod stream;
+mod usage;
 
 use crate::AgentConfig;
 use drivers::Drivers;
 use sampan_api::ApiError;
 use sampan_client::{BatchWriter, ControlPlane};
-use std::{io, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc};
 use store::Store;
 
 #[derive(Debug, thiserror::Error)]
@@ -41,6 +47,11 @@ pub struct Storage {
     plane: ControlPlane,
     drivers: Drivers,
     store: Store,
+    fences: fence::Fences,
+    sizes: usage::DirectorySizes,
+    /// The directories of all volumes, and of all pods.
+    volumes_dir: PathBuf,
+    pods_dir: PathBuf,
 }
 
 impl Storage {
@@ -51,6 +62,10 @@ impl Storage {
             plane: plane.clone(),
             drivers: Drivers::new(config, plane.clone(), writer.clone()),
             store: Store::new(config.data.join("volumes"), config.pods_dir()),
+            fences: fence::Fences::default(),
+            sizes: usage::DirectorySizes::default(),
+            volumes_dir: config.data.join("volumes"),
+            pods_dir: config.pods_dir(),
         })
     }
 

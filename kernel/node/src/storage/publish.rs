@@ -106,6 +106,7 @@ impl Storage {
         let name = &usage.volume.metadata.name;
         let spec: core::PersistentVolumeSpec = usage.volume.field("spec")?;
         let entry = self.store.lock(name)?;
+        self.fences.check(&usage.volume)?;
         if usage.access_modes == ["ReadWriteOncePod"] && entry.users()?.iter().any(|dir| *dir != usage.dir) {
             return Err(StorageError::Refused(
                 "the claim is ReadWriteOncePod, and another pod uses it".to_owned(),

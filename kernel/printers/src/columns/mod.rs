@@ -183,6 +183,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "PersistentVolume" => storage::VOLUMES,
         "PersistentVolumeClaim" => storage::CLAIMS,
         "StorageClass" => storage::CLASSES,
+        "VolumeAttributesClass" => storage::ATTRIBUTES_CLASSES,
         "VolumeSnapshot" => storage::SNAPSHOTS,
         "HorizontalPodAutoscaler" => autoscaling::AUTOSCALERS,
         "PodGroup" => scheduling::POD_GROUPS,

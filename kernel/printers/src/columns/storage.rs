@@ -6,7 +6,12 @@ use serde_json::Value;
 
 const STATUS: Column = plainly("STATUS", |o, _| phase(o).to_owned());
 const CLASS: Column = plainly("STORAGECLASS", |o, _| text(o, "/spec/storageClassName").to_owned());
-const ATTRIBUTES: Column = plainly("VOLUMEATTRIBUTESCLASS", |_, _| "<unset>".to_owned());
+const ATTRIBUTES: Column = plainly("VOLUMEATTRIBUTESCLASS", |o, _| {
+    match text(o, "/spec/volumeAttributesClassName") {
+        "" => "<unset>".to_owned(),
+        name => name.to_owned(),
+    }
+});
 const MODE: Column = wide("VOLUMEMODE", |o, _| text(o, "/spec/volumeMode").to_owned());
 const NODE: Column = wide("NODE", |o, _| {
     or_none(&plain(&o["metadata"]["labels"][storage::NODE_LABEL]))
@@ -51,6 +56,12 @@ pub static CLASSES: &[Column] = &[
     plainly("ALLOWVOLUMEEXPANSION", |o, _| {
         (o["allowVolumeExpansion"] == true).to_string()
     }),
+    AGE,
+];
+
+pub static ATTRIBUTES_CLASSES: &[Column] = &[
+    NAME,
+    plainly("DRIVERNAME", |o, _| text(o, "/driverName").to_owned()),
     AGE,
 ];
 

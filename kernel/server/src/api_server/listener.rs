@@ -9,6 +9,7 @@ use super::{
     objects::Objects,
     plugins::Plugins,
     runtime::Runtime,
+    volumes::Volumes,
 };
 use crate::{metrics, peers::PeersService};
 use futures::TryStreamExt;
@@ -16,6 +17,7 @@ use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, membership_server::MembershipServer,
     nodes_server::NodesServer, objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer,
     peers_server::PeersServer, plugins_server::PluginsServer, runtime_server::RuntimeServer,
+    volumes_server::VolumesServer,
 };
 use sampan_tls::{Clients, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
@@ -91,6 +93,7 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         .add_service(PeersServer::new(peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
         .add_service(NodesServer::new(Nodes(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(PluginsServer::new(Plugins::new(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES))
+        .add_service(VolumesServer::new(Volumes(api.clone())))
         .add_service(RuntimeServer::new(Runtime(api)).max_decoding_message_size(MAX_CHUNK_BYTES));
     let task = tokio::spawn(async move {
         if let Err(error) = router

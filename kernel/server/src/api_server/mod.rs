@@ -20,12 +20,14 @@ mod send_sync;
 mod snapshot;
 mod status;
 mod trace;
+mod volumes;
 
 pub use listener::{RunningServer, serve};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
 pub use objects::namespace;
 pub use removed::serve_unavailable;
+pub(crate) use volumes::move_volumes;
 
 use crate::{
     features::Build,

@@ -165,7 +165,7 @@ pub(super) fn no_node() -> ApiError {
 }
 
 /// Returns whether the node is ready, or has no Ready condition.
-fn is_ready(node: &Object) -> bool {
+pub(super) fn is_ready(node: &Object) -> bool {
     let status = node.field_value("status");
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     conditions.all(|one| one["type"] != "Ready" || one["status"] == "True")

@@ -132,6 +132,7 @@ const RESOURCES: &[(&str, &str)] = &[
     ("PersistentVolume", "persistentvolumes"),
     ("PersistentVolumeClaim", "persistentvolumeclaims"),
     ("StorageClass", "storageclasses.storage.k8s.io"),
+    ("VolumeAttributesClass", "volumeattributesclasses.storage.k8s.io"),
     ("VolumeSnapshot", "volumesnapshots.snapshot.storage.k8s.io"),
 ];
 

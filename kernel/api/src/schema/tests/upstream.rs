@@ -37,6 +37,7 @@ pub fn differences() -> Vec<String> {
         PriorityClass in scheduling, PodDisruptionBudget in policy,
     );
     compare!(PersistentVolume in core, PersistentVolumeClaim in core, StorageClass in storage);
+    compare!(VolumeAttributesClass in storage);
     compare::<k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler>("HorizontalPodAutoscaler", &found);
     found.into_inner().into_iter().collect()
 }

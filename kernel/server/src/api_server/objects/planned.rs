@@ -131,6 +131,7 @@ impl<'a> PlanAdmission<'a> {
             let has_defaults = || features::enabled(self.state, Feature::Defaults);
             pod_specs::complete(object, json, *self.has_defaults.get_or_init(has_defaults))?;
             service_accounts::add_pull_secrets(key, object, self.state);
+            super::storage::check_pod(object, self.state)?;
         } else {
             validate::planned(object, &text_of(object, json))?;
             let mut manifest = let_in(std::mem::take(object), &key.namespace, Vec::new())?;

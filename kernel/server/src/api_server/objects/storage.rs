@@ -1,9 +1,17 @@
 //! Admission of volumes, claims, StorageClasses and snapshots: finalizers, the default class, and which changes are allowed.
-use sampan_api::{ApiError, Cause, Key, Object, Selection, storage, validate};
+use crate::features::{self, Feature};
+use sampan_api::{
+    ApiError, Cause, Key, Object, Selection,
+    storage::{self, PodClaim, Topology},
+    validate,
+};
 use sampan_state::Snapshot;
 use serde_json::json;
 
 const IMMUTABLE: &str = "field is immutable: delete the object and create it again";
+const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
+const ATTRIBUTES_STAY: &str =
+    "a driver takes these parameters when it creates the volume: clone the claim, and give the clone the other class";
 
 /// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used. A manifest may be an
 /// export of another object, so the controller's requests to nodes are removed.
@@ -16,6 +24,7 @@ pub fn as_new(object: &mut Object) {
             return;
         }
         "PersistentVolume" => {
+            object.metadata.annotations.remove(storage::MOVE_TO);
             object.metadata.annotations.remove(storage::DELETE_DATA);
             "kubernetes.io/pv-protection"
         }
@@ -34,29 +43,10 @@ pub fn as_new(object: &mut Object) {
 /// `Invalid`, with each field that may not change in this way.
 pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Result<(), ApiError> {
     let Some(stored) = stored else {
-        if next.kind == "PersistentVolumeClaim" {
-            set_default_class(next, state);
-        }
-        return Ok(());
+        return check_new(next, state);
     };
-    // Fields that never change, and fields that can be set once.
-    let (fixed, once): (&[&str], &[&str]) = match next.kind.as_str() {
-        "PersistentVolumeClaim" => (
-            &[
-                "spec.accessModes",
-                "spec.selector",
-                "spec.dataSource",
-                "spec.dataSourceRef",
-            ],
-            &["spec.storageClassName", "spec.volumeName"],
-        ),
-        "PersistentVolume" => (&["spec.csi", "spec.hostPath", "spec.local"], &["spec.nodeAffinity"]),
-        "StorageClass" => (
-            &["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"],
-            &[],
-        ),
-        "VolumeSnapshot" => (&["spec.source"], &[]),
-        _ => return Ok(()),
+    let Some((fixed, once)) = immutable_fields(&next.kind) else {
+        return Ok(());
     };
     let (before, after) = (stored.to_value(), next.to_value());
     let mut causes = Vec::new();
@@ -70,14 +60,25 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
         let [old, new] = [&before, &after].map(|object| field.split('.').fold(object, |value, name| &value[name]));
         let was_unset = old.is_null() || (*field == "spec.volumeName" && old == "");
         if old != new && !(was_unset && once.contains(field)) {
-            refuse(field, IMMUTABLE.to_owned());
+            refuse(
+                field,
+                if *field == ATTRIBUTES_CLASS {
+                    ATTRIBUTES_STAY
+                } else {
+                    IMMUTABLE
+                }
+                .to_owned(),
+            );
         }
     }
     let [old, new] = [stored, &*next].map(|object| object.metadata.labels.get(storage::NODE_LABEL));
     if old.is_some() && old != new {
         refuse(
             "metadata.labels",
-            format!("{} is immutable: data does not move", storage::NODE_LABEL),
+            format!(
+                "{} is immutable: `sampan volume move` moves the data",
+                storage::NODE_LABEL
+            ),
         );
     }
     let [old, new] = [&before, &after].map(|claim| storage::bytes(&claim["spec"]["resources"]["requests"]));
@@ -86,11 +87,110 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
     {
         refuse("spec.resources.requests.storage", message);
     }
+    let [old, new] = [stored, &*next].map(|object| object.metadata.annotations.get(storage::MOVE_TO));
+    if let Some(target) = new.filter(|_| old != new) {
+        features::require(state, Feature::VolumeMoves)?;
+        if let Err(message) = check_move(stored, target, state) {
+            refuse(&format!("metadata.annotations.{}", storage::MOVE_TO), message);
+        }
+    }
     if causes.is_empty() {
         Ok(())
     } else {
         Err(validate::invalid(stored, causes))
     }
+}
+
+/// Returns the fields of a kind that never change, and those that can be set once.
+fn immutable_fields(kind: &str) -> Option<(&'static [&'static str], &'static [&'static str])> {
+    Some(match kind {
+        "PersistentVolumeClaim" => (
+            &[
+                "spec.accessModes",
+                "spec.selector",
+                "spec.dataSource",
+                "spec.dataSourceRef",
+                ATTRIBUTES_CLASS,
+            ],
+            &["spec.storageClassName", "spec.volumeName"],
+        ),
+        "PersistentVolume" => (
+            &["spec.csi", "spec.hostPath", "spec.local", ATTRIBUTES_CLASS],
+            &["spec.nodeAffinity"],
+        ),
+        "StorageClass" => (
+            &["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"],
+            &[],
+        ),
+        "VolumeAttributesClass" => (&["driverName", "parameters"], &[]),
+        "VolumeSnapshot" => (&["spec.source"], &[]),
+        _ => return None,
+    })
+}
+
+fn check_new(object: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+    match object.kind.as_str() {
+        "Pod" => check_pod(object, state),
+        "PersistentVolumeClaim" => {
+            set_default_class(object, state);
+            match object.field_value("spec")["volumeAttributesClassName"].as_str() {
+                None | Some("") => Ok(()),
+                Some(_) => features::require(state, Feature::VolumeAttributes),
+            }
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that all servers understand the volumes of a new pod.
+///
+/// # Errors
+/// As [`features::require`].
+pub fn check_pod(pod: &Object, state: &Snapshot) -> Result<(), ApiError> {
+    // Pods are parsed only during an upgrade.
+    let has_volumes = pod
+        .fields
+        .get("spec")
+        .is_some_and(|spec| spec.get().contains("\"volumes\""));
+    if !has_volumes || features::enabled(state, Feature::ImageVolumes) {
+        return Ok(());
+    }
+    if !PodClaim::of(pod).is_empty() {
+        features::require(state, Feature::Storage)?;
+    }
+    let spec = pod.field_value("spec");
+    if spec["volumes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|volume| volume["image"].is_object())
+    {
+        features::require(state, Feature::ImageVolumes)?;
+    }
+    Ok(())
+}
+
+/// Checks the request to move an object's data to the node `target`.
+fn check_move(volume: &Object, target: &str, state: &Snapshot) -> Result<(), String> {
+    let spec = volume.field_value("spec");
+    if spec["csi"].is_null() || !volume.field_value("status")["data"]["bytes"].is_u64() {
+        return Err(
+            "only a PersistentVolume whose data a driver has created can move: export its files, and import them \
+                    into another claim"
+                .to_owned(),
+        );
+    }
+    let node = state.get(&Key::new("nodes", "", target));
+    let node = node.ok_or_else(|| format!("there is no node \"{target}\": `sampan get nodes` lists them"))?;
+    let class = spec["storageClassName"]
+        .as_str()
+        .and_then(|name| state.get(&Key::new(storage::CLASSES, "", name)));
+    if class.is_some_and(|class| !Topology::of_class(&class).contains(&node)) {
+        return Err(format!(
+            "the node {target} is not within the allowedTopologies of the volume's class"
+        ));
+    }
+    Ok(())
 }
 
 /// Of several default classes the newest counts.

@@ -128,6 +128,9 @@ impl ClaimDemand {
         let get = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
         if claim.field_value("status")["phase"] == "Bound" {
             let volume = get(storage::VOLUMES, "volumeName").ok_or("has lost its volume")?;
+            if let Some(target) = storage::move_target(&volume) {
+                return Err(format!("is moving to the node {target}"));
+            }
             demand.nodes = Some(Topology::of_volume(&volume));
             return Ok(demand);
         }
@@ -214,6 +217,7 @@ fn free_volumes(
         }
         if reference.is_null()
             && spec["storageClassName"] == wanted["storageClassName"]
+            && spec["volumeAttributesClassName"] == wanted["volumeAttributesClassName"]
             && modes.iter().all(|mode| storage::access_modes(&spec).contains(mode))
             && selector.is_none_or(|selector| selector.matches(&volume.metadata.labels))
         {

@@ -1,0 +1,122 @@
+//! `volume ls`: claims with their volumes, and what the nodes measure of these.
+use super::selection;
+use crate::{
+    doc::{Doc, plain},
+    print::{Format, Table, columns::storage::phase, format::pretty},
+    progress::size,
+    session::Session,
+    terminal,
+};
+use anyhow::{Result, bail};
+use clap::Args;
+use sampan_api::{rpc, storage};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "USED is the size of the files, and unknown for an image that no pod has mounted. ON DISK is what the volume \
+takes of its node's disk.
+
+Examples:
+  sampan volume ls
+  sampan volume ls -A -o json"
+)]
+pub struct ListArgs {
+    /// List the claims of all namespaces
+    #[arg(short = 'A', long)]
+    all_namespaces: bool,
+    /// Output format: wide, json or yaml
+    #[arg(short = 'o', long, value_name = "FORMAT")]
+    output: Option<String>,
+    /// Do not print headers
+    #[arg(long)]
+    no_headers: bool,
+}
+
+pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
+    let format = args.output.as_deref().map_or(Ok(Format::Table), Format::parse)?;
+    let namespace = (!args.all_namespaces).then_some(session.namespace.as_str());
+    let claims = session
+        .list(&selection(storage::CLAIMS, namespace.unwrap_or_default()))
+        .await?
+        .objects;
+    let volumes = session.list(&selection(storage::VOLUMES, "")).await?.objects;
+    let volumes: HashMap<&str, &Doc> = volumes.iter().map(|volume| (volume.name(), volume)).collect();
+    let measured = session
+        .retry(|| async { session.volumes().measure(rpc::MeasureVolumesRequest {}).await })
+        .await?;
+    // During a move two nodes have data of one name.
+    let usages: HashMap<_, _> = measured
+        .volumes
+        .iter()
+        .map(|usage| ((usage.node.as_str(), usage.volume.as_str()), usage))
+        .collect();
+    let item = |claim: &Doc| {
+        let name = claim.text("/spec/volumeName");
+        let meta = volumes.get(name).map_or(&Value::Null, |volume| volume.at("/metadata"));
+        let node = &meta["labels"][storage::NODE_LABEL];
+        let usage = usages.get(&(node.as_str().unwrap_or_default(), name));
+        json!({
+            "namespace": claim.namespace(), "claim": claim.name(), "status": phase(&claim.value), "volume": name,
+            "class": claim.at("/spec/storageClassName"), "node": node, "movingTo": meta["annotations"][storage::MOVE_TO],
+            "capacityBytes": storage::bytes(claim.at("/status/capacity")),
+            "usedBytes": usage.and_then(|usage| usage.used_bytes), "diskBytes": usage.map(|usage| usage.disk_bytes),
+        })
+    };
+    let items: Vec<Value> = claims.iter().map(item).collect();
+    match format {
+        Format::Json => println!("{}", pretty(&json!({"kind": "VolumeList", "items": items}))),
+        Format::Yaml => print!(
+            "{}",
+            crate::print::yaml::to_text(&json!({"kind": "VolumeList", "items": items}))?
+        ),
+        Format::Table | Format::Wide if items.is_empty() => terminal::tell_empty(namespace),
+        Format::Table | Format::Wide => print_table(&items, args, matches!(format, Format::Wide)),
+        _ => bail!("unsupported output format: use wide, json or yaml"),
+    }
+    terminal::warn_of(&measured.problems);
+    Ok(())
+}
+
+fn print_table(items: &[Value], args: &ListArgs, wide: bool) {
+    let headers = [
+        "NAMESPACE",
+        "CLAIM",
+        "STATUS",
+        "CLASS",
+        "NODE",
+        "CAPACITY",
+        "USED",
+        "USE%",
+        "ON DISK",
+        "VOLUME",
+    ];
+    let shown = usize::from(!args.all_namespaces)..headers.len() - usize::from(!wide);
+    let mut table = Table::new(headers[shown.clone()].to_vec());
+    for item in items {
+        let text = |field: &str| Some(plain(&item[field])).filter(|text| !text.is_empty());
+        let bytes = |field: &str| item[field].as_u64();
+        let share = bytes("usedBytes").zip(bytes("capacityBytes"));
+        let cells = [
+            text("namespace"),
+            text("claim"),
+            text("movingTo")
+                .map(|node| format!("Moving ({node})"))
+                .or(text("status")),
+            text("class"),
+            text("node"),
+            bytes("capacityBytes").map(size),
+            bytes("usedBytes").map(size),
+            share.map(|(used, capacity)| format!("{:.0}%", 100.0 * used as f64 / capacity as f64)),
+            bytes("diskBytes").map(size),
+            text("volume"),
+        ];
+        table.row(
+            cells[shown.clone()]
+                .iter()
+                .map(|cell| cell.as_deref().unwrap_or("<none>")),
+        );
+    }
+    print!("{}", table.to_text(!args.no_headers));
+}

@@ -1,0 +1,67 @@
+//! `volume`: lists the volumes of claims with their use, reads and writes their files, and moves them between nodes.
+mod files;
+mod list;
+mod moving;
+
+use crate::session::Session;
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use sampan_api::{Key, rpc, storage};
+use std::time::Duration;
+
+const EXAMPLES: &str = "Examples:
+  sampan volume ls -A
+  sampan volume browse data-db-0 /etc
+  sampan volume export data-db-0 db.tar
+  sampan volume move data-db-0 --to n2 --evict";
+
+/// Interval in which commands read an object that they wait for.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct VolumeArgs {
+    #[command(subcommand)]
+    command: VolumeCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum VolumeCommand {
+    /// List claims with their nodes and the space that they use
+    #[command(visible_alias = "list")]
+    Ls(list::ListArgs),
+    /// List a directory of a claim's volume, or print a file
+    Browse(files::BrowseArgs),
+    /// Write the files of a claim's volume as a tar archive
+    Export(files::ExportArgs),
+    /// Unpack a tar archive into a claim's volume
+    Import(files::ImportArgs),
+    /// Move a claim's volume to another node
+    Move(moving::MoveArgs),
+}
+
+pub async fn run(args: VolumeArgs, session: &Session) -> Result<()> {
+    match args.command {
+        VolumeCommand::Ls(args) => list::run(&args, session).await,
+        VolumeCommand::Browse(args) => files::browse(args, session).await,
+        VolumeCommand::Export(args) => files::export(args, session).await,
+        VolumeCommand::Import(args) => files::import(args, session).await,
+        VolumeCommand::Move(args) => moving::run(&args, session).await,
+    }
+}
+
+fn claim_key(name: &str, session: &Session) -> Key {
+    Key::new(
+        storage::CLAIMS,
+        &session.namespace,
+        name.strip_prefix("pvc/").unwrap_or(name),
+    )
+}
+
+fn selection(resource: &str, namespace: &str) -> rpc::Selection {
+    rpc::Selection {
+        resource: resource.to_owned(),
+        namespace: namespace.to_owned(),
+        ..rpc::Selection::default()
+    }
+}

@@ -1,0 +1,327 @@
+//! Test of `sampan volume`, of the ways in which pods mount volumes, and of what goes wrong around claims, on a real node.
+use crate::{
+    cluster::{Cluster, SLEEP, is_root},
+    registry::run,
+    tools::have,
+    volumes::{apply, claim, loop_devices, output, pod, until, volume_of},
+};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    io::{Read, Write},
+    net::{TcpListener, TcpStream},
+    os::unix::fs::symlink,
+    path::Path,
+};
+
+#[test]
+fn users_reach_the_files_of_volumes() {
+    if !is_root() || !have(&["busybox", "mkfs.ext4", "tar", "mount"]) {
+        return;
+    }
+    if !Path::new("/dev/loop-control").exists() {
+        return eprintln!("SKIPPED: needs loop devices");
+    }
+    let metrics = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .to_string();
+    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--metrics", &metrics]);
+    cluster.load_busybox("busybox:1");
+    full_backing_disk(&cluster);
+    std::thread::scope(|scope| {
+        for case in [archives, images, mounts, attributes, stateful_set] {
+            let cluster = &cluster;
+            scope.spawn(move || case(cluster));
+        }
+        scope.spawn(|| neighbours(&cluster, &metrics));
+    });
+    cluster.ok("delete sts,pods,pvc --all");
+    cluster.until("get pv -o name", str::is_empty);
+    assert_eq!(fs::read_dir(cluster.data().join("node/volumes")).unwrap().count(), 0);
+    cluster.until("get pods", |_| loop_devices(&cluster.data()) == 0);
+    cluster.finish();
+}
+
+#[track_caller]
+fn refused(cluster: &Cluster, command: &str, words: &str) {
+    let said = cluster.refused(command);
+    assert!(said.contains(words), "{said}");
+}
+
+fn full_backing_disk(cluster: &Cluster) {
+    let disk = cluster.data().join("node/volumes");
+    fs::create_dir_all(&disk).unwrap();
+    run(
+        "mount",
+        &["-t", "tmpfs", "-o", "size=4m,mode=700", "tmpfs", disk.to_str().unwrap()],
+    );
+    let immediate = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "now"},
+        "provisioner": "local"});
+    apply(cluster, immediate);
+    apply(cluster, claim("first", "now", "1Mi"));
+    let said = output(cluster, &pod("first", "echo kept > file; dd if=/dev/zero of=big 2>&1"));
+    assert!(said.contains("No space left"), "{said}");
+    apply(cluster, claim("second", "now", "1Mi"));
+    until(cluster, "describe pvc second", "ProvisioningFailed");
+    assert_eq!(output(cluster, &pod("first", "rm big; cat file")), "kept");
+    until(cluster, "get pvc second", "Bound");
+    cluster.ok("delete pvc first second");
+    cluster.until("get pv -o name", str::is_empty);
+    run("umount", &[disk.to_str().unwrap()]);
+}
+
+/// Files go from GNU tar into an image, on into a directory, and back to GNU tar.
+fn archives(cluster: &Cluster) {
+    let home = cluster.dir.path().join("archives");
+    let path = |name: &str| home.join(name).display().to_string();
+    fs::create_dir_all(path("site/conf")).unwrap();
+    fs::write(path("site/conf/app.ini"), "port = 80\n").unwrap();
+    fs::write(path(&format!("site/{}", "long".repeat(40))), vec![7; 3 << 20]).unwrap();
+    fs::write(path("secret"), "of the node").unwrap();
+    symlink("/conf/app.ini", path("site/inside")).unwrap();
+    symlink(path("secret"), path("site/outside")).unwrap();
+    std::os::unix::fs::chown(path("site/conf/app.ini"), Some(70), Some(71)).unwrap();
+    run("tar", &["-C", &path("site"), "-cf", &path("site.tar"), "."]);
+    for (name, class, from, to) in [
+        ("one", "image", "site.tar", "one.tar"),
+        ("two", "local", "one.tar", "two.tar"),
+    ] {
+        apply(cluster, claim(name, class, "16Mi"));
+        assert!(
+            cluster
+                .ok(&format!("volume import {name} {}", path(from)))
+                .contains("imported 5 entries")
+        );
+        cluster.ok(&format!("volume export {name} {}", path(to)));
+        assert_eq!(run("tar", &["-C", &path("site"), "--compare", "-f", &path(to)]), "");
+    }
+    assert_eq!(run("tar", &["-tf", &path("two.tar")]).lines().count(), 6);
+    assert_eq!(output(cluster, &pod("one", "cat conf/app.ini")), "port = 80");
+    assert!(cluster.ok("volume browse one conf").contains("-rw-r--r--   70:71"));
+    assert!(
+        cluster
+            .ok("volume browse one ../..")
+            .contains("inside -> /conf/app.ini")
+    );
+    assert_eq!(cluster.ok("volume browse one inside"), "port = 80\n");
+    refused(cluster, "volume browse one outside", "No such file");
+    refused(cluster, "volume browse two ../layout.json", "No such file");
+    refused(cluster, "volume browse none", "not found");
+
+    run("tar", &["-C", &path("site"), "-Pcf", &path("up.tar"), "../secret"]);
+    fs::write(path("cut.tar"), &fs::read(path("one.tar")).unwrap()[..1 << 20]).unwrap();
+    fs::write(path("large"), vec![1; 20 << 20]).unwrap();
+    run("tar", &["-C", &path(""), "-cf", &path("large.tar"), "large"]);
+    for (file, flag, words) in [
+        ("site.tar", "", "not empty"),
+        ("up.tar", "--replace", "leads outside"),
+        ("cut.tar", "--replace", "before its end marker"),
+        ("large.tar", "--replace", "No space left"),
+        ("secret", "--replace", "end marker"),
+    ] {
+        refused(cluster, &format!("volume import one {} {flag}", path(file)), words);
+    }
+    cluster.ok(&format!("volume export one {} --force", path("one.tar")));
+    assert_eq!(
+        run("tar", &["-tf", &path("one.tar")]),
+        run("tar", &["-tf", &path("two.tar")])
+    );
+    assert_eq!(loop_devices(&volume_of(cluster, "one").1), 0);
+
+    cluster.ok(&format!("volume import two {} --replace", path("large.tar")));
+    apply(cluster, pod("two", SLEEP));
+    until(cluster, "get pod two", "Running");
+    assert_eq!(cluster.ok("volume browse two").lines().count(), 2);
+    refused(
+        cluster,
+        &format!("volume import two {} --replace", path("site.tar")),
+        "in use",
+    );
+    let listed = cluster.ok("volume ls");
+    assert!(
+        listed
+            .lines()
+            .any(|line| line.starts_with("two") && line.contains("20.0MiB") && line.contains("125%")),
+        "{listed}"
+    );
+}
+
+fn images(cluster: &Cluster) {
+    let root = cluster.dir.path().join("model");
+    fs::create_dir_all(root.join("v1")).unwrap();
+    fs::write(root.join("v1/weights"), "42\n").unwrap();
+    cluster.ok(&format!("image build {} -t model:1 --cmd none", root.display()));
+    let mut reader = pod("model", "cat v1/weights /part/weights; rm v1/weights");
+    reader["spec"]["volumes"] = json!([{"name": "v", "image": {"reference": "model:1"}}]);
+    let mounts = reader["spec"]["containers"][0]["volumeMounts"].as_array_mut().unwrap();
+    mounts.push(json!({"name": "v", "mountPath": "/part", "subPath": "v1"}));
+    let said = output(cluster, &reader);
+    assert!(
+        said.contains("42\n42") && said.contains("Read-only file system"),
+        "{said}"
+    );
+    reader["spec"]["volumes"][0]["image"] = json!({"reference": "model:2", "pullPolicy": "Never"});
+    apply(cluster, reader);
+    until(cluster, "describe pod model", "ErrImageNeverPull");
+}
+
+/// `subPathExpr`, links in a `subPath`, recursive read-only mounts, and mounts that the node makes later.
+fn mounts(cluster: &Cluster) {
+    apply(cluster, claim("parts", "local", "1Mi"));
+    let mut writer = pod(
+        "parts",
+        "echo mine > /own/file; cat pods/parts/file; busybox ln -s / root",
+    );
+    let container = &mut writer["spec"]["containers"][0];
+    container["env"] = json!([{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]);
+    let own = json!({"name": "v", "mountPath": "/own", "subPathExpr": "pods/$(POD)"});
+    container["volumeMounts"].as_array_mut().unwrap().push(own);
+    assert_eq!(output(cluster, &writer), "mine");
+    writer["spec"]["containers"][0]["volumeMounts"][1]["subPathExpr"] = "root/etc".into();
+    apply(cluster, writer);
+    until(cluster, "describe pod parts", "it contains a symbolic link");
+
+    // Below the node's directory, where a failed test's mounts are removed.
+    let host = cluster.data().join("node/host");
+    let mount = |dir: &Path| {
+        fs::create_dir(dir).unwrap();
+        run(
+            "mount",
+            &["-t", "tmpfs", "--make-shared", "tmpfs", dir.to_str().unwrap()],
+        );
+    };
+    mount(&host);
+    mount(&host.join("early"));
+    let mut watcher = pod(
+        "host",
+        "echo > /sealed/early/file; until cat late/file; do sleep 0.1; done 2>/dev/null",
+    );
+    watcher["spec"]["volumes"] = json!([{"name": "v", "hostPath": {"path": host}}]);
+    watcher["spec"]["containers"][0]["volumeMounts"] = json!([
+        {"name": "v", "mountPath": "/data", "mountPropagation": "HostToContainer"},
+        {"name": "v", "mountPath": "/sealed", "readOnly": true, "recursiveReadOnly": "Enabled"}]);
+    apply(cluster, watcher);
+    until(cluster, "logs host", "Read-only file system");
+    mount(&host.join("late"));
+    fs::write(host.join("late/file"), "propagated\n").unwrap();
+    until(cluster, "logs host", "propagated");
+    cluster.ok("delete pod host");
+    run("umount", &["--lazy", host.to_str().unwrap()]);
+}
+
+fn attributes(cluster: &Cluster) {
+    let with = |name: &str, class: &str| {
+        let mut claim = claim(name, "images-now", "16Mi");
+        claim["spec"]["volumeAttributesClassName"] = class.into();
+        claim
+    };
+    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "images-now"},
+        "provisioner": "image", "parameters": {"preallocate": "false"}});
+    apply(cluster, class);
+    for (name, driver, parameters, words) in [
+        (
+            "reserved",
+            "image",
+            json!({"preallocate": "true"}),
+            "ProvisioningSucceeded",
+        ),
+        ("fast", "image", json!({"iops": "9"}), "unknown parameter \"iops\""),
+        ("other", "local", json!({"a": "b"}), "is for the driver \"local\""),
+    ] {
+        apply(cluster, with(name, name));
+        until(
+            cluster,
+            &format!("describe pvc {name}"),
+            "there is no VolumeAttributesClass",
+        );
+        let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttributesClass", "metadata": {"name": name},
+            "driverName": driver, "parameters": parameters});
+        apply(cluster, class);
+        until(cluster, &format!("describe pvc {name}"), words);
+    }
+    let listed: Value = serde_json::from_str(&cluster.ok("volume ls -o json")).unwrap();
+    let reserved = listed["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|item| item["claim"] == "reserved")
+        .unwrap();
+    assert!(reserved["diskBytes"].as_u64().unwrap() >= 16 << 20, "{reserved}");
+    let changed = cluster.feed("apply -f -", &with("reserved", "fast").to_string());
+    assert!(changed.err.contains("clone the claim"), "{changed:?}");
+}
+
+/// A set's claims grow with their template, and a new template reaches its pods.
+fn stateful_set(cluster: &Cluster) {
+    let set = |templates: &[(&str, &str)]| {
+        let mounts: Vec<_> = templates
+            .iter()
+            .map(|(name, _)| json!({"name": name, "mountPath": format!("/{name}")}))
+            .collect();
+        let claims: Vec<_> = templates
+            .iter()
+            .map(|(name, size)| claim(name, "memory", size))
+            .collect();
+        let container =
+            json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", SLEEP], "volumeMounts": mounts});
+        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "set"},
+            "spec": {"selector": {"matchLabels": {"app": "set"}}, "volumeClaimTemplates": claims,
+                "template": {"metadata": {"labels": {"app": "set"}}, "spec": {"containers": [container]}}}})
+    };
+    apply(cluster, set(&[("data", "8Mi")]));
+    until(cluster, "get pod set-0", "Running");
+    cluster.ok("exec set-0 -- busybox touch /data/kept");
+    apply(cluster, set(&[("data", "24Mi"), ("logs", "8Mi")]));
+    until(cluster, "get pvc data-set-0", "24Mi");
+    until(cluster, "exec set-0 -- ls /data /logs", "kept");
+}
+
+/// A full volume fails its owner alone, metrics show both, and a volume that is deleted under its claim stays.
+fn neighbours(cluster: &Cluster, metrics: &str) {
+    for (name, class, megabytes) in [("greedy", "image", 30), ("modest", "image", 4), ("folder", "local", 2)] {
+        apply(cluster, claim(name, class, "16Mi"));
+        apply(
+            cluster,
+            pod(
+                name,
+                &format!("dd if=/dev/zero of=big bs=1M count={megabytes} conv=fsync 2>&1; {SLEEP}"),
+            ),
+        );
+        let words = if name == "greedy" {
+            "No space left".to_owned()
+        } else {
+            format!("{megabytes}+0 records out")
+        };
+        until(cluster, &format!("logs {name}"), &words);
+    }
+    let mebibytes = |gauge: &str, claim: &str| {
+        let (mut stream, mut text) = (TcpStream::connect(metrics).unwrap(), String::new());
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        stream.read_to_string(&mut text).unwrap();
+        let name =
+            format!("kubelet_volume_stats_{gauge}_bytes{{namespace=\"default\",persistentvolumeclaim=\"{claim}\"}} ");
+        text.lines()
+            .find_map(|line| Some(line.strip_prefix(&name)?.parse::<u64>().ok()? >> 20))
+    };
+    assert_eq!(
+        (mebibytes("available", "greedy"), mebibytes("used", "modest")),
+        (Some(0), Some(4))
+    );
+    cluster.until("get pods", |_| mebibytes("used", "folder") == Some(2));
+    assert_eq!(mebibytes("capacity", "folder"), Some(16));
+
+    let (volume, dir) = volume_of(cluster, "modest");
+    cluster.ok(&format!("delete pv {volume} --wait=false"));
+    until(
+        cluster,
+        &format!("describe pv {volume}"),
+        "stays until the claim modest is deleted",
+    );
+    cluster.ok("delete pod modest");
+    assert_eq!(output(cluster, &pod("modest", "ls")), "big");
+    cluster.ok("delete pvc modest");
+    cluster.until("get pv", |all| !all.contains(&volume));
+    assert!(!dir.exists());
+}

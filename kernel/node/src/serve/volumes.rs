@@ -1,0 +1,71 @@
+//! The node's gRPC services for the data of volumes.
+use super::{ResponseStream, authorization};
+use crate::storage::Storage;
+use sampan_api::rpc;
+use std::sync::Arc;
+use tonic::{Request, Response, Status, Streaming};
+
+pub struct Service(pub Arc<Storage>);
+
+#[tonic::async_trait]
+impl rpc::volumes_server::Volumes for Service {
+    type BrowseStream = ResponseStream<rpc::BrowseVolumeResponse>;
+    type ExportStream = ResponseStream<rpc::VolumeChunk>;
+
+    async fn measure(
+        &self,
+        request: Request<rpc::MeasureVolumesRequest>,
+    ) -> Result<Response<rpc::MeasureVolumesResponse>, Status> {
+        authorization::check(&request)?;
+        Ok(Response::new(rpc::MeasureVolumesResponse {
+            volumes: self.0.usage().await?,
+            problems: Vec::new(),
+        }))
+    }
+
+    async fn browse(&self, request: Request<rpc::BrowseVolumeRequest>) -> Result<Response<Self::BrowseStream>, Status> {
+        authorization::check(&request)?;
+        Ok(Response::new(Box::pin(self.0.browse(request.into_inner()))))
+    }
+
+    async fn export(&self, request: Request<rpc::VolumeClaim>) -> Result<Response<Self::ExportStream>, Status> {
+        authorization::check(&request)?;
+        Ok(Response::new(Box::pin(self.0.export(request.into_inner()))))
+    }
+
+    async fn import(
+        &self,
+        request: Request<Streaming<rpc::ImportVolumeRequest>>,
+    ) -> Result<Response<rpc::ImportVolumeResponse>, Status> {
+        authorization::check(&request)?;
+        Ok(Response::new(self.0.import(request.into_inner()).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl rpc::volume_moves_server::VolumeMoves for Service {
+    type SendStream = ResponseStream<rpc::VolumeChunk>;
+
+    async fn send(&self, request: Request<rpc::VolumeRevision>) -> Result<Response<Self::SendStream>, Status> {
+        authorization::check(&request)?;
+        Ok(Response::new(Box::pin(self.0.send(request.into_inner()))))
+    }
+
+    async fn receive(
+        &self,
+        request: Request<Streaming<rpc::ReceiveVolumeRequest>>,
+    ) -> Result<Response<rpc::VolumeStepResponse>, Status> {
+        authorization::check(&request)?;
+        self.0.receive(request.into_inner()).await?;
+        Ok(Response::new(rpc::VolumeStepResponse {}))
+    }
+
+    async fn discard(
+        &self,
+        request: Request<rpc::VolumeRevision>,
+    ) -> Result<Response<rpc::VolumeStepResponse>, Status> {
+        authorization::check(&request)?;
+        self.0.discard(request.into_inner()).await?;
+        Ok(Response::new(rpc::VolumeStepResponse {}))
+    }
+}

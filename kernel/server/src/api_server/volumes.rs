@@ -1,0 +1,165 @@
+//! The gRPC service for the files of claims. It forwards calls to the node that has the volume.
+mod mover;
+
+pub use mover::move_volumes;
+
+use super::{ApiServer, ResponseStream, authorization, caller, node_clients::Node};
+use futures::{StreamExt, future::join_all, stream};
+use sampan_api::{
+    ApiError, Key, Selection,
+    rpc::{self, volumes_client::VolumesClient},
+    storage::{self, Topology},
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
+
+/// Timeout for a node to walk through the files of its volumes.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Implementation of the service `Volumes`.
+pub struct Volumes(pub Arc<ApiServer>);
+
+#[tonic::async_trait]
+impl rpc::volumes_server::Volumes for Volumes {
+    type BrowseStream = ResponseStream<rpc::BrowseVolumeResponse>;
+    type ExportStream = ResponseStream<rpc::VolumeChunk>;
+
+    async fn measure(
+        &self,
+        request: Request<rpc::MeasureVolumesRequest>,
+    ) -> Result<Response<rpc::MeasureVolumesResponse>, Status> {
+        authorization::check_admin(&caller(&request)?, "measure volumes")?;
+        let with_volumes: BTreeSet<String> = {
+            let (state, volumes) = (self.0.replica.snapshot(), Selection::of(storage::VOLUMES));
+            state
+                .list(&volumes)
+                .filter_map(|(_, volume)| volume.metadata.labels.get(storage::NODE_LABEL).cloned())
+                .collect()
+        };
+        let nodes = self
+            .0
+            .each_node("")?
+            .into_iter()
+            .filter(|(name, _)| with_volumes.contains(name));
+        let asked = nodes.map(|(name, node)| async move {
+            let measured = async {
+                let node = node?;
+                node.answer(MEASURE_TIMEOUT, client(&node).measure(rpc::MeasureVolumesRequest {}))
+                    .await
+            };
+            (name, measured.await)
+        });
+        let mut response = rpc::MeasureVolumesResponse::default();
+        for (node, measured) in join_all(asked).await {
+            match measured {
+                Ok(measured) => response
+                    .volumes
+                    .extend(measured.volumes.into_iter().map(|usage| rpc::VolumeUsage {
+                        node: node.clone(),
+                        ..usage
+                    })),
+                Err(error) => response.problems.push(rpc::NodeProblem {
+                    node,
+                    message: error.message,
+                }),
+            }
+        }
+        Ok(Response::new(response))
+    }
+
+    async fn browse(&self, request: Request<rpc::BrowseVolumeRequest>) -> Result<Response<Self::BrowseStream>, Status> {
+        authorization::check_admin(&caller(&request)?, "read the files of volumes")?;
+        let mut request = request.into_inner();
+        let node = self.node_of(request.claim.get_or_insert_default()).await?;
+        let answer = client(&node)
+            .browse(request)
+            .await
+            .map_err(|status| explain(&node, status))?;
+        Ok(Response::new(node.chunks(answer.into_inner())))
+    }
+
+    async fn export(&self, request: Request<rpc::VolumeClaim>) -> Result<Response<Self::ExportStream>, Status> {
+        authorization::check_admin(&caller(&request)?, "read the files of volumes")?;
+        let mut claim = request.into_inner();
+        let node = self.node_of(&mut claim).await?;
+        let answer = client(&node)
+            .export(claim)
+            .await
+            .map_err(|status| explain(&node, status))?;
+        Ok(Response::new(node.chunks(answer.into_inner())))
+    }
+
+    async fn import(
+        &self,
+        request: Request<Streaming<rpc::ImportVolumeRequest>>,
+    ) -> Result<Response<rpc::ImportVolumeResponse>, Status> {
+        authorization::check_admin(&caller(&request)?, "write the files of volumes")?;
+        let mut requests = request.into_inner();
+        let mut first = requests.message().await?.unwrap_or_default();
+        let node = self.node_of(first.claim.get_or_insert_default()).await?;
+        // After a failure of the client, the node finds no end marker and changes nothing.
+        let rest = tokio_stream::StreamExt::map_while(requests, Result::ok);
+        let answer = client(&node).import(stream::iter([first]).chain(rest)).await;
+        Ok(Response::new(
+            answer.map_err(|status| explain(&node, status))?.into_inner(),
+        ))
+    }
+}
+
+impl Volumes {
+    /// Returns the node that is to mount a claim's volume, and completes the claim's namespace.
+    async fn node_of(&self, named: &mut rpc::VolumeClaim) -> Result<Node, ApiError> {
+        if named.namespace.is_empty() {
+            sampan_api::DEFAULT_NAMESPACE.clone_into(&mut named.namespace);
+        }
+        // The client may have seen the binding or a move at another server.
+        self.0.replica.barrier().await?;
+        let (state, key) = (
+            self.0.replica.snapshot(),
+            Key::new(storage::CLAIMS, &named.namespace, &named.name),
+        );
+        let spec = state
+            .get(&key)
+            .ok_or_else(|| ApiError::not_found(&key))?
+            .field_value("spec");
+        let volume = spec["volumeName"]
+            .as_str()
+            .and_then(|name| state.get(&Key::new(storage::VOLUMES, "", name)));
+        let unbound = || {
+            ApiError::bad_request(format!(
+                "the claim {0} has no volume: see `sampan describe pvc {0}`",
+                named.name
+            ))
+        };
+        let (topology, nodes) = (
+            Topology::of_volume(&*volume.ok_or_else(unbound)?),
+            Selection::of("nodes"),
+        );
+        let mut reaching = state
+            .list(&nodes)
+            .filter(|(key, node)| topology.contains(node) && (named.node.is_empty() || *key.name == named.node));
+        match (reaching.next(), reaching.next()) {
+            (Some((_, node)), None) => self.0.nodes.node(&node),
+            (Some(_), Some(_)) => Err(ApiError::bad_request(
+                "several nodes can reach the volume: choose one with --node",
+            )),
+            (None, _) => Err(ApiError::bad_request(
+                "no such node can reach the volume: see `sampan get pv -o wide`",
+            )),
+        }
+    }
+}
+
+fn client(node: &Node) -> VolumesClient<Channel> {
+    VolumesClient::new(node.channel.clone())
+}
+
+fn explain(node: &Node, status: Status) -> ApiError {
+    if status.code() == Code::Unimplemented {
+        return ApiError::bad_request(format!(
+            "node \"{}\" runs a version of Sampan without this call: upgrade it",
+            node.name
+        ));
+    }
+    node.explain(status)
+}
