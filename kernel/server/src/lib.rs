@@ -29,6 +29,7 @@ pub mod snapshot_schedule;
 mod storage_classes;
 mod storage_migration;
 mod system_objects;
+pub mod webhooks;
 
 pub use builtins::{BUILTIN, BuiltinPlugin};
 pub use error::StartError;

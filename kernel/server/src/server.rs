@@ -154,6 +154,7 @@ impl Server {
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes: NodeClients::new(credentials.clone()),
+            webhooks: Default::default(),
             authority,
             credentials,
             renewer,

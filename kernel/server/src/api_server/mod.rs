@@ -14,6 +14,7 @@ mod nodes;
 mod objects;
 mod pagination;
 mod plugins;
+mod pod_connection;
 mod removed;
 mod runtime;
 mod send_sync;
@@ -58,6 +59,7 @@ pub struct ApiServer {
     pub events: EventRecorder,
     pub liveness: Arc<NodeLiveness>,
     pub nodes: NodeClients,
+    pub webhooks: crate::webhooks::WebhookConnections,
     pub authority: Arc<Authority>,
     /// This server's certificate, and its renewal.
     pub credentials: Arc<Credentials>,

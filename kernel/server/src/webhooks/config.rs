@@ -1,0 +1,103 @@
+//! The field `clientConfig`: the address of a webhook, and the authorities of its certificate.
+use base64::{Engine, engine::general_purpose::STANDARD};
+use rustls::RootCertStore;
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use sampan_api::Cause;
+use serde::Deserialize;
+use url::Url;
+
+const HTTPS_PORT: u16 = 443;
+
+/// Has either `url` or `service`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClientConfig {
+    pub url: Option<String>,
+    pub service: Option<ServiceReference>,
+    /// Certificates in PEM, in base64. Without any, those of the server's machine are trusted.
+    pub ca_bundle: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct ServiceReference {
+    pub namespace: String,
+    pub name: String,
+    pub path: Option<String>,
+    pub port: Option<i64>,
+}
+
+impl ServiceReference {
+    pub(super) fn port(&self) -> Option<u16> {
+        let port = self.port.map_or(Some(HTTPS_PORT), |port| port.try_into().ok());
+        port.filter(|port| *port != 0)
+    }
+}
+
+impl ClientConfig {
+    /// Adds what is wrong with the config at the field `path`. As in Kubernetes, `caBundle` is not read before a call: charts
+    /// install a placeholder and replace it later.
+    pub fn check(&self, path: &str, causes: &mut Vec<Cause>) {
+        let mut cause = |field: &str, message: &str| {
+            causes.push(Cause {
+                field: format!("{path}{field}"),
+                message: message.to_owned(),
+            });
+        };
+        match (&self.url, &self.service) {
+            (Some(url), None) => {
+                if let Err(message) = parse_url(url) {
+                    cause(".url", &message);
+                }
+            }
+            (None, Some(service)) => {
+                for (field, value) in [
+                    (".service.namespace", &service.namespace),
+                    (".service.name", &service.name),
+                ] {
+                    if value.is_empty() {
+                        cause(field, "required");
+                    }
+                }
+                if service.port().is_none() {
+                    cause(".service.port", "must be between 1 and 65535");
+                }
+                let is_plain = |c: char| c.is_ascii_graphic() && !"?#".contains(c);
+                let path = service.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
+                if !path.starts_with('/') || !path.chars().all(is_plain) {
+                    cause(
+                        ".service.path",
+                        "must start with a '/', and have no spaces, query or fragment",
+                    );
+                }
+            }
+            _ => cause("", "exactly one of url or service is required"),
+        }
+    }
+
+    /// Returns the trusted authorities. Reads files if there is no `caBundle`.
+    pub(super) fn roots(&self) -> Result<RootCertStore, String> {
+        let mut roots = RootCertStore::empty();
+        let Some(bundle) = self.ca_bundle.as_deref().filter(|bundle| !bundle.is_empty()) else {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            return Ok(roots);
+        };
+        let pem = STANDARD.decode(bundle.replace(['\r', '\n'], "")).unwrap_or_default();
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));
+        if roots.is_empty() {
+            return Err("caBundle has no certificate in PEM".to_owned());
+        }
+        Ok(roots)
+    }
+}
+
+pub(super) fn parse_url(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).map_err(|error| format!("must be a URL such as https://host[/path]: {error}"))?;
+    if url.scheme() != "https" {
+        return Err("'https' is the only allowed URL scheme".to_owned());
+    }
+    if !url.username().is_empty() || url.password().is_some() || url.query().is_some() || url.fragment().is_some() {
+        return Err("user information, a query and a fragment are not permitted in the URL".to_owned());
+    }
+    Ok(url)
+}

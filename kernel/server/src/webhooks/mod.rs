@@ -1,0 +1,7 @@
+//! Calls of webhooks, for admission and for the conversion of custom resources.
+mod client;
+mod config;
+mod target;
+
+pub use client::{WebhookConnections, WebhookError};
+pub use config::{ClientConfig, ServiceReference};
