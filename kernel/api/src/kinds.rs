@@ -1,5 +1,8 @@
 //! The supported kinds, with their names, short names and scopes.
+mod discovery;
 mod unsupported;
+
+pub use discovery::STORED_VERBS;
 
 use crate::{ApiError, Reason};
 

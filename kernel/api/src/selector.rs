@@ -7,7 +7,10 @@ pub use field_selector::FieldSelector;
 use crate::{ApiError, Key, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as LabelSelectorJson;
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// A condition on a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +91,21 @@ impl LabelSelector {
             Requirement::Exists(key) => labels.contains_key(key),
             Requirement::Absent(key) => !labels.contains_key(key),
         })
+    }
+}
+
+/// Formats the selector in the syntax that [`LabelSelector::parse`] reads.
+impl fmt::Display for LabelSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let joined = |values: &BTreeSet<String>| Vec::from_iter(values.iter().map(String::as_str)).join(",");
+        let requirements = self.requirements.iter().map(|requirement| match requirement {
+            Requirement::In(key, values) if values.len() == 1 => format!("{key}={}", joined(values)),
+            Requirement::In(key, values) => format!("{key} in ({})", joined(values)),
+            Requirement::NotIn(key, values) => format!("{key} notin ({})", joined(values)),
+            Requirement::Exists(key) => key.clone(),
+            Requirement::Absent(key) => format!("!{key}"),
+        });
+        f.write_str(&requirements.collect::<Vec<_>>().join(","))
     }
 }
 

@@ -97,6 +97,15 @@ pub fn whole_metadata(object: &Object) -> Result<(), ApiError> {
     conclude(object, causes)
 }
 
+/// Returns the warnings about the unknown fields of a patched object.
+///
+/// # Errors
+/// `BadRequest` with every unknown field if they are refused.
+pub fn unknown_in(object: &Object, wanted: FieldValidation) -> Result<Vec<String>, ApiError> {
+    let report = schema::check(object.kind_info()?, &object.to_value());
+    unknown_fields(object, report.unknown, wanted)
+}
+
 fn parsed(object: &Object, json: &[u8]) -> Result<(&'static KindInfo, Value), ApiError> {
     let kind = kinds::of_manifest(&object.api_version, &object.kind)?;
     let value = serde_json::from_slice(json);

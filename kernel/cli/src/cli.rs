@@ -258,7 +258,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Certificate(args) => done(commands::certificate::run(args, global).await),
         Command::Snapshot(args) => done(commands::snapshot::run(args, global).await),
         Command::Doctor(args) => doctor::run(&args),
-        Command::Config(args) => done(commands::config::run(args, global)),
+        Command::Config(args) => done(commands::config::run(args, global).await),
         Command::Completion(args) => done(commands::version::completion(&args)),
         Command::Complete(args) => done(commands::complete::run(args).await),
         Command::ApiResources(args) => done(commands::version::api_resources(&args)),

@@ -173,6 +173,7 @@ impl ControlPlane {
         let request = rpc::GetRequest {
             key: Some(key.into()),
             stale: false,
+            ..rpc::GetRequest::default()
         };
         match in_time(GET_TIMEOUT, self.objects().get(request)).await {
             Ok(found) => found.object().map(Some),

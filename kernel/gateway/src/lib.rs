@@ -1,2 +1,26 @@
-//! Kubernetes' REST API, as a translation to the gRPC calls of the API server.
-pub mod protobuf;
+//! Layer 3: Kubernetes' REST API, as a translation to the gRPC calls of the API server.
+//!
+//! The gateway holds no state and makes no decision. It passes each request to the server's services in the same process,
+//! with the client's credentials, so authentication, authorization, admission and the commit are those of every other client.
+//! `router` finds the `Target` of a path; `read`, `watch`, `write` and `delete` make the calls; `output` and `status` put the
+//! results and errors into Kubernetes' formats.
+mod backend;
+mod body;
+mod delete;
+mod discovery;
+mod events;
+mod listener;
+mod output;
+mod protobuf;
+mod query;
+mod read;
+mod response;
+mod router;
+mod status;
+mod table;
+mod target;
+mod watch;
+mod write;
+
+pub use backend::Services;
+pub use listener::{Gateway, GatewayConfig};

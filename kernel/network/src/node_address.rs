@@ -33,10 +33,10 @@ pub struct NodeAddress {
 
 impl NodeAddress {
     /// `address` is the one that others use, and `listens` the one that the node listens on. `is_dual` requests an
-    /// address of each family. `api` is the API server's socket, if this machine has one.
-    pub fn new(address: IpAddr, listens: IpAddr, is_dual: bool, api: Option<SocketAddr>) -> Self {
+    /// address of each family. `api` has the sockets of the API server, if this machine has one.
+    pub fn new(address: IpAddr, listens: IpAddr, is_dual: bool, api: impl IntoIterator<Item = SocketAddr>) -> Self {
         let listening = Listening::default();
-        listening.set(Part::Api, api.map(|at| (at, Protocol::Tcp)));
+        listening.set(Part::Api, api.into_iter().map(|at| (at, Protocol::Tcp)));
         NodeAddress {
             listening,
             address: watch::Sender::new(address),

@@ -60,8 +60,8 @@ pub struct AgentConfig {
     pub metrics: Option<SocketAddr>,
     /// Whether a server of the control plane also runs on this machine.
     pub control_plane: bool,
-    /// Address of that server.
-    pub api: Option<SocketAddr>,
+    /// Addresses on which that server listens.
+    pub api: Vec<SocketAddr>,
     /// Most pods on this node. The address range may allow fewer.
     pub max_pods: u32,
     /// When pods are evicted and images are collected.
@@ -102,7 +102,7 @@ impl AgentConfig {
             trusted_proxies: Vec::new(),
             metrics: None,
             control_plane: false,
-            api: None,
+            api: Vec::new(),
             max_pods: 250,
             pressure: PressureConfig::default(),
             cgroup: "sampan".to_owned(),

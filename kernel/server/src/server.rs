@@ -6,7 +6,7 @@ pub use config::{NODE_GRACE, QUOTA, ServerConfig};
 use crate::{
     StartError,
     address::{advertised, bind, duplicate, listen_error},
-    api_server::{ApiServer, NodeClients, NodeLiveness, RunningServer, serve},
+    api_server::{ApiServer, LocalService, NodeClients, NodeLiveness, RunningServer, serve},
     backup,
     bootstrap::{self, bootstrap},
     builtins,
@@ -135,7 +135,8 @@ impl Server {
         let authority = Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes);
         let authority = Arc::new(authority);
         let advertised = advertised(&config, address);
-        let names = config.certificate_names(address, &advertised);
+        let names = config.certificate_names(address, &advertised, &replica.snapshot());
+        let kube_api = config.advertised_kube_api(&advertised);
         let certificate = OwnCertificate::issue(&authority, &config.name, names)?;
         let credentials = certificate.credentials().clone();
         let peers = connect_peers(&config, cluster, advertised, credentials.clone(), &replica);
@@ -160,6 +161,7 @@ impl Server {
             renewer,
             peers,
             pages: Default::default(),
+            kube_api,
             serving: closing.child_token(),
             calls: Default::default(),
             lost: OnceLock::new(),
@@ -180,12 +182,7 @@ impl Server {
             }
         };
         tasks.extend(spawn_background_tasks(&api, &config));
-        tasks.push(tokio::spawn(membership::status::keep_updated(
-            replica.clone(),
-            api.peers.clone(),
-            config.build.clone(),
-            closing.clone(),
-        )));
+        tasks.push(tokio::spawn(membership::status::keep_updated(api.clone())));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
@@ -199,6 +196,16 @@ impl Server {
     /// The address the server listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The API for callers in this process.
+    pub fn local_service(&self) -> LocalService {
+        self.running.local.clone()
+    }
+
+    /// The certificate with which the server listens.
+    pub fn credentials(&self) -> &Arc<Credentials> {
+        &self.api.credentials
     }
 
     /// The server's name among the members.

@@ -6,7 +6,11 @@ use crate::{
     leader_loop::LeaderLoop,
     peers, ranges,
 };
-use sampan_api::{ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write, plan::Deletion};
+use sampan_api::{
+    ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write,
+    dual_stack::{self, ClusterRanges},
+    plan::Deletion,
+};
 use sampan_state::{Event, Snapshot, claims::Claim};
 use serde_json::{Value, json};
 use std::{
@@ -106,9 +110,22 @@ fn account(namespace: &str) -> Result<Write, ApiError> {
     create(&json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}))
 }
 
+fn first_address(ranges: &ClusterRanges) -> Ipv4Addr {
+    Ipv4Addr::from(u32::from(ranges.services.v4.0) + 1)
+}
+
+/// Returns the names and addresses by which pods reach the Service.
+pub fn service_names(ranges: &ClusterRanges, state: &Snapshot) -> impl Iterator<Item = String> {
+    let stored = state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE));
+    let address = stored.and_then(|stored| stored.field_value("spec")["clusterIP"].as_str()?.parse().ok());
+    let addresses = [first_address(ranges)].into_iter().chain(address);
+    let names = ["", ".default", ".default.svc", ".default.svc.cluster.local"].map(|end| format!("{SERVICE}{end}"));
+    names.into_iter().chain(addresses.map(|address| address.to_string()))
+}
+
 /// Creates the Service at the first address of the range, unless another Service has that.
 fn service(state: &Snapshot) -> Result<Write, ApiError> {
-    let first = Ipv4Addr::from(u32::from(ranges::of(state).services.v4.0) + 1);
+    let first = first_address(&ranges::of(state));
     let mut spec = json!({"ports": [{"name": "https", "port": 443, "targetPort": "https"}]});
     if state.holder(&Claim::Address(first.into())).is_none() {
         spec["clusterIP"] = json!(first);
@@ -120,12 +137,24 @@ fn service(state: &Snapshot) -> Result<Write, ApiError> {
     Ok(write)
 }
 
-/// Returns the writes for one EndpointSlice for each port of the servers. A pod cannot reach a loopback address of a server.
+/// Returns the address at which pods reach a server's Kubernetes API. They cannot reach a loopback address or a name, so for
+/// those it is the gateway of the pods on the server's machine.
+fn endpoint_of(member: &Object) -> Option<SocketAddrV4> {
+    let status = member.field_value("status");
+    let (host, port) = status["kubeAPI"].as_str()?.rsplit_once(':')?;
+    let direct = host.parse::<Ipv4Addr>().ok().filter(|ip| !ip.is_loopback());
+    let ip = direct.or_else(|| {
+        let range = dual_stack::of_node(member.field_value("spec")["podCIDR"].as_str()?).ok()?;
+        Some(Ipv4Addr::from(u32::from(range.v4.0) + 1))
+    })?;
+    Some(SocketAddrV4::new(ip, port.parse().ok()?))
+}
+
+/// Returns the writes for one EndpointSlice for each port of the servers' Kubernetes API.
 fn slices(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
     let mut by_port: BTreeMap<u16, Vec<Value>> = BTreeMap::new();
-    let members = peers::members(state).into_iter();
-    let addresses = members.filter_map(|peer| peer.address.parse::<SocketAddrV4>().ok());
-    for address in addresses.filter(|address| !address.ip().is_loopback()) {
+    let members = Selection::of(peers::RESOURCE);
+    for address in state.list(&members).filter_map(|(_, member)| endpoint_of(&member)) {
         let endpoint = json!({"addresses": [address.ip()], "conditions": {"ready": true}});
         by_port.entry(address.port()).or_default().push(endpoint);
     }

@@ -22,7 +22,7 @@ pub use certified_key::KeyPairError;
 pub use credentials::{Credentials, CredentialsError, KeyPair};
 pub use dial::{DialError, Dialer, Tcp};
 pub use lifetimes::Lifetimes;
-pub use listen::{Clients, TlsIncoming};
+pub use listen::{ClientCertificate, Clients, TlsIncoming};
 pub use renewal::{RenewalRequests, Renewer, keep_fresh, renewer};
 pub use request::Request;
 pub use unverified::unverified;

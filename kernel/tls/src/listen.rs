@@ -1,5 +1,6 @@
 //! TLS listener: a stream of connections that have completed their handshakes.
 use crate::credentials::{Credentials, CredentialsError};
+use rustls::pki_types::CertificateDer;
 use std::{
     io,
     pin::Pin,
@@ -34,6 +35,10 @@ pub enum Clients {
     Anybody,
 }
 
+/// The certificate that a client has shown in its handshake, for a request that is passed on within the process.
+#[derive(Clone, Debug)]
+pub struct ClientCertificate(pub Arc<CertificateDer<'static>>);
+
 /// Stream of connections after their handshakes. Dropping it drops the listener and the handshakes in progress.
 pub struct TlsIncoming<S> {
     incoming: S,
@@ -53,6 +58,15 @@ impl<S> TlsIncoming<S> {
             acceptor: config.into(),
             under_way: JoinSet::new(),
         })
+    }
+
+    /// Offers HTTP/1.1 beside HTTP/2.
+    #[must_use]
+    pub fn with_http1(mut self) -> Self {
+        let mut config = rustls::ServerConfig::clone(self.acceptor.config());
+        config.alpn_protocols.push(b"http/1.1".to_vec());
+        self.acceptor = Arc::new(config).into();
+        self
     }
 }
 

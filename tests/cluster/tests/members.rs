@@ -337,6 +337,7 @@ async fn a_follower_shows_the_heartbeats_of_other_servers_in_a_nodes_lease() {
         let request = GetRequest {
             key: Some((&lease).into()),
             stale: false,
+            ..GetRequest::default()
         };
         let found = ObjectsClient::new(group.channel(1 - leader))
             .get(request)

@@ -1,4 +1,6 @@
 //! `config`: views and modifies the config file, with kubectl's subcommands.
+mod kubeconfig;
+
 use crate::{
     cli::Global,
     contexts::{self, Context, Contexts, NamedContext},
@@ -12,6 +14,7 @@ const EXAMPLES: &str = "Examples:
   sampan config get-contexts
   sampan config use-context lab
   sampan config set-context --current --namespace=team-a
+  sampan config kubeconfig
   sampan config view";
 
 #[derive(Debug, Args)]
@@ -58,6 +61,8 @@ enum Verb {
         #[arg(long)]
         user: Option<String>,
     },
+    /// Write the context into the config file of kubectl and Helm
+    Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Delete the specified context
     #[command(after_help = "Example:\n  sampan config delete-context lab")]
     DeleteContext {
@@ -66,11 +71,12 @@ enum Verb {
     },
 }
 
-pub fn run(args: ConfigArgs, global: &Global) -> Result<()> {
+pub async fn run(args: ConfigArgs, global: &Global) -> Result<()> {
     let path = contexts::path(global.config.as_deref())?;
     let mut contexts = Contexts::load(&path)?;
     match args.verb {
         Verb::View { raw } => print!("{}", yaml::to_text(&view(&contexts, raw)?)?),
+        Verb::Kubeconfig(args) => kubeconfig::run(args, global).await?,
         Verb::GetContexts => print!("{}", table(&contexts)),
         Verb::CurrentContext if contexts.current_context.is_empty() => {
             bail!("current-context is not set: `sampan up` sets it")

@@ -73,6 +73,7 @@ impl Client {
         let request = rpc::GetRequest {
             key: Some(key.into()),
             stale: false,
+            ..rpc::GetRequest::default()
         };
         Ok(self.objects().get(request).await?.into_inner().object()?)
     }

@@ -3,7 +3,7 @@
 mod encoding;
 mod spelling;
 mod texts;
-mod yaml;
+pub(crate) mod yaml;
 
 pub use texts::needs_quotes;
 pub use yaml::{Document, MAX_BYTES, Malformed, SourcePositions, parse};

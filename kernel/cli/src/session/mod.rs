@@ -164,6 +164,7 @@ impl Session {
         let request = rpc::GetRequest {
             key: Some(key.into()),
             stale: false,
+            ..rpc::GetRequest::default()
         };
         let request = &request;
         let object = self
@@ -230,6 +231,7 @@ impl Session {
             default_namespace,
             dry_run: options.dry_run,
             field_validation: options.unknown.into(),
+            ..rpc::CreateRequest::default()
         };
         let create = || async { self.objects().create(request.clone()).await };
         Written::of(self.write(options.dry_run, create).await?)
@@ -246,6 +248,7 @@ impl Session {
             status: false,
             dry_run: options.dry_run,
             field_validation: options.unknown.into(),
+            ..rpc::ReplaceRequest::default()
         };
         let revision = value["metadata"]["resourceVersion"].as_str().unwrap_or_default();
         let is_guarded = options.dry_run || !matches!(revision, "" | "0");

@@ -170,6 +170,7 @@ impl Session {
         let request = rpc::GetRequest {
             key: Some((&Key::new("namespaces", "", sampan_api::DEFAULT_NAMESPACE)).into()),
             stale: false,
+            ..rpc::GetRequest::default()
         };
         let read = self.call(async { self.objects().get(request).await });
         match tokio::time::timeout(LEADER_CHECK_TIMEOUT, read).await.ok()? {

@@ -1,5 +1,5 @@
 //! Flags of `up`, which `join` also has.
-use super::{Settings, data_dir, ranges, saved_flags::SavedFlags};
+use super::{Settings, data_dir, kube_api::KubeApi, ranges, saved_flags::SavedFlags};
 use crate::print::age;
 use anyhow::Result;
 use clap::Args;
@@ -39,6 +39,10 @@ pub struct UpArgs {
     /// Address the server listens on [default: as at the last start, else 127.0.0.1:7443]
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
+    /// Address of the Kubernetes API for kubectl, Helm and operators, or `off` [default: port 6443 at the IP of --listen, or
+    /// a free port if that is taken]
+    #[arg(long, value_name = "ADDRESS")]
+    kube_api: Option<KubeApi>,
     /// Address at which other machines reach the server [default: as at the last start, else that of --listen]
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     advertise: String,
@@ -184,6 +188,7 @@ impl UpArgs {
         });
         Ok(Settings {
             listen: flags.listen.unwrap_or(LISTEN),
+            kube_api: self.kube_api.unwrap_or_default(),
             advertise: flags.advertise.clone(),
             flags: Some(flags),
             name: data_dir::node_name(&name)?,

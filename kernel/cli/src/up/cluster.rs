@@ -1,5 +1,5 @@
 //! Server and node agent of this machine in one process. They communicate over gRPC as if they were remote.
-use super::{Settings, addresses, data_dir, quorum, ranges, saved_flags::SavedFlags};
+use super::{Settings, addresses, data_dir, kube_api, quorum, ranges, saved_flags::SavedFlags};
 use crate::{
     contexts::Access,
     doc::is_true,
@@ -9,6 +9,7 @@ use crate::{
 };
 use anyhow::{Context, Result, bail};
 use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, rpc};
+use sampan_gateway::Gateway;
 use sampan_node::{Agent, AgentConfig};
 use sampan_server::{
     Server,
@@ -17,7 +18,7 @@ use sampan_server::{
 };
 use sampan_tls::{Certificate, Validity};
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
@@ -31,6 +32,8 @@ const NETWORK_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Cluster {
     /// `None` on machines that joined as a node.
     server: Option<Server>,
+    /// The Kubernetes API of the server, with its address.
+    gateway: Option<(Gateway, SocketAddr)>,
     agent: Option<Agent>,
     /// Access to the cluster as administrator, or on a machine without a server as its node.
     access: Access,
@@ -82,9 +85,11 @@ impl Cluster {
             settings.pod_cidr = enrolled.as_ref().map_or(String::new(), |own| own.pod_cidr.clone());
         }
         let joined = enrolled.is_some();
-        let server = Server::launch(settings.server_config(enrolled))
-            .await
-            .context("the control plane cannot start")?;
+        let listener = kube_api::bind(&settings).await?;
+        let mut config = settings.server_config(enrolled);
+        config.kube_api = listener.as_ref().and_then(|listener| listener.local_addr().ok());
+        let listening = listener.zip(config.kube_api);
+        let server = Server::launch(config).await.context("the control plane cannot start")?;
         if !joined {
             // The flags need not repeat the ranges of an existing cluster.
             settings.ranges = Some(server.ranges());
@@ -100,7 +105,9 @@ impl Cluster {
         }
         server.name().clone_into(&mut settings.name);
         settings.save_flags();
+        let serve = |(listener, at)| kube_api::serve(listener, &server, &settings).map(|gateway| (gateway, at));
         let mut cluster = Cluster {
+            gateway: listening.map(serve).transpose()?,
             access: admin_access(&settings, &server)?,
             server: Some(server),
             agent: None,
@@ -153,6 +160,7 @@ impl Cluster {
         settings.save_flags();
         Ok(Cluster {
             server: None,
+            gateway: None,
             agent: Some(agent),
             access,
             node: settings.name,
@@ -173,7 +181,7 @@ impl Cluster {
             config.server = format!("{},{other}", config.server);
         }
         config.control_plane = true;
-        config.api = Some(server.local_addr());
+        config.api = [server.local_addr()].into_iter().chain(self.kube_api()).collect();
         config.address = addresses::of_node_beside_server(server.advertised(), server.local_addr().ip());
         match config.address {
             Some(address) => listen_for_others(&mut config, settings, address).await,
@@ -242,6 +250,11 @@ impl Cluster {
             self.node
         ));
         Ok(())
+    }
+
+    /// Returns the address on which the Kubernetes API listens.
+    pub fn kube_api(&self) -> Option<SocketAddr> {
+        self.gateway.as_ref().map(|(_, address)| *address)
     }
 
     /// Returns the access to the cluster.

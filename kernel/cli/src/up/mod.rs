@@ -5,6 +5,7 @@ mod cluster;
 mod context;
 mod data_dir;
 mod join;
+mod kube_api;
 mod memory;
 mod notify;
 mod quorum;
@@ -106,6 +107,11 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
             "context \"{}\" is in {}: try `sampan get nodes`, `sampan apply -f FILE`",
             access.context,
             config.display()
+        ));
+    }
+    if let Some(address) = cluster.kube_api() {
+        print_line(&format!(
+            "the Kubernetes API is on https://{address}: `sampan config kubeconfig` sets up kubectl"
         ));
     }
     if let Some(services) = cluster.describe_services() {

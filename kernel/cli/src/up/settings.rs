@@ -1,5 +1,5 @@
 //! Settings of this machine's server and node, and the configurations made from them.
-use super::{data_dir, saved_flags::SavedFlags};
+use super::{data_dir, kube_api::KubeApi, saved_flags::SavedFlags};
 use crate::commands::compile;
 use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result};
@@ -21,6 +21,7 @@ use std::{
 pub struct Settings {
     pub data: PathBuf,
     pub listen: SocketAddr,
+    pub kube_api: KubeApi,
     /// Address at which other machines reach the server, `HOST:PORT`; if empty, that of `listen`.
     pub advertise: String,
     /// Flags to save for the next start.
@@ -70,6 +71,7 @@ impl Settings {
         Settings {
             data,
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+            kube_api: KubeApi::Default,
             advertise: String::new(),
             flags: None,
             name: "local".to_owned(),
@@ -129,6 +131,7 @@ impl Settings {
     pub(super) fn flags_of_servers(&self) -> Vec<&'static str> {
         let flags = [
             ("--no-agent", !self.agent),
+            ("--kube-api", self.kube_api != KubeApi::Default),
             ("--quota", self.quota_bytes != sampan_server::QUOTA),
             ("--snapshot-every", self.snapshots.is_some()),
         ];

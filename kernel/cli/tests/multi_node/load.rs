@@ -101,6 +101,7 @@ pub async fn read(session: &Session, name: &str) -> anyhow::Result<Option<(u64, 
     let request = rpc::GetRequest {
         key: Some(key(name)),
         stale: false,
+        ..rpc::GetRequest::default()
     };
     match session.once(async { session.objects().get(request).await }).await {
         Ok(object) => {

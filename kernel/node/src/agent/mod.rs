@@ -86,7 +86,7 @@ pub struct Agent {
 /// Returns the node's address, with the sockets on which the agent listens.
 fn node_address(config: &AgentConfig, serves: SocketAddr, metrics: Option<SocketAddr>) -> NodeAddress {
     let is_dual = config.ranges.is_dual() && !config.rootless;
-    let node_address = NodeAddress::new(config.node_address(), config.listen.ip(), is_dual, config.api);
+    let node_address = NodeAddress::new(config.node_address(), config.listen.ip(), is_dual, config.api.clone());
     let by_tcp = |at| (at, Protocol::Tcp);
     node_address.listening.set(Part::Agent, [by_tcp(serves)]);
     node_address.listening.set(Part::Metrics, metrics.map(by_tcp));

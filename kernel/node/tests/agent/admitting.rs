@@ -79,7 +79,7 @@ async fn a_host_port_that_the_node_itself_uses_is_told_to_lead_nowhere() {
     }
     let mut bench = TestNode::prepare(false).await;
     bench.load_busybox().await;
-    bench.config.api = Some("0.0.0.0:38443".parse().unwrap());
+    bench.config.api = vec!["0.0.0.0:38443".parse().unwrap()];
     bench.start_agent().await;
     let ports = bench.plane.get("nodes", "n1").unwrap()["status"]["daemonEndpoints"]["ports"].clone();
     let api = json!({"name": "API", "port": 38443, "protocol": "TCP"});

@@ -446,6 +446,10 @@ impl rpc::objects_server::Objects for Service {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
+    async fn discover(&self, _: Request<rpc::DiscoverRequest>) -> Result<Response<rpc::DiscoverResponse>, Status> {
+        Err(Status::unimplemented("agents do not discover kinds"))
+    }
+
     async fn commit(&self, request: Request<rpc::CommitRequest>) -> Result<Response<rpc::CommitResponse>, Status> {
         let _commits = self.commits.read().await;
         let mut results = Vec::new();

@@ -1,6 +1,7 @@
 //! Authenticates calls by client certificate before anything of them is read. Only health checks and joins need none.
 use crate::{metrics, pki::Identity};
 use sampan_api::{ApiError, Reason};
+use sampan_tls::ClientCertificate;
 use std::{
     cell::RefCell,
     future::Future,
@@ -145,7 +146,8 @@ fn identify(request: &http::Request<Body>) -> Result<Identity, ApiError> {
         .extensions()
         .get::<TlsConnectInfo<TcpConnectInfo>>()
         .and_then(TlsConnectInfo::peer_certs);
-    let certificate = shown.as_ref().and_then(|certificates| certificates.first());
+    let passed_on = request.extensions().get::<ClientCertificate>().map(|passed| &*passed.0);
+    let certificate = passed_on.or_else(|| shown.as_ref()?.first());
     let certificate = certificate.ok_or_else(|| unknown("no client certificate was sent"))?;
     let known = LAST.with_borrow(|last| {
         let (read, identity) = last.as_ref()?;

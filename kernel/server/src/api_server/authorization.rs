@@ -156,6 +156,34 @@ pub fn check(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> Result<
     ))
 }
 
+/// Checks access to a subresource of an object.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_subresource(
+    who: &Identity,
+    verb: Verb,
+    key: &Key,
+    subresource: &str,
+    state: &Snapshot,
+) -> Result<(), ApiError> {
+    match (subresource, verb) {
+        ("status", Verb::Update | Verb::Patch) => check(who, Verb::UpdateStatus, key, state),
+        _ => check(who, verb, key, state),
+    }
+}
+
+/// Checks access to a path of the Kubernetes API that names no resource. Every user may discover the kinds.
+///
+/// # Errors
+/// As [`check_admin`].
+pub fn check_path(who: &Identity, path: &str, _state: &Snapshot) -> Result<(), ApiError> {
+    if path == "/apis" {
+        return Ok(());
+    }
+    check_admin(who, &format!("get {path}"))
+}
+
 /// Checks access to anything that is not an object: plugins, images, logs, metrics.
 ///
 /// # Errors

@@ -1,7 +1,7 @@
 //! The TLS listener, its limits, and the services behind authentication.
 use super::{
     ApiServer,
-    authentication::AuthLayer,
+    authentication::{AuthLayer, AuthService},
     certificates::{Certificates, OwnCertificateService},
     cluster::Cluster,
     membership::Membership,
@@ -22,8 +22,12 @@ use sampan_api::rpc::{
 use sampan_tls::{Clients, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
 use tokio::net::TcpListener;
-use tonic::transport::{Server, server::TcpIncoming};
+use tonic::{
+    service::Routes,
+    transport::{Server, server::TcpIncoming},
+};
 use tonic_health::server::HealthReporter;
+use tower::Layer;
 
 /// Size limit of a unary request.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
@@ -35,8 +39,12 @@ const MAX_HEADERS: u32 = 64 << 10;
 const MAX_CALLS: usize = 512;
 const MAX_STREAMS: u32 = 2048;
 
+/// The services for objects, pods and the cluster's status, for callers in this process. It authenticates each call.
+pub type LocalService = AuthService<Routes>;
+
 /// A running listener.
 pub struct RunningServer {
+    pub local: LocalService,
     pub task: tokio::task::JoinHandle<()>,
     pub health: HealthReporter,
 }
@@ -71,6 +79,14 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         liveness: api.liveness.clone(),
         closing: api.closing.clone(),
     };
+    let authentication = AuthLayer {
+        calls: api.calls.clone(),
+    };
+    let objects = ObjectsServer::new(Objects(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let cluster = ClusterServer::new(Cluster(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let runtime = RuntimeServer::new(Runtime(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES);
+    let routes = Routes::new(objects).add_service(cluster).add_service(runtime);
+    let local = authentication.layer(routes.clone().prepare());
     let router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
@@ -78,13 +94,10 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         .max_frame_size(rpc::MAX_FRAME_SIZE)
         .max_concurrent_streams(MAX_STREAMS)
         .concurrency_limit_per_connection(MAX_CALLS)
-        .layer(AuthLayer {
-            calls: api.calls.clone(),
-        })
+        .layer(authentication)
+        .add_routes(routes)
         .add_service(health_service)
         .add_optional_service(reflection)
-        .add_service(ObjectsServer::new(Objects(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(ClusterServer::new(Cluster(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(MembershipServer::new(Membership::new(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(CertificatesServer::new(Certificates(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(
@@ -92,9 +105,8 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         )
         .add_service(PeersServer::new(peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
         .add_service(NodesServer::new(Nodes(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(PluginsServer::new(Plugins::new(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES))
         .add_service(VolumesServer::new(Volumes(api.clone())))
-        .add_service(RuntimeServer::new(Runtime(api)).max_decoding_message_size(MAX_CHUNK_BYTES));
+        .add_service(PluginsServer::new(Plugins::new(api)).max_decoding_message_size(MAX_CHUNK_BYTES));
     let task = tokio::spawn(async move {
         if let Err(error) = router
             .serve_with_incoming_shutdown(incoming, serving.cancelled_owned())
@@ -103,5 +115,5 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
             tracing::error!(%error, "the listener failed");
         }
     });
-    Ok(RunningServer { task, health })
+    Ok(RunningServer { local, task, health })
 }

@@ -23,7 +23,7 @@ mod status;
 mod trace;
 mod volumes;
 
-pub use listener::{RunningServer, serve};
+pub use listener::{LocalService, RunningServer, serve};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
 pub use objects::namespace;
@@ -78,6 +78,8 @@ pub struct ApiServer {
     /// The server's data directory.
     pub data: PathBuf,
     pub pages: PageSnapshots,
+    /// Address of this server's Kubernetes API, as `HOST:PORT`. Empty if it serves none.
+    pub kube_api: String,
 }
 
 impl ApiServer {

@@ -1,26 +1,26 @@
-//! Keeps the build and the address in this server's Member object up to date; both may have changed since the last start.
+//! Keeps the build and the addresses in this server's Member object up to date; they may have changed since the last start.
 use crate::{
+    api_server::ApiServer,
     features::Build,
     membership::changed,
-    peers::{LocalMember, Peer, Peers, is_better, member},
-    replica::ReplicaHandle,
+    peers::{LocalMember, Peer, is_better, member},
 };
 use sampan_api::{Operation, Plan, Write};
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
-use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Updates this server's Member object until the server closes.
-pub async fn keep_updated(replica: ReplicaHandle, peers: Arc<Peers>, build: Build, closing: CancellationToken) {
+pub async fn keep_updated(api: Arc<ApiServer>) {
+    let replica = &api.replica;
     loop {
         let state = replica.snapshot();
         let said = async {
-            match news(&state, peers.own(), &build) {
-                None => changed(&replica, &state).await,
+            match news(&state, api.peers.own(), &api.build, &api.kube_api) {
+                None => changed(replica, &state).await,
                 Some(plan) => {
                     if let Err(error) = replica.commit_one(plan).await {
                         tracing::debug!(%error, "cannot update this server's Member object now");
@@ -29,14 +29,14 @@ pub async fn keep_updated(replica: ReplicaHandle, peers: Arc<Peers>, build: Buil
                 }
             }
         };
-        if closing.run_until_cancelled(said).await.is_none() {
+        if api.closing.run_until_cancelled(said).await.is_none() {
             return;
         }
     }
 }
 
 /// Returns the plan that updates the Member object, if it is outdated.
-fn news(state: &Snapshot, own: &LocalMember, build: &Build) -> Option<Plan> {
+fn news(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str) -> Option<Plan> {
     let (key, object) = member(state, own.member)?;
     let known = Peer::of(&object)?;
     let mut writes = Vec::new();
@@ -44,8 +44,10 @@ fn news(state: &Snapshot, own: &LocalMember, build: &Build) -> Option<Plan> {
         let patch = json!({"spec": {"address": own.address}});
         writes.push(Write::new(key.clone(), Operation::Merge(patch)));
     }
-    if Build::of(&object) != *build {
-        let patch = json!({"status": build.status()});
+    let kube_api = json!(Some(kube_api).filter(|address| !address.is_empty()));
+    if Build::of(&object) != *build || object.field_value("status")["kubeAPI"] != kube_api {
+        let mut patch = json!({"status": build.status()});
+        patch["status"]["kubeAPI"] = kube_api;
         writes.push(Write::new(key, Operation::MergeStatus(patch)));
     }
     // Only the first write, since it changes the revision that the second finds.

@@ -1,7 +1,7 @@
 //! Configuration of a server.
 use crate::{
     BuiltinPlugin, enroll::Enrolled, features::Build, membership::pod_range, peers::member, ranges,
-    snapshot_schedule::SnapshotSchedule,
+    snapshot_schedule::SnapshotSchedule, system_objects,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_sandbox::Compiler;
@@ -23,6 +23,8 @@ pub struct ServerConfig {
     /// Cache of compiled plugins; may be emptied whenever the server is stopped.
     pub cache: PathBuf,
     pub listen: SocketAddr,
+    /// Address on which a gateway in this process serves the Kubernetes API.
+    pub kube_api: Option<SocketAddr>,
     /// Name of this server among the members.
     pub name: String,
     /// Address at which other machines reach it, `HOST:PORT`. Empty: the address it listens on.
@@ -66,6 +68,7 @@ impl ServerConfig {
             data,
             cache,
             listen,
+            kube_api: None,
             name: "server".to_owned(),
             advertise: String::new(),
             enrolled: None,
@@ -98,15 +101,33 @@ impl ServerConfig {
         }
     }
 
+    /// Returns the address at which others reach the Kubernetes API; an empty one if it is not served.
+    pub(super) fn advertised_kube_api(&self, advertised: &str) -> String {
+        let host = advertised.rsplit_once(':').map_or(advertised, |(host, _)| host);
+        match self.kube_api {
+            None => String::new(),
+            Some(at) if at.ip().is_unspecified() || at.ip() == self.listen.ip() => format!("{host}:{}", at.port()),
+            Some(at) => at.to_string(),
+        }
+    }
+
     /// Returns all names and addresses for the server's certificate.
-    pub(super) fn certificate_names(&self, address: SocketAddr, advertised: &str) -> BTreeSet<String> {
+    pub(super) fn certificate_names(
+        &self,
+        address: SocketAddr,
+        advertised: &str,
+        state: &Snapshot,
+    ) -> BTreeSet<String> {
         let mut names: BTreeSet<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
         names.extend(self.names.iter().cloned());
         if let Some((host, _)) = advertised.rsplit_once(':') {
             names.insert(host.trim_matches(['[', ']']).to_owned());
         }
-        if !address.ip().is_unspecified() {
-            names.insert(address.ip().to_string());
+        let listening = [address].into_iter().chain(self.kube_api).map(|at| at.ip());
+        names.extend(listening.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()));
+        if self.kube_api.is_some() {
+            let ranges = self.ranges.unwrap_or_else(|| ranges::of(state));
+            names.extend(system_objects::service_names(&ranges, state));
         }
         let host = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
         if sampan_api::validate::is_name(&host) {

@@ -60,6 +60,7 @@ async fn what_is_too_large_or_no_json_is_refused() {
         rpc::GetRequest {
             key: Some(rpc::Key::default()),
             stale: true,
+            ..rpc::GetRequest::default()
         },
     ] {
         assert!(client.0.get(request).await.is_err());

@@ -10,6 +10,7 @@ async fn they_are_there_from_the_start_and_come_back() {
     // A lone server does not connect to its advertised address.
     let config = ServerConfig {
         advertise: "192.0.2.7:7443".to_owned(),
+        kube_api: Some("0.0.0.0:6443".parse().unwrap()),
         ..config(dir.path())
     };
     let bench = TestServer {
@@ -36,11 +37,12 @@ async fn they_are_there_from_the_start_and_come_back() {
         ("svc", "kubernetes", "/spec/clusterIP", "10.96.0.1"),
         (
             "endpointslices",
-            "kubernetes-7443",
+            "kubernetes-6443",
             "/endpoints/0/addresses/0",
             "192.0.2.7",
         ),
     ] {
+        client.until(resource, name, |_| true).await;
         client.delete(resource, name).await.unwrap();
         let again = client.until(resource, name, |_| true).await;
         assert_eq!(again.pointer(field).unwrap(), value);

@@ -143,6 +143,7 @@ impl Client {
         let request = rpc::GetRequest {
             key: Some(key(resource, name)),
             stale: false,
+            ..rpc::GetRequest::default()
         };
         Ok(json_of(&self.0.get(request).await?.into_inner()))
     }

@@ -222,6 +222,7 @@ impl Client for Connection {
         let request = rpc::GetRequest {
             key: Some(key(name)),
             stale: false,
+            ..rpc::GetRequest::default()
         };
         self.objects().get(request).await?;
         Ok(())

@@ -52,6 +52,7 @@ impl ServerSideArgs {
             dry_run: options.dry_run,
             field_manager: self.field_manager.as_deref().unwrap_or(DEFAULT_MANAGER).to_owned(),
             force: self.force_conflicts,
+            ..ServerSideApplyRequest::default()
         };
         session.server_side_apply(&request).await
     }

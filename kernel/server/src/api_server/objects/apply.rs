@@ -77,12 +77,11 @@ impl ApiServer {
         let lists = Lists::of(stored.kind_info()?);
         let expect = manifest.object.metadata.resource_version;
         let change = Change {
-            key: manifest.key,
-            verb: Verb::Patch,
             manager: Some(CLIENT_SIDE_APPLY),
             expect,
             dry_run,
             warnings: manifest.warnings,
+            ..Change::new(manifest.key, Verb::Patch)
         };
         self.change(who, change, |stored| merged(lists, &wanted, stored)).await
     }

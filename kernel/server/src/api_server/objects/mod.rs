@@ -2,11 +2,13 @@
 mod admission;
 mod apply;
 mod commit;
+mod discovery;
 mod ephemeral;
 mod eviction;
 mod immutable;
 mod ip_families;
 pub mod nodes;
+mod past;
 mod planned;
 mod pod_specs;
 mod policies;
@@ -17,6 +19,7 @@ mod server_side_apply;
 mod service_accounts;
 mod services;
 mod storage;
+mod subresources;
 mod watch;
 mod write;
 
@@ -109,5 +112,10 @@ impl rpc::objects_server::Objects for Objects {
     async fn commit(&self, request: Request<rpc::CommitRequest>) -> RpcResult<rpc::CommitResponse> {
         let who = caller(&request)?;
         answer(self.0.commit(&who, &request.into_inner()).await)
+    }
+
+    async fn discover(&self, request: Request<rpc::DiscoverRequest>) -> RpcResult<rpc::DiscoverResponse> {
+        let who = caller(&request)?;
+        answer(self.0.discover(&who, request.get_ref()))
     }
 }

@@ -1,5 +1,8 @@
 //! Gets and lists objects.
-use super::{super::authorization, super::authorization::Verb, super::pagination, ApiServer, key_of};
+use super::{
+    super::authorization, super::authorization::Verb, super::pagination, ApiServer, key_of, past,
+    subresources::Subresource,
+};
 use crate::{api_server::liveness::leases, pki::Identity};
 use sampan_api::{
     ApiError, Key, Selection, kinds,
@@ -51,6 +54,12 @@ impl ApiServer {
             self.replica.barrier().await?;
         }
         let state = self.replica.snapshot();
+        if !request.subresource.is_empty() {
+            let subresource = Subresource::named(&request.subresource, &key)?;
+            authorization::check_subresource(who, Verb::Get, &key, subresource.name(), &state)?;
+            let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+            return Ok(rpc::Object::new(&key, &subresource.view(&object)));
+        }
         authorization::check(who, Verb::Get, &key, &state)?;
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
@@ -70,6 +79,18 @@ impl ApiServer {
         authorization::check(who, Verb::List, &whole(&selection), &now)?;
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
             return Ok(leader.list(request.clone()).await?.into_inner());
+        }
+        past::check_reached(&now, request.revision)?;
+        if request.exact && request.revision < now.revision() {
+            let objects = past::list(&now, &selection, request.revision)?;
+            return Ok(rpc::ListResponse {
+                objects: objects
+                    .iter()
+                    .map(|(key, object)| rpc::Object::new(key, object))
+                    .collect(),
+                revision: request.revision,
+                ..rpc::ListResponse::default()
+            });
         }
         let (state, after) = match request.continue_token.as_str() {
             "" => (now, None),

@@ -20,6 +20,9 @@ impl ApiServer {
         request: &rpc::ServerSideApplyRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
+        if !request.subresource.is_empty() {
+            return Err(ApiError::bad_request("a subresource cannot be applied: patch it"));
+        }
         let admission::Manifest { key, object, .. } = read(request)?;
         let apply = Apply {
             manifest: &apply::without_server_fields(&object),
@@ -33,12 +36,9 @@ impl ApiServer {
                 authorization::check(who, Verb::Patch, &key, &self.replica.snapshot())?;
                 apply::check_uid(&key, &object, stored)?;
                 let change = Change {
-                    key: key.clone(),
-                    verb: Verb::Patch,
-                    manager: None,
                     expect: object.metadata.resource_version,
                     dry_run: request.dry_run,
-                    warnings: Vec::new(),
+                    ..Change::new(key.clone(), Verb::Patch)
                 };
                 self.change(who, change, |stored| apply.to(Some(stored))).await
             } else {

@@ -6,6 +6,7 @@ use super::{
         merge::Patch,
     },
     ATTEMPTS, ApiServer, admission, key_of, scheduling, services,
+    subresources::{Subresource, manager_or},
 };
 use crate::pki::Identity;
 use sampan_api::{
@@ -13,8 +14,9 @@ use sampan_api::{
     plan::Deletion,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
+    validate,
 };
-use sampan_state::{Committed, would_admit};
+use sampan_state::{Committed, Snapshot, would_admit};
 use std::sync::Arc;
 
 /// Returns the response to a write, with the resulting object.
@@ -39,6 +41,9 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
+        if !request.subresource.is_empty() {
+            return self.create_subresource(who, request).await;
+        }
         let mut manifest = admission::read(&request.json, &request.default_namespace, request.field_validation())?;
         authorization::check(who, Verb::Create, &manifest.key, &self.replica.snapshot())?;
         admission::as_new(&mut manifest.object);
@@ -97,6 +102,9 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::ReplaceRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
+        if !request.subresource.is_empty() {
+            return self.replace_subresource(who, request).await;
+        }
         let manifest = admission::read(&request.json, &request.default_namespace, request.field_validation())?;
         let verb = if request.status {
             Verb::UpdateStatus
@@ -105,12 +113,11 @@ impl ApiServer {
         };
         let expect = manifest.object.metadata.resource_version;
         let change = Change {
-            key: manifest.key,
-            verb,
-            manager: Some("sampan-replace"),
+            manager: Some(manager_or(&request.field_manager, "sampan-replace")),
             expect,
             dry_run: request.dry_run,
             warnings: manifest.warnings,
+            ..Change::new(manifest.key, verb)
         };
         self.change(who, change, |stored| {
             if request.status {
@@ -138,13 +145,15 @@ impl ApiServer {
         };
         let patch = Patch::read(request.r#type(), &request.patch)?;
         let change = Change {
-            key,
-            verb,
-            manager: Some("sampan-patch"),
+            manager: Some(manager_or(&request.field_manager, "sampan-patch")),
             expect: request.expect,
             dry_run: request.dry_run,
-            warnings: Vec::new(),
+            unknown: request.field_validation(),
+            ..Change::new(key, verb)
         };
+        if !request.subresource.is_empty() {
+            return self.patch_subresource(who, change, &request.subresource, &patch).await;
+        }
         let next = |stored: &Object| admission::object_of(&patch.apply(stored.kind_info()?, stored.to_value())?);
         self.change(who, change, next).await
     }
@@ -153,24 +162,24 @@ impl ApiServer {
     pub(super) async fn change(
         &self,
         who: &Identity,
-        change: Change,
+        change: Change<'_>,
         next: impl Fn(&Object) -> Result<Object, ApiError>,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let Change {
-            key,
-            verb,
             manager,
             expect,
             dry_run,
-            warnings,
+            ..
         } = change;
+        let key = change.key.clone();
         let mut attempt = 0;
         loop {
             attempt += 1;
             let state = self.replica.snapshot();
-            authorization::check(who, verb, &key, &state)?;
+            change.authorize(who, &state)?;
             let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
             let mut next = next(&stored)?;
+            let warnings = change.warnings_about(&next)?;
             let named = next.metadata.resource_version;
             let expect = if expect == 0 { named } else { expect };
             if ![0, stored.metadata.resource_version].contains(&expect) {
@@ -191,12 +200,7 @@ impl ApiServer {
                 let outcome = if same { Outcome::Unchanged } else { Outcome::Configured };
                 return Ok(response(&key, Some(&next), outcome, warnings));
             }
-            let operation = match verb {
-                Verb::UpdateStatus => Operation::ReplaceStatus(next),
-                _ => Operation::Replace(next),
-            };
-            let write = Write::new(key.clone(), operation).expecting(stored.metadata.resource_version);
-            match self.replica.commit_one(Plan::from(write)).await {
+            match self.replica.commit_one(change.plan(&stored, next)).await {
                 // Retried on the new state; if the caller expects a revision, that attempt returns the conflict.
                 Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
                 Err(error) if services::was_taken(&error) && attempt < ATTEMPTS => {}
@@ -224,12 +228,23 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         let key = key_of(request.key.as_ref())?;
         let state = self.replica.snapshot();
-        authorization::check(who, Verb::Delete, &key, &state)?;
+        if request.evict && &*key.resource == "pods" {
+            authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
+        } else {
+            authorization::check(who, Verb::Delete, &key, &state)?;
+        }
         admission::deletion(&key, request.propagation().into())?;
         let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
         let found = stored.metadata.resource_version;
         if request.expect != 0 && request.expect != found {
             return Err(ApiError::conflict(&key, request.expect, found));
+        }
+        if !["", &stored.metadata.uid].contains(&&*request.uid) && request.dry_run {
+            let message = format!(
+                "{key} was replaced by another object: its uid is {}",
+                stored.metadata.uid
+            );
+            return Err(ApiError::new(Reason::Conflict, message));
         }
         if request.evict && &*key.resource == "pods" {
             return self.evict(&key, request).await;
@@ -262,13 +277,64 @@ pub fn deleted(key: &Key, stored: &Object, left: Option<&Arc<Object>>) -> rpc::W
 }
 
 /// A change of an existing object.
-pub struct Change {
+pub struct Change<'a> {
     pub key: Key,
     pub verb: Verb,
+    pub subresource: Option<Subresource>,
     /// The manager that takes over the changed fields. A server-side apply has none here: it records its own.
-    pub manager: Option<&'static str>,
+    pub manager: Option<&'a str>,
     /// The expected revision; 0 is any.
     pub expect: Revision,
     pub dry_run: bool,
+    /// The treatment of unknown fields in the changed object. Unspecified, they are not looked for.
+    pub unknown: rpc::FieldValidation,
     pub warnings: Vec<String>,
+}
+
+impl Change<'_> {
+    pub fn new(key: Key, verb: Verb) -> Self {
+        Change {
+            key,
+            verb,
+            subresource: None,
+            manager: None,
+            expect: 0,
+            dry_run: false,
+            unknown: rpc::FieldValidation::Unspecified,
+            warnings: Vec::new(),
+        }
+    }
+
+    fn authorize(&self, who: &Identity, state: &Snapshot) -> Result<(), ApiError> {
+        match self.subresource {
+            Some(part) => authorization::check_subresource(who, self.verb, &self.key, part.name(), state),
+            None => authorization::check(who, self.verb, &self.key, state),
+        }
+    }
+
+    fn warnings_about(&self, next: &Object) -> Result<Vec<String>, ApiError> {
+        let mut warnings = self.warnings.clone();
+        if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
+            warnings.extend(validate::unknown_in(next, self.unknown)?);
+        }
+        Ok(warnings)
+    }
+
+    /// Returns the plan that writes the changed object, unless the stored one has changed meanwhile.
+    fn plan(&self, stored: &Object, next: Object) -> Plan {
+        let is_status = self.subresource == Some(Subresource::Status);
+        let (before, after) = (&stored.metadata, &next.metadata);
+        let same_metadata = before.annotations == after.annotations && before.managed_fields == after.managed_fields;
+        let operations = if is_status && !same_metadata {
+            vec![Operation::Replace(next.clone()), Operation::ReplaceStatus(next)]
+        } else if is_status || self.verb == Verb::UpdateStatus {
+            vec![Operation::ReplaceStatus(next)]
+        } else {
+            vec![Operation::Replace(next)]
+        };
+        let write = |operation| Write::new(self.key.clone(), operation).expecting(before.resource_version);
+        Plan {
+            writes: operations.into_iter().map(write).collect(),
+        }
+    }
 }

@@ -1,0 +1,18 @@
+//! Tests of the Kubernetes API with real clients: kubectl, Helm and curl.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // A panic here is the test failing.
+
+mod clients;
+#[allow(dead_code)] // These tests need only a part of it.
+#[path = "../single_node/cluster.rs"]
+mod cluster;
+mod kubectl_verbs;
+#[allow(dead_code)] // These tests need only a part of it.
+#[path = "../single_node/leftovers.rs"]
+mod leftovers;
+mod reads;
+#[path = "../commands/test_server.rs"]
+mod test_server;
+#[allow(dead_code)] // These tests need only a part of it.
+#[path = "../single_node/tools.rs"]
+mod tools;
+mod writes;

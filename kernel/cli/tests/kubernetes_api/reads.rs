@@ -1,0 +1,148 @@
+//! Discovery, lists, Tables and watches, request by request.
+use crate::clients::{Clients, control_plane, send};
+use serde_json::{Value, json};
+
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const TABLE: &str = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
+
+fn create(api: &Clients, name: &str) -> Value {
+    let map = json!({"metadata": {"name": name, "labels": {"test": "reads"}}, "data": {"a": "1"}});
+    api.post(MAPS, &map).is(201)
+}
+
+fn revision(object: &Value) -> &str {
+    object["metadata"]["resourceVersion"].as_str().unwrap()
+}
+
+fn names(list: &Value) -> Vec<&str> {
+    let items = list["items"].as_array().unwrap().iter();
+    items.map(|item| item["metadata"]["name"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn only_health_and_version_need_no_credentials() {
+    let Some((_server, api)) = control_plane() else { return };
+    let anonymous = |path: &str, headers: &[&str]| send(api.anonymous_curl(path), "GET", headers, b"");
+    assert_eq!(anonymous("/version", &[]).is(200)["major"], "1");
+    assert_eq!(anonymous("/readyz", &[]).body, "ok");
+    let claims = [
+        "X-Remote-User: admin",
+        "X-Remote-Group: system:masters",
+        "Impersonate-Group: system:masters",
+    ];
+    for path in ["/api", "/apis/apps/v1", "/metrics", MAPS, "/apis/example.com/v1/things"] {
+        assert_eq!(anonymous(path, &claims).message(401), "Unauthorized", "{path}");
+        assert_eq!(anonymous(path, &["Authorization: Bearer a.b.c"]).code, 401, "{path}");
+    }
+    assert!(api.get("/metrics").body.contains("sampan_revision"));
+}
+
+#[test]
+fn every_kind_serves_the_verbs_that_discovery_names() {
+    let Some((_server, api)) = control_plane() else { return };
+    let groups = api.get("/apis").is(200);
+    let versions = groups["groups"].as_array().unwrap().iter();
+    let paths = versions.map(|group| format!("/apis/{}", group["preferredVersion"]["groupVersion"].as_str().unwrap()));
+    let mut listed = 0;
+    for path in paths.chain(["/api/v1".to_owned()]) {
+        for resource in api.get(&path).is(200)["resources"].as_array().unwrap() {
+            if resource["verbs"].as_array().unwrap().contains(&json!("list")) {
+                let list = api
+                    .get(&format!("{path}/{}", resource["name"].as_str().unwrap()))
+                    .is(200);
+                assert_eq!(list["kind"], format!("{}List", resource["kind"].as_str().unwrap()));
+                listed += 1;
+            }
+        }
+    }
+    assert!(listed > 30, "{listed}");
+    assert_eq!(api.get("/apis/apps").is(200)["preferredVersion"]["version"], "v1");
+    for missing in [
+        "/apis/apps/v2",
+        "/api/v1/things",
+        "/api/v1/pods/a",
+        "/api/v1/namespaces/a/nodes",
+        "/x",
+    ] {
+        assert_eq!(api.get(missing).is(404)["reason"], "NotFound", "{missing}");
+    }
+    assert_eq!(api.http("DELETE", "/api/v1/namespaces", &[], "").code, 405);
+    assert_eq!(api.http("GET", MAPS, &["Accept: text/html"], "").code, 406);
+}
+
+#[test]
+fn lists_come_in_pages_forms_and_revisions() {
+    let Some((_server, api)) = control_plane() else { return };
+    let (_, second, _) = (create(&api, "a"), create(&api, "b"), create(&api, "c"));
+    let maps = format!("{MAPS}?labelSelector=test%3Dreads");
+    let first = api.get(&format!("{maps}&limit=2")).is(200);
+    api.http("DELETE", &format!("{MAPS}/a"), &[], "").is(200);
+    create(&api, "d");
+    let token = first["metadata"]["continue"].as_str().unwrap();
+    let last = api.get(&format!("{maps}&limit=2&continue={token}")).is(200);
+    assert_eq!((names(&first), names(&last)), (vec!["a", "b"], vec!["c"]));
+    assert_eq!(revision(&first), revision(&last));
+    let at = format!("{maps}&resourceVersion={}", revision(&second));
+    assert_eq!(
+        names(&api.get(&format!("{at}&resourceVersionMatch=Exact")).is(200)),
+        ["a", "b"]
+    );
+    assert_eq!(names(&api.get(&at).is(200)), ["b", "c", "d"]);
+    let ahead = api.get(&format!("{maps}&resourceVersion=99999999")).is(504);
+    assert_eq!(ahead["details"]["causes"][0]["reason"], "ResourceVersionTooLarge");
+    assert_eq!(api.get(&format!("{maps}&resourceVersionMatch=Exact")).code, 422);
+    assert_eq!(api.get(&format!("{maps}&fieldSelector=data.a%3D1")).code, 400);
+
+    let table = api.http("GET", &maps, &[TABLE], "").is(200);
+    assert_eq!(table["columnDefinitions"][1]["name"], "Data");
+    assert_eq!(table["rows"][0]["cells"][0], "b");
+    assert_eq!(table["rows"][0]["object"]["metadata"]["namespace"], "default");
+    let partial = "Accept: application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
+    let item = api.http("GET", &maps, &[partial], "").is(200)["items"][0].take();
+    assert_eq!(
+        (&item["kind"], &item["data"]),
+        (&json!("PartialObjectMetadata"), &Value::Null)
+    );
+    let yaml = api.http("GET", &format!("{MAPS}/b"), &["Accept: application/yaml"], "");
+    assert!(yaml.body.contains("\nkind: ConfigMap\n"), "{yaml:?}");
+}
+
+#[test]
+fn watches_begin_and_end_as_informers_expect() {
+    let Some((_server, api)) = control_plane() else { return };
+    let created = create(&api, "a");
+    let maps = format!("{MAPS}?watch=true&labelSelector=test%3Dreads");
+    let streaming = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let mut informer = api.watch(&format!("{maps}&{streaming}"), &[]);
+    assert_eq!(informer.next().unwrap(), json!({"type": "ADDED", "object": created}));
+    let bookmark = informer.next().unwrap()["object"].take();
+    assert_eq!(bookmark["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+    assert_eq!(bookmark["kind"], "ConfigMap");
+
+    let path = format!("{MAPS}/a");
+    api.patch(&path, "merge-patch+json", &json!({"data": {"a": "1"}}))
+        .is(200);
+    let changed = api
+        .patch(&path, "merge-patch+json", &json!({"data": {"a": "2"}}))
+        .is(200);
+    let left = api
+        .patch(&path, "merge-patch+json", &json!({"metadata": {"labels": null}}))
+        .is(200);
+    assert_eq!(informer.next().unwrap(), json!({"type": "MODIFIED", "object": changed}));
+    let deleted = informer.next().unwrap();
+    assert_eq!(
+        (&deleted["type"], revision(&deleted["object"])),
+        (&json!("DELETED"), revision(&left))
+    );
+
+    let later = format!("{maps}&resourceVersion={}&timeoutSeconds=1", revision(&created));
+    let tables: Vec<_> = api.watch(&later, &[TABLE]).collect();
+    let has_columns = |event: &Value| event["object"]["columnDefinitions"].is_array();
+    assert_eq!(Vec::from_iter(tables.iter().map(has_columns)), [true, false]);
+    let gone: Vec<_> = api.watch(&format!("{maps}&resourceVersion=99999999"), &[]).collect();
+    assert_eq!(
+        (&gone[0]["type"], &gone[0]["object"]["code"]),
+        (&json!("ERROR"), &json!(410))
+    );
+    assert_eq!(api.get(&format!("{maps}&sendInitialEvents=true")).code, 422);
+}

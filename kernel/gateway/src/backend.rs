@@ -1,0 +1,104 @@
+//! The gRPC services of the API server in this process, called with a client's credentials.
+use futures::future::BoxFuture;
+use http::{HeaderMap, HeaderName, header};
+use sampan_api::{
+    ApiError,
+    rpc::{self, cluster_client::ClusterClient, objects_client::ObjectsClient},
+};
+use sampan_tls::ClientCertificate;
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+use tonic::body::Body;
+use tower::Service;
+
+type Call = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+/// The server's gRPC services, behind its authentication.
+#[derive(Clone)]
+pub struct Services(Arc<dyn Fn(http::Request<Body>) -> Call + Send + Sync>);
+
+impl Services {
+    pub fn new<S>(service: S) -> Self
+    where
+        S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+        S: Clone + Send + Sync + 'static,
+        S::Future: Send,
+    {
+        Services(Arc::new(move |request| {
+            let mut service = service.clone();
+            Box::pin(async move {
+                std::future::poll_fn(|context| service.poll_ready(context)).await?;
+                service.call(request).await
+            })
+        }))
+    }
+}
+
+/// The services as the client of one request may use them.
+#[derive(Clone)]
+pub struct Backend {
+    services: Services,
+    certificate: Option<ClientCertificate>,
+    metadata: Arc<HeaderMap>,
+}
+
+/// Returns whether the server gets a header of the request. It trusts none of them without a check.
+fn is_passed_on(name: &HeaderName) -> bool {
+    name == header::AUTHORIZATION || name == header::USER_AGENT || name.as_str().starts_with("impersonate-")
+}
+
+impl Backend {
+    pub fn new(services: Services, certificate: Option<ClientCertificate>, headers: &HeaderMap) -> Self {
+        let passed_on = headers.iter().filter(|(name, _)| is_passed_on(name));
+        Backend {
+            services,
+            certificate,
+            metadata: Arc::new(passed_on.map(|(name, value)| (name.clone(), value.clone())).collect()),
+        }
+    }
+
+    pub fn has_certificate(&self) -> bool {
+        self.certificate.is_some()
+    }
+
+    pub fn objects(&self) -> ObjectsClient<Backend> {
+        ObjectsClient::new(self.clone()).max_decoding_message_size(usize::MAX)
+    }
+
+    pub fn cluster(&self) -> ClusterClient<Backend> {
+        ClusterClient::new(self.clone()).max_decoding_message_size(usize::MAX)
+    }
+
+    /// Returns the served kinds of a group version and a plural; an empty text stands for all.
+    pub async fn discover(&self, api_version: &str, plural: &str) -> Result<rpc::DiscoverResponse, ApiError> {
+        let request = rpc::DiscoverRequest {
+            api_version: api_version.to_owned(),
+            plural: plural.to_owned(),
+            schemas: false,
+        };
+        Ok(self.objects().discover(request).await?.into_inner())
+    }
+}
+
+impl Service<http::Request<Body>> for Backend {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Call;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Call {
+        for (name, value) in self.metadata.iter() {
+            request.headers_mut().append(name, value.clone());
+        }
+        if let Some(certificate) = &self.certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
+        (self.services.0)(request)
+    }
+}

@@ -1,0 +1,94 @@
+//! Reads the body of a request within limits, and converts it to JSON.
+use crate::{backend::Backend, status::Failure};
+use bytes::Bytes;
+use http::{HeaderMap, header};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::{Body, Incoming};
+use sampan_api::{ApiError, Reason};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Size limit of a body, as in Kubernetes.
+const MAX_BYTES: usize = 3 << 20;
+
+/// Size up to which a body is read before the server has checked the client's token.
+const MAX_UNAUTHENTICATED_BYTES: u64 = 16 << 10;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Limits of YAML, after the expansion of aliases.
+const MAX_DEPTH: usize = 100;
+const MAX_NODES: usize = 1_000_000;
+
+const MEDIA_TYPES: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
+
+pub fn content_type(headers: &HeaderMap) -> &str {
+    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    value
+        .and_then(|value| value.split(';').next())
+        .unwrap_or_default()
+        .trim()
+}
+
+pub async fn read(api: &Backend, body: Incoming) -> Result<Bytes, Failure> {
+    let too_large = || {
+        ApiError::new(
+            Reason::TooLarge,
+            format!("Request entity too large: limit is {MAX_BYTES}"),
+        )
+    };
+    let size = body.size_hint();
+    if size.lower() > MAX_BYTES as u64 {
+        return Err(too_large().into());
+    }
+    if !api.has_certificate() && size.upper().is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES) {
+        // The cheapest call. Only its authentication counts.
+        if let Err(error) = api.discover("v1", "pods").await
+            && error.reason == Reason::Unauthorized
+        {
+            return Err(error.into());
+        }
+    }
+    match tokio::time::timeout(READ_TIMEOUT, Limited::new(body, MAX_BYTES).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large().into()),
+        Ok(Err(error)) => Err(Failure::bad_request(format!("cannot read the body: {error}"))),
+        Err(_) => Err(ApiError::new(Reason::Timeout, "the body did not arrive within a minute").into()),
+    }
+}
+
+/// Converts an object in any of the media types to JSON.
+pub fn to_json(content_type: &str, body: Bytes) -> Result<Bytes, Failure> {
+    match content_type {
+        "" | "application/json" => Ok(body),
+        "application/yaml" => yaml_to_json(body),
+        "application/vnd.kubernetes.protobuf" => Ok(crate::protobuf::to_json(&body)?.into()),
+        _ => Err(Failure::unsupported_media_type(MEDIA_TYPES)),
+    }
+}
+
+pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
+    if serde_json::from_slice::<serde::de::IgnoredAny>(&body).is_ok() {
+        return Ok(body);
+    }
+    let options = serde_saphyr::options! {
+        budget: serde_saphyr::budget! {
+            max_depth: MAX_DEPTH,
+            max_nodes: MAX_NODES,
+            max_events: 2 * MAX_NODES,
+            max_total_scalar_bytes: MAX_BYTES,
+        },
+        emit_comments: false,
+        strict_booleans: false,
+        // As in Kubernetes, `defaultMode: 0400` is octal.
+        legacy_octal_numbers: true,
+    };
+    let text = std::str::from_utf8(&body).map_err(|_| Failure::bad_request("the body is not in UTF-8"))?;
+    let value: Value = serde_saphyr::from_str_with_options(text, options)
+        .map_err(|error| Failure::bad_request(format!("error decoding YAML: {}", error.without_snippet())))?;
+    Ok(value.to_string().into())
+}
+
+pub fn parse(json: &[u8]) -> Result<Value, Failure> {
+    serde_json::from_slice(json).map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))
+}

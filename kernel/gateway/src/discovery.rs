@@ -1,0 +1,211 @@
+//! The documents that tell clients the version and the served kinds: the aggregated form, and the older one for each level.
+use crate::{
+    backend::Backend,
+    events,
+    output::MediaRange,
+    response::{self, Response},
+    status::Failure,
+    target::kind_of_subresource,
+};
+use http::{HeaderMap, StatusCode};
+use sampan_api::rpc;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+
+/// The release of Kubernetes whose API is served.
+const MINOR_VERSION: &str = "37";
+
+const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+
+/// An API group with its versions, the preferred one first.
+struct Group {
+    name: String,
+    versions: Vec<(String, Vec<rpc::Kind>)>,
+}
+
+pub fn version() -> Value {
+    let version = env!("CARGO_PKG_VERSION");
+    let architecture = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    json!({
+        "major": "1", "minor": MINOR_VERSION, "gitVersion": format!("v1.{MINOR_VERSION}.0+sampan-{version}"),
+        "gitCommit": "", "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "rustc",
+        "platform": format!("linux/{architecture}"),
+    })
+}
+
+/// Returns the served kinds, with those that the gateway translates to others.
+pub fn with_translated(mut kinds: Vec<rpc::Kind>) -> Vec<rpc::Kind> {
+    kinds.extend(events::kind());
+    kinds
+}
+
+async fn groups(api: &Backend) -> Result<(Vec<Group>, String), Failure> {
+    let served = api.discover("", "").await?;
+    let mut groups: Vec<Group> = Vec::new();
+    let mut places = std::collections::HashMap::new();
+    for kind in with_translated(served.kinds) {
+        let (name, version) = kind.group_version();
+        let at = *places.entry(name.to_owned()).or_insert_with(|| {
+            groups.push(Group {
+                name: name.to_owned(),
+                versions: Vec::new(),
+            });
+            groups.len() - 1
+        });
+        let versions = &mut groups[at].versions;
+        match versions.iter_mut().find(|(known, _)| known == version) {
+            Some((_, kinds)) => kinds.push(kind),
+            None => versions.push((version.to_owned(), vec![kind])),
+        }
+    }
+    for group in &mut groups {
+        group
+            .versions
+            .sort_by_key(|(version, _)| (Reverse(priority(version)), version.clone()));
+    }
+    Ok((groups, served.kube_api))
+}
+
+/// Orders versions as Kubernetes does: stable before beta before alpha, then by their numbers. Other names come last.
+fn priority(version: &str) -> Option<(u8, u32, u32)> {
+    let number = version.strip_prefix('v')?;
+    for (stability, word) in [(1, "beta"), (0, "alpha")] {
+        if let Some((major, minor)) = number.split_once(word) {
+            return Some((stability, major.parse().ok()?, minor.parse().ok()?));
+        }
+    }
+    Some((2, number.parse().ok()?, 0))
+}
+
+/// Answers `/api`, which has the group without a name, or `/apis`, which has all others.
+pub async fn root(api: &Backend, is_legacy: bool, headers: &HeaderMap) -> Result<Response, Failure> {
+    let (mut groups, address) = groups(api).await?;
+    groups.retain(|group| group.name.is_empty() == is_legacy);
+    let is_aggregated =
+        |range: &MediaRange<'_>| (range.parameter("as"), range.parameter("v")) == ("APIGroupDiscoveryList", "v2");
+    let accepted = MediaRange::accepted(headers);
+    let mut json = accepted.iter().filter(|range| range.is_json());
+    if json
+        .find(|range| is_aggregated(range) || range.parameter("as").is_empty())
+        .is_some_and(is_aggregated)
+    {
+        let items: Vec<Value> = groups.iter().map(Group::aggregated).collect();
+        let list = json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {},
+            "items": items});
+        return Ok(response::bytes(StatusCode::OK, AGGREGATED, list.to_string()));
+    }
+    let document = if is_legacy {
+        json!({"kind": "APIVersions", "versions": ["v1"],
+            "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": address}]})
+    } else {
+        json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": Vec::from_iter(groups.iter().map(Group::summary))})
+    };
+    Ok(response::json(StatusCode::OK, &document))
+}
+
+/// Answers `/apis/GROUP`.
+pub async fn group(api: &Backend, name: &str) -> Result<Response, Failure> {
+    let (groups, _) = groups(api).await?;
+    let group = groups.iter().find(|group| group.name == name);
+    let mut document = group.ok_or_else(Failure::no_such_path)?.summary();
+    (document["kind"], document["apiVersion"]) = ("APIGroup".into(), "v1".into());
+    Ok(response::json(StatusCode::OK, &document))
+}
+
+/// Answers `/api/v1` and `/apis/GROUP/VERSION`.
+pub async fn resources(api: &Backend, api_version: &str) -> Result<Response, Failure> {
+    let kinds = with_translated(api.discover(api_version, "").await?.kinds);
+    let mut resources = Vec::new();
+    for kind in kinds.iter().filter(|kind| kind.api_version == api_version) {
+        resources.push(
+            json!({"name": kind.plural, "singularName": kind.singular, "namespaced": kind.namespaced,
+            "kind": kind.kind, "verbs": kind.verbs, "shortNames": kind.short_names, "categories": kind.categories}),
+        );
+        for name in &kind.subresources {
+            let mut entry = json!({"name": format!("{}/{name}", kind.plural), "singularName": "",
+                "namespaced": kind.namespaced, "kind": kind.kind, "verbs": verbs_of(name)});
+            if let Some((api_version, own_kind)) = kind_of_subresource(name) {
+                entry["kind"] = own_kind.into();
+                if let Some((group, version)) = api_version.split_once('/') {
+                    (entry["group"], entry["version"]) = (group.into(), version.into());
+                }
+            }
+            resources.push(entry);
+        }
+    }
+    if resources.is_empty() {
+        return Err(Failure::no_such_path());
+    }
+    let list =
+        json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": api_version, "resources": resources});
+    Ok(response::json(StatusCode::OK, &list))
+}
+
+/// Returns the verbs of a subresource.
+pub fn verbs_of(subresource: &str) -> &'static [&'static str] {
+    match subresource {
+        "binding" | "eviction" | "token" => &["create"],
+        "attach" | "exec" | "portforward" => &["create", "get"],
+        "proxy" => &["create", "delete", "get", "patch", "update"],
+        "log" => &["get"],
+        "finalize" => &["update"],
+        _ => &["get", "patch", "update"],
+    }
+}
+
+impl Group {
+    fn summary(&self) -> Value {
+        let version = |(version, _): &(String, _)| json!({"groupVersion": format!("{}/{version}", self.name), "version": version});
+        let versions: Vec<Value> = self.versions.iter().map(version).collect();
+        json!({"name": self.name, "preferredVersion": versions.first(), "versions": versions})
+    }
+
+    fn aggregated(&self) -> Value {
+        let versions = self.versions.iter().map(|(version, kinds)| {
+            json!({"version": version, "freshness": "Current", "resources": Vec::from_iter(kinds.iter().map(aggregated))})
+        });
+        json!({"metadata": {"name": self.name}, "versions": Vec::from_iter(versions)})
+    }
+}
+
+fn aggregated(kind: &rpc::Kind) -> Value {
+    let response_kind = |api_version: &str, kind: &str| {
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+        json!({"group": group, "version": version, "kind": kind})
+    };
+    let subresources = kind.subresources.iter().map(|name| {
+        let (api_version, own_kind) = kind_of_subresource(name).unwrap_or((&kind.api_version, &kind.kind));
+        json!({"subresource": name, "responseKind": response_kind(api_version, own_kind), "verbs": verbs_of(name)})
+    });
+    json!({
+        "resource": kind.plural, "responseKind": response_kind(&kind.api_version, &kind.kind),
+        "scope": if kind.namespaced { "Namespaced" } else { "Cluster" }, "singularResource": kind.singular,
+        "verbs": kind.verbs, "shortNames": kind.short_names, "categories": kind.categories,
+        "subresources": Vec::from_iter(subresources),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stable_and_higher_versions_come_first() {
+        let ordered = [
+            "v10",
+            "v2",
+            "v1",
+            "v11beta2",
+            "v10beta3",
+            "v3beta1",
+            "v12alpha1",
+            "v11alpha2",
+            "foo1",
+        ];
+        assert!(ordered.is_sorted_by(|one, next| priority(one) > priority(next)));
+    }
+}

@@ -1,0 +1,107 @@
+//! Accepts TLS connections, and serves HTTP/1.1 and HTTP/2 on them.
+use crate::{
+    backend::{Backend, Services},
+    router,
+};
+use futures::{StreamExt, TryStreamExt};
+use hyper::{
+    server::conn::{http1, http2},
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, TlsIncoming};
+use std::{convert::Infallible, sync::Arc, time::Duration};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::server::TlsStream;
+use tokio_stream::wrappers::TcpListenerStream;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
+
+/// Time for the head of a request in HTTP/1.1. An idle connection ends after it, too.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_HEADER_BYTES: u32 = 64 << 10;
+const MAX_STREAMS: u32 = 1000;
+
+/// Delay after a failure to accept, such as for lack of file descriptors.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub struct GatewayConfig {
+    pub services: Services,
+    /// The server's certificate, and the authority of the clients' certificates.
+    pub credentials: Arc<Credentials>,
+    /// Tells whether the server can serve objects, for `/readyz`.
+    pub is_ready: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// A running gateway. Dropping it closes its listeners and connections.
+pub struct Gateway {
+    _closing: DropGuard,
+}
+
+impl Gateway {
+    /// Serves the Kubernetes API on these listeners.
+    ///
+    /// # Errors
+    /// If the credentials cannot be used.
+    pub fn start(listeners: Vec<TcpListener>, config: GatewayConfig) -> Result<Self, CredentialsError> {
+        let connections = futures::stream::select_all(listeners.into_iter().map(TcpListenerStream::new));
+        let connections = connections.inspect_ok(|stream| drop(stream.set_nodelay(true)));
+        // Clients with a token have no certificate.
+        let mut incoming = TlsIncoming::new(connections, &config.credentials, Clients::Anybody)?.with_http1();
+        let (config, closing) = (Arc::new(config), CancellationToken::new());
+        let token = closing.clone();
+        let accept = async move {
+            while let Some(accepted) = incoming.next().await {
+                match accepted {
+                    Ok(stream) => drop(tokio::spawn(
+                        token.clone().run_until_cancelled_owned(serve(stream, config.clone())),
+                    )),
+                    Err(error) => {
+                        tracing::warn!(%error, "the Kubernetes API cannot accept a connection");
+                        tokio::time::sleep(RETRY_DELAY).await;
+                    }
+                }
+            }
+        };
+        tokio::spawn(closing.clone().run_until_cancelled_owned(accept));
+        Ok(Gateway {
+            _closing: closing.drop_guard(),
+        })
+    }
+}
+
+async fn serve(stream: TlsStream<TcpStream>, config: Arc<GatewayConfig>) {
+    let (_, session) = stream.get_ref();
+    let is_http2 = session.alpn_protocol() == Some(b"h2");
+    let shown = session.peer_certificates().and_then(<[_]>::first);
+    let certificate = shown.map(|certificate| ClientCertificate(Arc::new(certificate.clone())));
+    let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
+        let api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
+        let config = config.clone();
+        async move {
+            // Boxed, so that an idle connection does not hold the memory of the largest handler.
+            let answer = Box::pin(router::route(api, &*config.is_ready, request)).await;
+            Ok::<_, Infallible>(answer.unwrap_or_else(|failure| failure.response()))
+        }
+    });
+    let stream = TokioIo::new(stream);
+    let served = if is_http2 {
+        let connection = http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(KEEP_ALIVE)
+            .max_concurrent_streams(MAX_STREAMS)
+            .max_header_list_size(MAX_HEADER_BYTES)
+            .serve_connection(stream, service);
+        connection.await
+    } else {
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .serve_connection(stream, service);
+        connection.with_upgrades().await
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "a connection to the Kubernetes API failed");
+    }
+}

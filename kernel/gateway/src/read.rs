@@ -1,0 +1,80 @@
+//! Gets and lists objects.
+use crate::{query::Query, response::Response, router::Call, status::Failure};
+use http::StatusCode;
+use sampan_api::rpc;
+
+pub async fn get(call: &Call) -> Result<Response, Failure> {
+    let request = rpc::GetRequest {
+        key: Some(call.target.key()),
+        stale: call.query.revision()? == Some(0),
+        subresource: call.target.subresource.clone(),
+    };
+    let object = call.api.objects().get(request).await?.into_inner();
+    call.output.respond(StatusCode::OK, Some(object))
+}
+
+pub async fn list(call: &Call) -> Result<Response, Failure> {
+    let request = rpc::ListRequest {
+        selection: Some(call.target.selection(&call.query)),
+        ..list_options(&call.query)?
+    };
+    let list = call.api.objects().list(request).await?.into_inner();
+    call.output
+        .respond_with_list(list.objects, list.revision, &list.continue_token)
+}
+
+/// Reads which revision and page a list asks for.
+///
+/// Source: <https://kubernetes.io/docs/reference/using-api/api-concepts/#semantics-for-get-and-list>
+fn list_options(query: &Query) -> Result<rpc::ListRequest, Failure> {
+    let forbidden = |field, why: &str| {
+        Err(Failure::invalid_option(
+            "ListOptions",
+            field,
+            format!("Forbidden: {why}"),
+        ))
+    };
+    let (revision, token) = (query.revision()?, query.text("continue"));
+    let limit = query.number::<i64>("limit")?.unwrap_or(0);
+    if query.flag("sendInitialEvents").is_some() {
+        return forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
+    }
+    let field = "resourceVersionMatch";
+    let exact = match (query.text(field), revision) {
+        ("", Some(1..)) if !token.is_empty() => {
+            return Err(Failure::bad_request(
+                "specifying resource version is not allowed when using continue",
+            ));
+        }
+        ("", revision) => limit > 0 && revision.is_some_and(|revision| revision > 0),
+        (_, None) => {
+            return forbidden(
+                field,
+                "resourceVersionMatch is forbidden unless resourceVersion is provided",
+            );
+        }
+        _ if !token.is_empty() => {
+            return forbidden(field, "resourceVersionMatch is forbidden when continue is provided");
+        }
+        ("Exact", Some(0)) => {
+            return forbidden(
+                field,
+                r#"resourceVersionMatch "exact" is forbidden for resourceVersion "0""#,
+            );
+        }
+        ("Exact", _) => true,
+        ("NotOlderThan", _) => false,
+        (other, _) => {
+            let message = format!(r#"Unsupported value: {other:?}: supported values: "Exact", "NotOlderThan", """#);
+            return Err(Failure::invalid_option("ListOptions", field, message));
+        }
+    };
+    Ok(rpc::ListRequest {
+        selection: None,
+        limit: u32::try_from(limit.max(0)).unwrap_or(u32::MAX),
+        continue_token: token.to_owned(),
+        stale: revision == Some(0),
+        revision: revision.unwrap_or(0),
+        exact,
+    })
+}

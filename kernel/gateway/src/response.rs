@@ -1,0 +1,79 @@
+//! HTTP responses and their bodies.
+use bytes::Bytes;
+use futures::{Stream, StreamExt};
+use http::{HeaderValue, StatusCode, header};
+use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::body::Frame;
+use serde_json::Value;
+use std::io;
+
+pub type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub type Response = http::Response<Body>;
+
+pub const JSON: &str = "application/json";
+
+/// Limits of the warnings of a response, as in Kubernetes.
+const MAX_WARNINGS: usize = 16;
+const MAX_WARNING_CHARS: usize = 256;
+
+fn with_body(code: StatusCode, content_type: &'static str, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = code;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+pub fn bytes(code: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response {
+    let body = Full::new(body.into()).map_err(|never| match never {});
+    with_body(code, content_type, body.boxed_unsync())
+}
+
+pub fn json(code: StatusCode, value: &Value) -> Response {
+    bytes(code, JSON, value.to_string())
+}
+
+pub fn text(code: StatusCode, text: impl Into<Bytes>) -> Response {
+    bytes(code, "text/plain; charset=utf-8", text)
+}
+
+/// Returns a response whose head is sent at once, and each chunk when it is ready.
+pub fn streamed(
+    content_type: &'static str,
+    chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+) -> Response {
+    let body = StreamBody::new(chunks.map(|chunk| chunk.map(Frame::data)));
+    with_body(StatusCode::OK, content_type, body.boxed_unsync())
+}
+
+/// Adds `Warning` headers (RFC 7234), which kubectl prints.
+pub fn with_warnings(mut response: Response, warnings: &[String]) -> Response {
+    for warning in warnings.iter().take(MAX_WARNINGS) {
+        let printable = warning.chars().map(|c| if c.is_control() { ' ' } else { c });
+        let text: String = printable.take(MAX_WARNING_CHARS).collect();
+        let quoted = format!("299 - \"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+        if let Ok(value) = HeaderValue::from_bytes(quoted.as_bytes()) {
+            response.headers_mut().append(header::WARNING, value);
+        }
+    }
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_stays_one_quoted_text() {
+        let response = with_warnings(
+            text(StatusCode::OK, ""),
+            &["unknown field \"a\\\"\r\nSet-Cookie: b".to_owned()],
+        );
+        assert_eq!(
+            response.headers()[header::WARNING],
+            r#"299 - "unknown field \"a\\\"  Set-Cookie: b""#
+        );
+    }
+}

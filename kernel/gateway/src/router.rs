@@ -1,0 +1,135 @@
+//! Finds the handler of a request by its path and method.
+use crate::{
+    backend::Backend,
+    body, delete, discovery,
+    output::Output,
+    query::Query,
+    read,
+    response::{self, Response},
+    status::Failure,
+    target::{Target, next_segment},
+    watch, write,
+};
+use http::{Method, Request, StatusCode, header};
+use hyper::body::Incoming;
+use sampan_api::{ApiError, Reason, rpc};
+
+/// A request for a resource, with all that its handler needs.
+pub struct Call {
+    pub api: Backend,
+    pub target: Target,
+    pub query: Query,
+    pub output: Output,
+    pub content_type: String,
+    pub user_agent: String,
+}
+
+/// Answers a request. `is_ready` tells whether the server can serve objects.
+pub async fn route(
+    api: Backend,
+    is_ready: &(dyn Fn() -> bool + Sync),
+    request: Request<Incoming>,
+) -> Result<Response, Failure> {
+    let uri = request.uri().clone();
+    let mut path = uri.path();
+    let is_get = request.method() == Method::GET;
+    let first = next_segment(&mut path);
+    match (first, path) {
+        ("version", "" | "/") if is_get => return Ok(response::json(StatusCode::OK, &discovery::version())),
+        ("readyz", "") if is_get && !is_ready() => {
+            return Ok(response::text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the server sees no leader",
+            ));
+        }
+        ("healthz" | "livez" | "readyz", "" | "/ping") if is_get => return Ok(response::text(StatusCode::OK, "ok")),
+        _ if !api.has_certificate() && !request.headers().contains_key(header::AUTHORIZATION) => {
+            return Err(ApiError::new(Reason::Unauthorized, "no credentials").into());
+        }
+        _ => {}
+    }
+    let api_version = match first {
+        "api" | "apis" if path.len() <= 1 && is_get => {
+            return discovery::root(&api, first == "api", request.headers()).await;
+        }
+        "api" => Some(next_segment(&mut path))
+            .filter(|version| *version == "v1")
+            .map(str::to_owned),
+        "apis" => match (next_segment(&mut path), next_segment(&mut path)) {
+            ("", _) => None,
+            (group, "") if is_get => return discovery::group(&api, group).await,
+            (group, version) => Some(format!("{group}/{version}")),
+        },
+        "metrics" if is_get && path.is_empty() => {
+            let metrics = api.cluster().metrics(rpc::MetricsRequest::default()).await?;
+            return Ok(response::text(StatusCode::OK, metrics.into_inner().text));
+        }
+        _ => None,
+    };
+    let api_version = api_version.ok_or_else(Failure::no_such_path)?;
+    match path {
+        "" | "/" if is_get => discovery::resources(&api, &api_version).await,
+        "" | "/" => Err(Failure::method_not_allowed()),
+        _ => {
+            let target = Target::find(&api, &api_version, path).await?;
+            resource(api, target, request).await
+        }
+    }
+}
+
+/// Returns Kubernetes' verb of a request, if the target is served with it.
+fn verb_of(method: &Method, target: &Target, query: &Query) -> Option<&'static str> {
+    let (is_collection, is_part) = (target.name.is_empty(), !target.subresource.is_empty());
+    let has_scope = !target.kind.namespaced || !target.namespace.is_empty();
+    let verb = match *method {
+        Method::GET if !is_part && (target.is_watch || (is_collection && query.is_set("watch"))) => "watch",
+        _ if target.is_watch => return None,
+        Method::GET if is_collection => "list",
+        Method::GET => "get",
+        Method::POST if is_part || (is_collection && has_scope) => "create",
+        Method::PUT if !is_collection => "update",
+        Method::PATCH if !is_collection => "patch",
+        Method::DELETE if !is_collection => "delete",
+        Method::DELETE if has_scope => "deletecollection",
+        _ => return None,
+    };
+    let is_served = if is_part {
+        discovery::verbs_of(&target.subresource).contains(&verb)
+    } else {
+        target.kind.verbs.iter().any(|known| known == verb)
+    };
+    is_served.then_some(verb)
+}
+
+async fn resource(api: Backend, target: Target, request: Request<Incoming>) -> Result<Response, Failure> {
+    let query = Query::of(request.uri());
+    let verb = verb_of(request.method(), &target, &query).ok_or_else(Failure::method_not_allowed)?;
+    let (head, incoming) = request.into_parts();
+    let user_agent = head
+        .headers
+        .get(header::USER_AGENT)
+        .and_then(|value| value.to_str().ok());
+    let call = Call {
+        output: Output::negotiate(&target, &head.headers, &query)?,
+        content_type: body::content_type(&head.headers).to_owned(),
+        user_agent: user_agent.unwrap_or_default().to_owned(),
+        api,
+        target,
+        query,
+    };
+    match verb {
+        "get" => return read::get(&call).await,
+        "list" => return read::list(&call).await,
+        "watch" => return watch::watch(call).await,
+        _ => {}
+    }
+    let body = body::read(&call.api, incoming).await?;
+    match verb {
+        "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,
+        "create" => write::create(&call, body).await,
+        "update" => write::replace(&call, body).await,
+        "patch" => write::patch(&call, body).await,
+        "delete" => delete::delete(&call, body).await,
+        _ => delete::collection(&call, body).await,
+    }
+}

@@ -1,0 +1,202 @@
+//! Creates, replaces, patches and applies objects.
+use crate::{
+    body, events,
+    response::{self, Response},
+    router::Call,
+    status::Failure,
+    target::Target,
+};
+use bytes::Bytes;
+use http::StatusCode;
+use sampan_api::rpc::{self, PatchType, write_response::Outcome};
+use serde::Deserialize;
+use serde_json::json;
+
+/// The resources whose objects a PUT creates if they are missing.
+const CREATED_BY_UPDATE: [&str; 9] = [
+    "clusterrolebindings.rbac.authorization.k8s.io",
+    "clusterroles.rbac.authorization.k8s.io",
+    "endpoints",
+    "events",
+    "leases.coordination.k8s.io",
+    "limitranges",
+    "rolebindings.rbac.authorization.k8s.io",
+    "roles.rbac.authorization.k8s.io",
+    "services",
+];
+
+const PATCH_TYPES: &str = "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml";
+
+/// The fields of a body that must agree with the path.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Head {
+    api_version: Option<String>,
+    kind: Option<String>,
+    metadata: Option<Names>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Names {
+    name: Option<String>,
+    namespace: Option<String>,
+}
+
+/// Checks that a body is an object for this target. Returns it in the stored version, with apiVersion and kind.
+fn object_for(target: &Target, json: Bytes) -> Result<Bytes, Failure> {
+    let (api_version, kind) = target.body_kind();
+    let unfit = |why: String| Err(Failure::bad_request(why));
+    let head: Head = match serde_json::from_slice(&json) {
+        Ok(head) if json.trim_ascii_start().starts_with(b"{") => head,
+        Ok(_) => {
+            return unfit(format!(
+                "the body cannot be handled as a {kind}: it is not a JSON object"
+            ));
+        }
+        Err(error) => return unfit(format!("the body cannot be handled as a {kind}: {error}")),
+    };
+    let names = head.metadata.unwrap_or_default();
+    let [given_version, given_kind, name, namespace] =
+        [head.api_version, head.kind, names.name, names.namespace].map(Option::unwrap_or_default);
+    if !["", api_version].contains(&&*given_version) {
+        return unfit(format!(
+            "the API version in the data ({given_version}) does not match the expected API version ({api_version})"
+        ));
+    }
+    if !["", kind].contains(&&*given_kind) {
+        return unfit(format!(
+            "{given_kind} in version \"{api_version}\" cannot be handled as a {kind}"
+        ));
+    }
+    if target.kind.namespaced && !["", &target.namespace].contains(&&*namespace) {
+        return unfit(
+            "the namespace of the provided object does not match the namespace sent on the request".to_owned(),
+        );
+    }
+    if !target.name.is_empty() && name != target.name && (!name.is_empty() || target.subresource.is_empty()) {
+        return unfit(format!(
+            "the name of the object ({name}) does not match the name on the URL ({})",
+            target.name
+        ));
+    }
+    let is_translated = events::is_translated(&target.kind);
+    if !given_version.is_empty() && !given_kind.is_empty() && !is_translated {
+        return Ok(json);
+    }
+    let mut object = body::parse(&json)?;
+    (object["apiVersion"], object["kind"]) = (api_version.into(), kind.into());
+    if is_translated {
+        events::to_stored(&mut object);
+    }
+    Ok(object.to_string().into())
+}
+
+fn respond(call: &Call, written: rpc::WriteResponse) -> Result<Response, Failure> {
+    let code = match written.outcome() {
+        Outcome::Created => StatusCode::CREATED,
+        _ => StatusCode::OK,
+    };
+    let response = match written.object {
+        None => success(code),
+        object => call.output.respond(code, object)?,
+    };
+    Ok(response::with_warnings(response, &written.warnings))
+}
+
+/// Returns the response to an action that results in no object.
+pub fn success(code: StatusCode) -> Response {
+    let status =
+        json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": code.as_u16()});
+    response::json(code, &status)
+}
+
+pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
+    let json = object_for(&call.target, body::to_json(&call.content_type, body)?)?;
+    respond(call, create_object(call, json).await?)
+}
+
+async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, Failure> {
+    let request = rpc::CreateRequest {
+        json,
+        default_namespace: call.target.namespace.clone(),
+        dry_run: call.query.dry_run("CreateOptions")?,
+        field_validation: call.query.field_validation("CreateOptions")?.into(),
+        subresource: call.target.subresource.clone(),
+        key: Some(call.target.key()),
+    };
+    Ok(call.api.objects().create(request).await?.into_inner())
+}
+
+pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
+    let (target, options) = (&call.target, "UpdateOptions");
+    let json = object_for(target, body::to_json(&call.content_type, body)?)?;
+    let request = rpc::ReplaceRequest {
+        json: json.clone(),
+        default_namespace: target.namespace.clone(),
+        status: false,
+        dry_run: call.query.dry_run(options)?,
+        field_validation: call.query.field_validation(options)?.into(),
+        subresource: target.subresource.clone(),
+        key: Some(target.key()),
+        field_manager: call.query.field_manager(options, &call.user_agent)?,
+    };
+    let creates = target.subresource.is_empty() && CREATED_BY_UPDATE.contains(&&*target.kind.resource);
+    let written = match call.api.objects().replace(request).await {
+        Err(status) if creates && status.code() == tonic::Code::NotFound => create_object(call, json).await?,
+        written => written?.into_inner(),
+    };
+    respond(call, written)
+}
+
+pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
+    let (target, options) = (&call.target, "PatchOptions");
+    let patch_type = match call.content_type.as_str() {
+        "application/apply-patch+yaml" => return apply(call, patch).await,
+        "application/json-patch+json" => PatchType::Json,
+        "application/merge-patch+json" => PatchType::Merge,
+        "application/strategic-merge-patch+json" if !target.kind.custom => PatchType::Strategic,
+        _ => return Err(Failure::unsupported_media_type(PATCH_TYPES)),
+    };
+    if call.query.flag("force").is_some() {
+        let message = "Forbidden: may not be specified for non-apply patch";
+        return Err(Failure::invalid_option(options, "force", message));
+    }
+    if events::is_translated(&target.kind) {
+        let mut value = body::parse(&patch)?;
+        events::to_stored(&mut value);
+        patch = value.to_string().into();
+    }
+    let request = rpc::PatchRequest {
+        key: Some(target.key()),
+        r#type: patch_type.into(),
+        patch,
+        dry_run: call.query.dry_run(options)?,
+        subresource: target.subresource.clone(),
+        field_manager: call.query.field_manager(options, &call.user_agent)?,
+        field_validation: call.query.field_validation(options)?.into(),
+        ..rpc::PatchRequest::default()
+    };
+    let written = call.api.objects().patch(request).await?.into_inner();
+    respond(call, written)
+}
+
+async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
+    let (target, options) = (&call.target, "PatchOptions");
+    let field_manager = call.query.field_manager(options, "")?;
+    if field_manager.is_empty() {
+        let message = "Required value: is required for apply patch";
+        return Err(Failure::invalid_option(options, "fieldManager", message));
+    }
+    let request = rpc::ServerSideApplyRequest {
+        json: object_for(target, body::yaml_to_json(body)?)?,
+        default_namespace: target.namespace.clone(),
+        dry_run: call.query.dry_run(options)?,
+        field_manager,
+        force: call.query.is_set("force"),
+        subresource: target.subresource.clone(),
+        key: Some(target.key()),
+    };
+    let written = call.api.objects().server_side_apply(request).await?.into_inner();
+    respond(call, written)
+}

@@ -1,0 +1,248 @@
+//! Subresources: parts of an object that are read and written on their own, under rights of their own.
+use super::{
+    ApiServer, admission, key_of,
+    write::{Change, response},
+};
+use crate::{
+    api_server::{
+        authorization::{self, Verb},
+        merge::Patch,
+    },
+    pki::Identity,
+};
+use sampan_api::{
+    ApiError, Cause, Key, LabelSelector, Meta, Object, Operation, Reason, Write, kinds,
+    plan::Binding,
+    rpc::{self, write_response::Outcome},
+    validate,
+};
+use serde_json::{Value, json};
+
+/// A subresource that is a view of the stored object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subresource {
+    Status,
+    Scale,
+    EphemeralContainers,
+    Finalize,
+}
+
+const VIEWS: &[(Subresource, &str)] = &[
+    (Subresource::Status, "status"),
+    (Subresource::Scale, "scale"),
+    (Subresource::EphemeralContainers, "ephemeralcontainers"),
+    (Subresource::Finalize, "finalize"),
+];
+
+impl Subresource {
+    /// Returns the subresource of an object by its name.
+    ///
+    /// # Errors
+    /// `NotFound` if the object's kind lacks it.
+    pub fn named(name: &str, key: &Key) -> Result<Self, ApiError> {
+        let is_served = kinds::of_resource(&key.resource).is_some_and(|kind| kind.subresources().contains(&name));
+        let found = VIEWS.iter().find(|(_, known)| is_served && *known == name);
+        found.map(|(view, _)| *view).ok_or_else(|| missing(name, key))
+    }
+
+    pub fn name(self) -> &'static str {
+        VIEWS
+            .iter()
+            .find(|(view, _)| *view == self)
+            .map_or("", |(_, name)| name)
+    }
+
+    /// Returns the object as this subresource shows it.
+    pub fn view(self, stored: &Object) -> Object {
+        match self {
+            Subresource::Scale => scale_of(stored),
+            _ => stored.clone(),
+        }
+    }
+
+    /// Returns the stored object with the part of a written view that this subresource may change.
+    fn update(self, stored: &Object, given: &Object) -> Result<Object, ApiError> {
+        let mut next = stored.clone();
+        next.metadata.resource_version = given.metadata.resource_version;
+        if !given.metadata.uid.is_empty() && given.metadata.uid != stored.metadata.uid {
+            let message = format!("{} was replaced by another object", stored.key()?);
+            return Err(ApiError::new(Reason::Conflict, message));
+        }
+        match self {
+            Subresource::Status => {
+                next.fields.take_from(&given.fields, "status");
+                next.metadata.annotations.clone_from(&given.metadata.annotations);
+            }
+            Subresource::Scale => set_in_spec(&mut next, "replicas", replicas_of(given)?.into()),
+            Subresource::EphemeralContainers => {
+                let containers = given.field_value("spec")["ephemeralContainers"].clone();
+                set_in_spec(&mut next, "ephemeralContainers", containers);
+            }
+            Subresource::Finalize => {
+                let finalizer = admission::NAMESPACE_FINALIZER;
+                let kept = given.field_value("spec")["finalizers"].clone();
+                if !kept.as_array().is_some_and(|kept| kept.contains(&finalizer.into())) {
+                    next.metadata.finalizers.retain(|known| known != finalizer);
+                }
+                set_in_spec(&mut next, "finalizers", kept);
+            }
+        }
+        Ok(next)
+    }
+}
+
+fn missing(name: &str, key: &Key) -> ApiError {
+    let message = format!("{} have no subresource \"{name}\" for this call", key.resource);
+    ApiError::new(Reason::NotFound, message)
+}
+
+fn set_in_spec(object: &mut Object, name: &str, value: Value) {
+    let mut spec = object.field_value("spec").as_object().cloned().unwrap_or_default();
+    if spec.get(name).unwrap_or(&Value::Null) == &value {
+        return;
+    }
+    if value.is_null() {
+        spec.remove(name);
+    } else {
+        spec.insert(name.to_owned(), value);
+    }
+    object.set_field("spec", &spec);
+}
+
+fn scale_of(stored: &Object) -> Object {
+    let replicas = |field: &str| stored.field_value(field)["replicas"].as_i64();
+    let selector = LabelSelector::of(stored).map(|selector| selector.to_string());
+    let status = json!({"replicas": replicas("status").unwrap_or(0), "selector": selector.unwrap_or_default()});
+    let meta = &stored.metadata;
+    let scale = Object {
+        api_version: "autoscaling/v1".to_owned(),
+        kind: "Scale".to_owned(),
+        metadata: Meta {
+            name: meta.name.clone(),
+            namespace: meta.namespace.clone(),
+            uid: meta.uid.clone(),
+            resource_version: meta.resource_version,
+            creation_timestamp: meta.creation_timestamp,
+            ..Meta::default()
+        },
+        ..Object::default()
+    };
+    scale
+        .with_field("spec", &json!({"replicas": replicas("spec").unwrap_or(1)}))
+        .with_field("status", &status)
+}
+
+/// Returns the replicas that a Scale asks for. Go's clients omit 0.
+fn replicas_of(scale: &Object) -> Result<i32, ApiError> {
+    let given = scale.field_value("spec")["replicas"].clone();
+    let number = given.as_i64().or(given.is_null().then_some(0));
+    let replicas = number.and_then(|number| i32::try_from(number).ok());
+    replicas.filter(|replicas| *replicas >= 0).ok_or_else(|| {
+        let cause = Cause {
+            field: "spec.replicas".to_owned(),
+            message: format!("{given}: must be greater than or equal to 0"),
+        };
+        validate::invalid(scale, vec![cause])
+    })
+}
+
+impl ApiServer {
+    pub(super) async fn replace_subresource(
+        &self,
+        who: &Identity,
+        request: &rpc::ReplaceRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        admission::check_depth(&request.json)?;
+        let given = Object::from_json(&request.json)?;
+        let change = Change {
+            manager: Some(manager_or(&request.field_manager, "sampan-replace")),
+            dry_run: request.dry_run,
+            unknown: request.field_validation(),
+            ..Change::new(key_of(request.key.as_ref())?, Verb::Update)
+        };
+        self.change_view(who, change, &request.subresource, |_| Ok(given.clone()))
+            .await
+    }
+
+    /// Patches the view of a subresource.
+    pub(super) async fn patch_subresource(
+        &self,
+        who: &Identity,
+        change: Change<'_>,
+        name: &str,
+        patch: &Patch,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let patched =
+            |stored: &Object, view: Object| Object::from_value(&patch.apply(stored.kind_info()?, view.to_value())?);
+        let subresource = Subresource::named(name, &change.key)?;
+        self.change_view(who, change, name, |stored| patched(stored, subresource.view(stored)))
+            .await
+    }
+
+    /// Writes the view that `given` makes of the stored object, and responds with the new view.
+    pub(super) async fn change_view(
+        &self,
+        who: &Identity,
+        mut change: Change<'_>,
+        name: &str,
+        given: impl Fn(&Object) -> Result<Object, ApiError>,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let (key, subresource) = (change.key.clone(), Subresource::named(name, &change.key)?);
+        change.subresource = Some(subresource);
+        let next = |stored: &Object| subresource.update(stored, &given(stored)?);
+        let mut written = self.change(who, change, next).await?;
+        if let Some(object) = written.object.as_mut().filter(|_| subresource == Subresource::Scale) {
+            *object = rpc::Object::new(&key, &subresource.view(&object.object()?));
+        }
+        Ok(written)
+    }
+
+    /// Handles the creation of a subresource, which is an action on its parent.
+    pub(super) async fn create_subresource(
+        &self,
+        who: &Identity,
+        request: &rpc::CreateRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let key = key_of(request.key.as_ref())?;
+        admission::check_depth(&request.json)?;
+        match (&*key.resource, request.subresource.as_str()) {
+            ("pods", "binding") => self.bind(who, key, request).await,
+            (_, name) => Err(missing(name, &key)),
+        }
+    }
+
+    async fn bind(
+        &self,
+        who: &Identity,
+        key: Key,
+        request: &rpc::CreateRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let state = self.replica.snapshot();
+        authorization::check_subresource(who, Verb::Create, &key, "binding", &state)?;
+        let binding = Object::from_json(&request.json)?;
+        let target = binding.field_value("target");
+        let Some(node) = target["name"].as_str().filter(|name| !name.is_empty()) else {
+            let cause = Cause {
+                field: "target.name".to_owned(),
+                message: "required".to_owned(),
+            };
+            return Err(validate::invalid(&binding, vec![cause]));
+        };
+        let pod = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+        super::apply::check_uid(&key, &binding, &pod)?;
+        if !request.dry_run {
+            let bind = Operation::Bind(Binding {
+                node: node.to_owned(),
+                policy: String::new(),
+            });
+            let write = Write::new(key.clone(), bind).expecting(binding.metadata.resource_version);
+            self.replica.commit_one(write.into()).await?;
+        }
+        Ok(response(&key, None, Outcome::Created, Vec::new()))
+    }
+}
+
+/// Returns the field manager that a request names, or the default.
+pub fn manager_or<'a>(given: &'a str, default: &'a str) -> &'a str {
+    if given.is_empty() { default } else { given }
+}
