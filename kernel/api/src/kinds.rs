@@ -63,6 +63,7 @@ static KINDS: &[KindInfo] = kinds! {
     "networking.k8s.io/v1" "IngressClass" "ingressclasses.networking.k8s.io" "ingressclasses" "ingressclass" [] false;
     "batch/v1" "Job" "jobs.batch" "jobs" "job" [] true;
     "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true;
+    "apiextensions.k8s.io/v1" "CustomResourceDefinition" "customresourcedefinitions.apiextensions.k8s.io" "customresourcedefinitions" "customresourcedefinition" ["crd", "crds"] false;
     "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false;
     "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
     "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true;

@@ -1,11 +1,11 @@
 //! The names in a ResourceQuota's `spec.hard`, and the amounts that they stand for.
-use crate::kinds;
+use crate::{definition, kinds};
 
 /// An amount that objects add to a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure<'a> {
     /// The number of objects of a resource.
-    Objects(&'static str),
+    Objects(&'a str),
     /// The number of pods that have not ended.
     Pods,
     /// The `requests` or `limits` of those pods.
@@ -45,6 +45,10 @@ impl<'a> Measure<'a> {
             }
             _ if is_of_containers(name) && !name.contains('/') => Some(Measure::Compute { list: "requests", name }),
             _ => {
+                let counted = name.strip_prefix("count/");
+                if let Some(resource) = counted.filter(|resource| definition::is_custom_resource(resource)) {
+                    return Some(Measure::Objects(resource));
+                }
                 let kind = kinds::of_resource(name.strip_prefix("count/").unwrap_or(name))?;
                 // Events report exceeded quotas, so they have none.
                 (kind.namespaced && kind.kind != "Event").then_some(Measure::Objects(kind.resource))
@@ -53,7 +57,7 @@ impl<'a> Measure<'a> {
     }
 
     /// Returns the resource whose objects are measured.
-    pub fn resource(self) -> &'static str {
+    pub fn resource(self) -> &'a str {
         match self {
             Measure::Objects(resource) => resource,
             Measure::Pods | Measure::Compute { .. } => "pods",

@@ -133,7 +133,10 @@ pub fn invalid(object: &Object, causes: Vec<Cause>) -> ApiError {
 }
 
 /// Returns the warnings about unknown fields, or Kubernetes' error if they are refused.
-fn unknown_fields(object: &Object, fields: Vec<String>, wanted: FieldValidation) -> Result<Vec<String>, ApiError> {
+///
+/// # Errors
+/// `BadRequest` with every field.
+pub fn unknown_fields(object: &Object, fields: Vec<String>, wanted: FieldValidation) -> Result<Vec<String>, ApiError> {
     let say = |field: &String| format!("unknown field \"{field}\"");
     match wanted {
         FieldValidation::Ignore => Ok(Vec::new()),

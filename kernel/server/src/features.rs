@@ -121,6 +121,8 @@ pub enum Feature {
     VolumeMoves,
     /// Volumes of the type `image`. A server of level 8 refuses them in the pods that controllers create.
     ImageVolumes,
+    /// CustomResourceDefinitions and their objects. A server of level 8 refuses them when it applies them.
+    CustomResources,
     /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
     EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
@@ -162,6 +164,7 @@ impl Feature {
             Feature::Scheduling => priority::LEVEL,
             Feature::Ranges | Feature::Filters => 5,
             Feature::Ipam => 6,
+            Feature::CustomResources => 9,
             Feature::SystemObjects => 8,
             Feature::Storage => 8,
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
@@ -225,6 +228,7 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         | "networkpolicies.networking.k8s.io"
         | "ingresses.networking.k8s.io"
         | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
+        sampan_api::definition::RESOURCE => require(state, Feature::CustomResources),
         "endpoints" => require(state, Feature::Endpoints),
         "statefulsets.apps"
         | "daemonsets.apps"

@@ -343,7 +343,11 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let (_, replica, closing) = parts();
     let events = api.events.of("ingress");
     tasks.push(tokio::spawn(ingress_events::report_problems(replica, events, closing)));
-    for leader_loop in [system_objects::LOOP, restart_on_change::LOOP] {
+    for leader_loop in [
+        crate::custom::cleanup::LOOP,
+        system_objects::LOOP,
+        restart_on_change::LOOP,
+    ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
     }
     if let Some(schedule) = config.snapshots.clone() {

@@ -1,6 +1,7 @@
 //! Applies plans to a draft: each write sees the ones before it, and the state changes only if all of them succeed.
 mod admission;
 mod bind;
+mod definitions;
 mod delete;
 mod limits;
 
@@ -17,7 +18,8 @@ use crate::{
     view::PodView,
 };
 use sampan_api::{
-    ApiError, Cause, Key, MAX_OBJECT_BYTES, Meta, Object, Operation, Reason, Revision, Write, kinds, time::Timestamp,
+    ApiError, Cause, Key, MAX_OBJECT_BYTES, Meta, Object, Operation, Reason, Revision, Write, definition, kinds,
+    time::Timestamp,
 };
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
@@ -108,10 +110,14 @@ impl<'a> Draft<'a> {
 
     /// Stores an object in the draft, or deletes it.
     fn set(&mut self, key: &Key, after: Option<Object>) {
-        if after.is_none() {
+        let is_removed = after.is_none();
+        if is_removed {
             self.release_quotas(key);
         }
         self.change(key).after = Some(after);
+        if is_removed {
+            self.follow_removal(key);
+        }
     }
 
     /// Returns an object, including this plan's earlier writes.
@@ -125,6 +131,9 @@ impl<'a> Draft<'a> {
     fn put(&mut self, key: Key, mut object: Object) -> Result<(), ApiError> {
         if self.level() < u64::from(MANAGED_FIELDS_LEVEL) {
             object.metadata.managed_fields.clear();
+        }
+        if key.resource == definition::RESOURCE {
+            self.settle_definition(&key, &mut object)?;
         }
         let weight = object.weight();
         if weight > MAX_OBJECT_BYTES {
@@ -214,7 +223,9 @@ impl<'a> Draft<'a> {
         if key.name.is_empty() {
             key = self.generated(&key, &object.metadata.generate_name)?;
         }
-        check_kind(&key, &object)?;
+        if !self.check_custom_kind(&key, &object)? {
+            check_kind(&key, &object)?;
+        }
         if self.change(&key).now().is_some() {
             return Err(ApiError::already_exists(&key));
         }
@@ -292,7 +303,9 @@ impl<'a> Draft<'a> {
             let message = format!("{key} was replaced by another object: its uid is {}", kept.uid);
             return Err(ApiError::new(Reason::Conflict, message));
         }
-        next.api_version.clone_from(&stored.api_version);
+        if !self.changes_version(&key, &stored, &next) {
+            next.api_version.clone_from(&stored.api_version);
+        }
         next.kind.clone_from(&stored.kind);
         next.metadata.namespace.clone_from(&kept.namespace);
         next.metadata.uid.clone_from(&kept.uid);
@@ -301,8 +314,11 @@ impl<'a> Draft<'a> {
         next.metadata.deletion_timestamp = kept.deletion_timestamp;
         next.metadata.deletion_grace_period_seconds = kept.deletion_grace_period_seconds;
         next.metadata.resource_version = kept.resource_version;
-        next.fields.take_from(&stored.fields, "status");
-        let same = stored.fields.same(&next.fields, |name| name != "status");
+        let has_status = self.replaces_status(&key, &stored, &next);
+        if !has_status {
+            next.fields.take_from(&stored.fields, "status");
+        }
+        let same = stored.fields.same(&next.fields, |name| has_status || name != "status");
         next.metadata.generation = kept.generation + i64::from(!same);
         if !same && &*key.resource == "pods" {
             check_node(&key, &stored, &next)?;
@@ -317,6 +333,10 @@ impl<'a> Draft<'a> {
     }
 
     fn replace_status(&mut self, key: Key, mut stored: Object, next: &Object) -> Result<(), ApiError> {
+        if self.changes_version(&key, &stored, next) {
+            stored.api_version.clone_from(&next.api_version);
+            stored.fields.clone_from(&next.fields);
+        }
         stored.fields.take_from(&next.fields, "status");
         self.put(key, stored)
     }

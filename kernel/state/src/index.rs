@@ -3,12 +3,13 @@
 use crate::{
     apply::{LIMIT_RANGES, QUOTAS},
     claims::{self, Claims},
+    custom_kinds::CustomKinds,
     priority,
     resource_list::ResourceList,
     view::{NodeView, PodView, is_finished},
 };
 use imbl::{HashMap, OrdSet};
-use sampan_api::{Key, Object};
+use sampan_api::{Key, Object, definition};
 use std::sync::Arc;
 
 /// The indexes; cloning them is cheap.
@@ -22,6 +23,9 @@ pub struct Index {
     /// The node and the requests of each pod that counts towards a node's usage.
     counted: HashMap<Key, (String, ResourceList)>,
     pub(crate) claims: Claims,
+    pub(crate) custom_kinds: CustomKinds,
+    /// The revision of the last removal of a CustomResourceDefinition. It only saves a search of the events.
+    pub(crate) definition_removed_at: u64,
     /// The number of ResourceQuotas and LimitRanges.
     pub(crate) limits: usize,
     /// The feature level in force.
@@ -37,6 +41,7 @@ impl Index {
         match &*key.resource {
             "pods" => self.count(key, before, after),
             claims::RESOURCE => self.claims.change(key, before, after),
+            definition::RESOURCE => self.custom_kinds.change(key, after),
             QUOTAS | LIMIT_RANGES => {
                 self.limits = self.limits + usize::from(after.is_some()) - usize::from(before.is_some())
             }

@@ -8,6 +8,7 @@ mod bootstrap;
 mod checkpoint;
 pub mod claims;
 mod command;
+mod custom_kinds;
 mod election;
 mod idempotency;
 mod index;
@@ -27,6 +28,7 @@ pub use checkpoint::{
     CheckpointError, ChecksumVerifier, Decoder, Header, decode as decode_checkpoint, encode as encode_checkpoint,
 };
 pub use command::Command;
+pub use custom_kinds::CustomKind;
 pub use election::Settings;
 pub use log::{Persisted, Recovered};
 pub use merge::merge_patch;

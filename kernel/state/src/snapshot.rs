@@ -2,7 +2,7 @@
 use crate::{claims::Claim, index::Index, store::digest_of};
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};
-use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, quantity::Resources};
+use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, definition, quantity::Resources};
 use std::{ops::Bound, sync::Arc};
 
 /// The type of an event.
@@ -63,6 +63,9 @@ impl Snapshot {
             Some(object) => self.objects.insert(key.clone(), object),
             None => self.objects.remove(key),
         };
+        if object.is_none() && key.resource == definition::RESOURCE {
+            self.index.definition_removed_at = self.revision;
+        }
         let level = self.index.level;
         self.index.change(key, before.as_deref(), object.as_deref());
         if self.index.level != level {

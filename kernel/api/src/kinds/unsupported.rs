@@ -16,7 +16,7 @@ const VOLUMES: &str = "leave it out: drivers are plugins of the world storage, a
 const RIGHTS: &str =
     "leave it out: members of the group system:masters may do everything, and there are no other rights";
 const ADMISSION: &str = "leave it out: objects are only checked by Kubernetes' own rules";
-const INGRESS: &str = "use an Ingress";
+const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API and a controller";
 const DEVICES: &str =
     "leave it out, and resourceClaims in the pods, too: privileged containers have the devices in the node's /dev";
 
@@ -38,7 +38,6 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "RoleBinding" [] RIGHTS;
     "ClusterRole" [] RIGHTS;
     "ClusterRoleBinding" [] RIGHTS;
-    "CustomResourceDefinition" ["crd", "crds"] "use ConfigMaps, and a controller plugin for behaviour of your own";
     "ValidatingWebhookConfiguration" [] ADMISSION;
     "MutatingWebhookConfiguration" [] ADMISSION;
     "ValidatingAdmissionPolicy" ["validatingadmissionpolicies"] ADMISSION;

@@ -1,6 +1,6 @@
 //! Grants of controllers, such as `read:pods` and `write:configmaps`. `*` stands for all resources but Secrets, which must
 //! be named.
-use crate::kinds;
+use crate::{definition, kinds};
 use std::{collections::BTreeSet, fmt};
 
 const SECRETS: &str = "secrets";
@@ -41,7 +41,7 @@ pub fn check_grant(grant: &str) -> Result<(), String> {
             "\"{grant}\" cannot be granted: expected read:RESOURCE or write:RESOURCE, as in read:secrets"
         ));
     };
-    if resource == EVERY || kinds::of_resource(resource).is_some() {
+    if resource == EVERY || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource) {
         return Ok(());
     }
     Err(match kinds::of_name(resource) {

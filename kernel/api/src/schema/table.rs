@@ -5,6 +5,7 @@ use std::collections::HashMap;
 pub const FILES: &[&str] = &[
     include_str!("autoscaling.txt"),
     include_str!("config.txt"),
+    include_str!("definitions.txt"),
     include_str!("limits.txt"),
     include_str!("meta.txt"),
     include_str!("network.txt"),

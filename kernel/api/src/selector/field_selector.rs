@@ -70,6 +70,24 @@ impl FieldSelector {
         Ok(())
     }
 
+    /// As [`FieldSelector::check`], for a custom kind with these selectable fields.
+    ///
+    /// # Errors
+    /// `BadRequest` with the fields that are supported.
+    pub fn check_custom(&self, selectable: &[&str]) -> Result<(), ApiError> {
+        let metadata = supported_fields::of(None).map(|(path, _)| path);
+        let mut known: Vec<&str> = metadata.collect();
+        known.extend(selectable);
+        match self.requirements.iter().find(|one| !known.contains(&one.path.as_str())) {
+            None => Ok(()),
+            Some(unknown) => Err(ApiError::bad_request(format!(
+                "field label not supported: {}: use one of {}",
+                unknown.path,
+                known.join(", ")
+            ))),
+        }
+    }
+
     /// Returns the name that all selected objects have, if the selector demands one.
     pub fn name(&self) -> Option<&str> {
         let mut demanded = self.requirements.iter().filter(|wanted| wanted.equal);
@@ -91,6 +109,7 @@ fn field_text(object: &Object, path: &str) -> String {
         "metadata.name" => return object.metadata.name.clone(),
         "metadata.namespace" => return object.metadata.namespace.clone(),
         "metadata.uid" => return object.metadata.uid.clone(),
+        _ if object.is_custom() => path,
         "spec.hasClaims" => return (!crate::storage::PodClaim::of(object).is_empty()).to_string(),
         // Kubernetes selects Jobs by this name of the field.
         "status.successful" => "status.succeeded",

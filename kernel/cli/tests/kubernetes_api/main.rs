@@ -5,6 +5,7 @@ mod clients;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/cluster.rs"]
 mod cluster;
+mod custom_resources;
 mod kubectl_verbs;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/leftovers.rs"]

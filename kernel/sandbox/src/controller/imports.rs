@@ -5,7 +5,7 @@ use super::{
     plan,
 };
 use sampan_api::{
-    Key, Object, kinds,
+    Key, Object, definition, kinds,
     plugin::access::{Access, AccessVerb},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -87,7 +87,8 @@ impl Imports {
     /// the contract has no error for it.
     fn may_read(&mut self, resource: &str) -> bool {
         // A resource that is no kind has no stored objects.
-        let allowed = self.access.allows(AccessVerb::Read, resource) || kinds::of_resource(resource).is_none();
+        let is_stored = || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource);
+        let allowed = self.access.allows(AccessVerb::Read, resource) || !is_stored();
         if !allowed && self.denied.is_none() {
             self.denied = Some(forbidden(AccessVerb::Read, resource));
         }

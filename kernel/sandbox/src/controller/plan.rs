@@ -1,6 +1,6 @@
 //! Checks a controller's plan and converts it to the kernel's types.
 use super::types;
-use sampan_api::{Key, MAX_OBJECT_BYTES, Object, Operation, Write, kinds, plan::Deletion};
+use sampan_api::{Key, MAX_OBJECT_BYTES, Object, Operation, Write, definition, kinds, plan::Deletion};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -77,8 +77,8 @@ pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, String> {
     })
 }
 
-fn kernel_write(write: types::Write) -> Result<Write, String> {
-    let key = kernel_key(&write.key);
+/// Checks that a controller may write objects of a built-in resource under this key.
+fn check_key(key: &Key) -> Result<(), String> {
     let kind = kinds::of_resource(&key.resource).ok_or_else(|| format!("no resource \"{}\" is known", key.resource))?;
     if kind.namespaced == key.namespace.is_empty() {
         return Err(format!(
@@ -92,9 +92,23 @@ fn kernel_write(write: types::Write) -> Result<Write, String> {
             kind.api_version
         ));
     }
+    Ok(())
+}
+
+fn kernel_write(write: types::Write) -> Result<Write, String> {
+    let key = kernel_key(&write.key);
+    // The server checks the scope and the kind of a custom resource, since they are part of the state.
+    let is_custom = definition::is_custom_resource(&key.resource);
+    if !is_custom {
+        check_key(&key)?;
+    }
     let object = |json: &str| -> Result<Object, String> {
         let object = Object::from_json(json.as_bytes()).map_err(|error| error.message)?;
-        let own = object.key().map_err(|error| error.message)?;
+        let own = if is_custom {
+            Key::new(&key.resource, &object.metadata.namespace, &object.metadata.name)
+        } else {
+            object.key().map_err(|error| error.message)?
+        };
         let elsewhere = |own: &str, key: &str| !own.is_empty() && own != key;
         if own.resource != key.resource
             || (!key.name.is_empty() && own.name != key.name)

@@ -26,6 +26,7 @@ mod volumes;
 pub use listener::{LocalService, RunningServer, serve};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
+pub(crate) use objects::check_depth;
 pub use objects::namespace;
 pub use removed::serve_unavailable;
 pub(crate) use volumes::move_volumes;

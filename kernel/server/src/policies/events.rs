@@ -173,6 +173,9 @@ impl Writer {
         if let Some(kind) = kind {
             about["kind"] = kind.kind.into();
             about["apiVersion"] = kind.api_version.into();
+        } else if let Some(custom) = self.replica.snapshot().get(&pending.about) {
+            about["kind"] = json!(custom.kind);
+            about["apiVersion"] = json!(custom.api_version);
         }
         if !pending.about.namespace.is_empty() {
             about["namespace"] = Value::from(&*pending.about.namespace);

@@ -5,7 +5,7 @@ use crate::{
     view::{PodView, is_finished},
 };
 use sampan_api::{
-    ApiError, Key, Object, Reason,
+    ApiError, Key, Object, Reason, definition,
     plan::{Deletion, Propagation},
     time::Timestamp,
 };
@@ -35,6 +35,9 @@ impl Draft<'_> {
             }
             self.set(&key, None);
             return Ok(());
+        }
+        if key.resource == definition::RESOURCE {
+            self.hold_definition(&key, &mut stored);
         }
         let finalizer = match deletion.propagation {
             Propagation::Background => None,

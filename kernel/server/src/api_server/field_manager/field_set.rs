@@ -22,9 +22,9 @@ impl FieldSet {
     }
 
     /// Returns the fields that a manifest claims: its undivided values, its list items, and its empty structs.
-    pub fn of_manifest(shape: Shape, value: &Value) -> Self {
+    pub fn of_manifest(shape: Shape<'_>, value: &Value) -> Self {
         let parts = shape.parts(value);
-        let is_member = parts.is_empty() && matches!(shape, Shape::Atomic | Shape::Struct(_));
+        let is_member = parts.is_empty() && matches!(shape, Shape::Atomic | Shape::Struct(_) | Shape::CustomStruct(_));
         let children = parts.into_iter().map(|part| {
             let mut child = FieldSet::of_manifest(part.shape, part.value);
             child.is_member |= value.is_array();
@@ -34,12 +34,12 @@ impl FieldSet {
     }
 
     /// Returns the fields of `after` that `before` lacks, or has with another value.
-    pub fn changed(shape: Shape, before: Option<&Value>, after: &Value) -> Self {
+    pub fn changed(shape: Shape<'_>, before: Option<&Value>, after: &Value) -> Self {
         if before == Some(after) {
             return FieldSet::default();
         }
         let is_member = match shape {
-            Shape::Object(_) | Shape::Metadata(_) => false,
+            Shape::Object(_) | Shape::CustomObject(_) | Shape::Metadata(_) => false,
             Shape::Atomic => true,
             _ => before.is_none(),
         };
@@ -56,7 +56,7 @@ impl FieldSet {
     }
 
     /// Returns all fields of a value.
-    pub fn all(shape: Shape, value: &Value) -> Self {
+    pub fn all(shape: Shape<'_>, value: &Value) -> Self {
         FieldSet::changed(shape, None, value)
     }
 

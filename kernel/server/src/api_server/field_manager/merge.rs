@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
 /// Returns the path of the first list item whose key an earlier item has.
-pub fn find_duplicate(shape: Shape, value: &Value) -> Option<String> {
+pub fn find_duplicate(shape: Shape<'_>, value: &Value) -> Option<String> {
     let mut seen = HashSet::new();
     shape.parts(value).into_iter().find_map(|part| {
         if !seen.insert(part.element.clone()) {
@@ -19,9 +19,9 @@ pub fn find_duplicate(shape: Shape, value: &Value) -> Option<String> {
 }
 
 /// Sets all values of `manifest` in `live`.
-pub fn merge(shape: Shape, live: &mut Value, manifest: &Value) {
+pub fn merge(shape: Shape<'_>, live: &mut Value, manifest: &Value) {
     match (shape, live, manifest) {
-        (Shape::KeyedList(..) | Shape::Set, live, Value::Array(_)) => {
+        (Shape::KeyedList(..) | Shape::CustomList(_) | Shape::Set, live, Value::Array(_)) => {
             *live = merged_items(&shape.parts(live), &shape.parts(manifest)).into();
         }
         (_, Value::Object(fields), Value::Object(given)) if !matches!(shape, Shape::Atomic) => {
@@ -63,9 +63,9 @@ fn merged_items(live: &[Part<'_>], manifest: &[Part<'_>]) -> Vec<Value> {
 }
 
 /// Removes the fields that a manager has `applied` before, unless they are `owned` now.
-pub fn prune(shape: Shape, value: &mut Value, applied: &FieldSet, owned: &FieldSet) {
+pub fn prune(shape: Shape<'_>, value: &mut Value, applied: &FieldSet, owned: &FieldSet) {
     let is_list = value.is_array();
-    let stays = |part: Option<(String, Shape)>, value: &mut Value| {
+    let stays = |part: Option<(String, Shape<'_>)>, value: &mut Value| {
         let Some((element, shape)) = part else { return true };
         let Some(applied) = applied.children.get(&element) else {
             return true;
@@ -76,9 +76,9 @@ pub fn prune(shape: Shape, value: &mut Value, applied: &FieldSet, owned: &FieldS
         match shape {
             _ if is_list => owned.is_member || !applied.is_member,
             // A struct goes with the defaults in it, which have no owner.
-            Shape::Atomic | Shape::Struct(_) => !owned.is_empty(),
-            Shape::Object(_) | Shape::Metadata(_) => true,
-            Shape::Map(_) | Shape::KeyedList(..) | Shape::Set => !shape.parts(value).is_empty(),
+            Shape::Atomic | Shape::Struct(_) | Shape::CustomStruct(_) => !owned.is_empty(),
+            Shape::Object(_) | Shape::CustomObject(_) | Shape::Metadata(_) => true,
+            Shape::Map(_) | Shape::KeyedList(..) | Shape::CustomList(_) | Shape::Set => !shape.parts(value).is_empty(),
         }
     };
     match value {

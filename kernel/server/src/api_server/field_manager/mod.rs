@@ -11,6 +11,7 @@ mod shape;
 #[cfg(test)]
 mod tests;
 
+use crate::custom::KindVersion;
 use field_set::FieldSet;
 use sampan_api::{
     ApiError, Cause, Object, Reason,
@@ -39,6 +40,8 @@ const MAX_CONFLICTS: usize = 16;
 /// A server-side apply.
 pub struct Apply<'a> {
     pub manifest: &'a Object,
+    /// The kind of a custom object.
+    pub custom: Option<&'a KindVersion>,
     pub manager: &'a str,
     /// Take over the fields of other managers instead of reporting conflicts.
     pub force: bool,
@@ -51,7 +54,7 @@ impl Apply<'_> {
     /// # Errors
     /// `Conflict` with the fields that other managers own; `BadRequest` if two items of a list have the same key.
     pub fn to(&self, stored: Option<&Object>) -> Result<Object, ApiError> {
-        let shape = shape_of(self.manifest)?;
+        let shape = shape_of(self.custom, self.manifest)?;
         let manifest = self.manifest.to_value();
         if let Some(path) = merge::find_duplicate(shape, &manifest) {
             return Err(ApiError::bad_request(format!("{path}: duplicate entries for this key")));
@@ -110,7 +113,13 @@ impl Apply<'_> {
 ///
 /// # Errors
 /// None that a user could cause.
-pub fn record_update(stored: &Object, next: &mut Object, manager: &str, now: Timestamp) -> Result<(), ApiError> {
+pub fn record_update(
+    custom: Option<&KindVersion>,
+    stored: &Object,
+    next: &mut Object,
+    manager: &str,
+    now: Timestamp,
+) -> Result<(), ApiError> {
     let given = std::mem::take(&mut next.metadata.managed_fields);
     let recorded = &stored.metadata.managed_fields;
     if recorded.is_empty() {
@@ -120,7 +129,7 @@ pub fn record_update(stored: &Object, next: &mut Object, manager: &str, now: Tim
     if owners.0.is_empty() {
         return Ok(());
     }
-    let (shape, before, after) = (shape_of(stored)?, stored.to_value(), next.to_value());
+    let (shape, before, after) = (shape_of(custom, stored)?, stored.to_value(), next.to_value());
     let mut changed = owners.release_changed(shape, &before, &after);
     if !changed.is_empty() {
         let owner = owners.entry(manager, ManagedOperation::Update);
@@ -131,7 +140,10 @@ pub fn record_update(stored: &Object, next: &mut Object, manager: &str, now: Tim
     Ok(())
 }
 
-fn shape_of(object: &Object) -> Result<Shape, ApiError> {
+fn shape_of<'a>(custom: Option<&'a KindVersion>, object: &Object) -> Result<Shape<'a>, ApiError> {
+    if let Some(custom) = custom {
+        return Ok(Shape::CustomObject(custom));
+    }
     let of = Schema::get().of_kind(object.kind_info()?);
     of.map(Shape::Object)
         .ok_or_else(|| ApiError::internal(format!("the table of types lacks {}", object.kind)))
@@ -189,7 +201,7 @@ impl Owners {
     }
 
     /// Removes and returns the fields that still have the values of the last client-side apply.
-    fn take_client_side(&mut self, shape: Shape, last_applied: &str, live: &Value) -> FieldSet {
+    fn take_client_side(&mut self, shape: Shape<'_>, last_applied: &str, live: &Value) -> FieldSet {
         let mut taken = FieldSet::default();
         let Ok(last) = Object::from_json(last_applied.as_bytes()) else {
             return taken;
@@ -231,7 +243,7 @@ impl Owners {
     }
 
     /// Takes the fields that a write adds, changes or removes from all managers. Returns the added and changed ones.
-    fn release_changed(&mut self, shape: Shape, before: &Value, after: &Value) -> FieldSet {
+    fn release_changed(&mut self, shape: Shape<'_>, before: &Value, after: &Value) -> FieldSet {
         let changed = FieldSet::changed(shape, Some(before), after);
         let removed = FieldSet::changed(shape, Some(after), before);
         for owner in &mut self.0 {

@@ -1,4 +1,8 @@
 //! Divides values into the parts that managers own one by one: fields, entries of maps, and items of lists with keys.
+use crate::custom::{
+    KindVersion,
+    schema::{self, Node},
+};
 use sampan_api::schema::{Field, FieldType, ListMerge, Schema, Type};
 use serde_json::{Map, Value};
 
@@ -33,7 +37,7 @@ const OWNED_METADATA: [&str; 4] = ["annotations", "finalizers", "labels", "owner
 
 /// The way in which a value is divided.
 #[derive(Clone, Copy)]
-pub enum Shape {
+pub enum Shape<'a> {
     /// A whole object of this type.
     Object(&'static Type),
     /// The metadata of a whole object.
@@ -45,17 +49,38 @@ pub enum Shape {
     /// A list of unique values.
     Set,
     Atomic,
+    /// A whole custom object.
+    CustomObject(&'a KindVersion),
+    /// A struct or map of a custom object; without a schema, it is part of a preserved unknown field.
+    CustomStruct(Option<&'a Node>),
+    /// A list of the type `map` in a custom object.
+    CustomList(&'a Node),
 }
 
 /// A part of a value.
 pub struct Part<'a> {
     /// Its name in `fieldsV1`: `f:NAME`, `k:KEYS` or `v:VALUE`.
     pub element: String,
-    pub shape: Shape,
+    pub shape: Shape<'a>,
     pub value: &'a Value,
 }
 
-impl Shape {
+impl<'a> Shape<'a> {
+    fn of_custom(node: Option<&'a Node>, value: &Value) -> Self {
+        match (value, node.map(|node| (node, &node.list))) {
+            (Value::Object(_), _) if node.is_none_or(|node| !node.is_atomic) => Shape::CustomStruct(node),
+            (Value::Array(_), Some((_, schema::ListType::Set))) => Shape::Set,
+            (Value::Array(_), Some((node, schema::ListType::Map(_)))) => Shape::CustomList(node),
+            _ => Shape::Atomic,
+        }
+    }
+
+    /// Returns the shape of a field of a custom object. `None` for a null that stands for no value.
+    fn of_custom_field(parent: Option<&'a Node>, name: &str, value: &Value) -> Option<Self> {
+        let node = parent.and_then(|parent| parent.field(name));
+        (!value.is_null() || node.is_none_or(|node| node.is_nullable)).then(|| Shape::of_custom(node, value))
+    }
+
     fn of_type(of: &'static Type) -> Self {
         if ATOMIC_TYPES.contains(&of.name) {
             Shape::Atomic
@@ -82,9 +107,16 @@ impl Shape {
     }
 
     /// Returns the element and the shape of a field or map entry. `None` if it is absent, or nobody can own it.
-    pub fn field(self, name: &str, value: &Value) -> Option<(String, Shape)> {
+    pub fn field(self, name: &str, value: &Value) -> Option<(String, Self)> {
         let shape = match self {
             Shape::Map(entry) => Shape::of_value(entry),
+            Shape::CustomStruct(node) => Shape::of_custom_field(node, name, value)?,
+            Shape::CustomObject(custom) => match name {
+                "apiVersion" | "kind" => return None,
+                "status" if custom.has_status() => return None,
+                "metadata" => Shape::Metadata(Schema::get().types().iter().find(|of| of.name == "ObjectMeta")?),
+                _ => Shape::of_custom_field(Some(custom.schema()), name, value)?,
+            },
             _ if value.is_null() => return None,
             Shape::Object(_) if matches!(name, "apiVersion" | "kind" | "status") => return None,
             Shape::Object(of) if name == "metadata" => {
@@ -92,15 +124,19 @@ impl Shape {
             }
             Shape::Metadata(_) if !OWNED_METADATA.contains(&name) => return None,
             Shape::Object(of) | Shape::Metadata(of) | Shape::Struct(of) => Shape::of_field(of.field(name)?),
-            Shape::KeyedList(..) | Shape::Set | Shape::Atomic => return None,
+            Shape::KeyedList(..) | Shape::CustomList(_) | Shape::Set | Shape::Atomic => return None,
         };
         Some((format!("f:{name}"), shape))
     }
 
     /// Returns the element and the shape of a list item. `None` if the list is not divided.
-    pub fn item(self, item: &Value) -> Option<(String, Shape)> {
+    pub fn item(self, item: &Value) -> Option<(String, Self)> {
         match self {
             Shape::Set => Some((format!("v:{item}"), Shape::Atomic)),
+            Shape::CustomList(list) => Some((
+                format!("k:{}", list.key_of(item)?),
+                Shape::of_custom(list.items.as_deref(), item),
+            )),
             Shape::KeyedList(of, key) => {
                 let second = SECOND_KEYS.iter().find(|(name, _)| *name == of.name);
                 let names = [key].into_iter().chain(second.map(|(_, key)| *key));
@@ -117,8 +153,8 @@ impl Shape {
     }
 
     /// Returns the parts of a value, in their order.
-    pub fn parts(self, value: &Value) -> Vec<Part<'_>> {
-        let part = |found: Option<(String, Shape)>, value| found.map(|(element, shape)| Part { element, shape, value });
+    pub fn parts(self, value: &'a Value) -> Vec<Part<'a>> {
+        let part = |found: Option<(String, Self)>, value| found.map(|(element, shape)| Part { element, shape, value });
         match value {
             Value::Object(fields) => fields
                 .iter()

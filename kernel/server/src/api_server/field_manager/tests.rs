@@ -23,6 +23,7 @@ fn containers(object: &Object) -> Value {
 fn apply(stored: Option<&Object>, manager: &str, containers: Value, force: bool) -> Result<Object, ApiError> {
     let (manifest, now) = (&deployment(containers), now());
     Apply {
+        custom: None,
         manifest,
         manager,
         force,
@@ -86,12 +87,12 @@ fn an_update_takes_the_fields_that_it_changes_and_can_end_the_record() {
     let with = |image: &str| json!([{"name": "c", "image": image}]);
     let stored = apply(None, "a", with("web:1"), false).unwrap();
     let mut next = completed(deployment(with("web:2")));
-    record_update(&stored, &mut next, "editor", now()).unwrap();
+    record_update(None, &stored, &mut next, "editor", now()).unwrap();
     assert_eq!(managers(&next), ["a", "editor"]);
     let error = apply(Some(&next), "a", with("web:1"), false).unwrap_err();
     assert_eq!(error.causes[0].message, "conflict with \"editor\"");
     next.metadata.managed_fields = vec![ManagedFieldsEntry::default()];
-    record_update(&stored, &mut next, "editor", now()).unwrap();
+    record_update(None, &stored, &mut next, "editor", now()).unwrap();
     assert!(managers(&next).is_empty());
 }
 

@@ -55,17 +55,25 @@ impl Patch {
         }
     }
 
-    /// Returns the patched object.
+    /// Returns the patched object. A custom object has no `kind`.
     ///
     /// # Errors
     /// As [`strategic::patch`] and [`json_patch::patch`].
-    pub fn apply(&self, kind: &KindInfo, mut object: Value) -> Result<Value, ApiError> {
+    pub fn apply<'a>(&self, kind: impl Into<Option<&'a KindInfo>>, mut object: Value) -> Result<Value, ApiError> {
         match self {
             Patch::Merge(patch) => {
                 merge_patch(&mut object, patch);
                 Ok(object)
             }
-            Patch::Strategic(patch) => strategic::patch(Lists::of(kind), &object, patch),
+            Patch::Strategic(patch) => {
+                let message =
+                    "a custom object takes no strategic merge patch: use a merge patch (--type merge) or a JSON patch";
+                strategic::patch(
+                    Lists::of(kind.into().ok_or_else(|| ApiError::bad_request(message))?),
+                    &object,
+                    patch,
+                )
+            }
             Patch::Json(patch) => json_patch::patch(&object, patch),
         }
     }

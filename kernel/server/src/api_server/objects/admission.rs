@@ -112,6 +112,7 @@ pub fn text_of<'a>(object: &Object, json: Option<&'a [u8]>) -> Cow<'a, [u8]> {
 /// Completes an object in the way of its kind. The defaults of fields are added later, by [`check`].
 pub fn complete(object: &mut Object) {
     match object.kind.as_str() {
+        _ if object.is_custom() => {}
         "ConfigMap" => join_lines(object, "binaryData"),
         "Secret" => {
             join_lines(object, "data");
@@ -162,10 +163,14 @@ fn secret_texts(secret: &mut Object) {
 
 /// Prepares a manifest for creation: removes fields that only the cluster sets.
 pub fn as_new(object: &mut Object) {
-    object.fields.remove("status");
     object.metadata.managed_fields.clear();
     object.metadata.deletion_timestamp = None;
     object.metadata.deletion_grace_period_seconds = None;
+    // Without the subresource, the status of a custom object is a field like any other.
+    if object.is_custom() {
+        return;
+    }
+    object.fields.remove("status");
     storage::as_new(object);
     if object.kind == "Namespace" {
         if !object
@@ -196,6 +201,9 @@ fn label_with_name(namespace: &mut Object) {
 /// # Errors
 /// As [`validate::manifest`]; `Invalid` for immutable fields.
 pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+    if state.custom_kind(&key.resource).is_some() || next.is_custom() && stored.is_none() {
+        return super::custom::check(key, stored, next, state);
+    }
     features::admits(state, &key.resource)?;
     let mut completed = None;
     if features::enabled(state, Feature::Defaults) && stored.is_none_or(|stored| !same_text(stored, next)) {
@@ -238,6 +246,9 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     }
     if &*key.resource == claims::RESOURCE {
         services::complete(next, stored, state, &ServiceRanges::of(ranges::of(state).services))?;
+    }
+    if key.resource == sampan_api::definition::RESOURCE {
+        crate::custom::definitions::admit(stored, next)?;
     }
     if &*key.resource == "nodes" {
         nodes::check(next, stored, state)?;

@@ -22,7 +22,9 @@ impl ApiServer {
         request: &rpc::ApplyRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         for _ in 0..ATTEMPTS {
-            let manifest = admission::read(&request.json, &request.default_namespace, request.field_validation())?;
+            let manifest = self
+                .read_manifest(&request.json, &request.default_namespace, request.field_validation())
+                .await?;
             if manifest.key.name.is_empty() {
                 return Err(ApiError::bad_request(NEEDS_NAME));
             }
@@ -74,9 +76,10 @@ impl ApiServer {
             );
             manifest.warnings.push(message);
         }
-        let lists = Lists::of(stored.kind_info()?);
+        let lists = stored.kind_info().map_or(Lists::Atomic, Lists::of);
         let expect = manifest.object.metadata.resource_version;
         let change = Change {
+            custom: self.kind_of_manifest(&manifest.object).await?,
             manager: Some(CLIENT_SIDE_APPLY),
             expect,
             dry_run,
@@ -114,7 +117,9 @@ pub fn without_server_fields(object: &Object) -> Object {
     object.metadata.deletion_timestamp = None;
     object.metadata.deletion_grace_period_seconds = None;
     object.metadata.managed_fields.clear();
-    object.fields.remove("status");
+    if !object.is_custom() {
+        object.fields.remove("status");
+    }
     object
 }
 

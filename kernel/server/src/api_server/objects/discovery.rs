@@ -1,7 +1,8 @@
 //! The call `Discover`: lists the kinds that this server serves.
 use super::ApiServer;
 use crate::{api_server::authorization, features, pki::Identity};
-use sampan_api::{ApiError, kinds, rpc};
+use sampan_api::{ApiError, definition, kinds, rpc};
+use sampan_state::Snapshot;
 
 impl ApiServer {
     pub(super) fn discover(
@@ -18,8 +19,42 @@ impl ApiServer {
             .iter()
             .filter(|kind| is_wanted(kind.api_version, kind.plural) && features::admits(&state, kind.resource).is_ok());
         Ok(rpc::DiscoverResponse {
-            kinds: built_in.map(rpc::Kind::from).collect(),
+            kinds: built_in
+                .map(rpc::Kind::from)
+                .chain(custom_kinds(request, &state))
+                .collect(),
             kube_api: self.kube_api.clone(),
         })
     }
+}
+
+/// Returns the served versions of the requested custom kinds, for each kind the preferred one first.
+fn custom_kinds(request: &rpc::DiscoverRequest, state: &Snapshot) -> Vec<rpc::Kind> {
+    let kinds: Vec<_> = match request.api_version.as_str() {
+        "" => state.custom_kinds().collect(),
+        api_version => state.custom_kinds_in(definition::group_of(api_version)).collect(),
+    };
+    let mut found = Vec::new();
+    for kind in kinds {
+        let spec = &kind.definition;
+        if !["", &spec.names.plural].contains(&request.plural.as_str()) {
+            continue;
+        }
+        let source = request.schemas.then(|| state.get(&kind.key())).flatten();
+        let source = source.map(|source| source.field_value("spec")).unwrap_or_default();
+        for version in spec.served() {
+            if !["", &spec.api_version(version)].contains(&request.api_version.as_str()) {
+                continue;
+            }
+            let mut sources = source["versions"].as_array().into_iter().flatten();
+            let schema = sources
+                .find(|one| one["name"] == version.name)
+                .map(|one| one["schema"]["openAPIV3Schema"].to_string());
+            found.push(rpc::Kind {
+                schema: schema.unwrap_or_default().into(),
+                ..spec.describe(version)
+            });
+        }
+    }
+    found
 }

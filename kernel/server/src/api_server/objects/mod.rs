@@ -2,6 +2,7 @@
 mod admission;
 mod apply;
 mod commit;
+mod custom;
 mod discovery;
 mod ephemeral;
 mod eviction;
@@ -20,10 +21,11 @@ mod service_accounts;
 mod services;
 mod storage;
 mod subresources;
+mod views;
 mod watch;
 mod write;
 
-pub use admission::namespace;
+pub use admission::{check_depth, namespace};
 
 use super::{ApiServer, ResponseStream, caller};
 use sampan_api::{ApiError, Key, kinds, rpc};

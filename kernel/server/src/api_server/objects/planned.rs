@@ -1,5 +1,6 @@
 //! Admission of plans: validates and completes each write, as the corresponding call would. The plans of clients and of
 //! controllers pass the same checks.
+mod custom;
 mod patched;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ use super::{
 use crate::{
     api_server::{field_manager, merge::difference},
     clock,
+    custom::KindVersion,
     features::{self, Feature},
 };
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Reason, Write, kinds, time::Timestamp, validate};
@@ -72,6 +74,10 @@ impl<'a> PlanAdmission<'a> {
     /// # Errors
     /// As [`validate::planned`] and [`check`].
     pub fn write(&mut self, write: &mut Write, json: Option<&[u8]>) -> Result<(), ApiError> {
+        let state = self.state;
+        if let Some(kind) = state.custom_kind(&write.key.resource) {
+            return self.write_custom(kind, write);
+        }
         let key = &write.key;
         check_key(key)?;
         match &mut write.operation {
@@ -160,7 +166,7 @@ impl<'a> PlanAdmission<'a> {
         }
         check(key, stored.as_deref(), &mut manifest.object, self.state)?;
         if let Some(stored) = &stored {
-            record_update(stored, &mut manifest.object)?;
+            record_update(None, stored, &mut manifest.object)?;
         }
         *object = manifest.object;
         Ok(())
@@ -184,7 +190,7 @@ impl<'a> PlanAdmission<'a> {
         let mut next = merged.clone();
         complete(&mut next);
         check(key, Some(&stored), &mut next, self.state)?;
-        record_update(&stored, &mut next)?;
+        record_update(None, &stored, &mut next)?;
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {
             *patch = difference(&stored.to_value(), &next.to_value());
@@ -194,8 +200,9 @@ impl<'a> PlanAdmission<'a> {
     }
 }
 
-fn record_update(stored: &Object, next: &mut Object) -> Result<(), ApiError> {
+fn record_update(custom: Option<&KindVersion>, stored: &Object, next: &mut Object) -> Result<(), ApiError> {
     field_manager::record_update(
+        custom,
         stored,
         next,
         "sampan-controller",

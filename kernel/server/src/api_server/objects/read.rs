@@ -1,13 +1,14 @@
 //! Gets and lists objects.
 use super::{
-    super::authorization, super::authorization::Verb, super::pagination, ApiServer, key_of, past,
-    subresources::Subresource,
+    super::authorization, super::authorization::Verb, super::pagination, ApiServer, past, subresources::Subresource,
+    views,
 };
-use crate::{api_server::liveness::leases, pki::Identity};
+use crate::{api_server::liveness::leases, custom::KindVersion, pki::Identity};
 use sampan_api::{
-    ApiError, Key, Selection, kinds,
+    ApiError, Key, Revision, Selection, kinds,
     rpc::{self, objects_client::ObjectsClient},
 };
+use sampan_state::Snapshot;
 use tonic::transport::Channel;
 
 /// Maximum number of objects in a page.
@@ -49,28 +50,56 @@ impl ApiServer {
     }
 
     pub(super) async fn get(&self, who: &Identity, request: &rpc::GetRequest) -> Result<rpc::Object, ApiError> {
-        let key = key_of(request.key.as_ref())?;
+        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
         if !request.stale {
             self.replica.barrier().await?;
         }
         let state = self.replica.snapshot();
+        let custom = custom.map(|custom| custom.renewed(&state));
+        let custom = custom.as_ref();
         if !request.subresource.is_empty() {
-            let subresource = Subresource::named(&request.subresource, &key)?;
+            let subresource = Subresource::named(&request.subresource, &key, custom)?;
             authorization::check_subresource(who, Verb::Get, &key, subresource.name(), &state)?;
             let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
-            return Ok(rpc::Object::new(&key, &subresource.view(&object)));
+            let object = self.view(custom, object).await?;
+            return Ok(rpc::Object::new(&key, &subresource.view(&object, custom)));
         }
         authorization::check(who, Verb::Get, &key, &state)?;
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
         }
         let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
-        let object = self.liveness.renewed(&key, object);
+        let object = self.view(custom, self.liveness.renewed(&key, object)).await?;
         Ok(rpc::Object::new(&key, &object))
     }
 
+    async fn list_past(
+        &self,
+        custom: Option<&KindVersion>,
+        state: &Snapshot,
+        selection: &Selection,
+        revision: Revision,
+    ) -> Result<rpc::ListResponse, ApiError> {
+        let objects: Vec<_> = match custom {
+            None => past::list(state, selection, revision)?.into_iter().collect(),
+            Some(custom) => {
+                let stored = past::list(state, &views::without_fields(selection), revision)?;
+                self.view_selected(custom, selection, stored.into_iter().collect())
+                    .await?
+            }
+        };
+        Ok(rpc::ListResponse {
+            objects: objects
+                .iter()
+                .map(|(key, object)| rpc::Object::new(key, object))
+                .collect(),
+            revision,
+            ..rpc::ListResponse::default()
+        })
+    }
+
     pub(super) async fn list(&self, who: &Identity, request: &rpc::ListRequest) -> Result<rpc::ListResponse, ApiError> {
-        let selection = selection_of(request.selection.as_ref())?;
+        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
         // Further pages show the revision of the first.
         if !request.stale && request.continue_token.is_empty() {
             self.replica.barrier().await?;
@@ -82,15 +111,9 @@ impl ApiServer {
         }
         past::check_reached(&now, request.revision)?;
         if request.exact && request.revision < now.revision() {
-            let objects = past::list(&now, &selection, request.revision)?;
-            return Ok(rpc::ListResponse {
-                objects: objects
-                    .iter()
-                    .map(|(key, object)| rpc::Object::new(key, object))
-                    .collect(),
-                revision: request.revision,
-                ..rpc::ListResponse::default()
-            });
+            return self
+                .list_past(custom.as_ref(), &now, &selection, request.revision)
+                .await;
         }
         let (state, after) = match request.continue_token.as_str() {
             "" => (now, None),
@@ -112,7 +135,15 @@ impl ApiServer {
         };
         let mut bytes = 0;
         let mut last = None;
-        for (key, object) in state.list_after(&selection, after.as_ref()) {
+        let viewed = match &custom {
+            Some(custom) => {
+                self.list_custom(&custom.renewed(&state), &state, &selection, after.as_ref(), limit)
+                    .await?
+            }
+            None => Vec::new(),
+        };
+        let stored = custom.is_none().then(|| state.list_after(&selection, after.as_ref()));
+        for (key, object) in viewed.into_iter().chain(stored.into_iter().flatten()) {
             if response.objects.len() == limit {
                 response.continue_token = last
                     .map(|last| pagination::token(state.revision(), &last))

@@ -1,10 +1,11 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
-use super::{ATTEMPTS, ApiServer, admission, apply, write::Change};
+use super::{ATTEMPTS, ApiServer, admission, apply, custom, write::Change};
 use crate::{
     api_server::{
         authorization::{self, Verb},
         field_manager::Apply,
     },
+    custom::KindVersion,
     features::{self, Feature},
     pki::Identity,
 };
@@ -23,8 +24,11 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return Err(ApiError::bad_request("a subresource cannot be applied: patch it"));
         }
-        let admission::Manifest { key, object, .. } = read(request)?;
+        let object = parse(request)?;
+        let custom = self.kind_of_manifest(&object).await?;
+        let admission::Manifest { key, object, warnings } = read(request, object, custom.as_ref())?;
         let apply = Apply {
+            custom: custom.as_ref(),
             manifest: &apply::without_server_fields(&object),
             manager: &request.field_manager,
             force: request.force,
@@ -36,6 +40,8 @@ impl ApiServer {
                 authorization::check(who, Verb::Patch, &key, &self.replica.snapshot())?;
                 apply::check_uid(&key, &object, stored)?;
                 let change = Change {
+                    custom: custom.clone(),
+                    warnings: warnings.clone(),
                     expect: object.metadata.resource_version,
                     dry_run: request.dry_run,
                     ..Change::new(key.clone(), Verb::Patch)
@@ -43,7 +49,9 @@ impl ApiServer {
                 self.change(who, change, |stored| apply.to(Some(stored))).await
             } else {
                 authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
-                let mut manifest = admission::read(&request.json, &key.namespace, rpc::FieldValidation::Strict)?;
+                let mut manifest = self
+                    .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
+                    .await?;
                 admission::as_new(&mut manifest.object);
                 manifest.object.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
                 self.create_object(manifest, request.dry_run).await
@@ -56,8 +64,7 @@ impl ApiServer {
     }
 }
 
-/// Reads a manifest by its types alone: required fields may come from other managers.
-fn read(request: &rpc::ServerSideApplyRequest) -> Result<admission::Manifest, ApiError> {
+fn parse(request: &rpc::ServerSideApplyRequest) -> Result<Object, ApiError> {
     let manager = &request.field_manager;
     if manager.is_empty() || manager.len() > MAX_MANAGER_BYTES || manager.contains(char::is_control) {
         return Err(ApiError::bad_request(format!(
@@ -74,8 +81,21 @@ fn read(request: &rpc::ServerSideApplyRequest) -> Result<admission::Manifest, Ap
             "metadata.managedFields must be nil: remove it from the manifest",
         ));
     }
-    let value = serde_json::from_slice(&request.json).map_err(|error| ApiError::bad_request(error.to_string()))?;
-    let report = schema::check(object.kind_info()?, &value);
+    Ok(object)
+}
+
+/// Reads a manifest by its types alone: required fields may come from other managers.
+fn read(
+    request: &rpc::ServerSideApplyRequest,
+    mut object: Object,
+    custom: Option<&KindVersion>,
+) -> Result<admission::Manifest, ApiError> {
+    let report = if let Some(custom) = custom {
+        custom::prune(custom, &mut object, &request.json)?
+    } else {
+        let value = serde_json::from_slice(&request.json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+        schema::check(object.kind_info()?, &value)
+    };
     let unknown = report.unknown.into_iter().map(|field| sampan_api::Cause {
         field,
         message: "field not declared in schema".to_owned(),
@@ -84,5 +104,8 @@ fn read(request: &rpc::ServerSideApplyRequest) -> Result<admission::Manifest, Ap
     if !causes.is_empty() {
         return Err(validate::invalid(&object, causes));
     }
-    admission::let_in(object, &request.default_namespace, Vec::new())
+    match custom {
+        Some(custom) => Ok(custom::manifest(custom, object, &request.default_namespace, Vec::new())),
+        None => admission::let_in(object, &request.default_namespace, Vec::new()),
+    }
 }

@@ -1,6 +1,8 @@
 //! Subresources: parts of an object that are read and written on their own, under rights of their own.
 use super::{
-    ApiServer, admission, key_of,
+    ApiServer, admission,
+    custom::{set_value_at, value_at},
+    key_of,
     write::{Change, response},
 };
 use crate::{
@@ -8,10 +10,13 @@ use crate::{
         authorization::{self, Verb},
         merge::Patch,
     },
+    custom::KindVersion,
     pki::Identity,
 };
 use sampan_api::{
-    ApiError, Cause, Key, LabelSelector, Meta, Object, Operation, Reason, Write, kinds,
+    ApiError, Cause, Key, LabelSelector, Meta, Object, Operation, Reason, Write,
+    definition::ScalePaths,
+    kinds,
     plan::Binding,
     rpc::{self, write_response::Outcome},
     validate,
@@ -39,8 +44,11 @@ impl Subresource {
     ///
     /// # Errors
     /// `NotFound` if the object's kind lacks it.
-    pub fn named(name: &str, key: &Key) -> Result<Self, ApiError> {
-        let is_served = kinds::of_resource(&key.resource).is_some_and(|kind| kind.subresources().contains(&name));
+    pub fn named(name: &str, key: &Key, custom: Option<&KindVersion>) -> Result<Self, ApiError> {
+        let is_served = match custom {
+            Some(custom) => custom.version().subresource_names().contains(&name),
+            None => kinds::of_resource(&key.resource).is_some_and(|kind| kind.subresources().contains(&name)),
+        };
         let found = VIEWS.iter().find(|(_, known)| is_served && *known == name);
         found.map(|(view, _)| *view).ok_or_else(|| missing(name, key))
     }
@@ -53,19 +61,22 @@ impl Subresource {
     }
 
     /// Returns the object as this subresource shows it.
-    pub fn view(self, stored: &Object) -> Object {
+    pub fn view(self, stored: &Object, custom: Option<&KindVersion>) -> Object {
         match self {
-            Subresource::Scale => scale_of(stored),
+            Subresource::Scale => scale_of(stored, custom.and_then(KindVersion::scale)),
             _ => stored.clone(),
         }
     }
 
     /// Returns the stored object with the part of a written view that this subresource may change.
-    fn update(self, stored: &Object, given: &Object) -> Result<Object, ApiError> {
+    fn update(self, stored: &Object, given: &Object, custom: Option<&KindVersion>) -> Result<Object, ApiError> {
         let mut next = stored.clone();
         next.metadata.resource_version = given.metadata.resource_version;
         if !given.metadata.uid.is_empty() && given.metadata.uid != stored.metadata.uid {
-            let message = format!("{} was replaced by another object", stored.key()?);
+            let message = format!(
+                "{} \"{}\" was replaced by another object",
+                stored.kind, stored.metadata.name
+            );
             return Err(ApiError::new(Reason::Conflict, message));
         }
         match self {
@@ -73,7 +84,10 @@ impl Subresource {
                 next.fields.take_from(&given.fields, "status");
                 next.metadata.annotations.clone_from(&given.metadata.annotations);
             }
-            Subresource::Scale => set_in_spec(&mut next, "replicas", replicas_of(given)?.into()),
+            Subresource::Scale => match custom.and_then(KindVersion::scale) {
+                Some(paths) => set_value_at(&mut next, &paths.spec_replicas_path, replicas_of(given)?.into()),
+                None => set_in_spec(&mut next, "replicas", replicas_of(given)?.into()),
+            },
             Subresource::EphemeralContainers => {
                 let containers = given.field_value("spec")["ephemeralContainers"].clone();
                 set_in_spec(&mut next, "ephemeralContainers", containers);
@@ -109,10 +123,22 @@ fn set_in_spec(object: &mut Object, name: &str, value: Value) {
     object.set_field("spec", &spec);
 }
 
-fn scale_of(stored: &Object) -> Object {
-    let replicas = |field: &str| stored.field_value(field)["replicas"].as_i64();
-    let selector = LabelSelector::of(stored).map(|selector| selector.to_string());
-    let status = json!({"replicas": replicas("status").unwrap_or(0), "selector": selector.unwrap_or_default()});
+/// `paths` are those of a custom kind.
+fn scale_of(stored: &Object, paths: Option<&ScalePaths>) -> Object {
+    let replicas = |path: &str| value_at(stored, path).as_i64();
+    let (wanted, found, selector) = match paths {
+        Some(paths) => (
+            replicas(&paths.spec_replicas_path).unwrap_or(0),
+            replicas(&paths.status_replicas_path),
+            value_at(stored, &paths.label_selector_path).as_str().map(str::to_owned),
+        ),
+        None => (
+            replicas(".spec.replicas").unwrap_or(1),
+            replicas(".status.replicas"),
+            LabelSelector::of(stored).map(|selector| selector.to_string()),
+        ),
+    };
+    let status = json!({"replicas": found.unwrap_or(0), "selector": selector.unwrap_or_default()});
     let meta = &stored.metadata;
     let scale = Object {
         api_version: "autoscaling/v1".to_owned(),
@@ -128,7 +154,7 @@ fn scale_of(stored: &Object) -> Object {
         ..Object::default()
     };
     scale
-        .with_field("spec", &json!({"replicas": replicas("spec").unwrap_or(1)}))
+        .with_field("spec", &json!({"replicas": wanted}))
         .with_field("status", &status)
 }
 
@@ -154,11 +180,13 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         admission::check_depth(&request.json)?;
         let given = Object::from_json(&request.json)?;
+        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
         let change = Change {
+            custom,
             manager: Some(manager_or(&request.field_manager, "sampan-replace")),
             dry_run: request.dry_run,
             unknown: request.field_validation(),
-            ..Change::new(key_of(request.key.as_ref())?, Verb::Update)
+            ..Change::new(key, Verb::Update)
         };
         self.change_view(who, change, &request.subresource, |_| Ok(given.clone()))
             .await
@@ -173,10 +201,13 @@ impl ApiServer {
         patch: &Patch,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let patched =
-            |stored: &Object, view: Object| Object::from_value(&patch.apply(stored.kind_info()?, view.to_value())?);
-        let subresource = Subresource::named(name, &change.key)?;
-        self.change_view(who, change, name, |stored| patched(stored, subresource.view(stored)))
-            .await
+            |stored: &Object, view: Object| Object::from_value(&patch.apply(stored.kind_info().ok(), view.to_value())?);
+        let custom = change.custom.clone();
+        let subresource = Subresource::named(name, &change.key, custom.as_ref())?;
+        self.change_view(who, change, name, |stored| {
+            patched(stored, subresource.view(stored, custom.as_ref()))
+        })
+        .await
     }
 
     /// Writes the view that `given` makes of the stored object, and responds with the new view.
@@ -187,12 +218,13 @@ impl ApiServer {
         name: &str,
         given: impl Fn(&Object) -> Result<Object, ApiError>,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let (key, subresource) = (change.key.clone(), Subresource::named(name, &change.key)?);
+        let (key, custom) = (change.key.clone(), change.custom.clone());
+        let subresource = Subresource::named(name, &key, custom.as_ref())?;
         change.subresource = Some(subresource);
-        let next = |stored: &Object| subresource.update(stored, &given(stored)?);
+        let next = |stored: &Object| subresource.update(stored, &given(stored)?, custom.as_ref());
         let mut written = self.change(who, change, next).await?;
         if let Some(object) = written.object.as_mut().filter(|_| subresource == Subresource::Scale) {
-            *object = rpc::Object::new(&key, &subresource.view(&object.object()?));
+            *object = rpc::Object::new(&key, &subresource.view(&object.object()?, custom.as_ref()));
         }
         Ok(written)
     }

@@ -1,15 +1,9 @@
 //! Watches objects: sends the current ones, then the changes that match a selection.
-use super::{
-    super::ResponseStream,
-    super::authorization,
-    super::authorization::Verb,
-    ApiServer,
-    read::{selection_of, whole},
-};
-use crate::{pki::Identity, replica::Changes};
+use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::whole};
+use crate::{custom::KindVersion, pki::Identity, replica::Changes};
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
 use sampan_state::{Event, EventKind, Snapshot};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -23,11 +17,11 @@ const CHANNEL_CAPACITY: usize = 256;
 
 impl ApiServer {
     pub(super) async fn watch(
-        &self,
+        self: &Arc<Self>,
         who: &Identity,
         request: &rpc::WatchRequest,
     ) -> Result<ResponseStream<rpc::WatchEvent>, ApiError> {
-        let selection = selection_of(request.selection.as_ref())?;
+        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         authorize(who, &selection, &state)?;
@@ -51,6 +45,7 @@ impl ApiServer {
         let watcher = Watcher {
             who: who.clone(),
             selection,
+            custom: custom.map(|custom| (custom, self.clone())),
             events,
             told: from,
             replica: self.replica.clone(),
@@ -81,6 +76,8 @@ struct Gone;
 struct Watcher {
     who: Identity,
     selection: Selection,
+    /// The version in which the client sees custom objects, and the server that converts them.
+    custom: Option<(KindVersion, Arc<ApiServer>)>,
     events: mpsc::Sender<Result<rpc::WatchEvent, Status>>,
     /// The revision up to which the client has missed nothing.
     told: Revision,
@@ -121,17 +118,38 @@ impl Watcher {
                         let why = why.unwrap_or_else(|| ApiError::unavailable("the watch was interrupted: watch again"));
                         return drop(self.events.send(Err(why.into())).await);
                     };
-                    for event in &batch.events {
-                        if let Some(event) = seen(&self.selection, event)
-                            && self.send_change(event).await.is_err()
-                        {
-                            return;
-                        }
+                    if self.send_changes(&batch.events).await.is_err() {
+                        return;
                     }
                     self.told = batch.revision;
                 }
             }
         }
+    }
+
+    async fn send_changes(&self, events: &[Arc<Event>]) -> Result<(), Gone> {
+        let mut viewed = None;
+        if let Some((custom, api)) = &self.custom {
+            let custom = custom.renewed(&self.replica.snapshot());
+            viewed = Some(
+                self.or_end(api.view_events(&custom, &self.selection, events).await)
+                    .await?,
+            );
+        }
+        for event in viewed.as_deref().unwrap_or(events) {
+            if let Some(event) = seen(&self.selection, event) {
+                self.send_change(event).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the watch if a result is an error.
+    async fn or_end<T>(&self, result: Result<T, ApiError>) -> Result<T, Gone> {
+        if let Err(error) = &result {
+            let _ = self.events.send(Err(error.clone().into())).await;
+        }
+        result.map_err(|_| Gone)
     }
 
     /// Sends a change, or ends the watch: a node's right to a Secret ends with its last pod that names it.
@@ -159,7 +177,18 @@ impl Watcher {
 
     /// Sends all selected objects as added, and a bookmark.
     async fn all(&self, state: Snapshot) -> Result<(), Gone> {
-        for (key, object) in state.list(&self.selection) {
+        let mut viewed = Vec::new();
+        if let Some((custom, api)) = &self.custom {
+            let custom = custom.renewed(&state);
+            viewed = self
+                .or_end(
+                    api.list_custom(&custom, &state, &self.selection, None, usize::MAX)
+                        .await,
+                )
+                .await?;
+        }
+        let stored = self.custom.is_none().then(|| state.list(&self.selection));
+        for (key, object) in viewed.into_iter().chain(stored.into_iter().flatten()) {
             let revision = object.metadata.resource_version;
             let object = Some(rpc::Object::new(&key, &object));
             self.send(rpc::WatchEvent {
@@ -202,7 +231,6 @@ fn seen(selection: &Selection, event: &Event) -> Option<rpc::WatchEvent> {
 mod tests {
     use super::*;
     use sampan_api::{Key, LabelSelector};
-    use std::sync::Arc;
 
     fn object(label: &str) -> Arc<Object> {
         let mut object = Object::default();

@@ -5,16 +5,15 @@ use super::{
         field_manager,
         merge::Patch,
     },
-    ATTEMPTS, ApiServer, admission, key_of, scheduling, services,
+    ATTEMPTS, ApiServer, admission, custom, scheduling, services,
     subresources::{Subresource, manager_or},
 };
-use crate::pki::Identity;
+use crate::{custom::KindVersion, pki::Identity};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Revision, Write,
     plan::Deletion,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
-    validate,
 };
 use sampan_state::{Committed, Snapshot, would_admit};
 use std::sync::Arc;
@@ -44,7 +43,9 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.create_subresource(who, request).await;
         }
-        let mut manifest = admission::read(&request.json, &request.default_namespace, request.field_validation())?;
+        let mut manifest = self
+            .read_manifest(&request.json, &request.default_namespace, request.field_validation())
+            .await?;
         authorization::check(who, Verb::Create, &manifest.key, &self.replica.snapshot())?;
         admission::as_new(&mut manifest.object);
         self.create_object(manifest, request.dry_run).await
@@ -57,6 +58,7 @@ impl ApiServer {
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let admission::Manifest { key, object, warnings } = manifest;
+        let custom = self.kind_of_manifest(&object).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
@@ -67,6 +69,7 @@ impl ApiServer {
                 self.would_create(&key, &mut object)?;
                 return Ok(response(&key, Some(&object), Outcome::Created, warnings));
             }
+            self.to_storage(custom.as_ref(), &mut object).await?;
             let write = Write::new(key.clone(), Operation::Create(object));
             match self.replica.commit_one(Plan::from(write)).await {
                 Err(error) if services::was_taken(&error) && attempt < ATTEMPTS => {}
@@ -74,12 +77,10 @@ impl ApiServer {
             }
         };
         match written(&committed) {
-            Some((key, object)) => Ok(response(
-                key,
-                object.map(|object| &**object),
-                Outcome::Created,
-                warnings,
-            )),
+            Some((key, object)) => {
+                let response = response(key, object.map(|object| &**object), Outcome::Created, warnings);
+                self.view_response(custom.as_ref(), response).await
+            }
             None => Err(ApiError::internal(format!("the result for {key} is missing"))),
         }
     }
@@ -105,7 +106,10 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.replace_subresource(who, request).await;
         }
-        let manifest = admission::read(&request.json, &request.default_namespace, request.field_validation())?;
+        let manifest = self
+            .read_manifest(&request.json, &request.default_namespace, request.field_validation())
+            .await?;
+        custom::require_revision(&manifest.object)?;
         let verb = if request.status {
             Verb::UpdateStatus
         } else {
@@ -113,6 +117,7 @@ impl ApiServer {
         };
         let expect = manifest.object.metadata.resource_version;
         let change = Change {
+            custom: self.kind_of_manifest(&manifest.object).await?,
             manager: Some(manager_or(&request.field_manager, "sampan-replace")),
             expect,
             dry_run: request.dry_run,
@@ -136,7 +141,7 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::PatchRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let key = key_of(request.key.as_ref())?;
+        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
         admission::check_depth(&request.patch)?;
         let verb = if request.status {
             Verb::UpdateStatus
@@ -148,13 +153,15 @@ impl ApiServer {
             manager: Some(manager_or(&request.field_manager, "sampan-patch")),
             expect: request.expect,
             dry_run: request.dry_run,
+            warnings: custom.iter().filter_map(KindVersion::deprecation).collect(),
+            custom,
             unknown: request.field_validation(),
             ..Change::new(key, verb)
         };
         if !request.subresource.is_empty() {
             return self.patch_subresource(who, change, &request.subresource, &patch).await;
         }
-        let next = |stored: &Object| admission::object_of(&patch.apply(stored.kind_info()?, stored.to_value())?);
+        let next = |stored: &Object| admission::object_of(&patch.apply(stored.kind_info().ok(), stored.to_value())?);
         self.change(who, change, next).await
     }
 
@@ -171,14 +178,16 @@ impl ApiServer {
             dry_run,
             ..
         } = change;
-        let key = change.key.clone();
+        let (key, custom) = (change.key.clone(), change.custom.as_ref());
         let mut attempt = 0;
         loop {
             attempt += 1;
             let state = self.replica.snapshot();
             change.authorize(who, &state)?;
             let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+            let stored = self.view(custom, stored).await?;
             let mut next = next(&stored)?;
+            custom::confine(custom, change.is_of_status(), &stored, &mut next)?;
             let warnings = change.warnings_about(&next)?;
             let named = next.metadata.resource_version;
             let expect = if expect == 0 { named } else { expect };
@@ -192,7 +201,7 @@ impl ApiServer {
             admission::check(&key, Some(&stored), &mut next, &state)?;
             if let Some(manager) = manager {
                 let now = Timestamp::from_millis(self.replica.now_millis());
-                field_manager::record_update(&stored, &mut next, manager, now)?;
+                field_manager::record_update(custom, &stored, &mut next, manager, now)?;
             }
             self.try_policy(&key, Some(&stored), &next).await?;
             if dry_run {
@@ -200,22 +209,15 @@ impl ApiServer {
                 let outcome = if same { Outcome::Unchanged } else { Outcome::Configured };
                 return Ok(response(&key, Some(&next), outcome, warnings));
             }
+            self.to_storage(custom, &mut next).await?;
             match self.replica.commit_one(change.plan(&stored, next)).await {
                 // Retried on the new state; if the caller expects a revision, that attempt returns the conflict.
                 Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
                 Err(error) if services::was_taken(&error) && attempt < ATTEMPTS => {}
                 Err(error) => return Err(error),
                 Ok(committed) => {
-                    let object = written(&committed).and_then(|(_, object)| object);
-                    let unchanged = object
-                        .is_some_and(|object| object.metadata.resource_version == stored.metadata.resource_version);
-                    let outcome = match object {
-                        Some(_) if unchanged => Outcome::Unchanged,
-                        Some(_) => Outcome::Configured,
-                        None => Outcome::Deleted,
-                    };
-                    let object = object.map_or(&*stored, |object| &**object);
-                    return Ok(response(&key, Some(object), outcome, warnings));
+                    let response = changed(&key, &stored, &committed, warnings);
+                    return self.view_response(custom, response).await;
                 }
             }
         }
@@ -226,7 +228,19 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::DeleteRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let key = key_of(request.key.as_ref())?;
+        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let response = self.delete_object(who, key, request).await?;
+        // The object is deleted even if it cannot be converted.
+        let viewed = self.view_response(custom.as_ref(), response.clone()).await;
+        Ok(viewed.unwrap_or(response))
+    }
+
+    async fn delete_object(
+        &self,
+        who: &Identity,
+        key: Key,
+        request: &rpc::DeleteRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
         let state = self.replica.snapshot();
         if request.evict && &*key.resource == "pods" {
             authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
@@ -268,6 +282,17 @@ impl ApiServer {
     }
 }
 
+/// Returns the response to a committed change of a stored object.
+fn changed(key: &Key, stored: &Object, committed: &Committed, warnings: Vec<String>) -> rpc::WriteResponse {
+    let object = written(committed).and_then(|(_, object)| object);
+    let outcome = match object {
+        Some(object) if object.metadata.resource_version == stored.metadata.resource_version => Outcome::Unchanged,
+        Some(_) => Outcome::Configured,
+        None => Outcome::Deleted,
+    };
+    response(key, Some(object.map_or(stored, |object| &**object)), outcome, warnings)
+}
+
 /// Returns the response to a deletion: the object that remains, or the deleted one.
 pub fn deleted(key: &Key, stored: &Object, left: Option<&Arc<Object>>) -> rpc::WriteResponse {
     match left {
@@ -279,6 +304,8 @@ pub fn deleted(key: &Key, stored: &Object, left: Option<&Arc<Object>>) -> rpc::W
 /// A change of an existing object.
 pub struct Change<'a> {
     pub key: Key,
+    /// The version in which the request sees a custom object.
+    pub custom: Option<KindVersion>,
     pub verb: Verb,
     pub subresource: Option<Subresource>,
     /// The manager that takes over the changed fields. A server-side apply has none here: it records its own.
@@ -296,6 +323,7 @@ impl Change<'_> {
         Change {
             key,
             verb,
+            custom: None,
             subresource: None,
             manager: None,
             expect: 0,
@@ -312,10 +340,14 @@ impl Change<'_> {
         }
     }
 
+    fn is_of_status(&self) -> bool {
+        self.verb == Verb::UpdateStatus || self.subresource == Some(Subresource::Status)
+    }
+
     fn warnings_about(&self, next: &Object) -> Result<Vec<String>, ApiError> {
         let mut warnings = self.warnings.clone();
         if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
-            warnings.extend(validate::unknown_in(next, self.unknown)?);
+            warnings.extend(custom::unknown_in(self.custom.as_ref(), next, self.unknown)?);
         }
         Ok(warnings)
     }
@@ -327,7 +359,7 @@ impl Change<'_> {
         let same_metadata = before.annotations == after.annotations && before.managed_fields == after.managed_fields;
         let operations = if is_status && !same_metadata {
             vec![Operation::Replace(next.clone()), Operation::ReplaceStatus(next)]
-        } else if is_status || self.verb == Verb::UpdateStatus {
+        } else if self.is_of_status() {
             vec![Operation::ReplaceStatus(next)]
         } else {
             vec![Operation::Replace(next)]

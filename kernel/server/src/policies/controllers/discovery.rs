@@ -1,6 +1,7 @@
 //! Tells controllers which kinds there are. A controller reads the kinds of an apiVersion as an object of the resource
 //! `APIResourceList` with that name: `apps/v1`. It is the discovery document of Kubernetes' API.
-use sampan_api::{Key, Object, kinds};
+use sampan_api::{Key, Object, definition, kinds};
+use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -8,14 +9,26 @@ use std::sync::Arc;
 const RESOURCE: &str = "APIResourceList";
 
 /// Returns the document with this key; `None` for other resources, and for an apiVersion without kinds.
-pub fn document(key: &Key) -> Option<Arc<Object>> {
+pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
     if &*key.resource != RESOURCE {
         return None;
     }
     let kinds = kinds::all().iter().filter(|kind| *kind.api_version == *key.name);
-    let resources: Vec<Value> = kinds
+    let mut resources: Vec<Value> = kinds
         .map(|kind| json!({"name": kind.plural, "kind": kind.kind, "namespaced": kind.namespaced}))
         .collect();
+    // The garbage collector must also find out that the objects of a definition are gone with it.
+    let group = definition::group_of(&key.name);
+    let removed = state.removed_kinds_in(group);
+    let custom = state.custom_kinds_in(group).map(|kind| &**kind).chain(&removed);
+    let specs = custom
+        .map(|kind| &kind.definition)
+        .filter(|spec| spec.version(&key.name).is_some());
+    resources.extend(
+        specs.map(
+            |spec| json!({"name": spec.names.plural, "kind": spec.names.kind, "namespaced": spec.is_namespaced()}),
+        ),
+    );
     if resources.is_empty() {
         return None;
     }
@@ -37,7 +50,7 @@ mod tests {
     #[test]
     fn every_kind_and_its_resource_can_be_found() {
         for kind in kinds::all() {
-            let document = document(&Key::new(RESOURCE, "", kind.api_version)).unwrap();
+            let document = document(&Key::new(RESOURCE, "", kind.api_version), &Snapshot::default()).unwrap();
             let resources = document.field_value("resources");
             let found = resources
                 .as_array()
@@ -56,7 +69,7 @@ mod tests {
             );
         }
         for (resource, version) in [(RESOURCE, "apps/v1beta1"), (RESOURCE, ""), ("pods", "v1")] {
-            assert_eq!(document(&Key::new(resource, "", version)), None);
+            assert_eq!(document(&Key::new(resource, "", version), &Snapshot::default()), None);
         }
     }
 }

@@ -67,6 +67,7 @@ impl RevisionReader {
         if selection.resource == "*" && !selection.namespace.is_empty() {
             // The objects of a namespace are adjacent only within a resource.
             let mut resources: Vec<&str> = kinds::all().iter().map(|kind| kind.resource).collect();
+            resources.extend(self.snapshot.custom_kinds().map(|kind| &*kind.resource));
             resources.sort_unstable();
             let of = |resource: &str| Selection {
                 resource: resource.to_owned(),
@@ -94,7 +95,7 @@ impl SnapshotReader for RevisionReader {
     }
 
     fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        let not_stored = || discovery::document(key).or_else(|| self.samples.get(key).cloned());
+        let not_stored = || discovery::document(key, &self.snapshot).or_else(|| self.samples.get(key).cloned());
         self.snapshot.get(key).or_else(not_stored)
     }
 

@@ -1,6 +1,6 @@
 //! Maps changes of objects to the keys that a controller reconciles.
 use super::selector_index::SelectorIndex;
-use sampan_api::{Key, Object, Selection, kinds};
+use sampan_api::{Key, Object, Selection, definition, kinds};
 use sampan_sandbox::controller::{Mapping, Watch};
 use sampan_state::{Event, EventKind, Snapshot};
 use std::iter;
@@ -71,8 +71,13 @@ impl WatchMapper {
                 Mapping::Itself if watch.resource == EVERY && !hangs_on_others(&event.key, &event.object) => {}
                 Mapping::Itself => keys.push(event.key.clone()),
                 Mapping::Owner => {
-                    keys.extend(self.owners(&event.key, &event.object));
-                    keys.extend(event.previous.iter().flat_map(|object| self.owners(&event.key, object)));
+                    keys.extend(self.owners(&event.key, &event.object, snapshot));
+                    keys.extend(
+                        event
+                            .previous
+                            .iter()
+                            .flat_map(|object| self.owners(&event.key, object, snapshot)),
+                    );
                 }
                 Mapping::Dependents if event.kind == EventKind::Deleted || watch.resource != EVERY => {
                     keys.extend(
@@ -136,19 +141,21 @@ impl WatchMapper {
     }
 
     /// Returns the owners that are of the controller's own resource.
-    fn owners(&self, key: &Key, object: &Object) -> Vec<Key> {
-        let Some(kind) = self.own().and_then(kinds::of_resource) else {
-            return Vec::new();
+    fn owners(&self, key: &Key, object: &Object, snapshot: &Snapshot) -> Vec<Key> {
+        let own = self.own().unwrap_or_default();
+        let (kind, group, is_namespaced) = match (kinds::of_resource(own), snapshot.custom_kind(own)) {
+            (Some(kind), _) => (kind.kind, None, kind.namespaced),
+            (None, Some(custom)) => {
+                let spec = &custom.definition;
+                (&*spec.names.kind, Some(&spec.group), spec.is_namespaced())
+            }
+            (None, None) => return Vec::new(),
         };
-        let owners = object
-            .metadata
-            .owner_references
-            .iter()
-            .filter(|owner| owner.kind == kind.kind);
-        let namespace = if kind.namespaced { &*key.namespace } else { "" };
-        owners
-            .map(|owner| Key::new(kind.resource, namespace, &owner.name))
-            .collect()
+        let owners = object.metadata.owner_references.iter().filter(|owner| {
+            owner.kind == kind && group.is_none_or(|group| group == definition::group_of(&owner.api_version))
+        });
+        let namespace = if is_namespaced { &*key.namespace } else { "" };
+        owners.map(|owner| Key::new(own, namespace, &owner.name)).collect()
     }
 }
 

@@ -37,8 +37,8 @@ impl Quota {
     /// Counts the usage anew. `list` returns the objects of a resource.
     pub fn recount<'a>(&mut self, list: impl Fn(&str) -> Vec<&'a Object>) {
         self.used.clear();
-        let resources: BTreeSet<&'static str> = self.measures().map(|(_, measure)| measure.resource()).collect();
-        for resource in resources {
+        let resources: BTreeSet<String> = self.measures().map(|(_, measure)| measure.resource().into()).collect();
+        for resource in &resources {
             for object in list(resource) {
                 for (name, amount) in self.usage(resource, object) {
                     let used = self.used.entry(name).or_default();

@@ -1,0 +1,253 @@
+//! Structural schemas: the part of OpenAPI 3.0 by which Kubernetes prunes, defaults and validates custom objects.
+//!
+//! Source: <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/>
+mod complete;
+mod formats;
+mod pattern;
+pub mod report;
+mod rules;
+pub mod structural;
+mod validate;
+
+use pattern::Pattern;
+use report::{Path, Report};
+use rules::{Place, Rules};
+use sampan_api::{ApiError, Object};
+use serde_json::{Map, Value, json};
+
+/// The fields that the root and each embedded resource have, whatever their schema says.
+const RESOURCE_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
+
+const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
+
+/// The schema of a value, without its descriptions.
+#[derive(Default)]
+pub struct Node {
+    /// One of [`TYPES`]; empty for any.
+    of: &'static str,
+    pub is_nullable: bool,
+    is_int_or_string: bool,
+    /// True if fields without a schema are kept.
+    preserves: bool,
+    /// True for the root, and for an embedded resource.
+    is_resource: bool,
+    /// True for a map or struct that has one owner as a whole.
+    pub is_atomic: bool,
+    pub list: ListType,
+    /// Sorted by name.
+    properties: Vec<(String, Node)>,
+    /// The schema of a map's values.
+    values: Option<Box<Node>>,
+    pub items: Option<Box<Node>>,
+    /// With the length of its JSON.
+    default: Option<(Value, usize)>,
+    constraints: Vec<Constraint>,
+    rules: Option<Box<Rules>>,
+    /// The estimated cost of the rules here and below; 0 if there are none.
+    rules_cost: u64,
+}
+
+/// The value of `x-kubernetes-list-type`.
+#[derive(Default)]
+pub enum ListType {
+    #[default]
+    Atomic,
+    Set,
+    /// The items are identified by these fields.
+    Map(Vec<String>),
+}
+
+/// A validation of OpenAPI.
+enum Constraint {
+    Required(Vec<String>),
+    Enum(Vec<Value>),
+    Format(String),
+    Pattern(Pattern),
+    /// With true if the bound is exclusive.
+    Minimum(f64, bool),
+    Maximum(f64, bool),
+    MultipleOf(f64),
+    /// Of the characters, items or properties of a value of this type.
+    MinSize(&'static str, u64),
+    MaxSize(&'static str, u64),
+    AllOf(Vec<Node>),
+    AnyOf(Vec<Node>),
+    OneOf(Vec<Node>),
+    Not(Box<Node>),
+}
+
+impl Node {
+    /// Compiles the schema of a version. Malformed keys are ignored: [`structural::check`] has refused them.
+    pub fn root(schema: &Value) -> Self {
+        Node::compile(schema, Place::ROOT, Path::Root, &mut Report::default())
+    }
+
+    /// Compiles an alternative, which has no rules.
+    fn of(schema: &Value) -> Self {
+        let place = Place {
+            is_root: false,
+            ..Place::ROOT
+        };
+        Node::compile(schema, place, Path::Root, &mut Report::default())
+    }
+
+    /// Compiles a schema, and reports what is wrong with its rules.
+    fn compile(schema: &Value, place: Place, path: Path<'_>, report: &mut Report) -> Self {
+        let rules = Rules::compile(schema, place, path, report).map(Box::new);
+        let [values, items] = ["additionalProperties", "items"].map(|key| {
+            let is_given = schema[key].is_object() || schema[key] == true;
+            is_given.then(|| {
+                Box::new(Node::compile(
+                    &schema[key],
+                    place.below(schema, key),
+                    path.field(key),
+                    report,
+                ))
+            })
+        });
+        let (inner, path) = (place.below(schema, "properties"), path.field("properties"));
+        let property =
+            |(name, one): (&String, _)| (name.clone(), Node::compile(one, inner, Path::Key(&path, name), report));
+        let mut properties: Vec<_> = schema["properties"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(property)
+            .collect();
+        let children = properties
+            .iter()
+            .map(|(_, node)| node)
+            .chain(values.as_deref())
+            .chain(items.as_deref());
+        let own_cost = rules
+            .as_ref()
+            .map_or(0, |rules| rules.cost().saturating_mul(place.values).max(1));
+        let rules_cost = children
+            .map(|child| child.rules_cost)
+            .fold(own_cost, u64::saturating_add);
+        properties.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let default = Some(&schema["default"]).filter(|default| !default.is_null());
+        Node {
+            of: TYPES
+                .into_iter()
+                .find(|name| schema["type"] == *name)
+                .unwrap_or_default(),
+            is_nullable: schema["nullable"] == true,
+            is_int_or_string: schema["x-kubernetes-int-or-string"] == true,
+            preserves: schema["x-kubernetes-preserve-unknown-fields"] == true,
+            is_resource: place.is_root || schema["x-kubernetes-embedded-resource"] == true,
+            is_atomic: schema["x-kubernetes-map-type"] == "atomic",
+            list: match schema["x-kubernetes-list-type"].as_str() {
+                Some("set") => ListType::Set,
+                Some("map") => ListType::Map(texts(&schema["x-kubernetes-list-map-keys"])),
+                _ => ListType::Atomic,
+            },
+            properties,
+            values,
+            items,
+            rules,
+            rules_cost,
+            default: default.map(|default| (default.clone(), default.to_string().len())),
+            constraints: constraints(schema),
+        }
+    }
+
+    fn property(&self, name: &str) -> Option<&Node> {
+        let at = self
+            .properties
+            .binary_search_by(|(known, _)| (**known).cmp(name))
+            .ok()?;
+        Some(&self.properties[at].1)
+    }
+
+    /// Returns the schema of a field, or of a map's entry.
+    pub fn field(&self, name: &str) -> Option<&Node> {
+        self.property(name).or(self.values.as_deref())
+    }
+
+    /// Returns the type of the value at a path such as `.spec.color`; `None` if the schema does not declare it.
+    pub fn type_at(&self, path: &str) -> Option<&'static str> {
+        let mut names = path.strip_prefix('.')?.split('.');
+        names.try_fold(self, Node::field).map(|node| node.of)
+    }
+
+    /// Returns the fields that identify an item of this list, with their defaults; `None` if it is no map.
+    pub fn key_of(&self, item: &Value) -> Option<Value> {
+        let ListType::Map(keys) = &self.list else { return None };
+        let with_value = |name: &String| {
+            let default = || Some(&self.items.as_ref()?.property(name)?.default.as_ref()?.0);
+            Some((name.clone(), item.get(name).or_else(default)?.clone()))
+        };
+        Some(Value::Object(keys.iter().filter_map(with_value).collect()))
+    }
+}
+
+fn texts(list: &Value) -> Vec<String> {
+    let items = list.as_array().into_iter().flatten();
+    items.filter_map(|item| item.as_str().map(str::to_owned)).collect()
+}
+
+fn constraints(schema: &Value) -> Vec<Constraint> {
+    let nodes = |list: &Value| {
+        Some(
+            list.as_array()
+                .filter(|list| !list.is_empty())?
+                .iter()
+                .map(Node::of)
+                .collect(),
+        )
+    };
+    let constraint = |(key, value): (&String, &Value)| {
+        Some(match key.as_str() {
+            "required" => Constraint::Required(texts(value)),
+            "enum" => Constraint::Enum(value.as_array().filter(|values| !values.is_empty())?.clone()),
+            "format" => Constraint::Format(value.as_str()?.to_owned()),
+            "pattern" => Constraint::Pattern(Pattern::new(value.as_str()?)),
+            "minimum" => Constraint::Minimum(value.as_f64()?, schema["exclusiveMinimum"] == true),
+            "maximum" => Constraint::Maximum(value.as_f64()?, schema["exclusiveMaximum"] == true),
+            "multipleOf" => Constraint::MultipleOf(value.as_f64()?),
+            "minLength" => Constraint::MinSize("string", value.as_u64()?),
+            "maxLength" => Constraint::MaxSize("string", value.as_u64()?),
+            "minItems" => Constraint::MinSize("array", value.as_u64()?),
+            "maxItems" => Constraint::MaxSize("array", value.as_u64()?),
+            "minProperties" => Constraint::MinSize("object", value.as_u64()?),
+            "maxProperties" => Constraint::MaxSize("object", value.as_u64()?),
+            "additionalProperties" if *value == false => Constraint::MaxSize("object", 0),
+            "allOf" => Constraint::AllOf(nodes(value)?),
+            "anyOf" => Constraint::AnyOf(nodes(value)?),
+            "oneOf" => Constraint::OneOf(nodes(value)?),
+            "not" if value.is_object() => Constraint::Not(Box::new(Node::of(value))),
+            _ => return None,
+        })
+    };
+    let mut found: Vec<_> = schema
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(constraint)
+        .collect();
+    found.shrink_to_fit();
+    found
+}
+
+/// Returns the part of an object that a schema describes: all but the metadata, of which it has the name.
+fn content(object: &Object) -> Result<Value, ApiError> {
+    let mut fields = Map::new();
+    for (name, raw) in object.fields.iter() {
+        let value = serde_json::from_str(raw.get());
+        let value = value.map_err(|error| ApiError::bad_request(format!("{name} is not valid JSON: {error}")))?;
+        fields.insert(name.to_owned(), value);
+    }
+    let meta = &object.metadata;
+    // The state appends five characters to a generateName.
+    let mut metadata = match meta.name.as_str() {
+        "" => json!({"name": format!("{}xxxxx", sampan_state::names::cut(&meta.generate_name))}),
+        name => json!({ "name": name }),
+    };
+    if !meta.generate_name.is_empty() {
+        metadata["generateName"] = json!(meta.generate_name);
+    }
+    let own = [json!(object.api_version), json!(object.kind), metadata];
+    fields.extend(RESOURCE_FIELDS.map(str::to_owned).into_iter().zip(own));
+    Ok(Value::Object(fields))
+}

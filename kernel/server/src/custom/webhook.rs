@@ -1,0 +1,116 @@
+//! Conversion by a webhook: sends a ConversionReview, and checks that the answer has the same objects.
+use super::KindVersion;
+use crate::{api_server::ApiServer, webhooks::ClientConfig};
+use sampan_api::{ApiError, Object, validate};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The versions of ConversionReview, which have the same fields.
+pub const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
+
+/// Shorter than the time that clients wait, so that they learn the cause.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Size of the objects in one review, unless a single one is larger.
+const MAX_REVIEW_BYTES: usize = 3 << 20;
+
+/// Returns the first version of ConversionReview that both the webhook and this server understand.
+pub fn review_version(webhook: &Value) -> Option<&str> {
+    let versions = webhook["conversionReviewVersions"].as_array()?;
+    versions
+        .iter()
+        .filter_map(Value::as_str)
+        .find(|version| REVIEW_VERSIONS.contains(version))
+}
+
+/// Converts objects of other versions to `target`.
+///
+/// # Errors
+/// `Internal` if the webhook cannot be reached, refuses, or answers with other objects.
+pub async fn convert(api: &ApiServer, target: &KindVersion, mut objects: &mut [&mut Object]) -> Result<(), ApiError> {
+    while !objects.is_empty() {
+        let mut bytes = 0;
+        let fitting = objects.iter().take_while(|object| {
+            bytes += object.weight();
+            bytes <= MAX_REVIEW_BYTES
+        });
+        let count = fitting.count().max(1);
+        let (batch, rest) = objects.split_at_mut(count);
+        if let Err(why) = review(api, target, batch).await {
+            let (from, kind) = (&batch[0].api_version, &batch[0].kind);
+            return Err(ApiError::internal(format!(
+                "conversion webhook for {from}, Kind={kind} failed: {why}"
+            )));
+        }
+        objects = rest;
+    }
+    Ok(())
+}
+
+async fn review(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Object]) -> Result<(), String> {
+    let (webhook, wanted) = (&target.definition().conversion.webhook, target.api_version());
+    let config = ClientConfig::deserialize(&webhook["clientConfig"]).map_err(|error| error.to_string())?;
+    let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
+    let review = json!({
+        "apiVersion": format!("apiextensions.k8s.io/{}", review_version(webhook).unwrap_or("v1")),
+        "kind": "ConversionReview",
+        "request": {"uid": uid, "desiredAPIVersion": wanted, "objects": objects},
+    });
+    let answer = api
+        .call_webhook(&config, &review, TIMEOUT)
+        .await
+        .map_err(|error| error.to_string())?;
+    let response = &answer["response"];
+    if response["uid"] != uid {
+        return Err("the response lacks the uid of the request".to_owned());
+    }
+    if response["result"]["status"] != "Success" {
+        let message = response["result"]["message"]
+            .as_str()
+            .unwrap_or("its result is not Success");
+        return Err(message.chars().take(1024).collect());
+    }
+    let converted = response["convertedObjects"].as_array().map_or(&[][..], Vec::as_slice);
+    if converted.len() != objects.len() {
+        return Err(format!(
+            "it returned {} objects, expected {}",
+            converted.len(),
+            objects.len()
+        ));
+    }
+    let results = objects
+        .iter()
+        .zip(converted)
+        .map(|(object, converted)| accept(object, converted, &wanted));
+    let results: Vec<Object> = results.collect::<Result<_, _>>()?;
+    for (object, converted) in objects.iter_mut().zip(results) {
+        **object = converted;
+    }
+    Ok(())
+}
+
+/// Returns a converted object with the metadata of the original, of which a conversion may change labels and annotations.
+fn accept(original: &Object, converted: &Value, wanted: &str) -> Result<Object, String> {
+    let json = converted.to_string();
+    crate::api_server::check_depth(json.as_bytes()).map_err(|error| error.message)?;
+    let mut object = Object::from_json(json.as_bytes()).map_err(|error| error.message)?;
+    let given = std::mem::replace(&mut object.metadata, original.metadata.clone());
+    for (field, found, expected) in [
+        ("apiVersion", &object.api_version, wanted),
+        ("kind", &object.kind, &original.kind),
+        ("name", &given.name, &original.metadata.name),
+        ("namespace", &given.namespace, &original.metadata.namespace),
+        ("uid", &given.uid, &original.metadata.uid),
+    ] {
+        if found != expected {
+            return Err(format!("it returned an object whose {field} is not \"{expected}\""));
+        }
+    }
+    let has_other_labels = given.labels != original.metadata.labels;
+    (object.metadata.labels, object.metadata.annotations) = (given.labels, given.annotations);
+    if has_other_labels {
+        validate::whole_metadata(&object).map_err(|error| error.to_string())?;
+    }
+    Ok(object)
+}

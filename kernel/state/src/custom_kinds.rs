@@ -1,0 +1,129 @@
+//! The index of custom kinds. It is derived from the CustomResourceDefinitions, so a kind exists at exactly the revisions at
+//! which its definition is established.
+use crate::snapshot::{EventKind, Snapshot};
+use imbl::OrdMap;
+use sampan_api::{
+    Key, Object,
+    definition::{self, Definition, Names},
+};
+use serde_json::Value;
+use std::{
+    any::Any,
+    sync::{Arc, OnceLock},
+};
+
+/// A kind that a definition adds.
+pub struct CustomKind {
+    /// `widgets.example.com`, which is the name of the definition.
+    pub resource: Arc<str>,
+    /// The spec, with the accepted names in place of the requested ones.
+    pub definition: Definition,
+    pub is_established: bool,
+    /// True if another definition has one of the requested names.
+    pub has_conflict: bool,
+    pub is_terminating: bool,
+    compiled: OnceLock<Box<dyn Any + Send + Sync>>,
+}
+
+impl CustomKind {
+    /// Reads a stored definition; `None` if it is malformed.
+    pub fn of(object: &Object) -> Option<Self> {
+        let (mut definition, status) = (Definition::of(object)?, object.field_value("status"));
+        let accepted: Names = serde_json::from_value(status["acceptedNames"].clone()).unwrap_or_default();
+        let has_conflict = accepted != definition.names;
+        definition.names = accepted;
+        Some(CustomKind {
+            resource: object.metadata.name.as_str().into(),
+            definition,
+            is_established: is_true(&status, "Established"),
+            has_conflict,
+            is_terminating: object.metadata.deletion_timestamp.is_some(),
+            compiled: OnceLock::new(),
+        })
+    }
+
+    /// Returns the key of the definition.
+    pub fn key(&self) -> Key {
+        Key::new(definition::RESOURCE, "", &self.resource)
+    }
+
+    /// Returns the compiled schemas, whose type belongs to the server. They are compiled on their first use, and freed with
+    /// this revision of the definition. `None` if they were compiled as another type.
+    pub fn compiled<T: Any + Send + Sync>(&self, compile: impl FnOnce() -> T) -> Option<&T> {
+        self.compiled.get_or_init(|| Box::new(compile())).downcast_ref()
+    }
+}
+
+/// Returns whether a status has a condition that is `True`.
+pub(crate) fn is_true(status: &Value, name: &str) -> bool {
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    conditions.any(|condition| condition["type"] == name && condition["status"] == "True")
+}
+
+/// All definitions, established or not, by group and then by name.
+#[derive(Clone, Default)]
+pub(crate) struct CustomKinds(OrdMap<Arc<str>, OrdMap<Arc<str>, Arc<CustomKind>>>);
+
+impl CustomKinds {
+    pub fn change(&mut self, key: &Key, after: Option<&Object>) {
+        let group = group_of(&key.name);
+        let kinds = self.0.entry(group.into()).or_default();
+        match after.and_then(CustomKind::of) {
+            Some(kind) => drop(kinds.insert(key.name.clone(), Arc::new(kind))),
+            None => drop(kinds.remove(&key.name)),
+        }
+        if kinds.is_empty() {
+            self.0.remove(group);
+        }
+    }
+
+    pub fn in_group<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a Arc<CustomKind>> + use<'a> {
+        self.0.get(group).into_iter().flat_map(|kinds| kinds.values())
+    }
+}
+
+fn group_of(resource: &str) -> &str {
+    resource.split_once('.').map_or("", |(_, group)| group)
+}
+
+impl Snapshot {
+    /// Returns the established kind with this resource.
+    pub fn custom_kind(&self, resource: &str) -> Option<&Arc<CustomKind>> {
+        let groups = &self.index.custom_kinds.0;
+        if groups.is_empty() {
+            return None;
+        }
+        let kind = groups.get(group_of(resource))?.get(resource)?;
+        kind.is_established.then_some(kind)
+    }
+
+    /// Returns the established kinds of a group.
+    pub fn custom_kinds_in<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a Arc<CustomKind>> + use<'a> {
+        let kinds = self.index.custom_kinds.in_group(group);
+        kinds.filter(|kind| kind.is_established)
+    }
+
+    /// Returns the established kinds, sorted by group and resource.
+    pub fn custom_kinds(&self) -> impl Iterator<Item = &Arc<CustomKind>> {
+        self.definitions().filter(|kind| kind.is_established)
+    }
+
+    /// Returns the kinds of all definitions, established or not.
+    pub fn definitions(&self) -> impl Iterator<Item = &Arc<CustomKind>> {
+        self.index.custom_kinds.0.values().flat_map(|kinds| kinds.values())
+    }
+
+    /// Returns the kinds of a group whose deletion is among the kept events.
+    pub fn removed_kinds_in(&self, group: &str) -> Vec<CustomKind> {
+        if self.index.definition_removed_at <= self.compacted {
+            return Vec::new();
+        }
+        let removals = self.events.iter().filter(|event| {
+            event.kind == EventKind::Deleted
+                && event.key.resource == definition::RESOURCE
+                && group_of(&event.key.name) == group
+        });
+        let kinds = removals.filter_map(|event| CustomKind::of(&event.object));
+        kinds.filter(|kind| kind.is_established).collect()
+    }
+}
