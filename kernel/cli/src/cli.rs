@@ -214,6 +214,7 @@ fn run(command: Command, global: &Global) -> Result<ExitCode> {
         demo::enter_own_network(args);
     }
     let server = matches!(command, Command::Up(_) | Command::Join(_) | Command::Demo(_));
+    crate::custom_kinds::use_cluster(global);
     let mut builder = if server {
         tokio::runtime::Builder::new_multi_thread()
     } else {

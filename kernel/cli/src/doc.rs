@@ -1,6 +1,7 @@
 //! API objects on the client: a JSON tree and its kind.
+use crate::custom_kinds;
 use anyhow::Result;
-use sampan_api::{ApiError, Key, KindInfo, kinds, rpc};
+use sampan_api::{ApiError, Key, KindInfo, rpc};
 use serde_json::Value;
 
 pub use sampan_printers::json::{at, condition, entries, is_true, list, number, plain, text, text_map, texts, typed};
@@ -19,7 +20,7 @@ impl Doc {
     /// # Errors
     /// `BadRequest` if the kind is unknown.
     pub fn new(value: Value) -> Result<Self, ApiError> {
-        let kind = kinds::of_manifest(text(&value, "/apiVersion"), text(&value, "/kind"))?;
+        let kind = custom_kinds::of_manifest(text(&value, "/apiVersion"), text(&value, "/kind"))?;
         Ok(Doc { kind, value })
     }
 
@@ -65,6 +66,24 @@ impl Doc {
 
     pub fn key(&self) -> Key {
         Key::new(self.kind.resource, self.namespace(), self.name())
+    }
+
+    /// Returns the key that the object has in all of its versions.
+    pub fn identity(&self) -> Key {
+        let mut key = self.key();
+        if custom_kinds::is_custom(self.kind) {
+            key.resource = format!("{}.{}", self.kind.plural, self.kind.group()).into();
+        }
+        key
+    }
+
+    /// Returns the name of a built-in kind. It is empty for a custom kind, which may have the same name.
+    pub fn built_in_kind(&self) -> &'static str {
+        if custom_kinds::is_custom(self.kind) {
+            ""
+        } else {
+            self.kind.kind
+        }
     }
 
     /// Returns the name in kubectl's form: `deployment.apps/web`.

@@ -7,6 +7,7 @@ pub mod cli;
 mod command_line;
 pub mod commands;
 pub mod contexts;
+pub mod custom_kinds;
 pub mod demo;
 pub mod describe;
 pub mod doc;

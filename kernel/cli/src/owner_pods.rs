@@ -14,7 +14,7 @@ use serde_json::Value;
 /// # Errors
 /// If the kind has no pods, or the object has none now.
 pub async fn pods_of(owner: &Doc, session: &Session) -> Result<Vec<Doc>> {
-    let mut labels = match owner.kind.kind {
+    let mut labels = match owner.built_in_kind() {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => columns::selector(owner.at("/spec/selector")),
         "Job" => match columns::selector(owner.at("/spec/selector")) {
             none if none == "<none>" => columns::joined(owner.at("/spec/template/metadata/labels")),

@@ -1,12 +1,13 @@
 //! Resource arguments of commands: `pods`, `po,deploy`, `deploy/web`, `pod a b`, `-l app=web`, `-f file`.
 use crate::{
+    custom_kinds,
     doc::Doc,
     failure,
     manifest::{Files, Manifest},
     session::Session,
 };
 use anyhow::{Result, anyhow, bail};
-use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, kinds, rpc};
+use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, rpc};
 use serde_json::{Map, Value};
 
 /// Kinds that `all` stands for.
@@ -103,7 +104,19 @@ pub fn kind(name: &str) -> Result<&'static KindInfo> {
     if matches!(name, "peers" | "peer") {
         bail!("peers are not API objects: use `sampan get peers -o wide`");
     }
-    kinds::of_name(name).map_err(|error| anyhow!(error.message))
+    custom_kinds::of_name(name).map_err(|error| anyhow!(error.message))
+}
+
+/// Returns the kind with a name, or the kinds of a category such as `all`.
+fn kinds_named(name: &str) -> Result<Vec<&'static KindInfo>> {
+    if name == "all" {
+        let custom = custom_kinds::in_category(name).into_iter().map(Ok);
+        return ALL.iter().map(|name| kind(name)).chain(custom).collect();
+    }
+    kind(name).map(|kind| vec![kind]).or_else(|error| {
+        let members = custom_kinds::in_category(name);
+        if members.is_empty() { Err(error) } else { Ok(members) }
+    })
 }
 
 /// Parses TYPE and NAME arguments.
@@ -122,12 +135,10 @@ pub fn parse(args: &[String]) -> Result<Vec<Target>> {
     }
     let mut kinds: Vec<&'static KindInfo> = Vec::new();
     for name in first.split(',').filter(|name| !name.is_empty()) {
-        let named = if name == "all" {
-            ALL.iter().map(|name| kind(name)).collect::<Result<_>>()?
-        } else {
-            vec![kind(name)?]
-        };
-        let new: Vec<_> = named.into_iter().filter(|kind| !kinds.contains(kind)).collect();
+        let new: Vec<_> = kinds_named(name)?
+            .into_iter()
+            .filter(|kind| !kinds.contains(kind))
+            .collect();
         kinds.extend(new);
     }
     if kinds.is_empty() {

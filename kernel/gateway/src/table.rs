@@ -2,17 +2,15 @@
 use sampan_api::{kinds, rpc};
 use sampan_printers::{
     Moment,
-    columns::{self, Column},
-    json::{plain, text},
-    jsonpath::Path,
+    columns::{self, Column, CustomColumns},
+    json::text,
 };
 use serde_json::{Value, json};
 
 /// The columns of a kind.
 pub enum Columns {
     BuiltIn(&'static [Column]),
-    /// The columns of a definition, which follow the name. A path that cannot be parsed gives empty cells.
-    Custom(Vec<(rpc::PrinterColumn, Option<Path>)>),
+    Custom(CustomColumns),
 }
 
 impl Columns {
@@ -20,17 +18,7 @@ impl Columns {
         if let Some(built_in) = kinds::of_resource(&kind.resource).filter(|_| !kind.custom) {
             return Columns::BuiltIn(columns::of(built_in));
         }
-        let age = kind.columns.is_empty().then(|| rpc::PrinterColumn {
-            name: "Age".to_owned(),
-            r#type: "date".to_owned(),
-            json_path: ".metadata.creationTimestamp".to_owned(),
-            ..rpc::PrinterColumn::default()
-        });
-        let with_path = |column: rpc::PrinterColumn| {
-            let path = Path::parse(&column.json_path).ok();
-            (column, path)
-        };
-        Columns::Custom(kind.columns.iter().cloned().chain(age).map(with_path).collect())
+        Columns::Custom(CustomColumns::of(&kind.columns))
     }
 
     pub fn definitions(&self) -> Vec<Value> {
@@ -44,7 +32,7 @@ impl Columns {
                 columns.iter().map(definition).collect()
             }
             Columns::Custom(columns) => {
-                let defined = columns.iter().map(|(column, _)| {
+                let defined = columns.iter().map(|column| {
                     json!({"name": column.name, "type": column.r#type, "format": column.format,
                         "description": column.description, "priority": column.priority})
                 });
@@ -56,27 +44,11 @@ impl Columns {
     pub fn cells(&self, object: &Value, now: Moment) -> Vec<Value> {
         match self {
             Columns::BuiltIn(columns) => columns.iter().map(|column| (column.cell)(object, now).into()).collect(),
-            Columns::Custom(columns) => {
-                let defined = columns.iter().map(|(column, path)| {
-                    let found = path.as_ref().and_then(|path| path.find(object).first().copied());
-                    found.map_or(Value::Null, |value| cell(&column.r#type, value, now))
-                });
-                [text(object, "/metadata/name").into()]
-                    .into_iter()
-                    .chain(defined)
-                    .collect()
-            }
+            Columns::Custom(columns) => [text(object, "/metadata/name").into()]
+                .into_iter()
+                .chain(columns.cells(object, now))
+                .collect(),
         }
-    }
-}
-
-/// Returns the cell of a value, which is empty if the value is not of the column's type.
-fn cell(column_type: &str, value: &Value, now: Moment) -> Value {
-    match (column_type, value) {
-        ("string", value) if !value.is_null() => plain(value).into(),
-        ("date", Value::String(time)) => now.since(time).into(),
-        ("integer" | "number", Value::Number(_)) | ("boolean", Value::Bool(_)) => value.clone(),
-        _ => Value::Null,
     }
 }
 

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 /// `deployment.apps`: the singular with its group.
 pub fn typed(kind: &KindInfo) -> String {
-    let group = kind.resource.strip_prefix(kind.plural).unwrap_or_default();
-    format!("{}{group}", kind.singular)
+    match kind.group() {
+        "" => kind.singular.to_owned(),
+        group => format!("{}.{group}", kind.singular),
+    }
 }
 
 static NULL: Value = Value::Null;

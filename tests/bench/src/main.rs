@@ -2,6 +2,7 @@
 //! of a peer in the same run; a missing peer is reported.
 mod baseline;
 mod controllers;
+mod custom_resources;
 mod dns;
 mod exec;
 mod failover;
@@ -52,6 +53,8 @@ enum Bench {
     Scale,
     /// Objects per second that the controllers of workloads give their pods or Jobs
     Controllers,
+    /// Time until a CustomResourceDefinition is established, and memory for each, with a thousand of them
+    CustomResources,
     /// Durable puts, linearizable reads and lists, compared with etcd
     Store,
     /// Ten thousand watchers of one change, compared with etcd
@@ -118,6 +121,7 @@ async fn main() -> anyhow::Result<()> {
             scheduler::scale::run(nodes, args.pods.unwrap_or(scheduler::scale::PODS)).await?
         }
         Bench::Controllers => controllers::run().await?,
+        Bench::CustomResources => custom_resources::run().await?,
         Bench::Store => store::run(&args.case).await?,
         Bench::Watch => watch::run().await?,
         Bench::Failover => failover::run().await?,

@@ -13,7 +13,8 @@ pub fn run(_: &ApiVersionsArgs) {
 
 /// Returns the versions of all kinds, sorted.
 fn versions() -> BTreeSet<&'static str> {
-    kinds::all().iter().map(|kind| kind.api_version).collect()
+    let custom = crate::custom_kinds::served_or_warn().iter().map(|kind| &kind.info);
+    kinds::all().iter().chain(custom).map(|kind| kind.api_version).collect()
 }
 
 #[cfg(test)]

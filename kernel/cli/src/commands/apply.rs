@@ -7,11 +7,12 @@ pub use server_side::ServerSideArgs;
 
 use super::write_args::{Validate, WriteArgs, word};
 use crate::{
+    custom_kinds,
     doc::{Doc, text_map},
     failure::{self, ErrorTracker},
     kustomize,
     manifest::{Files, Manifest},
-    session::{Session, Written},
+    session::{Session, WriteOptions, Written},
     targets, terminal,
 };
 use anyhow::{Result, anyhow, bail};
@@ -105,18 +106,23 @@ pub fn read_files(files: &Files) -> Result<Vec<Manifest>> {
 ///
 /// # Errors
 /// If the selector is malformed, or a namespace contradicts `--namespace`.
-pub fn sort(manifests: Vec<Manifest>, selector: Option<&str>, session: &Session) -> Result<Sorted> {
+pub fn sort(mut manifests: Vec<Manifest>, selector: Option<&str>, session: &Session) -> Result<Sorted> {
     let selector = LabelSelector::parse(selector.unwrap_or_default()).map_err(|error| anyhow!(error.message))?;
     let mut sorted = Sorted {
         ready: Vec::new(),
         unknown: Vec::new(),
         unselected: BTreeSet::new(),
     };
+    // Definitions are written before their objects.
+    manifests.sort_by_key(|manifest| !custom_kinds::is_definition(&manifest.value));
     for manifest in manifests {
         if !selector.matches(&text_map(&manifest.value, "/metadata/labels")) {
             let key = |doc: Doc| match doc.namespace() {
-                "" => targets::key(doc.kind, &session.namespace, doc.name()),
-                _ => doc.key(),
+                "" if doc.kind.namespaced => Key {
+                    namespace: session.namespace.as_str().into(),
+                    ..doc.identity()
+                },
+                _ => doc.identity(),
             };
             sorted.unselected.extend(manifest.doc().ok().map(key));
             continue;
@@ -203,7 +209,7 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
         if args.mode.server_side && is_conflict && ready.doc.revision() == 0 {
             eprintln!("{}", server_side::CONFLICT_ADVICE);
         }
-        applied.insert(ready.doc.key());
+        applied.insert(ready.doc.identity());
     }
     sorted.unknown.iter().for_each(|error| errors.fail(error));
     match pruning {
@@ -262,6 +268,15 @@ async fn would_apply(doc: &Doc, session: &Session) -> Result<Written> {
     }
 }
 
+/// Replaces an object. A custom one needs a revision, so a manifest without one gets the current one, as in kubectl.
+async fn replace_one(doc: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
+    let mut value = doc.value.clone();
+    if custom_kinds::is_custom(doc.kind) && doc.revision() == 0 && !doc.name().is_empty() {
+        value["metadata"]["resourceVersion"] = session.get(&doc.key()).await?.revision().to_string().into();
+    }
+    session.replace(&value, options).await
+}
+
 pub async fn replace(args: ReplaceArgs, session: &Session) -> Result<()> {
     let mut errors = ErrorTracker::default();
     let sorted = sort(read_files(&args.files)?, None, session)?;
@@ -269,9 +284,7 @@ pub async fn replace(args: ReplaceArgs, session: &Session) -> Result<()> {
         let result = if args.write_flags.on_client() {
             Ok(untried(&ready.doc, Outcome::Configured))
         } else {
-            session
-                .replace(&ready.doc.value, args.validate.asked(&args.write_flags))
-                .await
+            replace_one(&ready.doc, args.validate.asked(&args.write_flags), session).await
         };
         let result = with_server(index, result)?;
         conclude(ready, result, Some("replaced"), &args.write_flags, &mut errors);

@@ -90,8 +90,10 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
     }
     let mut errors = ErrorTracker::default();
     let (targets, unknown) = args.targets(session)?;
-    let docs = objects(&args, targets, session, &scope, &mut errors).await?;
-    if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.kind.kind == "Pod") {
+    let mut docs = objects(&args, targets, session, &scope, &mut errors).await?;
+    // A definition would take its objects with it, before their own deletion.
+    docs.sort_by_key(|doc| crate::custom_kinds::is_definition(&doc.value));
+    if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.built_in_kind() == "Pod") {
         terminal::warn(
             "Immediate deletion does not wait for confirmation that the running resource has been terminated. \
              The resource may continue to run on the cluster indefinitely.",

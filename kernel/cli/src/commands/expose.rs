@@ -148,7 +148,7 @@ fn service(exposed: &Doc, flags: &ServiceFlags) -> Result<Value> {
 /// Returns the labels by which an object selects its pods.
 fn selector(exposed: &Doc) -> Result<Map<String, Value>> {
     let name = exposed.full_name();
-    let labels = match exposed.kind.kind {
+    let labels = match exposed.built_in_kind() {
         "Pod" => exposed.at("/metadata/labels"),
         "Service" | "ReplicationController" => exposed.at("/spec/selector"),
         _ if !list(&exposed.value, "/spec/selector/matchExpressions").is_empty() => {
@@ -202,7 +202,7 @@ fn declared_ports(exposed: &Doc) -> Vec<(u64, &str)> {
         let ports = containers.flat_map(|container| list(container, "/ports"));
         ports.collect::<Vec<_>>()
     };
-    let (ports, number) = match exposed.kind.kind {
+    let (ports, number) = match exposed.built_in_kind() {
         "Service" => (ports("/spec/ports").collect(), "port"),
         "Pod" => (of_containers("/spec/containers"), "containerPort"),
         _ => (of_containers("/spec/template/spec/containers"), "containerPort"),

@@ -1,8 +1,9 @@
 //! `scale`: sets the number of replicas.
 use super::write_args::WriteArgs;
-use crate::{failure::ErrorTracker, session::Session, targets::TargetArgs};
-use anyhow::{Result, anyhow};
+use crate::{doc::Doc, failure::ErrorTracker, session::Session, targets::TargetArgs};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use sampan_api::rpc;
 use serde_json::json;
 
 const EXAMPLES: &str = "Examples:
@@ -28,6 +29,39 @@ pub struct ScaleArgs {
     write_flags: WriteArgs,
 }
 
+/// Scales a custom object through its subresource, since only the definition says which field has the replicas.
+async fn scale_custom(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<()> {
+    let (key, subresource) = (Some(rpc::Key::from(&doc.key())), "scale".to_owned());
+    let get = rpc::GetRequest {
+        key: key.clone(),
+        subresource: subresource.clone(),
+        ..Default::default()
+    };
+    let scale = session
+        .retry(|| async { session.objects().get(get.clone()).await })
+        .await?;
+    let now = scale.object()?.field_value("spec")["replicas"].as_i64().unwrap_or(0);
+    if let Some(wanted) = args.current_replicas.filter(|wanted| *wanted != now) {
+        bail!(
+            "expected replicas to be {wanted}, was {now}: {} is not scaled",
+            doc.full_name()
+        );
+    }
+    if args.write_flags.on_client() {
+        return args.write_flags.say(doc, "scaled");
+    }
+    let patch = rpc::PatchRequest {
+        key,
+        subresource,
+        patch: json!({"spec": {"replicas": args.replicas}}).to_string().into(),
+        expect: args.current_replicas.map_or(0, |_| scale.revision),
+        dry_run: args.write_flags.on_server(),
+        ..Default::default()
+    };
+    session.once(session.objects().patch(patch)).await?;
+    args.write_flags.say(&session.get(&doc.key()).await?, "scaled")
+}
+
 pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
     args.which.check_names(false, args.all)?;
     let mut errors = ErrorTracker::default();
@@ -36,6 +70,10 @@ pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
         .objects(session, &args.which.scope(false), args.all, &mut errors)
         .await?
     {
+        if crate::custom_kinds::is_custom(doc.kind) {
+            errors.note(scale_custom(&args, &doc, session).await);
+            continue;
+        }
         if !matches!(
             doc.kind.kind,
             "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController"

@@ -95,9 +95,10 @@ async fn server_version(global: &Global) -> Result<String> {
 pub fn api_resources(args: &ApiResourcesArgs) -> Result<()> {
     let wanted = kinds::all()
         .iter()
+        .chain(crate::custom_kinds::preferred())
         .filter(|kind| args.namespaced.is_none_or(|namespaced| kind.namespaced == namespaced));
     if args.output.as_deref() == Some("name") {
-        wanted.for_each(|kind| println!("{}", kind.resource));
+        wanted.for_each(|kind| println!("{}", [kind.plural, kind.group()].join(".").trim_end_matches('.')));
         return Ok(());
     }
     let wide = args.output.is_some();

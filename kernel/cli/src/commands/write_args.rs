@@ -119,7 +119,12 @@ impl WriteArgs {
             return session.patch(request).await;
         }
         let value = Patch::read(request.r#type(), &request.patch)
-            .and_then(|patch| patch.apply(doc.kind, doc.value.clone()))
+            .and_then(|patch| {
+                patch.apply(
+                    Some(doc.kind).filter(|kind| !crate::custom_kinds::is_custom(kind)),
+                    doc.value.clone(),
+                )
+            })
             .map_err(|error| anyhow!(error.message))?;
         let outcome = if value == doc.value {
             Outcome::Unchanged

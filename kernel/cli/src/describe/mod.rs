@@ -57,7 +57,7 @@ impl Related {
                 .iter()
                 .any(|o| o["uid"] == doc.uid())
         };
-        match doc.kind.kind {
+        match doc.built_in_kind() {
             "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
                 related.pods = session.list(&all("pods", String::new())).await?.objects;
                 related.pods.retain(owned);
@@ -107,7 +107,7 @@ impl Related {
 /// Formats the description of an object.
 pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
     let mut page = Page::default();
-    match doc.kind.kind {
+    match doc.built_in_kind() {
         "Pod" => pod::describe(doc, now, &mut page),
         "Deployment" => workload::deployment(doc, related, &mut page),
         "ReplicaSet" | "ReplicationController" => workload::replica_set(doc, related, &mut page),
@@ -135,7 +135,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         _ => configuration::other(doc, &mut page),
     }
     if let Some(events) = &related.events
-        && !matches!(doc.kind.kind, "Event" | "Secret")
+        && !matches!(doc.built_in_kind(), "Event" | "Secret")
     {
         events::describe(events, now, &mut page);
     }

@@ -40,6 +40,7 @@ pub struct Manifest {
 
 impl Manifest {
     pub fn new(document: Document, file: &str) -> Self {
+        crate::custom_kinds::learn(&document.value);
         Manifest {
             value: document.value,
             file: file.to_owned(),

@@ -1,6 +1,7 @@
 //! Tables in kubectl's style: no borders, three spaces between columns, upper-case headers.
 use super::{Moment, columns};
 use crate::{
+    custom_kinds,
     doc::{self, Doc},
     terminal::{Color, paint},
 };
@@ -135,7 +136,16 @@ pub fn for_kind(kind: &sampan_api::KindInfo, table_options: &TableOptions) -> Ta
     let mut headers: Vec<String> = Vec::new();
     headers.extend(table_options.events.then(|| "EVENT".to_owned()));
     headers.extend(table_options.namespace.then(|| "NAMESPACE".to_owned()));
-    headers.extend(columns::shown(kind, table_options.wide).map(|column| column.name.to_owned()));
+    if let Some(custom) = custom_kinds::details(kind) {
+        let shown = custom
+            .columns
+            .iter()
+            .filter(|column| table_options.wide || column.priority == 0);
+        headers.push("NAME".to_owned());
+        headers.extend(shown.map(|column| column.name.to_uppercase()));
+    } else {
+        headers.extend(columns::shown(kind, table_options.wide).map(|column| column.name.to_owned()));
+    }
     headers.extend(
         table_options
             .label_columns
@@ -151,11 +161,22 @@ pub fn cells(doc: &Doc, event: &str, table_options: &TableOptions, now: Moment) 
     let mut cells: Vec<String> = Vec::new();
     cells.extend(table_options.events.then(|| event.to_owned()));
     cells.extend(table_options.namespace.then(|| doc.namespace().to_owned()));
-    for column in columns::shown(doc.kind, table_options.wide) {
-        cells.push(match column.name {
-            "NAME" if table_options.show_kind => doc.full_name(),
-            _ => (column.cell)(&doc.value, now),
+    if let Some(custom) = custom_kinds::details(doc.kind) {
+        cells.push(if table_options.show_kind {
+            doc.full_name()
+        } else {
+            doc.name().to_owned()
         });
+        let all = custom.columns.iter().zip(custom.columns.cells(&doc.value, now));
+        let shown = all.filter(|(column, _)| table_options.wide || column.priority == 0);
+        cells.extend(shown.map(|(_, cell)| doc::plain(&cell)));
+    } else {
+        for column in columns::shown(doc.kind, table_options.wide) {
+            cells.push(match column.name {
+                "NAME" if table_options.show_kind => doc.full_name(),
+                _ => (column.cell)(&doc.value, now),
+            });
+        }
     }
     let labels = doc.at("/metadata/labels");
     cells.extend(

@@ -5,6 +5,7 @@ mod applying;
 mod bad_input;
 mod certificates;
 mod cluster_commands;
+mod custom_resources;
 mod diffs;
 mod draining;
 mod field_commands;

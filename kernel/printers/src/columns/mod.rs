@@ -1,5 +1,6 @@
 //! Table columns of each kind, as in kubectl.
 pub mod autoscaling;
+mod custom;
 mod limits;
 mod network;
 mod pod;
@@ -7,6 +8,7 @@ pub mod scheduling;
 pub mod storage;
 mod workload;
 
+pub use custom::CustomColumns;
 pub use network::first;
 pub use pod::status as pod_status;
 
@@ -157,6 +159,11 @@ static PLUGINS: &[Column] = &[
     wide("SUMMARY", |o, _| or_none(text(o, "/status/summary"))),
 ];
 
+static DEFINITIONS: &[Column] = &[
+    NAME,
+    plainly("CREATED AT", |o, _| text(o, "/metadata/creationTimestamp").to_owned()),
+];
+
 static OTHERS: &[Column] = &[NAME, AGE];
 
 /// Returns all columns of a kind.
@@ -188,6 +195,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "HorizontalPodAutoscaler" => autoscaling::AUTOSCALERS,
         "PodGroup" => scheduling::POD_GROUPS,
         "PodDisruptionBudget" => scheduling::DISRUPTION_BUDGETS,
+        "CustomResourceDefinition" => DEFINITIONS,
         "ConfigMap" => CONFIG_MAPS,
         "Secret" => SECRETS,
         "Namespace" => NAMESPACES,

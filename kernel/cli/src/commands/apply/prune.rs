@@ -77,7 +77,7 @@ impl Pruning {
                     ..rpc::Selection::default()
                 };
                 let listing = errors.note(session.list(&selection).await).unwrap_or_default();
-                let superfluous = |doc: &&Doc| is_superfluous(doc, applied) && !unselected.contains(&doc.key());
+                let superfluous = |doc: &&Doc| is_superfluous(doc, applied) && !unselected.contains(&doc.identity());
                 for doc in listing.objects.iter().filter(superfluous) {
                     errors.note(delete(doc, write_flags, session).await);
                 }
@@ -95,13 +95,14 @@ fn parse(entry: &str) -> Result<&'static KindInfo> {
         "" | "core" => (*version).to_owned(),
         group => format!("{group}/{version}"),
     };
-    kinds::of_manifest(&api_version, kind).map_err(|error| anyhow!("--prune-allowlist: {}", error.message))
+    crate::custom_kinds::of_manifest(&api_version, kind)
+        .map_err(|error| anyhow!("--prune-allowlist: {}", error.message))
 }
 
 fn is_superfluous(doc: &Doc, applied: &BTreeSet<Key>) -> bool {
     let is_being_deleted = !doc.at("/metadata/deletionTimestamp").is_null();
     let was_applied = !doc.at("/metadata/annotations")[LAST_APPLIED].is_null();
-    !is_being_deleted && was_applied && !applied.contains(&doc.key())
+    !is_being_deleted && was_applied && !applied.contains(&doc.identity())
 }
 
 async fn delete(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result<()> {

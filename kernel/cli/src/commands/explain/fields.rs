@@ -1,6 +1,6 @@
 //! `explain TYPE[.FIELD]`: describes a type or field from the table of types and fields, in kubectl's format. The table is
 //! part of the binary, so this needs no server.
-use crate::targets;
+use crate::{custom_kinds, targets};
 use anyhow::{Context, Result, anyhow, bail};
 use sampan_api::{
     KindInfo, kinds,
@@ -18,8 +18,13 @@ const INDENT: &str = "    ";
 /// If there is no such type, version or field; suggests the most similar name.
 pub fn explain(path: &str, api_version: Option<&str>, recursive: bool) -> Result<String> {
     let (kind, names) = split(path)?;
-    if let Some(api_version) = api_version {
-        kinds::of_manifest(api_version, kind.kind).map_err(|error| anyhow!(error.message))?;
+    let versioned = api_version.map(|api_version| custom_kinds::of_manifest(api_version, kind.kind));
+    let kind = versioned
+        .transpose()
+        .map_err(|error| anyhow!(error.message))?
+        .unwrap_or(kind);
+    if custom_kinds::is_custom(kind) {
+        return super::custom::explain(kind, &names, recursive);
     }
     let schema = Schema::get();
     let root = schema
@@ -56,6 +61,16 @@ fn split(path: &str) -> Result<(&'static KindInfo, Vec<&str>)> {
     let mut parts = path.trim_end_matches('.').split('.');
     let kind = targets::kind(parts.next().unwrap_or_default())?;
     let names: Vec<&str> = parts.collect();
+    // The group of a custom kind tells it from others of the same name.
+    let is_field = |name: &&str| Schema::get().of_kind(kind).is_some_and(|of| of.field(name).is_some());
+    if custom_kinds::is_custom(kind) || !names.first().is_none_or(is_field) {
+        let with_group = |count: usize| path.split('.').take(1 + count).collect::<Vec<_>>().join(".");
+        for count in (2..=names.len()).rev() {
+            if let Ok(kind) = custom_kinds::of_name(&with_group(count)) {
+                return Ok((kind, names[count..].to_vec()));
+            }
+        }
+    }
     let (group, _) = group_and_version(kind);
     let group: Vec<&str> = group.split('.').filter(|part| !part.is_empty()).collect();
     let names = names.strip_prefix(group.as_slice()).unwrap_or(&names).to_vec();
@@ -67,7 +82,7 @@ fn group_and_version(kind: &KindInfo) -> (&'static str, &'static str) {
     kind.api_version.split_once('/').unwrap_or(("", kind.api_version))
 }
 
-fn header(kind: &KindInfo) -> String {
+pub(super) fn header(kind: &KindInfo) -> String {
     let (group, version) = group_and_version(kind);
     let group = if group.is_empty() {
         String::new()
@@ -169,7 +184,7 @@ fn list_recursively(schema: &Schema, of: &Type, level: usize, text: &mut String)
 }
 
 /// Appends a paragraph, broken into indented lines.
-fn wrap(paragraph: &str, text: &mut String) {
+pub(super) fn wrap(paragraph: &str, text: &mut String) {
     let mut column = 0;
     for word in paragraph.split_whitespace() {
         let width = word.chars().count();

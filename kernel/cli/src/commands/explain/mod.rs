@@ -1,4 +1,5 @@
 //! `explain`: describes types and their fields, or shows how the scheduling policy rates each node for a pod.
+mod custom;
 mod fields;
 mod scheduling;
 
@@ -52,7 +53,7 @@ pub async fn run(args: ExplainArgs, global: &Global) -> Result<()> {
     if args.scheduling {
         return scheduling::run(args, &global.session()?).await;
     }
-    // Needs neither a server nor a context.
+    // Built-in kinds need neither a server nor a context.
     print!("{}", description(&args)?);
     Ok(())
 }

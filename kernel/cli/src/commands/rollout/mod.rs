@@ -143,7 +143,7 @@ async fn workloads(which: &TargetArgs, session: &Session, errors: &mut ErrorTrac
     let docs = which.objects(session, &which.scope(false), true, errors).await?;
     if let Some(other) = docs
         .iter()
-        .find(|doc| !matches!(doc.kind.kind, "Deployment" | "StatefulSet" | "DaemonSet"))
+        .find(|doc| !matches!(doc.built_in_kind(), "Deployment" | "StatefulSet" | "DaemonSet"))
     {
         bail!(
             "{} does not support rollouts: only deployments, stateful sets and daemon sets do",

@@ -92,7 +92,7 @@ fn split(mut args: Vec<String>) -> (Vec<String>, Vec<String>) {
 /// Returns the fields that lead to an object's pod spec.
 fn path(doc: &Doc) -> Result<&'static [&'static str]> {
     let has = |pointer: &str| doc.at(pointer).is_object();
-    match doc.kind.kind {
+    match doc.built_in_kind() {
         "Pod" => Ok(&["spec"]),
         _ if has("/spec/template/spec") => Ok(&["spec", "template", "spec"]),
         _ if has("/spec/jobTemplate/spec/template/spec") => Ok(&["spec", "jobTemplate", "spec", "template", "spec"]),

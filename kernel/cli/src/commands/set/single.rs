@@ -57,7 +57,7 @@ async fn select(
     write_flags: &WriteArgs,
     session: &Session,
 ) -> Result<()> {
-    if doc.kind.kind != "Service" {
+    if doc.built_in_kind() != "Service" {
         bail!(
             "cannot set the selector of {}: only services can change theirs",
             doc.full_name()

@@ -1,0 +1,97 @@
+//! `explain TYPE[.FIELD]` for a custom kind: describes it from the schema of its definition.
+use super::fields::{header, wrap};
+use crate::{
+    custom_kinds,
+    doc::{entries, list, plain, text},
+};
+use anyhow::{Result, bail};
+use sampan_api::{KindInfo, kinds};
+use serde_json::Value;
+
+/// Describes a custom kind, or the field that the names lead to.
+///
+/// # Errors
+/// If the server cannot be asked, or there is no such field.
+pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<String> {
+    let root = custom_kinds::schema(kind)?;
+    let (mut schema, mut path, mut out) = (&root, kind.singular.to_owned(), header(kind));
+    let mut heading = String::new();
+    for name in names {
+        let parent = element(schema);
+        schema = &parent["properties"][name];
+        if schema.is_null() {
+            let hint = match kinds::nearest(name, entries(parent, "/properties").map(|(name, _)| name.as_str())) {
+                Some(near) => format!("did you mean \"{near}\"?"),
+                None => format!("`sampan explain {path}` lists the fields"),
+            };
+            bail!("field \"{name}\" does not exist in {path}: {hint}");
+        }
+        path = format!("{path}.{name}");
+        heading = format!("FIELD: {name} {}\n\n", type_of(parent, name));
+    }
+    out.push_str(&format!("{heading}DESCRIPTION:\n"));
+    describe(schema, &mut out);
+    if entries(element(schema), "/properties").next().is_some() {
+        out.push_str("\nFIELDS:\n");
+        fields(element(schema), 1, recursive, &mut out);
+    }
+    // The texts are those of the definition's author, and could move the terminal's cursor.
+    Ok(out.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "\u{fffd}"))
+}
+
+/// Returns the schema of a list's items or a map's values, or else the schema itself.
+fn element(schema: &Value) -> &Value {
+    let inner = [&schema["items"], &schema["additionalProperties"]]
+        .into_iter()
+        .find(|inner| inner.is_object());
+    inner.map_or(schema, element)
+}
+
+/// Returns the type of a field and whether it is required, as in `<[]Object> -required-`.
+fn type_of(parent: &Value, name: &str) -> String {
+    let is_required = list(parent, "/required").iter().any(|required| required == name);
+    let required = if is_required { " -required-" } else { "" };
+    format!("<{}>{required}", type_name(&parent["properties"][name]))
+}
+
+fn type_name(schema: &Value) -> String {
+    let values = &schema["additionalProperties"];
+    match text(schema, "/type") {
+        "array" => format!("[]{}", type_name(&schema["items"])),
+        "object" if values.is_object() => format!("map[string]{}", type_name(values)),
+        "" if schema["x-kubernetes-int-or-string"] == true => "IntOrString".to_owned(),
+        "" | "object" => "Object".to_owned(),
+        scalar => scalar.to_owned(),
+    }
+}
+
+fn describe(schema: &Value, out: &mut String) {
+    let description = Some(text(schema, "/description")).filter(|description| !description.is_empty());
+    description
+        .unwrap_or("<no description>")
+        .split("\n\n")
+        .for_each(|paragraph| wrap(paragraph, out));
+    let values: Vec<String> = list(schema, "/enum").iter().map(plain).collect();
+    if !values.is_empty() {
+        wrap(&format!("One of: {}", values.join(", ")), out);
+    }
+    if let Some(default) = schema.get("default") {
+        wrap(&format!("Default: {default}"), out);
+    }
+}
+
+fn fields(parent: &Value, level: usize, recursive: bool, out: &mut String) {
+    for (at, (name, schema)) in entries(parent, "/properties").enumerate() {
+        let gap = if at == 0 || recursive { "" } else { "\n" };
+        out.push_str(&format!(
+            "{gap}{}{name}\t{}\n",
+            "  ".repeat(level),
+            type_of(parent, name)
+        ));
+        if recursive {
+            fields(element(schema), level + 1, true, out);
+        } else {
+            describe(schema, out);
+        }
+    }
+}
