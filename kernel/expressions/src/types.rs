@@ -80,6 +80,11 @@ impl Type {
         Type::Object(Arc::new(fields))
     }
 
+    /// Returns how many values of a schema fit into a request.
+    pub fn most_values(schema: &Json) -> u64 {
+        MAX_REQUEST_BYTES / (min_bytes(schema) + 1)
+    }
+
     /// Returns the type of a property by its name in JSON, or of the values of a map.
     pub fn property(&self, name: &str) -> &Type {
         match self {

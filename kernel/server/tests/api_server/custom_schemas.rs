@@ -43,6 +43,7 @@ async fn malformed_definitions_are_refused_with_the_field() {
         [with_rule(with_x(&text), json!({"rule": "self.y == 1"})), "undefined field 'y'"],
         [with_rule(text.clone(), json!({"rule": "true", "messageExpression": "1"})), "must evaluate to string"],
         [with_rule(with_x(&text), json!({"rule": "true", "fieldPath": ".y"})), "must be a valid path"],
+        [{"type": "array", "items": with_rule(numbers.clone(), json!({"rule": "self.all(a, a > 0)"}))}, "cost exceeds budget"],
         [with_rule(numbers, json!({"rule": "self.all(a, self.all(b, a <= b))"})), "cost exceeds budget"],
         [{"type": "array", "items": with_rule(text, json!({"rule": "self == oldSelf"}))}, "uncorrelatable portion"],
     ]);
@@ -91,6 +92,9 @@ async fn malformed_definitions_are_refused_with_the_field() {
 /// Schemas, each with a valid value, an invalid one, and the end of the first cause.
 fn validations() -> Value {
     let (text, number) = (json!({"type": "string"}), json!({"type": "integer"}));
+    let embedded =
+        json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
+    let numbers = json!({"type": "array", "items": number, "maxItems": 1500});
     let format = |name: &str| json!({"type": "string", "format": name});
     let rule = |rule: Value| with_rule(with_x(&number), rule);
     json!([
@@ -109,9 +113,13 @@ fn validations() -> Value {
         [{"x-kubernetes-int-or-string": true, "anyOf": [number, text]}, "5%", true, "of type integer,string: \"boolean\""],
         [{"type": "integer", "oneOf": [{"minimum": 1}, {"maximum": 5}]}, 6, 3, "(oneOf). Found 2 valid alternatives"],
         [{"type": "integer", "not": {"enum": [3]}}, 2, 3, "must not validate the schema (not)"],
-        [{"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true},
-            {"apiVersion": "v1", "kind": "Pod"}, {"apiVersion": "v1"}, "Required value"],
+        [embedded, {"apiVersion": "v1", "kind": "Pod"}, {"apiVersion": "v1"}, "Required value"],
         [format("date-time"), "2026-03-01T12:00:00.5+01:00", "2026-03-01T12:00Z", "date-time: \"2026-03-01T12:00Z\""],
+        [embedded, {"apiVersion": "v1", "kind": "Pod"}, {"apiVersion": "a/b/c", "kind": "Pod"}, "must be VERSION or GROUP/VERSION"],
+        [{"type": "string", "nullable": true, "enum": ["a"]}, "a", null, "Unsupported value: null: supported values: \"a\""],
+        [{"type": "object", "additionalProperties": false}, {}, {"a": 1}, "must have at most 0 items"],
+        [with_rule(numbers, json!({"rule": "self.all(a, self.all(b, a == b))", "message": "m"})), [1], vec![1; 1500],
+            "call cost exceeds limit for rule: m"],
         [format("uuid4"), "9f1c2a34-0b1c-4d2e-8f3a-0123456789ab", "9f1c2a34", "uuid4: \"9f1c2a34\""],
         [format("duration"), "1h30m", "1x", "duration: \"1x\""],
         [format("cidr"), "10.0.0.0/8", "10.0.0.0/33", "cidr: \"10.0.0.0/33\""],

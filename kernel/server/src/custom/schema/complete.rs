@@ -60,6 +60,12 @@ impl Node {
                     schema.prune_value(item, path.item(at), preserves, unknown);
                 }
             }
+            // Values of `additionalProperties: true` have no schema at any depth.
+            (Value::Array(items), None) if self.of.is_empty() && !preserves => {
+                for (at, item) in items.iter_mut().enumerate() {
+                    self.prune_value(item, path.item(at), false, unknown);
+                }
+            }
             _ => {}
         }
     }

@@ -84,10 +84,7 @@ impl Node {
 
     /// Compiles an alternative, which has no rules.
     fn of(schema: &Value) -> Self {
-        let place = Place {
-            is_root: false,
-            ..Place::ROOT
-        };
+        let place = Place::ROOT.below(schema, "not");
         Node::compile(schema, place, Path::Root, &mut Report::default())
     }
 
@@ -95,7 +92,7 @@ impl Node {
     fn compile(schema: &Value, place: Place, path: Path<'_>, report: &mut Report) -> Self {
         let rules = Rules::compile(schema, place, path, report).map(Box::new);
         let [values, items] = ["additionalProperties", "items"].map(|key| {
-            let is_given = schema[key].is_object() || schema[key] == true;
+            let is_given = schema[key].is_object() || schema[key].is_boolean();
             is_given.then(|| {
                 Box::new(Node::compile(
                     &schema[key],
@@ -119,9 +116,7 @@ impl Node {
             .map(|(_, node)| node)
             .chain(values.as_deref())
             .chain(items.as_deref());
-        let own_cost = rules
-            .as_ref()
-            .map_or(0, |rules| rules.cost().saturating_mul(place.values).max(1));
+        let own_cost = rules.as_ref().map_or(0, |rules| rules.cost);
         let rules_cost = children
             .map(|child| child.rules_cost)
             .fold(own_cost, u64::saturating_add);
@@ -132,7 +127,7 @@ impl Node {
                 .into_iter()
                 .find(|name| schema["type"] == *name)
                 .unwrap_or_default(),
-            is_nullable: schema["nullable"] == true,
+            is_nullable: schema["nullable"] == true || schema.is_boolean(),
             is_int_or_string: schema["x-kubernetes-int-or-string"] == true,
             preserves: schema["x-kubernetes-preserve-unknown-fields"] == true,
             is_resource: place.is_root || schema["x-kubernetes-embedded-resource"] == true,

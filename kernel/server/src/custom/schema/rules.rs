@@ -35,6 +35,8 @@ const FIELDS: [&str; 6] = [
 pub struct Rules {
     of: Type,
     rules: Vec<Rule>,
+    /// Their estimated cost on all values of the schema; at least 1.
+    pub cost: u64,
 }
 
 struct Rule {
@@ -53,8 +55,8 @@ struct Rule {
 #[derive(Clone, Copy)]
 pub struct Place {
     pub is_root: bool,
-    /// The largest number of its values in an object, as far as the schema limits it.
-    pub values: u64,
+    /// The largest number of its values in an object; `None` if only the size of a request limits it.
+    values: Option<u64>,
     /// False within a list whose items cannot be found again after an update.
     pub has_old: bool,
 }
@@ -62,7 +64,7 @@ pub struct Place {
 impl Place {
     pub const ROOT: Place = Place {
         is_root: true,
-        values: 1,
+        values: Some(1),
         has_old: true,
     };
 
@@ -71,11 +73,14 @@ impl Place {
         let limit = match key {
             "items" => schema["maxItems"].as_u64(),
             "additionalProperties" => schema["maxProperties"].as_u64(),
-            _ => None,
+            _ => Some(1),
         };
         Place {
             is_root: false,
-            values: self.values.saturating_mul(limit.unwrap_or(1)),
+            values: self
+                .values
+                .zip(limit)
+                .map(|(values, limit)| values.saturating_mul(limit)),
             has_old: self.has_old && (key != "items" || schema["x-kubernetes-list-type"] == "map"),
         }
     }
@@ -90,7 +95,8 @@ impl Rules {
         } else {
             Type::from_schema(schema)
         };
-        let (path, mut rules) = (path.field(KEY), Vec::new());
+        let values = place.values.unwrap_or_else(|| Type::most_values(schema));
+        let (path, mut rules, mut total) = (path.field(KEY), Vec::new(), 0_u64);
         for (at, source) in sources.iter().enumerate() {
             let path = path.item(at);
             check_fields(source, path, report);
@@ -113,9 +119,8 @@ impl Rules {
                 ("rule", Some(&rule.condition)),
                 ("messageExpression", rule.message_expression.as_ref()),
             ] {
-                let cost = expression
-                    .map_or(0, Expression::estimated_cost)
-                    .saturating_mul(place.values);
+                let cost = expression.map_or(0, Expression::estimated_cost).saturating_mul(values);
+                total = total.saturating_add(cost);
                 if cost > MAX_RULE_COST {
                     report.forbidden(
                         path.field(name),
@@ -125,13 +130,11 @@ impl Rules {
             }
             rules.push(rule);
         }
-        Some(Rules { of, rules })
-    }
-
-    /// Returns the estimated cost of all rules on one value.
-    pub fn cost(&self) -> u64 {
-        let costs = self.rules.iter().map(|rule| rule.condition.estimated_cost());
-        costs.fold(0, u64::saturating_add)
+        Some(Rules {
+            of,
+            rules,
+            cost: total.max(1),
+        })
     }
 }
 
@@ -258,6 +261,18 @@ impl Rule {
         }
     }
 
+    /// Returns Kubernetes' message about a rule that has no result.
+    fn failure(&self, error: &EvalError) -> String {
+        let rule = &self.message;
+        match error {
+            EvalError::OutOfBudget => error.to_string(),
+            EvalError::CostLimit => format!(
+                "'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {rule}"
+            ),
+            _ => format!("{error} evaluating rule: {rule}"),
+        }
+    }
+
     fn report(&self, message: &str, value: &Value, path: Path<'_>, report: &mut Report) {
         let field = format!("{path}{}", self.field_path);
         let field = field.trim_start_matches('.');
@@ -297,7 +312,7 @@ impl Evaluation<'_> {
         }
         let old = old.filter(|old| !old.is_null());
         let is_unchanged = is_unchanged || old == Some(value);
-        if let Some(Rules { of, rules }) = node.rules.as_deref() {
+        if let Some(Rules { of, rules, .. }) = node.rules.as_deref() {
             for rule in rules.iter().filter(|rule| rule.is_transition() || !is_unchanged) {
                 let bindings = Bindings::default().typed("self", value, of);
                 let bindings = match old {
@@ -310,11 +325,7 @@ impl Evaluation<'_> {
                     Ok(None) => {}
                     Ok(Some(message)) => rule.report(&message, value, path, self.report),
                     Err(error) => {
-                        self.report.invalid(
-                            path,
-                            &json!(node.of),
-                            format_args!("{error} evaluating rule: {}", rule.message),
-                        );
+                        self.report.invalid(path, &json!(node.of), rule.failure(&error));
                         if error.is_cost() {
                             return None;
                         }

@@ -5,8 +5,8 @@ use super::{
     report::{Path, Report},
     rules::Evaluation,
 };
-use sampan_api::{ApiError, Cause, Meta, Object};
-use sampan_expressions::Budget;
+use sampan_api::{ApiError, Cause, Meta, Object, validate};
+use sampan_expressions::{Budget, has_format};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{HashMap, HashSet};
@@ -40,8 +40,12 @@ impl Node {
     }
 
     pub(super) fn check(&self, value: &Value, old: Option<&Value>, path: Path<'_>, report: &mut Report) {
-        if old == Some(value) || report.is_full() || (value.is_null() && self.is_nullable) {
+        if old == Some(value) || report.is_full() {
             return;
+        }
+        if value.is_null() && self.is_nullable {
+            let enums = self.constraints.iter().filter(|one| matches!(one, Constraint::Enum(_)));
+            return enums.for_each(|values| values.check(value, path, report));
         }
         let (found, wanted) = (type_of(value), self.wanted_type());
         let fits = |wanted: &str| wanted == found || (wanted, found) == ("number", "integer");
@@ -114,16 +118,39 @@ pub(super) fn type_of(value: &Value) -> &'static str {
 }
 
 fn check_embedded(fields: &Map<String, Value>, path: Path<'_>, report: &mut Report) {
-    for name in ["apiVersion", "kind"] {
+    let is_version: fn(&str) -> bool = |text| !text.is_empty() && text.matches('/').count() <= 1;
+    let is_kind: fn(&str) -> bool = |text| has_format("dns1035Label", &text.to_ascii_lowercase()) == Some(true);
+    for (name, is_valid, rule) in [
+        ("apiVersion", is_version, "must be VERSION or GROUP/VERSION"),
+        (
+            "kind",
+            is_kind,
+            "may have mixed case, but should otherwise be a DNS-1035 label",
+        ),
+    ] {
         match fields.get(name) {
             None => report.required(path.field(name), ""),
-            Some(Value::String(text)) if !text.is_empty() => {}
-            Some(other) => report.invalid(path.field(name), other, "must be a string that is not empty"),
+            Some(Value::String(text)) if is_valid(text) => {}
+            Some(other) => report.invalid(path.field(name), other, rule),
         }
     }
-    let metadata = fields.get("metadata").filter(|metadata| !metadata.is_null());
-    if let Some((metadata, Err(error))) = metadata.map(|metadata| (metadata, Meta::deserialize(metadata))) {
-        report.invalid(path.field("metadata"), metadata, error);
+    let Some(given) = fields.get("metadata").filter(|metadata| !metadata.is_null()) else {
+        return;
+    };
+    match Meta::deserialize(given) {
+        Err(error) => report.invalid(path.field("metadata"), given, error),
+        Ok(metadata) => {
+            let error = validate::whole_metadata(&Object {
+                metadata,
+                ..Object::default()
+            })
+            .err();
+            // A template may lack a name, and the rules for names depend on the kind.
+            let causes = error.into_iter().flat_map(|error| error.causes);
+            for cause in causes.filter(|cause| !["metadata.name", "metadata.generateName"].contains(&&*cause.field)) {
+                report.add(path.field(&cause.field), cause.message);
+            }
+        }
     }
 }
 
