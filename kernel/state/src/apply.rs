@@ -133,7 +133,7 @@ impl<'a> Draft<'a> {
             object.metadata.managed_fields.clear();
         }
         if key.resource == definition::RESOURCE {
-            self.settle_definition(&key, &mut object)?;
+            self.settle_definition(&key, &mut object);
         }
         let weight = object.weight();
         if weight > MAX_OBJECT_BYTES {

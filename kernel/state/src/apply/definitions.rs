@@ -13,9 +13,10 @@ use std::collections::BTreeSet;
 type Finding = (bool, &'static str, String);
 
 impl Draft<'_> {
-    /// Sets the status of a definition that is about to be stored. Conditions of other types stay.
-    pub(super) fn settle_definition(&self, key: &Key, object: &mut Object) -> Result<(), ApiError> {
-        let spec = Definition::of(object).ok_or_else(|| ApiError::bad_request(format!("{key} has no valid spec")))?;
+    /// Sets the status of a definition that is about to be stored. Conditions of other types stay. Without a spec, it
+    /// defines no kind.
+    pub(super) fn settle_definition(&self, key: &Key, object: &mut Object) {
+        let Some(spec) = Definition::of(object) else { return };
         let before = self.now(key).map(|before| before.field_value("status"));
         let before = before.unwrap_or_default();
         let given = object.field_value("status");
@@ -65,7 +66,6 @@ impl Draft<'_> {
         let status = json!({"acceptedNames": accepted, "conditions": conditions, "storedVersions": versions,
             "observedGeneration": object.metadata.generation});
         object.set_field("status", &status);
-        Ok(())
     }
 
     /// Returns the accepted names of the other definitions in a group, including this plan's earlier writes.
@@ -154,7 +154,8 @@ impl Draft<'_> {
         };
         let mut ending = ending.clone();
         ending.metadata.finalizers.retain(|name| name != FINALIZER);
-        let stays = !ending.metadata.finalizers.is_empty() && self.settle_definition(&key, &mut ending).is_ok();
+        self.settle_definition(&key, &mut ending);
+        let stays = !ending.metadata.finalizers.is_empty();
         self.set(&key, stays.then_some(ending));
     }
 

@@ -63,7 +63,12 @@ fn split(path: &str) -> Result<(&'static KindInfo, Vec<&str>)> {
     let names: Vec<&str> = parts.collect();
     // The group of a custom kind tells it from others of the same name.
     let is_field = |name: &&str| Schema::get().of_kind(kind).is_some_and(|of| of.field(name).is_some());
-    if custom_kinds::is_custom(kind) || !names.first().is_none_or(is_field) {
+    let has_own_group = names
+        .iter()
+        .copied()
+        .take(kind.group().split('.').count())
+        .eq(kind.group().split('.'));
+    if custom_kinds::is_custom(kind) || !(has_own_group || names.first().is_none_or(is_field)) {
         let with_group = |count: usize| path.split('.').take(1 + count).collect::<Vec<_>>().join(".");
         for count in (2..=names.len()).rev() {
             if let Ok(kind) = custom_kinds::of_name(&with_group(count)) {
