@@ -16,7 +16,7 @@ use std::{
 
 #[test]
 fn users_reach_the_files_of_volumes() {
-    if !is_root() || !have(&["busybox", "mkfs.ext4", "tar", "mount"]) {
+    if !is_root() || !have(&["busybox", "mkfs.ext4", "tar", "mount", "clang", "wasm-ld"]) {
         return;
     }
     if !Path::new("/dev/loop-control").exists() {
@@ -31,7 +31,7 @@ fn users_reach_the_files_of_volumes() {
     cluster.load_busybox("busybox:1");
     full_backing_disk(&cluster);
     std::thread::scope(|scope| {
-        for case in [archives, images, mounts, attributes, stateful_set] {
+        for case in [archives, images, mounts, wasm, attributes, stateful_set, two_drivers] {
             let cluster = &cluster;
             scope.spawn(move || case(cluster));
         }
@@ -83,7 +83,8 @@ fn archives(cluster: &Cluster) {
     symlink("/conf/app.ini", path("site/inside")).unwrap();
     symlink(path("secret"), path("site/outside")).unwrap();
     std::os::unix::fs::chown(path("site/conf/app.ini"), Some(70), Some(71)).unwrap();
-    run("tar", &["-C", &path("site"), "-cf", &path("site.tar"), "."]);
+    rustix::fs::setxattr(path("site/conf"), "user.note", b"kept", rustix::fs::XattrFlags::empty()).unwrap();
+    run("tar", &["-C", &path("site"), "--xattrs", "-cf", &path("site.tar"), "."]);
     for (name, class, from, to) in [
         ("one", "image", "site.tar", "one.tar"),
         ("two", "local", "one.tar", "two.tar"),
@@ -98,6 +99,7 @@ fn archives(cluster: &Cluster) {
         assert_eq!(run("tar", &["-C", &path("site"), "--compare", "-f", &path(to)]), "");
     }
     assert_eq!(run("tar", &["-tf", &path("two.tar")]).lines().count(), 6);
+    assert!(run("tar", &["--xattrs", "-tvvf", &path("two.tar")]).contains("user.note"));
     assert_eq!(output(cluster, &pod("one", "cat conf/app.ini")), "port = 80");
     assert!(cluster.ok("volume browse one conf").contains("-rw-r--r--   70:71"));
     assert!(
@@ -183,6 +185,17 @@ fn mounts(cluster: &Cluster) {
     apply(cluster, writer);
     until(cluster, "describe pod parts", "it contains a symbolic link");
 
+    // A file that arrives after the group has changed keeps its owner only if the root is trusted.
+    apply(cluster, claim("group", "local", "1Mi"));
+    for (policy, expected) in [("Always", ""), ("OnRootMismatch", "0"), ("Always", "2000")] {
+        let mut member = pod(
+            "group",
+            "busybox stat -c %g file 2>/dev/null; echo > file; busybox chgrp 0 file",
+        );
+        member["spec"]["securityContext"] = json!({"fsGroup": 2000, "fsGroupChangePolicy": policy});
+        assert_eq!(output(cluster, &member), expected);
+    }
+
     // Below the node's directory, where a failed test's mounts are removed.
     let host = cluster.data().join("node/host");
     let mount = |dir: &Path| {
@@ -209,6 +222,37 @@ fn mounts(cluster: &Cluster) {
     until(cluster, "logs host", "propagated");
     cluster.ok("delete pod host");
     run("umount", &["--lazy", host.to_str().unwrap()]);
+}
+
+/// A Wasm workload gets an image, a part of an ephemeral volume, and the whole of it read-only.
+fn wasm(cluster: &Cluster) {
+    let program = r#"#include <stdio.h>
+        void try(char *path, char *mode) { FILE *file = fopen(path, mode); printf(file && !fclose(file) ? "yes " : "no "); }
+        int main() {
+            try("/image/bin/busybox", "r"); try("/image/new", "w");
+            try("/own/file", "w"); try("/all/wasm/file", "r"); try("/all/new", "w"); try("/own/../new", "w");
+        }"#;
+    let (source, module) = (cluster.file("try.c", program), cluster.file("try.wasm", ""));
+    run("clang", &["--target=wasm32-wasi", "-o", &module, &source]);
+    cluster.ok(&format!("image build {module} -t try:1"));
+    let mut workload = pod("wasm", "");
+    workload["spec"]["volumes"] = json!([{"name": "image", "image": {"reference": "busybox:1"}},
+        {"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": claim("", "image", "16Mi")["spec"]}}}]);
+    workload["spec"]["containers"] = json!([{"name": "c", "image": "try:1", "env": [{"name": "PART", "value": "wasm"}],
+        "volumeMounts": [{"name": "image", "mountPath": "/image"}, {"name": "v", "mountPath": "/own", "subPathExpr": "$(PART)"},
+            {"name": "v", "mountPath": "/all", "readOnly": true, "recursiveReadOnly": "Enabled"}]}]);
+    assert_eq!(output(cluster, &workload), "yes no yes yes no no");
+}
+
+/// A second driver does not take the name of the first.
+fn two_drivers(cluster: &Cluster) {
+    let load = |name: &str| {
+        let file = cluster.file(&format!("{name}.wasm"), "");
+        fs::write(&file, sampan_builtin::component(sampan_builtin::PLUGINS, name).unwrap()).unwrap();
+        format!("plugin load {file} --name twin --slot twin")
+    };
+    cluster.ok(&load("volume-local"));
+    refused(cluster, &load("volume-memory"), "with other bytes");
 }
 
 fn attributes(cluster: &Cluster) {

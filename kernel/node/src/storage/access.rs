@@ -92,8 +92,10 @@ impl Storage {
     ) -> Result<T, StorageError> {
         static CALLS: AtomicU64 = AtomicU64::new(0);
         let name = format!("access-{}", CALLS.fetch_add(1, Ordering::Relaxed));
+        // A writing pod may get an overlay in place of the volume. The agent itself is not bound by `readOnly`.
+        let source = json!({"claimName": claim.name, "readOnly": true});
         let pod = json!({"metadata": {"name": name, "namespace": claim.namespace, "uid": name},
-            "spec": {"containers": [], "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": claim.name}}]}});
+            "spec": {"containers": [], "volumes": [{"name": "data", "persistentVolumeClaim": source}]}});
         let pod: Pod = serde_json::from_value(pod).map_err(io::Error::from)?;
         let dir = self.pods_dir.join(name);
         let records = dir.join("volumes");

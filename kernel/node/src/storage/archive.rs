@@ -56,3 +56,6 @@ pub fn open_directory(root: &File, path: &Path) -> io::Result<File> {
 fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{path:?}: {error}"))
 }
+
+#[cfg(test)]
+mod tests;

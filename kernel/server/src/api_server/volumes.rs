@@ -8,8 +8,9 @@ use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
     ApiError, Key, Selection,
     rpc::{self, volumes_client::VolumesClient},
-    storage::{self, Topology},
+    storage::{self, PodClaim, Topology},
 };
+use sampan_state::Snapshot;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
@@ -96,7 +97,17 @@ impl rpc::volumes_server::Volumes for Volumes {
         authorization::check_admin(&caller(&request)?, "write the files of volumes")?;
         let mut requests = request.into_inner();
         let mut first = requests.message().await?.unwrap_or_default();
-        let node = self.node_of(first.claim.get_or_insert_default()).await?;
+        let claim = first.claim.get_or_insert_default();
+        let node = self.node_of(claim).await?;
+        // The node knows only its own pods.
+        let pods = users(
+            &Key::new(storage::CLAIMS, &claim.namespace, &claim.name),
+            &self.0.replica.snapshot(),
+        );
+        if !pods.is_empty() {
+            let message = format!("the volume is in use: stop the pods {}", pods.join(", "));
+            return Err(ApiError::bad_request(message).into());
+        }
         // After a failure of the client, the node finds no end marker and changes nothing.
         let rest = tokio_stream::StreamExt::map_while(requests, Result::ok);
         let answer = client(&node).import(stream::iter([first]).chain(rest)).await;
@@ -131,13 +142,14 @@ impl Volumes {
                 named.name
             ))
         };
-        let (topology, nodes) = (
-            Topology::of_volume(&*volume.ok_or_else(unbound)?),
-            Selection::of("nodes"),
-        );
+        let volume = volume.ok_or_else(unbound)?;
+        let chosen = Some(&named.node)
+            .filter(|name| !name.is_empty())
+            .or(volume.metadata.labels.get(storage::NODE_LABEL));
+        let (topology, nodes) = (Topology::of_volume(&volume), Selection::of("nodes"));
         let mut reaching = state
             .list(&nodes)
-            .filter(|(key, node)| topology.contains(node) && (named.node.is_empty() || *key.name == named.node));
+            .filter(|(key, node)| topology.contains(node) && chosen.is_none_or(|name| *key.name == **name));
         match (reaching.next(), reaching.next()) {
             (Some((_, node)), None) => self.0.nodes.node(&node),
             (Some(_), Some(_)) => Err(ApiError::bad_request(
@@ -148,6 +160,18 @@ impl Volumes {
             )),
         }
     }
+}
+
+/// Returns the names of the pods that may have a claim's volume mounted.
+fn users(claim: &Key, state: &Snapshot) -> Vec<String> {
+    let pods = Selection {
+        namespace: claim.namespace.to_string(),
+        ..Selection::of("pods")
+    };
+    let users = state.list(&pods).filter(|(_, pod)| {
+        PodClaim::of(pod).iter().any(|named| named.key == *claim) && storage::holds_volumes(&pod.to_value())
+    });
+    users.map(|(key, _)| key.name.to_string()).collect()
 }
 
 fn client(node: &Node) -> VolumesClient<Channel> {

@@ -22,4 +22,5 @@ mod services;
 mod starting;
 mod system_objects;
 mod test_server;
+mod volumes;
 mod watching;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 fn key(resource: &str, name: &str) -> Key {
     Key::new(
         resource,
-        if [CLAIMS, "pods"].contains(&resource) {
+        if [CLAIMS, storage::SNAPSHOTS, "pods"].contains(&resource) {
             "default"
         } else {
             ""
@@ -184,7 +184,8 @@ async fn exclusive_claim(plane: &ControlPlane) {
     plane.until_bound("only").await;
 }
 
-/// A class creates its volume within its topology, and the volume of a deleted node can be deleted.
+/// A class creates its volume within its topology, and the volume of a deleted node can be deleted, although the node has
+/// not finished its snapshot.
 async fn lost_node(plane: &ControlPlane) {
     plane.node("d", 1).await;
     let label = Operation::Merge(json!({"metadata": {"labels": {"zone": "far"}}}));
@@ -201,6 +202,14 @@ async fn lost_node(plane: &ControlPlane) {
     plane.commit(vec![Write::new(key(VOLUMES, &name), report)]).await;
     pods(plane, "far", &["far"], json!({})).await;
     until_event(plane, "Its volumes allow only the node(s) d.").await;
+    let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+        "metadata": {"name": "far", "namespace": "default"}, "spec": {"source": {"persistentVolumeClaimName": "far"}}});
+    plane.create(snapshot).await;
+    plane
+        .until("the snapshot has a node", |plane| {
+            get(plane, storage::SNAPSHOTS, "far")["metadata"]["labels"][storage::NODE_LABEL] == "d"
+        })
+        .await;
     delete(plane, "nodes", "d", true).await;
     delete(plane, CLAIMS, "far", false).await;
     plane

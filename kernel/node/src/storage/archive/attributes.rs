@@ -146,11 +146,11 @@ impl Attributes {
 
 fn extended(file: &File) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let path = fd_path(file);
-    if matches!(fs::listxattr(&path, &mut [0_u8; 0][..]), Ok(0) | Err(Errno::NOTSUP)) {
-        return Ok(Vec::new());
-    }
-    let (mut names, mut value) = (vec![0_u8; MAX_ATTRIBUTE_BYTES], vec![0_u8; MAX_ATTRIBUTE_BYTES]);
-    let length = fs::listxattr(&path, &mut names[..])?;
+    let (mut names, mut value) = ([0_u8; MAX_ATTRIBUTE_BYTES], [0_u8; MAX_ATTRIBUTE_BYTES]);
+    let length = match fs::listxattr(&path, &mut names[..]) {
+        Err(Errno::NOTSUP) => 0,
+        length => length?,
+    };
     let mut found = Vec::new();
     // The label of SELinux belongs to the node's policy.
     for name in names[..length]

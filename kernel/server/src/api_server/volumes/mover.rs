@@ -7,7 +7,7 @@
 //! 3. One write changes the volume's node, and names the source in `second-copy`. It expects the revision at which the data
 //!    was sent: any pod since would have needed a change of the object.
 //! 4. The node in `second-copy` deletes its copy. That is the target if the move was cancelled.
-use super::explain;
+use super::{explain, users};
 use crate::{
     api_server::{ApiServer, node_clients::is_ready},
     replica::leads,
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,
     rpc::{self, volume_moves_client::VolumeMovesClient},
-    storage::{self, MOVE_TO, NODE_LABEL, PodClaim, SECOND_COPY},
+    storage::{self, MOVE_TO, NODE_LABEL, SECOND_COPY},
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -300,16 +300,6 @@ fn obstacle(volume: &Object, target: &str, state: &Snapshot) -> Result<Option<St
     }
     let spec = volume.field_value("spec");
     let [namespace, name] = ["namespace", "name"].map(|field| spec["claimRef"][field].as_str().unwrap_or_default());
-    let (claim, pods) = (
-        Key::new(storage::CLAIMS, namespace, name),
-        Selection {
-            namespace: namespace.to_owned(),
-            ..Selection::of("pods")
-        },
-    );
-    let users = state.list(&pods).filter(|(_, pod)| {
-        PodClaim::of(pod).iter().any(|named| named.key == claim) && storage::holds_volumes(&pod.to_value())
-    });
-    let names: Vec<String> = users.map(|(key, _)| key.name.to_string()).collect();
+    let names = users(&Key::new(storage::CLAIMS, namespace, name), state);
     Ok((!names.is_empty()).then(|| format!("{}: {}", storage::MOVE_WAITS_FOR_PODS, names.join(", "))))
 }
