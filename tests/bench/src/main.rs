@@ -31,7 +31,7 @@ use clap::{Parser, ValueEnum};
 enum Bench {
     /// Container start, compared with runc, and the time from `apply` to a running pod (needs root)
     Start,
-    /// Time from a new claim to a running pod, and durable writes in its volume, for each class (needs root)
+    /// Time of claims and snapshots, and fio and pgbench in volumes, compared with the node's file system (needs root)
     Storage,
     /// Latency and stdin throughput of `sampan exec`, compared with `runc exec` (needs root)
     Exec,
@@ -78,7 +78,7 @@ enum Bench {
 struct Args {
     #[arg(value_enum)]
     bench: Bench,
-    /// Run only cases whose name contains this text (`store` and `scheduler`)
+    /// Run only cases whose name contains this text (`store`, `scheduler` and `storage`)
     #[arg(long, default_value = "")]
     case: String,
     /// Number of nodes [default: 5000 for `scheduler` and `swap`, 100000 for `scale`]
@@ -109,7 +109,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Placement => tokio::task::spawn_blocking(placement::run).await??,
         Bench::Probes => probes::run(args.pods.unwrap_or(probes::PODS)).await?,
         Bench::Swap => swap::run(args.nodes.unwrap_or(scheduler::NODES)).await?,
-        Bench::Storage => storage::run().await?,
+        Bench::Storage => storage::run(&args.case).await?,
         Bench::Up => up::run().await?,
         Bench::Wasm => tokio::task::spawn_blocking(wasm::run).await??,
         Bench::Scheduler => {
