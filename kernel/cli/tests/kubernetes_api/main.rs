@@ -16,4 +16,5 @@ mod test_server;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/tools.rs"]
 mod tools;
+mod volumes;
 mod writes;

@@ -71,7 +71,7 @@ impl Program {
             }]);
         }
         let (script, mut figures) = (self.script, Vec::new());
-        let own = self.results(&tokio::task::spawn_blocking(|| on_node(script)).await??)?;
+        let own = self.results(&tokio::task::spawn_blocking(move || on_node(script)).await??)?;
         for class in ["local", "image"] {
             let name = format!("{}-{class}", self.name);
             session
