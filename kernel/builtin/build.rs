@@ -62,6 +62,7 @@ const HOSTILE: &[&str] = &[
     "hostile-start",
     "hostile-rubbish",
     "hostile-network",
+    "hostile-admission",
     "hostile-ipam",
     "hostile-storage",
     "hostile-careless",
@@ -69,7 +70,7 @@ const HOSTILE: &[&str] = &[
 ];
 
 /// Plugins that a new cluster does not have.
-const OTHERS: &[&str] = &["hub-and-spoke"];
+const OTHERS: &[&str] = &["hub-and-spoke", "guardrails"];
 
 /// The level x86-64-v3 of the x86-64 psABI, as Cranelift names its features.
 const X86_64_V3: [&str; 12] = [

@@ -69,6 +69,12 @@ static KINDS: &[KindInfo] = kinds! {
     "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true;
     "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true;
     "coordination.k8s.io/v1" "Lease" "leases.coordination.k8s.io" "leases" "lease" [] true;
+    "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicy" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicies" "mutatingadmissionpolicy" [] false;
+    "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicyBinding" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybinding" [] false;
+    "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "mutatingwebhookconfigurations.admissionregistration.k8s.io" "mutatingwebhookconfigurations" "mutatingwebhookconfiguration" [] false;
+    "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicy" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicies" "validatingadmissionpolicy" [] false;
+    "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybindings" "validatingadmissionpolicybinding" [] false;
+    "admissionregistration.k8s.io/v1" "ValidatingWebhookConfiguration" "validatingwebhookconfigurations.admissionregistration.k8s.io" "validatingwebhookconfigurations" "validatingwebhookconfiguration" [] false;
     "v1" "PersistentVolume" "persistentvolumes" "persistentvolumes" "persistentvolume" ["pv"] false;
     "v1" "PersistentVolumeClaim" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" ["pvc"] true;
     "storage.k8s.io/v1" "StorageClass" "storageclasses.storage.k8s.io" "storageclasses" "storageclass" ["sc"] false;

@@ -79,6 +79,8 @@ pub enum World {
     Ipam,
     /// Decides how a node keeps and mounts volumes. Its slot is the provisioner of StorageClasses.
     Storage,
+    /// Changes, accepts or refuses writes.
+    Admission,
 }
 
 /// The mode of a plugin.
@@ -113,7 +115,7 @@ pub struct PluginStatus {
 }
 
 impl World {
-    pub const ALL: [World; 7] = [
+    pub const ALL: [World; 8] = [
         World::Scheduler,
         World::Controller,
         World::Network,
@@ -121,6 +123,7 @@ impl World {
         World::Filter,
         World::Ipam,
         World::Storage,
+        World::Admission,
     ];
 
     /// Returns true if plugins of this world run on nodes instead of servers.
@@ -136,7 +139,9 @@ impl World {
         match self {
             World::Scheduler => DEFAULT_SCHEDULER,
             World::Ipam => IPAM,
-            World::Controller | World::Network | World::Ingress | World::Filter | World::Storage => name,
+            World::Controller | World::Network | World::Ingress | World::Filter | World::Storage | World::Admission => {
+                name
+            }
         }
     }
 
@@ -149,6 +154,7 @@ impl World {
             World::Filter => "filter",
             World::Ipam => "ipam",
             World::Storage => "storage",
+            World::Admission => "admission",
         }
     }
 }

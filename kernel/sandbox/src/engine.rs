@@ -1,6 +1,7 @@
 //! The engine of plugins. A loaded plugin is instantiated in microseconds.
 use crate::{
     CallError, Compiler, Description, LoadError, Precompiled,
+    admission::{AdmissionPlugin, AdmissionWorld, Rule},
     cache::{Cache, digest_of},
     compiler::{CompileError, Purpose},
     controller::{ControllerLog, ControllerPlugin, ControllerWorld},
@@ -45,11 +46,11 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns the limits of a world. Schedulers and IPAM plugins have less time: pods wait for them. Other plugins may
-    /// receive many changes at once.
+    /// Returns the limits of a world. Schedulers, IPAM and admission plugins have less time: pods and clients wait for
+    /// them. Other plugins may receive many changes at once.
     pub fn for_world(world: World) -> Self {
         match world {
-            World::Scheduler | World::Ipam => Limits::default(),
+            World::Scheduler | World::Ipam | World::Admission => Limits::default(),
             World::Controller | World::Network | World::Ingress | World::Filter | World::Storage => Limits {
                 deadline: Duration::from_secs(1),
                 ..Limits::default()
@@ -161,6 +162,7 @@ impl PluginEngine {
             World::Controller => Pre::Controller(instance::prepare::<ControllerWorld>(self, component)?),
             World::Network => Pre::Network(instance::prepare::<NetworkWorld>(self, component)?),
             World::Ingress => Pre::Ingress(instance::prepare::<IngressWorld>(self, component)?),
+            World::Admission => Pre::Admission(instance::prepare::<AdmissionWorld>(self, component)?),
             World::Ipam => Pre::Ipam(instance::prepare::<IpamWorld>(self, component)?),
             World::Storage => Pre::Storage(instance::prepare::<StorageWorld>(self, component)?),
             // Filters run on nodes, as workloads. Here it is enough that they compile and that their imports are
@@ -179,6 +181,7 @@ impl PluginEngine {
             limits,
             description: Description::default(),
             access_request: None,
+            admission_rules: Vec::new(),
             log: ControllerLog::default(),
         };
         let start = |error| match error {
@@ -195,6 +198,10 @@ impl PluginEngine {
             }),
             World::Network => loaded.network().and_then(|mut plugin| plugin.instance.describe()),
             World::Ingress => loaded.ingress().and_then(|mut plugin| plugin.instance.describe()),
+            World::Admission => loaded.admission().and_then(|mut plugin| {
+                loaded.admission_rules = plugin.rules()?;
+                plugin.instance.describe()
+            }),
             World::Ipam => loaded.ipam().and_then(|mut plugin| plugin.instance.describe()),
             World::Storage => loaded.storage().and_then(|mut plugin| plugin.instance.describe()),
             World::Filter => Ok(Description::default()),
@@ -211,6 +218,7 @@ enum Pre {
     Controller(<ControllerWorld as instance::World>::Pre),
     Network(<NetworkWorld as instance::World>::Pre),
     Ingress(<IngressWorld as instance::World>::Pre),
+    Admission(<AdmissionWorld as instance::World>::Pre),
     Ipam(<IpamWorld as instance::World>::Pre),
     Storage(<StorageWorld as instance::World>::Pre),
     Filter,
@@ -224,6 +232,7 @@ impl Pre {
             Pre::Controller(_) => World::Controller,
             Pre::Network(_) => World::Network,
             Pre::Ingress(_) => World::Ingress,
+            Pre::Admission(_) => World::Admission,
             Pre::Ipam(_) => World::Ipam,
             Pre::Storage(_) => World::Storage,
             Pre::Filter => World::Filter,
@@ -240,6 +249,7 @@ pub struct Loaded {
     limits: Limits,
     description: Description,
     access_request: Option<AccessRequest>,
+    admission_rules: Vec<Rule>,
     log: ControllerLog,
 }
 
@@ -251,6 +261,22 @@ impl Loaded {
     /// Returns what a controller asks to read and write. `None` for plugins of other worlds.
     pub fn access_request(&self) -> Option<&AccessRequest> {
         self.access_request.as_ref()
+    }
+
+    /// Returns the requests that an admission plugin reviews.
+    pub fn admission_rules(&self) -> &[Rule] {
+        &self.admission_rules
+    }
+
+    /// Creates a configured instance.
+    ///
+    /// # Errors
+    /// If the instance does not start, or the plugin is not an admission plugin.
+    pub fn admission(&self) -> Result<AdmissionPlugin, CallError> {
+        match &self.pre {
+            Pre::Admission(pre) => self.instance(pre).map(|instance| AdmissionPlugin { instance }),
+            other => Err(other.is_not(World::Admission)),
+        }
     }
 
     /// Returns the log of a controller.

@@ -54,7 +54,7 @@ pub struct Contract {
 }
 
 /// All known contracts; of a world, the newest version first.
-const CONTRACTS: [Contract; 8] = [
+const CONTRACTS: [Contract; 9] = [
     Contract {
         world: World::Scheduler,
         policy: "sampan:scheduler/policy@0.2.0",
@@ -80,6 +80,11 @@ const CONTRACTS: [Contract; 8] = [
         world: World::Ingress,
         policy: "sampan:ingress/policy@0.1.0",
         may_import: &["sampan:ingress/types@0.1.0", "sampan:network/types@0.1.0"],
+    },
+    Contract {
+        world: World::Admission,
+        policy: "sampan:admission/policy@0.1.0",
+        may_import: &["sampan:admission/types@0.1.0"],
     },
     Contract {
         world: World::Ipam,

@@ -2,6 +2,7 @@
 //!
 //! There are two engines. Plugins are pure functions without WASI that a thread calls. Workloads are WASI 0.2 programs
 //! in processes of their own.
+pub mod admission;
 mod breaker;
 mod cache;
 mod compiler;

@@ -123,6 +123,9 @@ pub enum Feature {
     ImageVolumes,
     /// CustomResourceDefinitions and their objects. A server of level 8 refuses them when it applies them.
     CustomResources,
+    /// Webhook configurations, admission policies, plugins of the world `admission`, and Pod Security levels. A server of level 8
+    /// refuses such objects when it applies them, and admits writes without regard to them.
+    Admission,
     /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
     EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
@@ -150,6 +153,7 @@ impl Feature {
             World::Scheduler | World::Controller => None,
             World::Network | World::Ingress => Some(Feature::Networking),
             World::Filter => Some(Feature::Filters),
+            World::Admission => Some(Feature::Admission),
             World::Ipam => Some(Feature::Ipam),
             World::Storage => Some(Feature::Storage),
         }
@@ -163,6 +167,7 @@ impl Feature {
             Feature::Endpoints => 8,
             Feature::Scheduling => priority::LEVEL,
             Feature::Ranges | Feature::Filters => 5,
+            Feature::Admission => 9,
             Feature::Ipam => 6,
             Feature::CustomResources => 9,
             Feature::SystemObjects => 8,
@@ -229,6 +234,7 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         | "ingresses.networking.k8s.io"
         | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
         sampan_api::definition::RESOURCE => require(state, Feature::CustomResources),
+        _ if resource.ends_with(".admissionregistration.k8s.io") => require(state, Feature::Admission),
         "endpoints" => require(state, Feature::Endpoints),
         "statefulsets.apps"
         | "daemonsets.apps"

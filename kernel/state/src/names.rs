@@ -55,7 +55,11 @@ pub fn cut(prefix: &str) -> &str {
 
 /// Returns the suffix of a generated name; each `attempt` gives another.
 pub fn suffix(cluster: u64, revision: u64, count: u64, attempt: u64) -> String {
-    let mut random = mix(cluster ^ mix(revision ^ mix(count ^ mix(attempt))));
+    letters(mix(cluster ^ mix(revision ^ mix(count ^ mix(attempt)))))
+}
+
+/// Returns the suffix that spells a number, modulo the 27^5 that there are.
+pub fn letters(mut random: u64) -> String {
     let mut letter = || {
         let letter = ALPHABET[(random % 27) as usize];
         random /= 27;

@@ -22,6 +22,7 @@
 //!
 //! sampan_sdk::export_scheduler!(First);
 //! ```
+pub mod admission;
 mod config;
 pub mod controller;
 mod index;

@@ -1,5 +1,6 @@
 //! Benchmarks: `cargo run --release -p bench -- NAME [--json]`. Each prints its results, their targets, and the results
 //! of a peer in the same run; a missing peer is reported.
+mod admission;
 mod baseline;
 mod controllers;
 mod custom_resources;
@@ -55,6 +56,8 @@ enum Bench {
     Controllers,
     /// Time until a CustomResourceDefinition is established, and memory for each, with a thousand of them
     CustomResources,
+    /// Latency of a write with twenty admission plugins, and with twenty policies in CEL
+    Admission,
     /// Durable puts, linearizable reads and lists, compared with etcd
     Store,
     /// Ten thousand watchers of one change, compared with etcd
@@ -120,6 +123,7 @@ async fn main() -> anyhow::Result<()> {
             let nodes = args.nodes.unwrap_or(scheduler::scale::NODES);
             scheduler::scale::run(nodes, args.pods.unwrap_or(scheduler::scale::PODS)).await?
         }
+        Bench::Admission => admission::run().await?,
         Bench::Controllers => controllers::run().await?,
         Bench::CustomResources => custom_resources::run().await?,
         Bench::Store => store::run(&args.case).await?,

@@ -15,7 +15,6 @@ pub struct UnsupportedKind {
 const VOLUMES: &str = "leave it out: drivers are plugins of the world storage, and a StorageClass has their parameters";
 const RIGHTS: &str =
     "leave it out: members of the group system:masters may do everything, and there are no other rights";
-const ADMISSION: &str = "leave it out: objects are only checked by Kubernetes' own rules";
 const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API and a controller";
 const DEVICES: &str =
     "leave it out, and resourceClaims in the pods, too: privileged containers have the devices in the node's /dev";
@@ -38,14 +37,8 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "RoleBinding" [] RIGHTS;
     "ClusterRole" [] RIGHTS;
     "ClusterRoleBinding" [] RIGHTS;
-    "ValidatingWebhookConfiguration" [] ADMISSION;
-    "MutatingWebhookConfiguration" [] ADMISSION;
-    "ValidatingAdmissionPolicy" ["validatingadmissionpolicies"] ADMISSION;
-    "ValidatingAdmissionPolicyBinding" [] ADMISSION;
-    "MutatingAdmissionPolicy" ["mutatingadmissionpolicies"] ADMISSION;
-    "MutatingAdmissionPolicyBinding" [] ADMISSION;
     "RuntimeClass" [] "leave it out, and runtimeClassName in the pods, too";
-    "PodSecurityPolicy" ["psp", "podsecuritypolicies"] "set the securityContext of the pods";
+    "PodSecurityPolicy" ["psp", "podsecuritypolicies"] "label the namespace with pod-security.kubernetes.io/enforce";
     "CertificateSigningRequest" ["csr"] "`sampan certificate` lists and renews the cluster's certificates";
     "APIService" [] "leave it out: there is no Kubernetes API that it could extend";
     "Gateway" ["gtw"] INGRESS;

@@ -23,7 +23,15 @@ fn a_project_of_each_world_builds_tests_and_loads() {
     let stage = TestServer::new();
     let dir = tempfile::tempdir().unwrap();
     let (target, _guard) = projects();
-    for world in ["scheduler", "controller", "network", "ingress", "ipam", "storage"] {
+    for world in [
+        "scheduler",
+        "controller",
+        "network",
+        "ingress",
+        "ipam",
+        "storage",
+        "admission",
+    ] {
         let name = format!("my-{world}");
         let said = ok(sampan(&format!("plugin new {name} --world {world}")).current_dir(dir.path()));
         assert!(

@@ -1,4 +1,5 @@
 //! Table columns of each kind, as in kubectl.
+mod admission;
 pub mod autoscaling;
 mod custom;
 mod limits;
@@ -186,6 +187,10 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "NetworkPolicy" => network::POLICIES,
         "Ingress" => network::INGRESSES,
         "IngressClass" => network::INGRESS_CLASSES,
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => admission::WEBHOOKS,
+        "MutatingAdmissionPolicy" => admission::MUTATING_POLICIES,
+        "ValidatingAdmissionPolicy" => admission::VALIDATING_POLICIES,
+        "MutatingAdmissionPolicyBinding" | "ValidatingAdmissionPolicyBinding" => admission::BINDINGS,
         "PriorityClass" => scheduling::PRIORITY_CLASSES,
         "PersistentVolume" => storage::VOLUMES,
         "PersistentVolumeClaim" => storage::CLAIMS,

@@ -40,6 +40,7 @@ use crate::{
 };
 pub(crate) use authentication::caller;
 pub(crate) use join::spec_of;
+pub(crate) use objects::chain::Author;
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
 use sampan_sandbox::PluginEngine;
@@ -61,6 +62,7 @@ pub struct ApiServer {
     pub liveness: Arc<NodeLiveness>,
     pub nodes: NodeClients,
     pub webhooks: crate::webhooks::WebhookConnections,
+    pub(crate) admission: objects::chain::ConfigurationCache,
     pub authority: Arc<Authority>,
     /// This server's certificate, and its renewal.
     pub credentials: Arc<Credentials>,

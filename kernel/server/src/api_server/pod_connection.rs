@@ -1,8 +1,9 @@
 //! Connects to a port of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::ApiServer;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryFutureExt, stream};
 use sampan_api::{ApiError, Object, rpc};
+use std::{future::pending, pin::pin};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
     sync::oneshot,
@@ -27,11 +28,13 @@ impl ApiServer {
             port: port.into(),
             data: Bytes::new(),
         };
-        // The sender is dropped at the end of the pipe.
         let (open, closed) = oneshot::channel::<()>();
         let rest = stream::unfold((reads, open), |(mut reads, open)| async move {
             let mut data = Vec::with_capacity(4096);
-            reads.read_buf(&mut data).await.ok().filter(|length| *length > 0)?;
+            if reads.read_buf(&mut data).await.unwrap_or(0) == 0 {
+                let _ = open.send(());
+                return None;
+            }
             let chunk = rpc::PortForwardRequest {
                 data: data.into(),
                 ..Default::default()
@@ -39,6 +42,8 @@ impl ApiServer {
             Some((chunk, (reads, open)))
         });
         Ok(async move {
+            // The requests are dropped once the node has sent all, which may not have been read yet.
+            let closed = pin!(closed.or_else(|_| pending::<Result<(), ()>>()));
             let response = node.client.port_forward(stream::iter([first]).chain(rest)).await;
             let mut chunks = response
                 .map_err(|status| node.explain(status))?

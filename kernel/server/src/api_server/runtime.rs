@@ -136,7 +136,8 @@ impl rpc::runtime_server::Runtime for Runtime {
         &self,
         request: Request<Streaming<rpc::PortForwardRequest>>,
     ) -> Result<Response<Self::PortForwardStream>, Status> {
-        authorization::check_admin(&caller(&request)?, "connect to pods")?;
+        let who = caller(&request)?;
+        authorization::check_admin(&who, "connect to pods")?;
         let mut chunks = request.into_inner();
         let Some(mut first) = chunks.message().await? else {
             return Err(ApiError::bad_request("the request names no pod to connect to").into());
@@ -144,6 +145,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         if first.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut first.namespace);
         }
+        self.0.allow_port_forward(&who, &first).await?;
         let mut node = self.0.node_of_pod(&first.namespace, &first.pod)?;
         // The stream to the node ends when the client aborts.
         let rest = chunks.take_while(|piece| std::future::ready(piece.is_ok()));
@@ -158,8 +160,9 @@ impl rpc::runtime_server::Runtime for Runtime {
     type ExecStream = ResponseStream<rpc::ExecResponse>;
 
     async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
-        authorization::check_admin(&caller(&request)?, "exec into or attach to pods")?;
-        Ok(Response::new(exec::forward(&self.0, request.into_inner()).await?))
+        let who = caller(&request)?;
+        authorization::check_admin(&who, "exec into or attach to pods")?;
+        Ok(Response::new(exec::forward(&self.0, &who, request.into_inner()).await?))
     }
 
     async fn trace(&self, request: Request<rpc::TraceRequest>) -> Result<Response<rpc::TraceResponse>, Status> {

@@ -2,12 +2,11 @@
 use super::{ReadError, TIMEOUT, exposition::SeriesSum};
 use crate::api_server::ApiServer;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
-use sampan_api::{Object, rpc};
+use sampan_api::Object;
 use std::{fmt::Display, future::pending};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::io::DuplexStream;
 
 /// Size of the buffer between the HTTP client and the stream to the node.
 const BUFFER_BYTES: usize = 32 << 10;
@@ -22,9 +21,10 @@ pub(super) async fn scrape(api: &ApiServer, pod: &Object, sum: &mut SeriesSum<'_
     let port = port.ok_or(ReadError::NoPort)?;
     let path = annotation("prometheus.io/path").unwrap_or("/metrics");
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+    let forwarding = api.forward_to_pod(pod, port, far)?;
     tokio::select! {
         biased;
-        Err(error) = forward(api, pod, port, far) => Err(error),
+        Err(error) = forwarding => Err(error.into()),
         result = get(near, port, path, sum) => result,
         () = tokio::time::sleep(TIMEOUT) => Err(ReadError::Timeout(format!("port {port}"))),
     }
@@ -43,38 +43,6 @@ fn declared_port(pod: &Object) -> Option<u16> {
     let tcp = ports.filter(|port| port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP"));
     let port = tcp.min_by_key(|port| port["name"] != "metrics")?;
     port["containerPort"].as_u64()?.try_into().ok()
-}
-
-/// Connects a pipe to a port of the pod, until the pod closes the connection.
-async fn forward(api: &ApiServer, pod: &Object, port: u16, pipe: DuplexStream) -> Result<(), ReadError> {
-    let (reads, mut writes) = tokio::io::split(pipe);
-    let first = rpc::PortForwardRequest {
-        namespace: pod.metadata.namespace.clone(),
-        pod: pod.metadata.name.clone(),
-        port: port.into(),
-        data: Bytes::new(),
-    };
-    let rest = stream::unfold(reads, |mut reads| async move {
-        let mut data = Vec::with_capacity(1024);
-        reads.read_buf(&mut data).await.ok().filter(|length| *length > 0)?;
-        Some((
-            rpc::PortForwardRequest {
-                data: data.into(),
-                ..Default::default()
-            },
-            reads,
-        ))
-    });
-    let mut node = api.node_named(pod.field_value("spec")["nodeName"].as_str().unwrap_or_default())?;
-    let response = node.client.port_forward(stream::iter([first]).chain(rest)).await;
-    let mut chunks = response.map_err(|status| node.explain(status))?.into_inner();
-    while let Some(chunk) = chunks.message().await.map_err(|status| node.explain(status))? {
-        // The client has closed the pipe, and has the result.
-        if writes.write_all(&chunk.data).await.is_err() {
-            break;
-        }
-    }
-    writes.shutdown().await.map_err(failed)
 }
 
 async fn get(pipe: DuplexStream, port: u16, path: &str, sum: &mut SeriesSum<'_>) -> Result<(), ReadError> {

@@ -1,6 +1,7 @@
 //! The policies: plugins that decide, and the loops that call them and commit their decisions.
 //!
 //! Plugins never run inside the state machine: the leader calls them and replicates their decisions.
+mod admission;
 mod comparison;
 mod controllers;
 mod events;
@@ -13,7 +14,9 @@ mod slot_instances;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use admission::{AdmissionCall, AdmissionSlot, AdmissionSlots};
 pub use comparison::{DifferingDecision, MAX_DIFFERENCES as MAX_DIFFERING, Report as ComparisonReport, Side};
+pub(crate) use controllers::Reviewer;
 pub use controllers::restart_controller;
 pub use events::EventRecorder;
 pub use registry::modes;
@@ -23,6 +26,7 @@ use crate::{
     pod_metrics::SampleStore,
     replica::{Batch, ReplicaHandle},
 };
+use admission::AdmissionPlugins;
 use controllers::ControllerLoop;
 use policy_loop::{PolicyHandler, PolicyLoop};
 use queries::QueryRouter;
@@ -51,6 +55,7 @@ const RELOAD_DELAY: Duration = Duration::from_secs(10);
 pub struct Policies {
     /// The metrics that controllers can read.
     pub(crate) samples: Arc<SampleStore>,
+    pub(crate) admission: Arc<AdmissionPlugins>,
     registry: Arc<PluginRegistry>,
     queries: Arc<QueryRouter>,
     stop: CancellationToken,
@@ -63,7 +68,18 @@ impl Policies {
     /// and controllers, wait.
     pub fn start(replica: ReplicaHandle, engine: Arc<PluginEngine>, events: &EventRecorder) -> Self {
         let leadership = replica.leadership();
-        Self::start_led(replica, leadership, engine, events)
+        Self::start_led(replica, leadership, engine, events, None)
+    }
+
+    /// As [`Policies::start`]; the plans of controllers pass the admission chain of `reviewer`.
+    pub(crate) fn start_reviewed(
+        replica: ReplicaHandle,
+        engine: Arc<PluginEngine>,
+        events: &EventRecorder,
+        reviewer: Reviewer,
+    ) -> Self {
+        let leadership = replica.leadership();
+        Self::start_led(replica, leadership, engine, events, Some(reviewer))
     }
 
     fn start_led(
@@ -71,12 +87,20 @@ impl Policies {
         leadership: watch::Receiver<Option<u64>>,
         engine: Arc<PluginEngine>,
         events: &EventRecorder,
+        reviewer: Option<Reviewer>,
     ) -> Self {
         let stop = CancellationToken::new();
         let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")));
         let queries = Arc::new(QueryRouter::default());
         let samples = Arc::new(SampleStore::default());
+        let admission = Arc::new(AdmissionPlugins::new(
+            replica.clone(),
+            registry.clone(),
+            events.of("plugins"),
+        ));
         let mut supervisor = PluginSupervisor {
+            admission: admission.clone(),
+            reviewer,
             samples: samples.clone(),
             queries: queries.clone(),
             replica,
@@ -94,6 +118,7 @@ impl Policies {
         let thread = spawn("plugins", move || supervisor.run());
         Policies {
             samples,
+            admission,
             registry,
             queries,
             stop,
@@ -185,6 +210,8 @@ fn join(thread: JoinHandle<()>) {
 
 /// Keeps the plugin registry in line with the Plugin objects, and starts a loop for each slot.
 struct PluginSupervisor {
+    admission: Arc<AdmissionPlugins>,
+    reviewer: Option<Reviewer>,
     samples: Arc<SampleStore>,
     queries: Arc<QueryRouter>,
     replica: ReplicaHandle,
@@ -234,6 +261,7 @@ impl PluginSupervisor {
             }
         }
         let unfit = self.registry.reconcile(self.term).into_iter();
+        self.admission.adopt(self.term);
         let (passing, unfit) = unfit.partition::<Vec<_>, _>(|unfit| unfit.passes);
         self.unfit = unfit;
         self.again = (!passing.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
@@ -249,10 +277,17 @@ impl PluginSupervisor {
             }
             World::Controller => {
                 let events = self.events.of(&format!("{slot}-controller"));
-                let mut controller = ControllerLoop::new(slot, replica, registry, events, self.samples.clone());
+                let mut controller = ControllerLoop::new(
+                    slot,
+                    replica,
+                    registry,
+                    events,
+                    self.samples.clone(),
+                    self.reviewer.clone(),
+                );
                 spawn(slot, move || policy_loop.run(&mut controller))
             }
-            World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage => None,
+            World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage | World::Admission => None,
         }
     }
 }

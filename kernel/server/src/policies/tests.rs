@@ -99,7 +99,7 @@ fn policies_decide_only_where_and_while_their_member_leads() {
     let (lead, leadership) = watch::channel(None);
     let events = EventRecorder::start(replica.clone(), "test");
     let engine = PluginEngine::new(None).unwrap();
-    let policies = Policies::start_led(replica.clone(), leadership, engine, &events);
+    let policies = Policies::start_led(replica.clone(), leadership, engine, &events, None);
 
     // A follower loads the plugins and follows the state, but decides nothing.
     let loaded = || policies.figures("spread").is_some() && policies.figures("replicaset").is_some();
@@ -184,7 +184,13 @@ fn endpoints_follow_pods_once_all_understand_them() {
     commit(&replica, crate::api_server::namespace("default"));
     let (_lead, leadership) = watch::channel(*replica.leadership().borrow());
     let events = EventRecorder::start(replica.clone(), "test");
-    let policies = Policies::start_led(replica.clone(), leadership, PluginEngine::new(None).unwrap(), &events);
+    let policies = Policies::start_led(
+        replica.clone(),
+        leadership,
+        PluginEngine::new(None).unwrap(),
+        &events,
+        None,
+    );
     install(&replica, "service", World::Network, "service");
     install(&replica, "endpoints", World::Controller, "endpoints");
     let spec = json!({"clusterIP": "10.96.0.1", "selector": {"app": "a"}, "ports": [{"port": 80, "targetPort": 8080}]});
@@ -226,7 +232,13 @@ fn a_policy_explains_what_it_would_say() {
     commit(&replica, crate::api_server::namespace("default"));
     let leadership = replica.leadership();
     let events = EventRecorder::start(replica.clone(), "test");
-    let policies = Policies::start_led(replica.clone(), leadership, PluginEngine::new(None).unwrap(), &events);
+    let policies = Policies::start_led(
+        replica.clone(),
+        leadership,
+        PluginEngine::new(None).unwrap(),
+        &events,
+        None,
+    );
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let ask = |scheduler: &str, name: &str, most: u32| {
         runtime.block_on(policies.explain(scheduler, Key::new("pods", "default", name), most))

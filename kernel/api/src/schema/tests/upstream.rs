@@ -26,6 +26,12 @@ pub fn differences() -> Vec<String> {
             $(compare::<$module::$kind>(stringify!($kind), &found);)*
         };
     }
+    use k8s_openapi::api::admissionregistration::v1 as admission;
+    compare!(
+        MutatingWebhookConfiguration in admission, MutatingAdmissionPolicy in admission,
+        MutatingAdmissionPolicyBinding in admission, ValidatingWebhookConfiguration in admission,
+        ValidatingAdmissionPolicy in admission, ValidatingAdmissionPolicyBinding in admission,
+    );
     compare::<k8s_openapi::api::coordination::v1::Lease>("Lease", &found);
     compare!(
         Endpoints in core,

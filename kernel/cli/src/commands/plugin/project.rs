@@ -25,6 +25,8 @@ const CONTROLLER: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../tem
 
 const NETWORK: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/network/src/lib.rs"))];
 
+const ADMISSION: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/admission/src/lib.rs"))];
+
 const IPAM: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/ipam/src/lib.rs"))];
 
 const STORAGE: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/storage/src/lib.rs"))];
@@ -52,6 +54,7 @@ const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
 #[command(after_help = "Examples:
   sampan plugin new mine --world scheduler
   sampan plugin new tidy-up --world controller
+  sampan plugin new my-rules --world admission
   sampan plugin new my-routes --world network
   sampan plugin new my-hosts --world ingress
   sampan plugin new my-addresses --world ipam
@@ -60,7 +63,7 @@ pub struct NewArgs {
     /// Name of the plugin, and of the directory to create
     name: String,
     /// World (contract) that the plugin implements
-    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam", "storage"], default_value = "scheduler")]
+    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam", "storage", "admission"], default_value = "scheduler")]
     world: String,
     /// Directory to create [default: the name]
     #[arg(long)]
@@ -116,13 +119,14 @@ fn files(name: &str, world: &str) -> Result<Vec<(String, String)>> {
         "controller" => &CONTROLLER,
         "network" => &NETWORK,
         "ingress" => &INGRESS,
+        "admission" => &ADMISSION,
         "ipam" => &IPAM,
         "storage" => &STORAGE,
         _ => &SCHEDULER,
     };
     let loading = match world {
         "scheduler" => format!("{TESTING}{LOADING}"),
-        "controller" => LOADING.to_owned(),
+        "controller" | "admission" => LOADING.to_owned(),
         "network" => LOADING_ON_NODES.replace("SLOT", "routes"),
         "storage" => LOADING_ON_NODES.replace("SLOT", name),
         slot => LOADING_ON_NODES.replace("SLOT", slot),
@@ -218,7 +222,15 @@ mod tests {
 
     #[test]
     fn a_project_has_its_names_and_what_it_is_built_from() {
-        for world in ["scheduler", "controller", "network", "ingress", "ipam", "storage"] {
+        for world in [
+            "scheduler",
+            "controller",
+            "network",
+            "ingress",
+            "ipam",
+            "storage",
+            "admission",
+        ] {
             let files = files("most-memory", world).unwrap();
             let text = |path: &str| {
                 let found = files.iter().find(|(known, _)| known == path);

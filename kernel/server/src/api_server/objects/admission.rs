@@ -238,6 +238,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         keep_template(stored, completed, next);
     }
     restart_on_change::admit(key, next, state)?;
+    super::chain::check(key, stored, next, state)?;
     if &*key.resource == "pods" && stored.is_none() {
         service_accounts::add_pull_secrets(key, next, state);
     }

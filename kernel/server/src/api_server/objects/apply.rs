@@ -56,7 +56,7 @@ impl ApiServer {
             .annotations
             .insert(LAST_APPLIED.to_owned(), wanted.to_string());
         admission::as_new(&mut manifest.object);
-        self.create_object(manifest, dry_run).await
+        self.create_object(who, manifest, dry_run).await
     }
 
     async fn apply_on(

@@ -2,6 +2,7 @@
 use super::{
     super::authorization::{self, Verb},
     ApiServer,
+    chain::Author,
     planned::PlanAdmission,
 };
 use crate::{pki::Identity, replica::MAX_KEY_BYTES};
@@ -35,8 +36,17 @@ impl ApiServer {
         }
         let state = self.replica.snapshot();
         let mut plans = Vec::with_capacity(request.plans.len());
-        let mut admit = |plan| admit_plan(who, plan, &state).map(|plan| plans.push(plan));
-        let admitted: Vec<Result<(), ApiError>> = request.plans.iter().map(&mut admit).collect();
+        let (chain, mut admitted) = (self.chain(&state), Vec::with_capacity(request.plans.len()));
+        for plan in &request.plans {
+            let plan = match admit_plan(who, plan, &state) {
+                Ok(mut plan) => chain
+                    .admit_plan(Author::client(who), &mut plan.writes, false)
+                    .await
+                    .map(|_| plan),
+                refused => refused,
+            };
+            admitted.push(plan.map(|plan| plans.push(plan)));
+        }
         let results = if key.is_empty() {
             self.replica.commit(plans).await?
         } else {

@@ -1,6 +1,7 @@
 //! The gRPC service for objects: the generic verbs for all kinds.
 mod admission;
 mod apply;
+pub mod chain;
 mod commit;
 mod custom;
 mod discovery;

@@ -54,7 +54,7 @@ impl ApiServer {
                     .await?;
                 admission::as_new(&mut manifest.object);
                 manifest.object.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
-                self.create_object(manifest, request.dry_run).await
+                self.create_object(who, manifest, request.dry_run).await
             };
             if !apply::lost_race(&result, stored.is_some()) {
                 return result;

@@ -262,6 +262,8 @@ impl ApiServer {
         };
         let pod = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
         super::apply::check_uid(&key, &binding, &pod)?;
+        let review = super::chain::Request::create(who, &key, request.dry_run);
+        let warnings = self.chain(&state).allow_binding(review, node).await?;
         if !request.dry_run {
             let bind = Operation::Bind(Binding {
                 node: node.to_owned(),
@@ -270,7 +272,7 @@ impl ApiServer {
             let write = Write::new(key.clone(), bind).expecting(binding.metadata.resource_version);
             self.replica.commit_one(write.into()).await?;
         }
-        Ok(response(&key, None, Outcome::Created, Vec::new()))
+        Ok(response(&key, None, Outcome::Created, warnings))
     }
 }
 

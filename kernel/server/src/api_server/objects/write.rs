@@ -5,7 +5,9 @@ use super::{
         field_manager,
         merge::Patch,
     },
-    ATTEMPTS, ApiServer, admission, custom, scheduling, services,
+    ATTEMPTS, ApiServer, admission,
+    chain::Request,
+    custom, scheduling, services,
     subresources::{Subresource, manager_or},
 };
 use crate::{custom::KindVersion, pki::Identity};
@@ -48,22 +50,29 @@ impl ApiServer {
             .await?;
         authorization::check(who, Verb::Create, &manifest.key, &self.replica.snapshot())?;
         admission::as_new(&mut manifest.object);
-        self.create_object(manifest, request.dry_run).await
+        self.create_object(who, manifest, request.dry_run).await
     }
 
     /// Completes, checks and writes a new object; retries if an address or a node port was taken meanwhile.
     pub(super) async fn create_object(
         &self,
+        who: &Identity,
         manifest: admission::Manifest,
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let admission::Manifest { key, object, warnings } = manifest;
+        let admission::Manifest {
+            key,
+            object,
+            mut warnings,
+        } = manifest;
         let custom = self.kind_of_manifest(&object).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
             let mut object = object.clone();
-            admission::check(&key, None, &mut object, &self.replica.snapshot())?;
+            let key = self
+                .admit_creation(Request::create(who, &key, dry_run), &mut object, &mut warnings)
+                .await?;
             self.try_policy(&key, None, &object).await?;
             if dry_run {
                 self.would_create(&key, &mut object)?;
@@ -188,7 +197,7 @@ impl ApiServer {
             let stored = self.view(custom, stored).await?;
             let mut next = next(&stored)?;
             custom::confine(custom, change.is_of_status(), &stored, &mut next)?;
-            let warnings = change.warnings_about(&next)?;
+            let mut warnings = change.warnings_about(&next)?;
             let named = next.metadata.resource_version;
             let expect = if expect == 0 { named } else { expect };
             if ![0, stored.metadata.resource_version].contains(&expect) {
@@ -198,7 +207,13 @@ impl ApiServer {
                 next.metadata.namespace.clone_from(&stored.metadata.namespace);
             }
             scheduling::keep_priority(&stored, &mut next);
-            admission::check(&key, Some(&stored), &mut next, &state)?;
+            self.admit_update(
+                Request::update(who, &key, change.part(), &stored, dry_run),
+                &mut next,
+                &state,
+                &mut warnings,
+            )
+            .await?;
             if let Some(manager) = manager {
                 let now = Timestamp::from_millis(self.replica.now_millis());
                 field_manager::record_update(custom, &stored, &mut next, manager, now)?;
@@ -260,11 +275,12 @@ impl ApiServer {
             );
             return Err(ApiError::new(Reason::Conflict, message));
         }
+        let warnings = self.chain(&state).allow_deletion(who, &key, &stored, request).await?;
         if request.evict && &*key.resource == "pods" {
             return self.evict(&key, request).await;
         }
         if request.dry_run {
-            return Ok(response(&key, Some(&stored), Outcome::Deleted, Vec::new()));
+            return Ok(response(&key, Some(&stored), Outcome::Deleted, warnings));
         }
         let deletion = Deletion {
             uid: request.uid.clone(),
@@ -274,11 +290,11 @@ impl ApiServer {
         };
         let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
         let committed = self.replica.commit_one(Plan::from(write)).await?;
-        Ok(deleted(
-            &key,
-            &stored,
-            written(&committed).and_then(|(_, object)| object),
-        ))
+        let left = written(&committed).and_then(|(_, object)| object);
+        Ok(rpc::WriteResponse {
+            warnings,
+            ..deleted(&key, &stored, left)
+        })
     }
 }
 
@@ -342,6 +358,12 @@ impl Change<'_> {
 
     fn is_of_status(&self) -> bool {
         self.verb == Verb::UpdateStatus || self.subresource == Some(Subresource::Status)
+    }
+
+    /// Returns the name of the subresource that is changed.
+    fn part(&self) -> &'static str {
+        let status = self.is_of_status().then_some(Subresource::Status);
+        self.subresource.or(status).map_or("", Subresource::name)
     }
 
     fn warnings_about(&self, next: &Object) -> Result<Vec<String>, ApiError> {

@@ -14,6 +14,7 @@ use tonic::{Code, Streaming};
 /// If the pod has no node, or the node refuses or cannot be reached.
 pub async fn forward(
     api: &ApiServer,
+    who: &crate::pki::Identity,
     mut requests: Streaming<rpc::ExecRequest>,
 ) -> Result<ResponseStream<rpc::ExecResponse>, ApiError> {
     let Some(Input::Start(mut start)) = requests.message().await?.and_then(|first| first.input) else {
@@ -22,6 +23,7 @@ pub async fn forward(
     if start.namespace.is_empty() {
         sampan_api::DEFAULT_NAMESPACE.clone_into(&mut start.namespace);
     }
+    api.allow_session(who, &start).await?;
     let mut node = api.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session with its requests. They end when the client fails, and when the responses are dropped.
     let (responding, dropped) = oneshot::channel::<()>();

@@ -4,6 +4,7 @@
 //! A key is reconciled on a snapshot that has everything this controller has committed, so a plan never repeats earlier
 //! writes. Plans of different keys go into one Raft entry, and each succeeds or fails by itself.
 mod discovery;
+mod reviews;
 mod selector_index;
 mod shadow;
 mod slot_controller;
@@ -16,6 +17,7 @@ mod verdict;
 mod watch_mapper;
 mod work_queue;
 
+pub use reviews::Reviewer;
 pub use status::restart_controller;
 
 use super::{
@@ -29,6 +31,7 @@ use crate::{
     pod_metrics::SampleStore,
     replica::{Batch, ReplicaHandle},
 };
+use reviews::Reviews;
 use sampan_api::{
     Key, Plan, Reason,
     plugin::{self, World},
@@ -65,6 +68,7 @@ pub struct ControllerLoop {
     adopted: Option<(u64, LoadedPlugin)>,
     failures: FailureLog,
     throttle: Throttle,
+    reviews: Reviews,
     conditions: PluginConditions,
     /// The shadow, and its failures.
     shadow: (Option<LoadedPlugin>, FailureLog),
@@ -131,6 +135,7 @@ impl PolicyHandler for ControllerLoop {
             self.indexes = Arc::default();
             self.failures = FailureLog::default();
             self.throttle = Throttle::new(limits);
+            self.reviews.cancel_all();
             self.conditions = PluginConditions::default();
             // The object may have conditions that another leader has written.
             self.conditions.check_soon();
@@ -148,13 +153,14 @@ impl PolicyHandler for ControllerLoop {
         if self.adopted.is_none() || !self.instances.may_decide() {
             return None;
         }
-        if self.failures.probe().is_some() {
+        if self.failures.probe().is_some() || self.reviews.has_finished() {
             return Some(Instant::now());
         }
         self.queue.next_due().into_iter().chain(self.conditions.due()).min()
     }
 
     fn decide(&mut self, term: u64) {
+        self.commit_reviewed(term);
         let keys = match self.failures.probe() {
             Some(probe) => vec![probe.clone()],
             None => self.queue.take(MAX_BATCH, Instant::now()),
@@ -168,7 +174,9 @@ impl PolicyHandler for ControllerLoop {
         let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
         for key in keys.by_ref() {
             if let Some(plan) = self.reconcile(&key, &reader, &state)
+                && !self.reviews.defers(&key)
                 && self.admit(&key, &plan)
+                && let Some(plan) = self.unless_reviewed(&key, plan, &state)
             {
                 plans.push((key, plan));
             }
@@ -189,7 +197,10 @@ impl PolicyHandler for ControllerLoop {
     }
 
     async fn woken(&mut self) {
-        self.instances.assignment_changed().await;
+        tokio::select! {
+            () = self.instances.assignment_changed() => {}
+            () = self.reviews.finishing() => {}
+        }
     }
 }
 
@@ -201,6 +212,7 @@ impl ControllerLoop {
         registry: Arc<PluginRegistry>,
         events: EventRecorder,
         samples: Arc<SampleStore>,
+        reviewer: Option<Reviewer>,
     ) -> Self {
         ControllerLoop {
             slot: slot.to_owned(),
@@ -214,6 +226,7 @@ impl ControllerLoop {
             adopted: None,
             failures: FailureLog::default(),
             throttle: Throttle::default(),
+            reviews: Reviews::new(slot, reviewer),
             conditions: PluginConditions::default(),
             shadow: (None, FailureLog::default()),
         }

@@ -66,6 +66,17 @@ impl ControllerLoop {
         let Some(refusal) = refusal else {
             return self.failed(key, &error.to_string());
         };
+        self.commit_without_refused_pods(term, key, plan, &refusal);
+    }
+
+    /// Commits the rest of a plan whose new pods were refused, and tries its key again later.
+    pub(super) fn commit_without_refused_pods(
+        &mut self,
+        term: u64,
+        key: Key,
+        plan: ControllerPlan,
+        refusal: &ApiError,
+    ) {
         // Without the generated name, repeated events are counted as one.
         let why = refusal
             .message

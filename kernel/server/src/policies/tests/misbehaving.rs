@@ -29,7 +29,7 @@ impl Fixture {
         commit(&replica, plugin.with_field("spec", &spec));
         let events = EventRecorder::start(replica.clone(), "test");
         let engine = PluginEngine::new(None).unwrap();
-        let policies = Policies::start_led(replica.clone(), replica.leadership(), engine, &events);
+        let policies = Policies::start_led(replica.clone(), replica.leadership(), engine, &events, None);
         Fixture {
             replica,
             policies,
@@ -268,7 +268,7 @@ fn grants_that_were_taken_away_unnoticed_are_gone_after_a_resync() {
     let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.clone()));
     let term = *replica.leadership().borrow();
     registry.reconcile(term);
-    let mut controller = ControllerLoop::new(PLUGIN, replica.clone(), registry, events, Arc::default());
+    let mut controller = ControllerLoop::new(PLUGIN, replica.clone(), registry, events, Arc::default(), None);
     controller.sync_plugins(term);
     for name in ["before", "after"] {
         bench.map(name, "spy");

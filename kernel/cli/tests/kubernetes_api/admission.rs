@@ -1,0 +1,140 @@
+//! Admission, as users of kubectl see it.
+use crate::{
+    clients::{Clients, control_plane},
+    cluster::{Cluster, SLEEP, is_root},
+    test_server::NGINX,
+    tools,
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use std::{
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpListener,
+    sync::Arc,
+};
+
+const POLICY: &str = r#"
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: few}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments, deployments/scale]}]
+  validations: [{expression: object.spec.replicas <= 5, messageExpression: "'%d are too many'.format([object.spec.replicas])"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: everywhere}
+spec: {policyName: few, validationActions: [Deny]}
+"#;
+
+#[test]
+fn kubectl_shows_refusals_and_warnings() {
+    let Some((_server, kubectl)) = control_plane() else {
+        return;
+    };
+    kubectl.ok_with("apply --validate=false -f -", POLICY);
+    assert_eq!(
+        kubectl
+            .ok_with("apply --validate=false -f -", POLICY)
+            .matches("unchanged")
+            .count(),
+        2
+    );
+    assert!(kubectl.ok("get validatingadmissionpolicies").contains("VALIDATIONS"));
+    kubectl.ok("label namespace default pod-security.kubernetes.io/enforce=restricted");
+    let applied = kubectl.feed("apply --validate=false -f -", NGINX);
+    assert!(
+        applied
+            .err
+            .starts_with("Warning: would violate PodSecurity \"restricted:latest\""),
+        "{applied:?}"
+    );
+    kubectl.until("get events", |events| {
+        events.contains("Error creating: violates PodSecurity")
+    });
+    let refused = kubectl.refused("run one --image nginx", "");
+    assert!(
+        refused.starts_with("Error from server (Forbidden): pods \"one\" is forbidden: violates PodSecurity"),
+        "{refused}"
+    );
+    let refused = kubectl.refused("scale deployment nginx-deployment --replicas 6", "");
+    assert!(
+        refused.contains("ValidatingAdmissionPolicy 'few' with binding 'everywhere' denied request: 6 are too many"),
+        "{refused}"
+    );
+}
+
+/// Starts a webhook on loopback that labels pods. Returns its port and its certificate.
+fn labelling_webhook() -> (u16, String) {
+    let made = rcgen::generate_simple_self_signed(["hook.default.svc".to_owned()]).unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let key = made.signing_key.serialize_der().try_into().unwrap();
+    let tls = Arc::new(tls.with_single_cert(vec![made.cert.der().clone()], key).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().map_while(Result::ok) {
+            let connection = rustls::ServerConnection::new(tls.clone()).unwrap();
+            let mut stream = BufReader::new(rustls::StreamOwned::new(connection, stream));
+            std::thread::spawn(move || while answer(&mut stream).is_some() {});
+        }
+    });
+    (port, STANDARD.encode(made.cert.pem()))
+}
+
+fn answer(stream: &mut BufReader<impl Read + Write>) -> Option<()> {
+    let head = stream.lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let length = head
+        .filter_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+        .last()?;
+    let mut review: Value = serde_json::from_reader(stream.take(length)).ok()?;
+    let patch = STANDARD.encode(r#"[{"op": "add", "path": "/metadata/labels/injected", "value": "yes"}]"#);
+    review["response"] =
+        json!({"uid": review["request"]["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch});
+    let body = review.to_string();
+    let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    stream.get_mut().write_all(response.as_bytes()).ok()
+}
+
+#[test]
+fn a_webhook_behind_a_service_mutates_the_pods_of_a_deployment() {
+    if !is_root() || tools::find("busybox").is_none() {
+        return eprintln!("SKIPPED: needs root and busybox");
+    }
+    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    let Some(kubectl) = Clients::of(&cluster) else { return };
+    cluster.load_busybox("busybox:1");
+    let (port, ca_bundle) = labelling_webhook();
+    // The pod shares the network of the test, so its port is the webhook's.
+    let container = json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", SLEEP]});
+    let metadata = json!({"name": "hook", "labels": {"app": "hook"}});
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]});
+    let webhook = json!({"name": "label.example.com", "rules": [rule], "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "clientConfig": {"service": {"namespace": "default", "name": "hook"}, "caBundle": ca_bundle}});
+    for object in [
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"hostNetwork": true, "containers": [container]}}),
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {"selector": {"app": "hook"}, "ports": [{"port": 443, "targetPort": port}]}}),
+        json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "metadata": metadata, "webhooks": [webhook]}),
+    ] {
+        kubectl.ok_with("create --validate=false -f -", &object.to_string());
+    }
+    kubectl.ok("create namespace shop");
+    kubectl.ok("create deployment web -n shop --image busybox:1 --replicas 3 -- true");
+    kubectl.until("get pods -n shop -l injected=yes -o name", |pods| {
+        pods.lines().count() == 3
+    });
+    kubectl.ok("delete deployment web -n shop");
+    kubectl.ok("delete pod hook");
+    kubectl.until(
+        "get endpointslices -l kubernetes.io/service-name=hook -o json",
+        |slices| !slices.contains("targetRef"),
+    );
+    let refused = kubectl.refused("run one --image busybox:1", "");
+    assert!(
+        refused.contains("no endpoints available for service \"hook\""),
+        "{refused}"
+    );
+    cluster.finish();
+}

@@ -1,0 +1,139 @@
+//! Requests without an object to store: deletions, evictions, bindings, and connections to pods.
+use super::{Chain, Operation, Request, review::Review};
+use crate::{api_server::ApiServer, pki::Identity};
+use sampan_api::{
+    ApiError, Key, Object,
+    plan::Deletion,
+    rpc::{self, exec_start::Process},
+};
+use serde_json::{Value, json};
+
+impl Chain<'_> {
+    /// Reviews a request whose object, if it has one, only describes it. Returns the warnings.
+    pub async fn allow(
+        &self,
+        request: &Request<'_>,
+        object: impl FnOnce() -> Option<Object>,
+    ) -> Result<Vec<String>, ApiError> {
+        if !self.applies_to(request) {
+            return Ok(Vec::new());
+        }
+        let mut review = Review::new(self, request, object());
+        Box::pin(self.mutate(&mut review)).await?;
+        Box::pin(self.validate(&mut review)).await?;
+        Ok(review.warnings)
+    }
+
+    /// Reviews a call of `Delete`, which may be an eviction.
+    pub async fn allow_deletion(
+        &self,
+        who: &Identity,
+        key: &Key,
+        stored: &Object,
+        call: &rpc::DeleteRequest,
+    ) -> Result<Vec<String>, ApiError> {
+        let base = Request::create(who, key, call.dry_run);
+        if call.evict && base.is_about("pods") {
+            let eviction = || describing(key, json!({"apiVersion": "policy/v1", "kind": "Eviction"}));
+            return self
+                .allow(
+                    &Request {
+                        subresource: "eviction",
+                        ..base
+                    },
+                    eviction,
+                )
+                .await;
+        }
+        let deletion = Deletion {
+            grace_period_seconds: call.grace_period_seconds,
+            propagation: call.propagation().into(),
+            ..Deletion::default()
+        };
+        let request = Request {
+            operation: Operation::Delete,
+            old: Some(stored),
+            deletion: Some(&deletion),
+            ..base
+        };
+        self.allow(&request, || None).await
+    }
+
+    /// Reviews the binding of a pod to a node.
+    pub async fn allow_binding(&self, request: Request<'_>, node: &str) -> Result<Vec<String>, ApiError> {
+        let binding = || {
+            describing(
+                request.key,
+                json!({"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": node}}),
+            )
+        };
+        self.allow(
+            &Request {
+                subresource: "binding",
+                ..request
+            },
+            binding,
+        )
+        .await
+    }
+}
+
+/// Returns the object of a subresource, with the names of its parent.
+fn describing(key: &Key, mut json: Value) -> Option<Object> {
+    json["metadata"] = json!({"name": &*key.name, "namespace": &*key.namespace});
+    Object::from_value(&json).ok()
+}
+
+impl ApiServer {
+    pub(crate) async fn allow_session(&self, who: &Identity, start: &rpc::ExecStart) -> Result<(), ApiError> {
+        let mut options = json!({"apiVersion": "v1", "kind": "PodAttachOptions", "container": start.container, "stdin": start.stdin, "stdout": true, "stderr": true});
+        let mut subresource = "attach";
+        if let Some(Process::Command(command)) = &start.process {
+            subresource = "exec";
+            options["kind"] = "PodExecOptions".into();
+            options["command"] = json!(command.args);
+            options["tty"] = command.tty.into();
+        }
+        self.allow_connection(
+            who,
+            &Key::new("pods", &start.namespace, &start.pod),
+            subresource,
+            options,
+        )
+        .await
+    }
+
+    pub(crate) async fn allow_port_forward(
+        &self,
+        who: &Identity,
+        first: &rpc::PortForwardRequest,
+    ) -> Result<(), ApiError> {
+        let options = json!({"apiVersion": "v1", "kind": "PodPortForwardOptions", "ports": [first.port]});
+        self.allow_connection(
+            who,
+            &Key::new("pods", &first.namespace, &first.pod),
+            "portforward",
+            options,
+        )
+        .await
+    }
+
+    async fn allow_connection(
+        &self,
+        who: &Identity,
+        key: &Key,
+        subresource: &str,
+        options: Value,
+    ) -> Result<(), ApiError> {
+        let request = Request {
+            operation: Operation::Connect,
+            subresource,
+            ..Request::create(who, key, false)
+        };
+        let state = self.replica.snapshot();
+        self.chain(&state)
+            .allow(&request, || describing(key, options))
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,212 @@
+//! The webhooks, policies and bindings of a state, compiled. They are read from the state of each request, so a change is in
+//! force at once; an object is compiled once for each of its revisions.
+use super::{
+    Request,
+    mutating_policies::Mutations,
+    policies::{Binding, BoundPolicy, Policy},
+    validating_policies::Validations,
+    webhooks::{self, Webhook},
+};
+use crate::features::{self, Feature};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
+use parking_lot::Mutex;
+use sampan_api::{ApiError, Cause, Key, LabelSelector, Object, Revision, Selection, validate};
+use sampan_state::Snapshot;
+use serde::de::DeserializeOwned;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, LazyLock},
+};
+
+pub const GROUP: &str = "admissionregistration.k8s.io";
+const MUTATING_WEBHOOKS: &str = "mutatingwebhookconfigurations.admissionregistration.k8s.io";
+const VALIDATING_WEBHOOKS: &str = "validatingwebhookconfigurations.admissionregistration.k8s.io";
+const MUTATING_POLICIES: &str = "mutatingadmissionpolicies.admissionregistration.k8s.io";
+const VALIDATING_POLICIES: &str = "validatingadmissionpolicies.admissionregistration.k8s.io";
+const MUTATING_BINDINGS: &str = "mutatingadmissionpolicybindings.admissionregistration.k8s.io";
+const VALIDATING_BINDINGS: &str = "validatingadmissionpolicybindings.admissionregistration.k8s.io";
+
+/// Each list is in the order of the objects' names.
+#[derive(Default)]
+pub struct Configuration {
+    pub mutating_webhooks: Vec<Arc<Vec<Webhook>>>,
+    pub validating_webhooks: Vec<Arc<Vec<Webhook>>>,
+    pub mutating_policies: Vec<BoundPolicy<Mutations>>,
+    pub validating_policies: Vec<BoundPolicy<Validations>>,
+}
+
+impl Configuration {
+    pub fn may_match(&self, request: &Request<'_>) -> bool {
+        let mut webhooks = self
+            .mutating_webhooks
+            .iter()
+            .chain(&self.validating_webhooks)
+            .flat_map(|hooks| hooks.iter());
+        webhooks.any(|webhook| webhook.matcher.may_match(request))
+            || self.mutating_policies.iter().any(|bound| bound.may_match(request))
+            || self.validating_policies.iter().any(|bound| bound.may_match(request))
+    }
+}
+
+type AtRevision<T> = (Revision, Arc<T>);
+
+/// The compiled objects of one resource by name.
+struct Compiled<T>(Mutex<HashMap<Arc<str>, AtRevision<T>>>);
+
+impl<T> Default for Compiled<T> {
+    fn default() -> Self {
+        Compiled(Mutex::default())
+    }
+}
+
+impl<T> Compiled<T> {
+    fn current(&self, state: &Snapshot, resource: &str, compile: fn(&Object, &mut Causes) -> T) -> Vec<Arc<T>> {
+        let (mut known, mut current) = (self.0.lock(), Vec::new());
+        for (key, object) in state.list(&Selection::of(resource)) {
+            let revision = object.metadata.resource_version;
+            if let Some((_, compiled)) = known.get(&*key.name).filter(|(known, _)| *known == revision) {
+                current.push(compiled.clone());
+                continue;
+            }
+            // It was checked when it was written.
+            let compiled = Arc::new(compile(&object, &mut Causes::default()));
+            known.insert(key.name, (revision, compiled.clone()));
+            current.push(compiled);
+        }
+        if known.len() > current.len() {
+            known.retain(|name, _| state.get(&Key::new(resource, "", name)).is_some());
+        }
+        current
+    }
+}
+
+#[derive(Default)]
+pub struct ConfigurationCache {
+    mutating_webhooks: Compiled<Vec<Webhook>>,
+    validating_webhooks: Compiled<Vec<Webhook>>,
+    mutating_policies: Compiled<Policy<Mutations>>,
+    validating_policies: Compiled<Policy<Validations>>,
+    mutating_bindings: Compiled<Binding>,
+    validating_bindings: Compiled<Binding>,
+}
+
+impl ConfigurationCache {
+    pub(super) fn current(&self, state: &Snapshot) -> Configuration {
+        static EVERYTHING: LazyLock<Selection> = LazyLock::new(|| Selection::of("*"));
+        static PREFIXES: LazyLock<[Key; 2]> =
+            LazyLock::new(|| ["mutating", "validating"].map(|prefix| Key::new(prefix, "", "")));
+        // Keys are sorted by resource, so one look-up finds any object of three resources.
+        let [mutates, validates] = PREFIXES.each_ref().map(|prefix| {
+            let next = state.list_after(&EVERYTHING, Some(prefix)).next();
+            next.is_some_and(|(key, _)| key.resource.starts_with(&*prefix.resource))
+        });
+        let mut current = Configuration::default();
+        if mutates {
+            current.mutating_webhooks = self
+                .mutating_webhooks
+                .current(state, MUTATING_WEBHOOKS, webhooks::compile);
+            current.mutating_policies = BoundPolicy::all(
+                &self
+                    .mutating_policies
+                    .current(state, MUTATING_POLICIES, Policy::compile),
+                &self
+                    .mutating_bindings
+                    .current(state, MUTATING_BINDINGS, Binding::compile),
+            );
+        }
+        if validates {
+            current.validating_webhooks =
+                self.validating_webhooks
+                    .current(state, VALIDATING_WEBHOOKS, webhooks::compile);
+            current.validating_policies = BoundPolicy::all(
+                &self
+                    .validating_policies
+                    .current(state, VALIDATING_POLICIES, Policy::compile),
+                &self
+                    .validating_bindings
+                    .current(state, VALIDATING_BINDINGS, Binding::compile),
+            );
+        }
+        current
+    }
+}
+
+/// Validates an object that configures the chain, by compiling it. Other objects pass.
+///
+/// # Errors
+/// `Invalid` with every wrong field; as [`features::require`].
+pub fn check(key: &Key, stored: Option<&Object>, next: &Object, state: &Snapshot) -> Result<(), ApiError> {
+    let mut causes = Causes::default();
+    match &*key.resource {
+        MUTATING_WEBHOOKS | VALIDATING_WEBHOOKS => drop(webhooks::compile(next, &mut causes)),
+        MUTATING_POLICIES => drop(Policy::<Mutations>::compile(next, &mut causes)),
+        VALIDATING_POLICIES => drop(Policy::<Validations>::compile(next, &mut causes)),
+        MUTATING_BINDINGS | VALIDATING_BINDINGS => drop(Binding::compile(next, &mut causes)),
+        "namespaces" => {
+            // An older server would not enforce the level.
+            if super::pod_security::check_labels(stored, next, &mut causes) {
+                features::require(state, Feature::Admission)?;
+            }
+        }
+        _ => {}
+    }
+    if causes.0.is_empty() {
+        Ok(())
+    } else {
+        Err(validate::invalid(next, causes.0))
+    }
+}
+
+/// The wrong fields of an object that is being compiled.
+#[derive(Default)]
+pub struct Causes(pub Vec<Cause>);
+
+impl Causes {
+    pub fn add(&mut self, field: &str, message: impl ToString) {
+        let (field, message) = (field.to_owned(), message.to_string());
+        self.0.push(Cause { field, message });
+    }
+
+    pub fn require(&mut self, holds: bool, field: &str, message: &str) {
+        if !holds {
+            self.add(field, message);
+        }
+    }
+
+    pub fn one_of(&mut self, field: &str, value: &str, allowed: &[&str]) {
+        if !allowed.contains(&value) {
+            self.add(
+                field,
+                format!(
+                    "Unsupported value: {value:?}: supported values: \"{}\"",
+                    allowed.join("\", \"")
+                ),
+            );
+        }
+    }
+
+    pub fn optional_one_of(&mut self, field: &str, value: &str, allowed: &[&str]) {
+        if !value.is_empty() {
+            self.one_of(field, value, allowed);
+        }
+    }
+
+    pub fn distinct<'a>(&mut self, field: &str, mut names: impl Iterator<Item = &'a String>) {
+        let mut seen = HashSet::new();
+        if let Some(name) = names.find(|name| !seen.insert(*name)) {
+            self.add(field, format!("Duplicate value: {name:?}"));
+        }
+    }
+
+    pub fn selector(&mut self, field: &str, selector: &SelectorJson) -> LabelSelector {
+        let compiled = LabelSelector::from_json(selector);
+        compiled.map_err(|error| self.add(field, error)).unwrap_or_default()
+    }
+
+    pub fn field<T: DeserializeOwned + Default>(&mut self, object: &Object, name: &str) -> T {
+        object
+            .field(name)
+            .map_err(|error| self.add(name, error))
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,66 @@
+//! The resources and versions of kinds, as the chain needs them.
+use super::review::Review;
+use crate::{api_server::field_manager::Apply, clock, custom::KindVersion};
+use sampan_api::{ApiError, Key, Object, definition, kinds, time::Timestamp};
+use sampan_state::Snapshot;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// Returns the resource of a kind, and whether it has namespaces.
+pub fn resource_of(state: &Snapshot, api_version: &str, kind: &str) -> Option<(String, bool)> {
+    if let Ok(known) = kinds::of_manifest(api_version, kind) {
+        return Some((known.resource.to_owned(), known.namespaced));
+    }
+    let mut of_group = state.custom_kinds_in(definition::group_of(api_version));
+    let custom = of_group
+        .find(|custom| custom.definition.names.kind == kind && custom.definition.version(api_version).is_some())?;
+    Some((custom.resource.to_string(), custom.definition.is_namespaced()))
+}
+
+/// Returns the versions that objects of a resource can be converted to. A built-in kind has one only.
+pub fn versions(state: &Snapshot, key: &Key) -> Vec<String> {
+    let custom = state.custom_kind(&key.resource).into_iter();
+    custom
+        .flat_map(|custom| custom.definition.served())
+        .map(|version| version.name.clone())
+        .collect()
+}
+
+/// Converts an object of the key's resource to a version such as `v1`.
+pub async fn convert(review: &Review<'_>, key: &Key, object: Object, version: &str) -> Result<Object, ApiError> {
+    let wanted = format!("{}/{version}", definition::group_of(&object.api_version));
+    let Some(own) =
+        KindVersion::of_object(review.state, &key.resource, &object).filter(|_| object.api_version != wanted)
+    else {
+        return Ok(object);
+    };
+    let converted = own
+        .sibling(&wanted)?
+        .view(review.api, vec![Arc::new(object)])
+        .await?
+        .pop();
+    converted
+        .map(Arc::unwrap_or_clone)
+        .ok_or_else(|| ApiError::internal("the conversion returned no object"))
+}
+
+/// Merges a part into an object, as a server-side apply with force does.
+pub fn merged(state: &Snapshot, key: &Key, object: &Value, mut part: Value) -> Result<Value, ApiError> {
+    let Some(fields) = part.as_object_mut() else {
+        return Err(ApiError::bad_request("the expression must evaluate to an Object"));
+    };
+    fields.extend(["apiVersion", "kind"].map(|field| (field.to_owned(), object[field].clone())));
+    fields
+        .entry("metadata")
+        .or_insert_with(|| serde_json::Map::new().into());
+    let object = Object::from_value(object)?;
+    let custom = KindVersion::of_object(state, &key.resource, &object);
+    let apply = Apply {
+        custom: custom.as_ref(),
+        manifest: &Object::from_value(&part)?,
+        manager: "sampan-admission-policy",
+        force: true,
+        now: Timestamp::from_millis(clock::now_millis()),
+    };
+    Ok(apply.to(Some(&object))?.to_value())
+}

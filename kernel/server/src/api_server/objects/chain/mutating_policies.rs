@@ -1,0 +1,145 @@
+//! MutatingAdmissionPolicies: changes in CEL, as JSON patches or as parts of an object.
+use super::{
+    Chain, computing,
+    configuration::Causes,
+    expressions::Program,
+    kinds,
+    matching::Matched,
+    policies::{Body, BoundPolicy, Policy},
+    review::Review,
+    webhooks::patched,
+};
+use sampan_api::{ApiError, Object, Reason};
+use sampan_expressions::{Budget, Environment};
+use serde_json::Value;
+
+struct Mutation {
+    program: Program,
+    is_json_patch: bool,
+}
+
+pub struct Mutations(Vec<Mutation>);
+
+impl Body for Mutations {
+    const KIND: &str = "MutatingAdmissionPolicy";
+
+    fn compile(policy: &Object, environment: &Environment, causes: &mut Causes) -> Self {
+        let spec = policy.field_value("spec");
+        causes.one_of(
+            "spec.reinvocationPolicy",
+            spec["reinvocationPolicy"].as_str().unwrap_or_default(),
+            &["IfNeeded", "Never"],
+        );
+        let mut mutations = Vec::new();
+        for (at, mutation) in spec["mutations"].as_array().into_iter().flatten().enumerate() {
+            let (path, of) = (
+                format!("spec.mutations[{at}]"),
+                mutation["patchType"].as_str().unwrap_or_default(),
+            );
+            causes.one_of(&format!("{path}.patchType"), of, &["ApplyConfiguration", "JSONPatch"]);
+            let is_json_patch = of == "JSONPatch";
+            let (field, other) = if is_json_patch {
+                ("jsonPatch", "applyConfiguration")
+            } else {
+                ("applyConfiguration", "jsonPatch")
+            };
+            causes.require(
+                mutation[other].is_null(),
+                &format!("{path}.{other}"),
+                "must not be set with this patchType",
+            );
+            let source = mutation[field]["expression"].as_str().unwrap_or_default();
+            let program = Program::new(
+                source,
+                environment.compile(source),
+                &format!("{path}.{field}.expression"),
+                causes,
+            );
+            mutations.push(Mutation { program, is_json_patch });
+        }
+        causes.require(
+            !mutations.is_empty(),
+            "spec.mutations",
+            "must contain at least one item",
+        );
+        Mutations(mutations)
+    }
+
+    fn programs(&self) -> impl Iterator<Item = &Program> {
+        self.0.iter().map(|mutation| &mutation.program)
+    }
+}
+
+impl Chain<'_> {
+    /// Returns whether the policy has matched.
+    pub(super) async fn apply_policy(
+        &self,
+        bound: &BoundPolicy<Mutations>,
+        review: &mut Review<'_>,
+    ) -> Result<bool, ApiError> {
+        let Some(Matched(version)) = bound.matches(review).filter(|_| review.object.is_some()) else {
+            return Ok(false);
+        };
+        let mut has_matched = false;
+        for params in bound.params(review).await? {
+            match mutate(&bound.policy, &params, version.as_deref(), review).await {
+                Ok(matched) => has_matched |= matched,
+                Err(_) if bound.policy.ignores_failure => {}
+                Err(why) => return Err(bound.denial(review, Reason::Invalid, &why)),
+            }
+        }
+        Ok(has_matched)
+    }
+}
+
+async fn mutate(
+    policy: &Policy<Mutations>,
+    params: &Value,
+    version: Option<&str>,
+    review: &mut Review<'_>,
+) -> Result<bool, String> {
+    let mut budget = Budget::default();
+    for (at, mutation) in policy.body.0.iter().enumerate() {
+        let view = review.view(version).await.map_err(|error| error.to_string())?;
+        let change = computing(|| {
+            policy.with_bindings(review, &view, params, |bindings| {
+                if at == 0 && !policy.conditions_hold(bindings)? {
+                    return Ok(None);
+                }
+                mutation
+                    .program
+                    .run(|change| change.evaluate(bindings, &mut budget))
+                    .map(Some)
+            })
+        });
+        let next = match change? {
+            None => return Ok(false),
+            Some(patch) if mutation.is_json_patch => with_patch(&view.object, &patch)?,
+            Some(part) => Some(
+                kinds::merged(review.state, review.request.key, &view.object, part)
+                    .map_err(|error| error.to_string())?,
+            ),
+        };
+        drop(view);
+        if let Some(next) = next {
+            review.change(&next, version.is_some()).await?;
+        }
+    }
+    Ok(true)
+}
+
+/// Applies a JSON patch. One whose operation `test` fails changes nothing.
+fn with_patch(object: &Value, patch: &Value) -> Result<Option<Value>, String> {
+    let operations = patch
+        .as_array()
+        .ok_or("the expression must evaluate to a list of JSONPatch")?;
+    let applied = |count: usize| patched(object, Value::from(&operations[..count]).to_string().as_bytes());
+    applied(operations.len()).or_else(|error| {
+        let counts: Vec<usize> = (1..=operations.len()).collect();
+        let failing = counts.partition_point(|count| applied(*count).is_ok());
+        let is_test = operations
+            .get(failing)
+            .is_some_and(|operation| operation["op"] == "test");
+        if is_test { Ok(None) } else { Err(error) }
+    })
+}

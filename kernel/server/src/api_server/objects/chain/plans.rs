@@ -1,0 +1,221 @@
+//! Passes the writes of plans through the chain, after the built-in admission has completed them.
+use super::{Chain, Operation as Verb, Request};
+use crate::{
+    api_server::{merge::difference, objects::planned::PlanAdmission},
+    pki::Identity,
+};
+use sampan_api::{ApiError, Key, Object, Operation, Write};
+use sampan_state::merge_patch;
+use std::collections::HashMap;
+
+/// Number of new pods of a plan that are reviewed at the same time, once the first ones have passed.
+const MAX_CONCURRENT: usize = 16;
+
+/// The objects as the earlier writes of a plan leave them.
+type Written = HashMap<Key, Object>;
+
+/// The author of a plan.
+#[derive(Clone, Copy)]
+pub struct Author<'a> {
+    who: &'a Identity,
+    is_controller: bool,
+}
+
+impl<'a> Author<'a> {
+    pub fn client(who: &'a Identity) -> Self {
+        Author {
+            who,
+            is_controller: false,
+        }
+    }
+
+    pub fn controller(who: &'a Identity) -> Self {
+        Author {
+            who,
+            is_controller: true,
+        }
+    }
+
+    /// Returns the request of a write, without the objects.
+    fn request(self, write: &'a Write) -> Request<'a> {
+        let (operation, subresource) = match write.operation {
+            Operation::Create(_) => (Verb::Create, ""),
+            Operation::Replace(_) | Operation::Merge(_) => (Verb::Update, ""),
+            Operation::ReplaceStatus(_) | Operation::MergeStatus(_) => (Verb::Update, "status"),
+            Operation::Delete(_) => (Verb::Delete, ""),
+            Operation::Bind(_) => (Verb::Create, "binding"),
+        };
+        Request {
+            by_controller: self.is_controller,
+            operation,
+            subresource,
+            ..Request::create(self.who, &write.key, false)
+        }
+    }
+}
+
+fn creates_pod(write: &Write) -> bool {
+    matches!(write.operation, Operation::Create(_)) && &*write.key.resource == "pods"
+}
+
+impl Chain<'_> {
+    /// Returns false if nothing in the chain can concern a plan.
+    pub fn applies_to_plan(&self, author: Author<'_>, writes: &[Write]) -> bool {
+        // Thousands of writes in a row are the same to the chain.
+        let is_alike = |one: &Write, other: &Write| {
+            let is_same_place = one.key.resource == other.key.resource && one.key.namespace == other.key.namespace;
+            is_same_place && std::mem::discriminant(&one.operation) == std::mem::discriminant(&other.operation)
+        };
+        writes
+            .chunk_by(is_alike)
+            .any(|alike| self.applies_to(&author.request(&alike[0])))
+    }
+
+    /// Reviews the writes of a plan. With `drops_pods`, new pods that are refused are taken out of the plan, and the first
+    /// refusal is returned.
+    ///
+    /// # Errors
+    /// The first refusal of any other write.
+    pub async fn admit_plan(
+        &self,
+        author: Author<'_>,
+        writes: &mut Vec<Write>,
+        drops_pods: bool,
+    ) -> Result<Option<ApiError>, ApiError> {
+        if !self.applies_to_plan(author, writes) {
+            return Ok(None);
+        }
+        let mut rest = std::mem::take(writes).into_iter().peekable();
+        let (mut written, mut refusal) = (Written::new(), None);
+        // The number of pods to review next. It starts low, and falls to 0 when all have been refused, so that a webhook that
+        // hangs costs one timeout and one connection.
+        let mut concurrent = 1;
+        while let Some(first) = rest.next() {
+            let is_pod = creates_pod(&first);
+            // Pods with names of their own may differ, so each gets its review.
+            if is_pod && concurrent == 0 && first.key.name.is_empty() {
+                continue;
+            }
+            let mut batch = vec![first];
+            while is_pod
+                && batch.len() < concurrent
+                && let Some(next) = rest.next_if(creates_pod)
+            {
+                batch.push(next);
+            }
+            let mut reviews = Vec::new();
+            for write in batch {
+                reviews.push(Box::pin(self.admit_write(author, write, &written)));
+            }
+            let (results, before) = (futures::future::join_all(reviews).await, writes.len());
+            for result in results {
+                match result {
+                    Ok((write, object)) => {
+                        written.extend(object.map(|object| (write.key.clone(), object)));
+                        writes.push(write);
+                    }
+                    Err(error) if is_pod && drops_pods => refusal = refusal.or(Some(error)),
+                    Err(error) => return Err(error),
+                }
+            }
+            if is_pod {
+                concurrent = MAX_CONCURRENT.min(2 * (writes.len() - before));
+            }
+        }
+        Ok(refusal)
+    }
+
+    /// Returns the write as it is to be committed, and the object that it leaves.
+    async fn admit_write(
+        &self,
+        author: Author<'_>,
+        mut write: Write,
+        written: &Written,
+    ) -> Result<(Write, Option<Object>), ApiError> {
+        let (key, stored) = (&write.key, self.state.get(&write.key));
+        let base = author.request(&write);
+        let old = written
+            .get(key)
+            .or(stored.as_deref())
+            .filter(|_| base.operation != Verb::Create);
+        let (request, applies) = (Request { old, ..base }, self.applies_to(&base));
+        // The object could be created before the plan is applied.
+        if applies && old.is_none() && base.operation != Verb::Create {
+            return Err(ApiError::not_found(key));
+        }
+        let planned = match &write.operation {
+            Operation::Delete(deletion) => self
+                .allow(
+                    &Request {
+                        deletion: Some(deletion),
+                        ..request
+                    },
+                    || None,
+                )
+                .await
+                .map(|_| None)?,
+            Operation::Bind(binding) => self.allow_binding(request, &binding.node).await.map(|_| None)?,
+            operation => result_of(operation, key, old)?,
+        };
+        let Some(planned) = planned.as_ref().filter(|_| applies) else {
+            return Ok((write, planned));
+        };
+        let mut next = planned.clone();
+        let is_status = base.subresource == "status";
+        let check = |object: &mut Object| {
+            if is_status || object == planned {
+                return Ok(());
+            }
+            let whole = if old.is_some() {
+                Operation::Replace
+            } else {
+                Operation::Create
+            };
+            let mut write = Write::new(key.sibling(&object.metadata.name), whole(object.clone()));
+            PlanAdmission::new(&[], self.state).write(&mut write, None)?;
+            if let Operation::Create(checked) | Operation::Replace(checked) = write.operation {
+                *object = checked;
+            }
+            Ok(())
+        };
+        self.admit(&request, &mut next, check).await?;
+        if next != *planned {
+            write.operation = match (&write.operation, old) {
+                (_, None) => Operation::Create(next.clone()),
+                _ if is_status => Operation::ReplaceStatus(next.clone()),
+                (Operation::Merge(_), Some(old)) => Operation::Merge(difference(&old.to_value(), &next.to_value())),
+                _ => Operation::Replace(next.clone()),
+            };
+        }
+        match (old, &stored) {
+            (None, _) => write.key = write.key.sibling(&next.metadata.name),
+            // The review holds for this revision only.
+            (_, Some(stored)) if write.expect == 0 => write.expect = stored.metadata.resource_version,
+            _ => {}
+        }
+        Ok((write, Some(next)))
+    }
+}
+
+/// Returns the object that a write leaves; `None` if it changes one that is missing.
+fn result_of(operation: &Operation, key: &Key, old: Option<&Object>) -> Result<Option<Object>, ApiError> {
+    let merged = |old: &Object, patch| {
+        let mut json = old.to_value();
+        merge_patch(&mut json, patch);
+        Object::from_value(&json)
+    };
+    let with_status = |old: &Object, from: &Object| {
+        let mut next = old.clone();
+        next.fields.take_from(&from.fields, "status");
+        next
+    };
+    let mut next = match (operation, old) {
+        (Operation::Create(object) | Operation::Replace(object), _) => object.clone(),
+        (Operation::Merge(patch), Some(old)) => merged(old, patch)?,
+        (Operation::ReplaceStatus(object), Some(old)) => with_status(old, object),
+        (Operation::MergeStatus(patch), Some(old)) => with_status(old, &merged(old, patch)?),
+        _ => return Ok(None),
+    };
+    (next.metadata.namespace, next.metadata.name) = (key.namespace.to_string(), key.name.to_string());
+    Ok(Some(next))
+}

@@ -1,0 +1,105 @@
+//! The part of the chain that calls plugins of the world `admission`.
+use super::{
+    Chain, Operation, Request, computing,
+    matching::is_resource,
+    review::{self, Review},
+};
+use crate::policies::{AdmissionCall, AdmissionSlot};
+use sampan_api::{ApiError, Object, Reason};
+use sampan_sandbox::admission as contract;
+
+impl From<Operation> for contract::Operation {
+    fn from(operation: Operation) -> Self {
+        match operation {
+            Operation::Create => contract::Operation::Create,
+            Operation::Update => contract::Operation::Update,
+            Operation::Delete => contract::Operation::Delete,
+            Operation::Connect => contract::Operation::Connect,
+        }
+    }
+}
+
+fn matches(rule: &contract::Rule, request: &Request<'_>) -> bool {
+    let names = |pattern: &String| is_resource(pattern, &request.key.resource, request.subresource);
+    rule.operations.contains(&request.operation.into()) && rule.resources.iter().any(names)
+}
+
+fn input(review: &Review<'_>) -> contract::Request {
+    let json = |object: &Object| String::from_utf8_lossy(&object.to_json()).into_owned();
+    let (request, namespace) = (review.request, review.namespace.iter());
+    contract::Request {
+        operation: request.operation.into(),
+        resource: request.key.resource.to_string(),
+        subresource: request.subresource.to_owned(),
+        namespace: request.key.namespace.to_string(),
+        name: review.name().to_owned(),
+        namespace_labels: namespace
+            .flat_map(|namespace| namespace.metadata.labels.clone())
+            .collect(),
+        user: request.who.user.clone(),
+        groups: request.who.groups.clone(),
+        dry_run: request.dry_run,
+        object: review.object.as_ref().map(json),
+        old_object: request.old.map(json),
+    }
+}
+
+impl Chain<'_> {
+    pub(super) fn plugins_may_match(&self, request: &Request<'_>) -> bool {
+        self.plugins
+            .as_ref()
+            .is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
+    }
+
+    pub(super) async fn mutate_by_plugins(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
+        if review.object.is_none() {
+            return Ok(());
+        }
+        self.call_plugins(review, AdmissionCall::Mutate).await
+    }
+
+    pub(super) async fn validate_by_plugins(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
+        self.call_plugins(review, AdmissionCall::Validate).await
+    }
+
+    async fn call_plugins(&self, review: &mut Review<'_>, call: AdmissionCall) -> Result<(), ApiError> {
+        let (plugins, request) = (&self.api.policies.admission, review.request);
+        let slots = plugins.loaded().await?;
+        let is_wanted =
+            |rule: &contract::Rule| (rule.mutates || call == AdmissionCall::Validate) && matches(rule, request);
+        let slots: Vec<&AdmissionSlot> = slots
+            .iter()
+            .map(|slot| &**slot)
+            .filter(|slot| slot.wants(&is_wanted))
+            .collect();
+        if slots.is_empty() {
+            return Ok(());
+        }
+        let _turn = plugins.turn().await;
+        computing(|| {
+            let mut given = input(review);
+            for slot in slots {
+                let name = slot.name();
+                let failed = |why: String| {
+                    ApiError::internal(format!(
+                        "Internal error occurred: admission plugin {name:?} failed: {why}"
+                    ))
+                };
+                let answer = plugins
+                    .ask(slot, call, &given, &is_wanted)
+                    .map_err(|error| failed(error.to_string()))?;
+                answer.warnings.iter().for_each(|warning| review.warn(warning));
+                if let Some(why) = answer.denial {
+                    let why = format!("admission plugin {name:?} denied the request: {why}");
+                    return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
+                }
+                if let Some(json) = answer.object {
+                    let object = review::parsed(&json).map_err(|error| error.to_string());
+                    object.and_then(|object| review.change_to(object)).map_err(failed)?;
+                    given = input(review);
+                }
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,215 @@
+//! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
+use super::{Chain, Operation, Request, kinds};
+use crate::api_server::{ApiServer, objects::admission};
+use sampan_api::{ApiError, Key, Object, schema};
+use sampan_state::Snapshot;
+use serde_json::{Value, json};
+use std::{
+    borrow::Cow,
+    sync::{Arc, OnceLock},
+};
+
+/// Limits of the warnings of a request: their number, and the characters of each.
+const MAX_WARNINGS: usize = 32;
+const MAX_WARNING: usize = 4096;
+
+/// Limit of an audit annotation in characters.
+const MAX_ANNOTATION: usize = 10 << 10;
+
+pub struct Review<'a> {
+    pub request: &'a Request<'a>,
+    pub api: &'a ApiServer,
+    pub state: &'a Snapshot,
+    /// `None` for a deletion.
+    pub object: Option<Object>,
+    /// The number of mutations that have changed the object.
+    pub changes: usize,
+    pub warnings: Vec<String>,
+    pub namespace: Option<Arc<Object>>,
+    view: OnceLock<View>,
+}
+
+/// The request in one version of its resource, as expressions and webhooks see it.
+#[derive(Clone)]
+pub struct View {
+    /// An AdmissionRequest without the uid and the objects.
+    pub request: Value,
+    pub object: Value,
+    pub old: Value,
+}
+
+impl<'a> Review<'a> {
+    pub fn new(chain: &Chain<'a>, request: &'a Request<'a>, object: Option<Object>) -> Self {
+        let Chain { api, state, .. } = *chain;
+        Review {
+            request,
+            api,
+            state,
+            object,
+            changes: 0,
+            warnings: Vec::new(),
+            namespace: state.get(&Key::new("namespaces", "", &request.key.namespace)),
+            view: OnceLock::new(),
+        }
+    }
+
+    pub fn set_object(&mut self, object: Object) {
+        (self.object, self.view) = (Some(object), OnceLock::new());
+    }
+
+    /// Returns the object, or else the old one.
+    pub fn subject(&self) -> Option<&Object> {
+        self.object.as_ref().or(self.request.old)
+    }
+
+    pub fn name(&self) -> &str {
+        let created = self
+            .object
+            .as_ref()
+            .filter(|_| self.request.operation == Operation::Create);
+        created.map_or(&*self.request.key.name, |object| object.metadata.name.as_str())
+    }
+
+    /// Returns whether the object is of the resource's own kind, and not a Scale or an Eviction, for example.
+    pub fn has_own_kind(&self) -> bool {
+        let subresource = self.request.subresource;
+        subresource.is_empty() || (self.request.operation == Operation::Update && subresource != "scale")
+    }
+
+    /// Returns the version of the resource.
+    pub fn version(&self) -> String {
+        let stored = (!self.has_own_kind())
+            .then(|| self.state.get(self.request.key))
+            .flatten();
+        let object = stored.as_deref().or(self.subject());
+        group_and_version(object.map_or("", |object| &object.api_version))
+            .1
+            .to_owned()
+    }
+
+    /// Returns the request in its own version, or in another one of its resource.
+    pub async fn view(&self, version: Option<&str>) -> Result<Cow<'_, View>, ApiError> {
+        let own = self.view.get_or_init(|| View {
+            request: self.attributes(),
+            object: self.object.as_ref().map(Object::to_value).unwrap_or_default(),
+            old: self.request.old.map(Object::to_value).unwrap_or_default(),
+        });
+        let Some(version) = version else {
+            return Ok(Cow::Borrowed(own));
+        };
+        let mut view = own.clone();
+        view.request["resource"]["version"] = version.into();
+        if self.has_own_kind() {
+            view.request["kind"]["version"] = version.into();
+            for (json, object) in [
+                (&mut view.object, self.object.as_ref()),
+                (&mut view.old, self.request.old),
+            ] {
+                if let Some(object) = object {
+                    *json = kinds::convert(self, self.request.key, object.clone(), version)
+                        .await?
+                        .to_value();
+                }
+            }
+        }
+        Ok(Cow::Owned(view))
+    }
+
+    fn attributes(&self) -> Value {
+        let (request, (resource, group)) = (self.request, self.request.resource());
+        let (api_version, kind) = self
+            .subject()
+            .map_or(("", ""), |object| (&object.api_version, &object.kind));
+        let (kind_group, kind_version) = group_and_version(api_version);
+        let kind = json!({"group": kind_group, "version": kind_version, "kind": kind});
+        let resource = json!({"group": group, "version": self.version(), "resource": resource});
+        let namespace = if request.is_about("namespaces") {
+            self.name()
+        } else {
+            &request.key.namespace
+        };
+        json!({
+            "kind": kind, "resource": resource, "subResource": request.subresource,
+            "requestKind": kind, "requestResource": resource, "requestSubResource": request.subresource,
+            "name": self.name(), "namespace": namespace, "operation": request.operation.as_str(),
+            "userInfo": request.user_info(), "dryRun": request.dry_run, "options": request.options(),
+        })
+    }
+
+    /// Takes the result of a mutation, which is in the version of its view.
+    ///
+    /// # Errors
+    /// The reason why the request cannot have this object.
+    pub async fn change(&mut self, json: &Value, is_converted: bool) -> Result<(), String> {
+        let mut next = parsed(json).map_err(|error| error.to_string())?;
+        if is_converted && self.has_own_kind() {
+            let converted = kinds::convert(self, self.request.key, next, &self.version()).await;
+            next = converted.map_err(|error| error.to_string())?;
+        }
+        self.change_to(next)
+    }
+
+    /// As [`Review::change`], for an object in the request's own version.
+    pub fn change_to(&mut self, mut next: Object) -> Result<(), String> {
+        let Some(before) = &self.object else {
+            return Err("a deletion has no object to change".to_owned());
+        };
+        let (was, now) = (&before.metadata, &mut next.metadata);
+        let is_renamed = was.name != now.name && self.request.operation != Operation::Create;
+        if is_renamed
+            || (&before.api_version, &before.kind, &was.namespace) != (&next.api_version, &next.kind, &now.namespace)
+        {
+            return Err("apiVersion, kind, namespace and the name of an existing object cannot be changed".to_owned());
+        }
+        (now.uid, now.managed_fields) = (was.uid.clone(), was.managed_fields.clone());
+        (now.resource_version, now.generation) = (was.resource_version, was.generation);
+        (now.creation_timestamp, now.deletion_timestamp) = (was.creation_timestamp, was.deletion_timestamp);
+        now.deletion_grace_period_seconds = was.deletion_grace_period_seconds;
+        if next.kind_info().is_ok() && self.request.subresource != "status" {
+            next.fields.take_from(&before.fields, "status");
+        }
+        if next == *before {
+            return Ok(());
+        }
+        if !self.has_own_kind() {
+            return Err(format!(
+                "the object of the subresource {} cannot be changed",
+                self.request.subresource
+            ));
+        }
+        self.changes += 1;
+        self.set_object(next);
+        Ok(())
+    }
+
+    pub fn warn(&mut self, warning: &str) {
+        let text = warning.chars().map(|c| if c.is_control() { ' ' } else { c });
+        let text: String = text.take(MAX_WARNING).collect();
+        if self.warnings.len() < MAX_WARNINGS && !text.is_empty() && !self.warnings.contains(&text) {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Logs an audit annotation.
+    pub fn audit(&self, annotation: &str, value: &str) {
+        let (request, value) = (self.request, value.chars().take(MAX_ANNOTATION).collect::<String>());
+        let (user, operation, object) = (
+            &request.who.user,
+            request.operation.as_str(),
+            request.key.sibling(self.name()),
+        );
+        tracing::info!(user, operation, %object, namespace = &*object.namespace, annotation, value, "audit annotation");
+    }
+}
+
+/// Reads a mutated object, and adds the defaults of what was added to it.
+pub fn parsed(json: &Value) -> Result<Object, ApiError> {
+    let mut object = admission::object_of(json)?;
+    admission::check_depth(&object.to_json())?;
+    schema::complete(&mut object);
+    Ok(object)
+}
+
+fn group_and_version(api_version: &str) -> (&str, &str) {
+    api_version.split_once('/').unwrap_or(("", api_version))
+}

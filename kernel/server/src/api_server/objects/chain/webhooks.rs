@@ -1,0 +1,281 @@
+//! Admission webhooks: their configuration, the AdmissionReview that they get, and what their answers mean.
+use super::{
+    Chain, computing,
+    configuration::Causes,
+    expressions::{self, Conditions, NamedSource},
+    matching::{MatchSpec, Matched, Matcher},
+    review::{Review, View},
+};
+use crate::{api_server::merge::json_patch, webhooks::ClientConfig};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::{ApiError, Object, Reason, validate};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::{sync::Arc, time::Duration};
+
+const DEFAULT_TIMEOUT_SECONDS: i64 = 10;
+const MAX_TIMEOUT_SECONDS: i64 = 30;
+
+/// Limit of a refusal's message in characters.
+const MAX_MESSAGE: usize = 4096;
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct WebhookSpec {
+    name: String,
+    client_config: ClientConfig,
+    #[serde(flatten)]
+    matching: MatchSpec,
+    match_conditions: Vec<NamedSource>,
+    failure_policy: String,
+    reinvocation_policy: String,
+    side_effects: String,
+    timeout_seconds: Option<i64>,
+    admission_review_versions: Vec<String>,
+}
+
+pub struct Webhook {
+    name: String,
+    client: ClientConfig,
+    pub matcher: Matcher,
+    conditions: Conditions,
+    ignores_failure: bool,
+    pub reinvokes: bool,
+    timeout: Duration,
+    /// The apiVersion of its AdmissionReviews.
+    review_version: String,
+}
+
+/// Compiles the webhooks of a configuration.
+pub fn compile(configuration: &Object, causes: &mut Causes) -> Vec<Webhook> {
+    let specs: Vec<WebhookSpec> = causes.field(configuration, "webhooks");
+    causes.distinct("webhooks", specs.iter().map(|spec| &spec.name));
+    let specs = specs.into_iter().enumerate();
+    specs
+        .map(|(at, spec)| Webhook::compile(spec, &format!("webhooks[{at}]"), causes))
+        .collect()
+}
+
+/// Returns the webhooks of some configurations, in their order.
+pub fn all_of(configurations: &[Arc<Vec<Webhook>>]) -> Vec<&Webhook> {
+    configurations.iter().flat_map(|webhooks| webhooks.iter()).collect()
+}
+
+impl Webhook {
+    fn compile(spec: WebhookSpec, path: &str, causes: &mut Causes) -> Self {
+        let field = |name: &str| format!("{path}.{name}");
+        let is_qualified = validate::is_name(&spec.name) && spec.name.split('.').count() >= 3;
+        causes.require(
+            is_qualified,
+            &field("name"),
+            "should be a domain with at least three segments separated by dots",
+        );
+        spec.client_config.check(&field("clientConfig"), &mut causes.0);
+        causes.optional_one_of(&field("failurePolicy"), &spec.failure_policy, &["Fail", "Ignore"]);
+        causes.optional_one_of(
+            &field("reinvocationPolicy"),
+            &spec.reinvocation_policy,
+            &["IfNeeded", "Never"],
+        );
+        causes.one_of(&field("sideEffects"), &spec.side_effects, &["None", "NoneOnDryRun"]);
+        let seconds = spec.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT_SECONDS);
+        causes.require(
+            (1..=MAX_TIMEOUT_SECONDS).contains(&seconds),
+            &field("timeoutSeconds"),
+            "must be between 1 and 30 seconds",
+        );
+        let version = spec
+            .admission_review_versions
+            .iter()
+            .find(|version| matches!(version.as_str(), "v1" | "v1beta1"));
+        causes.require(
+            version.is_some(),
+            &field("admissionReviewVersions"),
+            "must include at least one of v1, v1beta1",
+        );
+        Webhook {
+            matcher: Matcher::compile(spec.matching, path, "rules", causes),
+            conditions: Conditions::compile(&spec.match_conditions, &expressions::environment(), path, causes),
+            review_version: format!("admission.k8s.io/{}", version.map_or("v1", String::as_str)),
+            ignores_failure: spec.failure_policy == "Ignore",
+            reinvokes: spec.reinvocation_policy == "IfNeeded",
+            timeout: Duration::from_secs(seconds.unsigned_abs()),
+            client: spec.client_config,
+            name: spec.name,
+        }
+    }
+
+    /// Returns the field `response` of a valid answer.
+    fn response_in(&self, mut answer: Value, uid: &str, may_patch: bool) -> Result<Value, String> {
+        let response = answer.get_mut("response").map(Value::take).filter(Value::is_object);
+        let response = response.ok_or("webhook response was absent")?;
+        // The older version demands none of this.
+        if self.review_version.ends_with("/v1") {
+            if answer["apiVersion"] != *self.review_version || answer["kind"] != "AdmissionReview" {
+                return Err(format!(
+                    "expected webhook response of {}, Kind=AdmissionReview",
+                    self.review_version
+                ));
+            }
+            if response["uid"] != uid {
+                return Err(format!("expected response.uid={uid:?}"));
+            }
+            match (patch_in(&response), may_patch) {
+                (Some(_), false) => return Err("validating webhook may not return response.patch".to_owned()),
+                (Some(_), true) if response["patchType"] != "JSONPatch" => {
+                    return Err("webhook returned response.patch without the response.patchType JSONPatch".to_owned());
+                }
+                _ => {}
+            }
+        }
+        Ok(response)
+    }
+
+    /// Notes the warnings of a response.
+    ///
+    /// # Errors
+    /// If it denies the request.
+    fn obey(&self, response: &Value, review: &mut Review<'_>) -> Result<(), ApiError> {
+        let warnings = response["warnings"].as_array().into_iter().flatten();
+        warnings
+            .filter_map(Value::as_str)
+            .for_each(|warning| review.warn(warning));
+        for (key, value) in response["auditAnnotations"].as_object().into_iter().flatten().take(64) {
+            review.audit(&format!("{}/{key:.63}", self.name), value.as_str().unwrap_or_default());
+        }
+        if response["allowed"] == true {
+            return Ok(());
+        }
+        let status = &response["status"];
+        let mut texts = ["message", "reason"]
+            .into_iter()
+            .filter_map(|field| status[field].as_str());
+        let why = texts.find(|text| !text.is_empty());
+        let why = why.map_or(" without explanation".to_owned(), |why| {
+            format!(": {why:.MAX_MESSAGE$}")
+        });
+        let reason = match status["code"].as_i64().unwrap_or_default() {
+            401 => Reason::Unauthorized,
+            403 => Reason::Forbidden,
+            409 => Reason::Conflict,
+            413 => Reason::TooLarge,
+            422 => Reason::Invalid,
+            429 => Reason::TooManyRequests,
+            500.. => Reason::Internal,
+            _ => Reason::BadRequest,
+        };
+        Err(ApiError::new(
+            reason,
+            format!("admission webhook {:?} denied the request{why}", self.name),
+        ))
+    }
+
+    /// Applies the failure policy.
+    fn failed(&self, review: &Review<'_>, why: &str) -> Result<(), ApiError> {
+        let home = self.client.service.as_ref().map(|service| service.namespace.as_str());
+        if self.ignores_failure || review.request.outlasts_webhook(home) {
+            tracing::warn!(webhook = self.name, object = %review.request.key, why, "a webhook failed, and the request passes");
+            return Ok(());
+        }
+        Err(ApiError::internal(format!(
+            "Internal error occurred: failed calling webhook {:?}: {why}",
+            self.name
+        )))
+    }
+}
+
+fn patch_in(response: &Value) -> Option<&str> {
+    response["patch"].as_str().filter(|patch| !patch.is_empty())
+}
+
+impl Chain<'_> {
+    /// Calls a webhook, unless its match conditions exclude the request. Returns its response.
+    async fn call(
+        &self,
+        webhook: &Webhook,
+        review: &Review<'_>,
+        view: &View,
+        may_patch: bool,
+    ) -> Result<Option<Value>, String> {
+        let hold = || expressions::with_bindings(review, view, |bindings| webhook.conditions.hold(&bindings));
+        if !webhook.conditions.programs().is_empty() && !computing(hold)? {
+            return Ok(None);
+        }
+        let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
+        let mut body =
+            json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": view.request});
+        body["request"]["uid"] = uid.as_str().into();
+        body["request"]["object"] = view.object.clone();
+        body["request"]["oldObject"] = view.old.clone();
+        let answer = self.api.call_webhook(&webhook.client, &body, webhook.timeout).await;
+        let answer = answer.map_err(|error| format!("failed to call webhook: {error}"))?;
+        let response = webhook.response_in(answer, &uid, may_patch);
+        response
+            .map(Some)
+            .map_err(|why| format!("received invalid webhook response: {why}"))
+    }
+
+    /// Returns whether the webhook was called.
+    pub(super) async fn mutate_by_webhook(&self, webhook: &Webhook, review: &mut Review<'_>) -> Result<bool, ApiError> {
+        let Some(Matched(version)) = webhook.matcher.matches(review) else {
+            return Ok(false);
+        };
+        let view = review.view(version.as_deref()).await?;
+        let response = match self.call(webhook, review, &view, true).await {
+            Ok(Some(response)) => response,
+            Ok(None) => return Ok(false),
+            Err(why) => return webhook.failed(review, &why).map(|()| false),
+        };
+        let patched = patch_in(&response).map(|patch| {
+            let patch = STANDARD.decode(patch).map_err(|error| error.to_string())?;
+            patched(&view.object, &patch)
+        });
+        drop(view);
+        webhook.obey(&response, review)?;
+        let changed = match patched {
+            Some(Ok(Some(object))) => review.change(&object, version.is_some()).await,
+            Some(Err(why)) => Err(why),
+            _ => Ok(()),
+        };
+        // As in Kubernetes, the failure policy does not cover this.
+        changed.map(|()| true).map_err(|why| {
+            ApiError::internal(format!(
+                "the patch of admission webhook {:?} cannot be applied: {why}",
+                webhook.name
+            ))
+        })
+    }
+
+    /// Calls the validating webhooks at the same time.
+    pub(super) async fn validate_by_webhooks(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
+        let mut calls = Vec::new();
+        for webhook in all_of(&self.configuration.validating_webhooks) {
+            let (Some(Matched(version)), review) = (webhook.matcher.matches(review), &*review) else {
+                continue;
+            };
+            calls.push(async move {
+                let view = review.view(version.as_deref()).await?;
+                match self.call(webhook, review, &view, false).await {
+                    Ok(response) => Ok(response.map(|response| (webhook, response))),
+                    Err(why) => webhook.failed(review, &why).map(|()| None),
+                }
+            });
+        }
+        for answer in futures::future::join_all(calls).await {
+            if let Some((webhook, response)) = answer? {
+                webhook.obey(&response, review)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Applies a JSON patch. Returns `None` if it has no operations, as libraries send for an object that they leave alone.
+pub fn patched(object: &Value, patch: &[u8]) -> Result<Option<Value>, String> {
+    if matches!(patch.trim_ascii(), b"[]" | b"null") {
+        return Ok(None);
+    }
+    json_patch::patch(object, patch)
+        .map(Some)
+        .map_err(|error| error.to_string())
+}

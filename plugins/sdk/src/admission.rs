@@ -1,0 +1,248 @@
+//! The admission world: changes, accepts or refuses writes before they are stored.
+//!
+//! An [`Admission`] policy names the requests that it reviews. [`Admission::mutate`] adds defaults to their objects or changes
+//! them; [`Admission::validate`] sees the result of all mutations.
+//!
+//! ```
+//! use sampan_sdk::admission::{Admission, Description, Request, Rule, Verdict, description, writes};
+//!
+//! /// Refuses Deployments with one replica.
+//! #[derive(Default)]
+//! struct Redundant;
+//!
+//! impl Admission for Redundant {
+//!     fn describe() -> Description {
+//!         description("redundant", env!("CARGO_PKG_VERSION"), "Deployments have several replicas.")
+//!     }
+//!     fn rules(&self) -> Vec<Rule> {
+//!         vec![writes(&["deployments.apps"])]
+//!     }
+//!     fn validate(&self, request: &Request) -> Verdict {
+//!         if request.object["spec"]["replicas"] == 1 { Verdict::deny("use two replicas or more") } else { Verdict::allow() }
+//!     }
+//! }
+//!
+//! sampan_sdk::export_admission!(Redundant);
+//! ```
+pub use crate::scheduler::{Description, description};
+
+/// The generated bindings, for policies that implement the contract directly.
+#[doc(hidden)]
+pub use world_admission as bindings;
+
+pub use contract::{Operation, Rule};
+
+use crate::Value;
+use bindings::sampan::admission::types as contract;
+use std::collections::BTreeMap;
+
+/// A policy that reviews writes. Its answers must depend on the request and the configuration alone.
+pub trait Admission: Default + 'static {
+    fn describe() -> Description;
+
+    /// Receives the `config` of the Plugin object. By default a plugin has no configuration, and any key is refused. One
+    /// that has some passes its keys to [`check_keys`](crate::check_keys) first.
+    ///
+    /// # Errors
+    /// Returns a message for the operator if the config is invalid. The plugin is then refused.
+    fn configure(&mut self, config: &Value) -> Result<(), String> {
+        crate::check_keys(config, &[])
+    }
+
+    /// Returns the requests to review.
+    fn rules(&self) -> Vec<Rule>;
+
+    /// Changes `request.object`. It is called for the rules with `mutates`.
+    ///
+    /// # Errors
+    /// Returns a message for the user, and the request is refused.
+    fn mutate(&self, _request: &mut Request) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Accepts or refuses a request.
+    fn validate(&self, _request: &Request) -> Verdict {
+        Verdict::allow()
+    }
+}
+
+/// Returns a rule that validates the creations and updates of resources, such as `pods` or `deployments.apps`.
+pub fn writes(resources: &[&str]) -> Rule {
+    Rule {
+        operations: vec![Operation::Create, Operation::Update],
+        resources: resources.iter().map(|resource| (*resource).to_owned()).collect(),
+        mutates: false,
+    }
+}
+
+/// Returns a rule that mutates and validates the new objects of resources.
+pub fn mutated_creations(resources: &[&str]) -> Rule {
+    Rule {
+        operations: vec![Operation::Create],
+        mutates: true,
+        ..writes(resources)
+    }
+}
+
+/// Sets the field at a path if it is missing, and creates the objects above it.
+pub fn set_default(object: &mut Value, path: &[&str], default: impl Into<Value>) {
+    let mut field = object;
+    for name in path {
+        if !field.is_null() && !field.is_object() {
+            return;
+        }
+        field = &mut field[*name];
+    }
+    if field.is_null() {
+        *field = default.into();
+    }
+}
+
+/// A request, as `wit/admission` describes it.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub operation: Operation,
+    pub resource: String,
+    pub subresource: String,
+    pub namespace: String,
+    pub name: String,
+    pub namespace_labels: BTreeMap<String, String>,
+    pub user: String,
+    pub groups: Vec<String>,
+    pub dry_run: bool,
+    /// Null for a deletion.
+    pub object: Value,
+    /// Null for a creation.
+    pub old_object: Value,
+}
+
+impl Request {
+    /// Returns the request that creates an object in the namespace `default`, for tests.
+    pub fn creating(resource: &str, object: Value) -> Self {
+        Request {
+            operation: Operation::Create,
+            resource: resource.to_owned(),
+            subresource: String::new(),
+            namespace: "default".to_owned(),
+            name: object["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+            namespace_labels: BTreeMap::new(),
+            user: "tester".to_owned(),
+            groups: Vec::new(),
+            dry_run: false,
+            object,
+            old_object: Value::Null,
+        }
+    }
+}
+
+impl From<contract::Request> for Request {
+    fn from(request: contract::Request) -> Self {
+        let parsed = |json: Option<String>| {
+            json.and_then(|json| serde_json::from_str(&json).ok())
+                .unwrap_or_default()
+        };
+        Request {
+            operation: request.operation,
+            resource: request.resource,
+            subresource: request.subresource,
+            namespace: request.namespace,
+            name: request.name,
+            namespace_labels: request.namespace_labels.into_iter().collect(),
+            user: request.user,
+            groups: request.groups,
+            dry_run: request.dry_run,
+            object: parsed(request.object),
+            old_object: parsed(request.old_object),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    /// The reason why the request is refused.
+    pub denial: Option<String>,
+    pub warnings: Vec<String>,
+}
+
+impl Verdict {
+    pub fn allow() -> Self {
+        Verdict::default()
+    }
+
+    pub fn deny(reason: impl Into<String>) -> Self {
+        Verdict {
+            denial: Some(reason.into()),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Accepts the request, and shows its user a warning.
+    pub fn warn(warning: impl Into<String>) -> Self {
+        Verdict {
+            denial: None,
+            warnings: vec![warning.into()],
+        }
+    }
+}
+
+/// Implements `mutate` of the contract.
+#[doc(hidden)]
+pub fn mutated(policy: &impl Admission, request: contract::Request) -> Result<Option<String>, String> {
+    let mut request = Request::from(request);
+    let before = request.object.clone();
+    policy.mutate(&mut request)?;
+    Ok((request.object != before).then(|| request.object.to_string()))
+}
+
+/// Exports an [`Admission`] as the plugin of this crate.
+#[macro_export]
+macro_rules! export_admission {
+    ($policy:ty) => {
+        #[cfg(target_arch = "wasm32")]
+        const _: () = {
+            use $crate::admission::{
+                Admission,
+                bindings::{
+                    exports::sampan::{admission::policy, lifecycle::lifecycle},
+                    sampan::admission::types,
+                },
+            };
+            std::thread_local! {
+                static POLICY: std::cell::RefCell<$policy> = Default::default();
+            }
+            struct Export;
+            impl lifecycle::Guest for Export {
+                fn describe() -> lifecycle::Description {
+                    let said = <$policy as Admission>::describe();
+                    lifecycle::Description {
+                        name: said.name,
+                        version: said.version,
+                        summary: said.summary,
+                    }
+                }
+                fn configure(config: String) -> Result<(), String> {
+                    $crate::panic_hook::install();
+                    let config = $crate::serde_json::from_str(&config);
+                    let config = config.map_err(|error| format!("the config is not JSON: {error}"))?;
+                    POLICY.with_borrow_mut(|policy| Admission::configure(policy, &config))
+                }
+            }
+            impl policy::Guest for Export {
+                fn rules() -> Vec<types::Rule> {
+                    POLICY.with_borrow(Admission::rules)
+                }
+                fn mutate(request: types::Request) -> Result<Option<String>, String> {
+                    POLICY.with_borrow(|policy| $crate::admission::mutated(policy, request))
+                }
+                fn validate(request: types::Request) -> types::Verdict {
+                    let verdict = POLICY.with_borrow(|policy| Admission::validate(policy, &request.into()));
+                    types::Verdict {
+                        denial: verdict.denial,
+                        warnings: verdict.warnings,
+                    }
+                }
+            }
+    $crate::admission::bindings::export_world!(Export with_types_in $crate::admission::bindings);
+        };
+    };
+}
