@@ -3,7 +3,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, header};
 use sampan_api::{
     ApiError,
-    rpc::{self, cluster_client::ClusterClient, objects_client::ObjectsClient},
+    rpc::{self, cluster_client::ClusterClient, objects_client::ObjectsClient, runtime_client::RuntimeClient},
 };
 use sampan_tls::ClientCertificate;
 use std::{
@@ -66,6 +66,10 @@ impl Backend {
 
     pub fn objects(&self) -> ObjectsClient<Backend> {
         ObjectsClient::new(self.clone()).max_decoding_message_size(usize::MAX)
+    }
+
+    pub fn runtime(&self) -> RuntimeClient<Backend> {
+        RuntimeClient::new(self.clone())
     }
 
     pub fn cluster(&self) -> ClusterClient<Backend> {

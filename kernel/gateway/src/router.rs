@@ -1,12 +1,13 @@
 //! Finds the handler of a request by its path and method.
 use crate::{
     backend::Backend,
-    body, delete, discovery,
+    body, delete, discovery, openapi,
     output::Output,
     query::Query,
     read,
     response::{self, Response},
     status::Failure,
+    streams,
     target::{Target, next_segment},
     watch, write,
 };
@@ -60,6 +61,7 @@ pub async fn route(
             (group, "") if is_get => return discovery::group(&api, group).await,
             (group, version) => Some(format!("{group}/{version}")),
         },
+        "openapi" if is_get => return openapi::serve(&api, &request.into_parts().0).await,
         "metrics" if is_get && path.is_empty() => {
             let metrics = api.cluster().metrics(rpc::MetricsRequest::default()).await?;
             return Ok(response::text(StatusCode::OK, metrics.into_inner().text));
@@ -72,6 +74,9 @@ pub async fn route(
         "" | "/" => Err(Failure::method_not_allowed()),
         _ => {
             let target = Target::find(&api, &api_version, path).await?;
+            if streams::SUBRESOURCES.contains(&target.subresource.as_str()) {
+                return streams::serve(api, &target, request).await;
+            }
             resource(api, target, request).await
         }
     }

@@ -1,6 +1,7 @@
 //! The table of types and fields: what a manifest may contain, what each field means, and its default. The text files beside
 //! this module hold the table, and README.md describes their format.
 mod defaults;
+mod ownership;
 mod read;
 mod table;
 #[cfg(test)]
@@ -40,6 +41,23 @@ pub struct Field {
     pub description: &'static str,
     pub default: Option<Value>,
     pub support: Support,
+}
+
+impl Field {
+    /// Returns the field's default, and why Sampan refuses it or gives it no effect.
+    pub fn notes(&self) -> Vec<String> {
+        let default = self.default.as_ref().map(|default| format!("Default: {default}"));
+        let support = match &self.support {
+            Support::Honoured => None,
+            Support::NoEffect { reason } => Some(format!("No effect: {reason}")),
+            Support::Refused { accepted, reason } if accepted.is_empty() => Some(format!("Refused: {reason}")),
+            Support::Refused { accepted, reason } => {
+                let accepted: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+                Some(format!("Refused except {}: {reason}", accepted.join(", ")))
+            }
+        };
+        default.into_iter().chain(support).collect()
+    }
 }
 
 /// The type of a field's value.

@@ -195,6 +195,8 @@ async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session)
         previous: args.previous,
         timestamps: args.timestamps || args.since_time.is_some(),
         since_seconds: args.since_seconds(Timestamp::now()),
+        // Older nodes ignore it, so `SinceFilter` does this.
+        since_time: None,
     };
     let mut stream = session.once(async { session.runtime().logs(request).await }).await?;
     let prefix = prefix.then(|| format!("[pod/{}/{}] ", source.pod, source.container));

@@ -7,11 +7,13 @@ mod clients;
 #[path = "../single_node/cluster.rs"]
 mod cluster;
 mod custom_resources;
+mod formats;
 mod kubectl_verbs;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/leftovers.rs"]
 mod leftovers;
 mod reads;
+mod streams;
 #[path = "../commands/test_server.rs"]
 mod test_server;
 #[allow(dead_code)] // These tests need only a part of it.

@@ -13,7 +13,8 @@ pub struct PodView {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerView {
     pub name: String,
-    pub ephemeral: bool,
+    /// It is neither an init container nor an ephemeral one.
+    pub regular: bool,
     pub attempt: u32,
     /// Whether this run has started. If not, the previous run is the latest with a log.
     pub ran: bool,
@@ -27,7 +28,7 @@ impl PodView {
         let containers = desired.containers.iter().zip(&actual.containers);
         let containers = containers.map(|(spec, container)| ContainerView {
             name: spec.name.clone(),
-            ephemeral: spec.role == Role::Ephemeral,
+            regular: spec.role == Role::Main,
             attempt: container.attempt,
             ran: container.ran,
             alive: container.state.is_alive(),

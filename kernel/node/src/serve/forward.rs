@@ -1,5 +1,5 @@
 //! Port forwarding. The connection is made from inside the pod, so it also reaches ports that listen only on the pod's
-//! loopback.
+//! loopback. Those of a proxy go to the address of the pod or node instead.
 use super::ResponseStream;
 use crate::{agent::Node, runtime};
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use sampan_api::{ApiError, Key, Reason, rpc};
 use std::{
     fs::File,
     io,
-    net::{Ipv4Addr, SocketAddr, TcpStream},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream},
     os::fd::AsFd,
     sync::Arc,
     time::Duration,
@@ -80,6 +80,10 @@ async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio
     let port = u16::try_from(to.port).ok().filter(|port| *port > 0);
     let port =
         port.ok_or_else(|| ApiError::bad_request(format!("{} is not a valid port: expected 1 to 65535", to.port)))?;
+    if to.proxy.as_ref().is_some_and(|proxy| proxy.resource == "nodes") {
+        let stream = connected(SocketAddr::new(node.node_address.now(), port), None).await;
+        return stream.map_err(|error| ApiError::unavailable(format!("cannot connect to port {port}: {error}")));
+    }
     let view = node
         .views
         .get(&to.namespace, &to.pod)
@@ -90,17 +94,21 @@ async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio
     let (address, namespace) = match &node.network {
         None => {
             let address = node.addresses.lock().of(&view.uid);
-            (
-                address.ok_or_else(|| not_there("it has no address yet".to_owned()))?.v4,
-                None,
-            )
+            let address = address.ok_or_else(|| not_there("it has no address yet".to_owned()))?;
+            (IpAddr::V4(address.v4), None)
         }
         Some(_) => {
             let shim = runtime::alive(&node.shim_dir(&view.uid));
             let shim = shim.ok_or_else(|| not_there("it is not running".to_owned()))?;
             let namespace = File::open(format!("/proc/{}/ns/net", shim.pid));
             let namespace = namespace.map_err(|error| not_there(format!("it is not running: {error}")))?;
-            (Ipv4Addr::LOCALHOST, Some(namespace))
+            // A pod without an address of its own uses the node's network.
+            let own = node.addresses.lock().of(&view.uid).map(|own| IpAddr::V4(own.v4));
+            let address = match to.proxy {
+                Some(_) => own.unwrap_or_else(|| node.node_address.now()),
+                None => Ipv4Addr::LOCALHOST.into(),
+            };
+            (address, Some(namespace))
         }
     };
     let address = SocketAddr::from((address, port));

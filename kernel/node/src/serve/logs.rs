@@ -33,6 +33,8 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
                 .ok()
         })
         .flatten();
+    let from_second = |second| Timestamp::from_second(second).unwrap_or(Timestamp::MAX);
+    let since = since.max(request.since_time.map(|second| from_second(second.max(0))));
     let tail = request.tail.map(|tail| usize::try_from(tail).unwrap_or(usize::MAX));
     let reader = Reader::new(
         path,
@@ -59,18 +61,21 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
     Ok(Box::pin(ReceiverStream::new(chunks).map(answer)))
 }
 
-/// Returns the container with a name, or, if the name is empty, the only one that is not ephemeral.
+/// Returns the container with a name, or, if the name is empty, the only one of `spec.containers`.
 pub(super) fn container<'a>(view: &'a PodView, pod: &str, name: &str) -> Result<&'a ContainerView, ApiError> {
-    let found = match view.containers.as_slice() {
-        [only, rest @ ..] if name.is_empty() && rest.iter().all(|container| container.ephemeral) => Some(only),
-        all => all.iter().find(|container| container.name == name),
+    let regular: Vec<_> = view.containers.iter().filter(|container| container.regular).collect();
+    let found = match regular[..] {
+        [only] if name.is_empty() => Some(only),
+        _ => view.containers.iter().find(|container| container.name == name),
     };
     found.ok_or_else(|| {
         let names: Vec<_> = view.containers.iter().map(|c| c.name.as_str()).collect();
-        let names = names.join(", ");
         ApiError::bad_request(match name {
-            "" => format!("a container name must be specified for pod {pod}, choose one of: {names}"),
-            _ => format!("pod {pod} has no container {name}: choose one of: {names}"),
+            "" => format!(
+                "a container name must be specified for pod {pod}, choose one of: [{}]",
+                names.join(" ")
+            ),
+            _ => format!("pod {pod} has no container {name}: choose one of: {}", names.join(", ")),
         })
     })
 }
@@ -112,7 +117,7 @@ mod tests {
         let of = |attempt, ran, previous| {
             let container = ContainerView {
                 name: "web".into(),
-                ephemeral: false,
+                regular: true,
                 attempt,
                 ran,
                 alive: ran,
@@ -142,7 +147,7 @@ mod tests {
     fn the_container_that_is_meant() {
         let one = |name: &str| ContainerView {
             name: name.into(),
-            ephemeral: name == "debugger",
+            regular: !["init", "debugger"].contains(&name),
             ..ContainerView::default()
         };
         let of = |names: &[&str], wanted: &str| {
@@ -155,9 +160,9 @@ mod tests {
                 .map_err(|error| error.message)
         };
         assert_eq!(of(&["a"], "").unwrap(), "a");
-        assert_eq!(of(&["a", "debugger"], "").unwrap(), "a");
+        assert_eq!(of(&["init", "a", "debugger"], "").unwrap(), "a");
         assert_eq!(of(&["a", "b"], "b").unwrap(), "b");
-        assert!(of(&["a", "b"], "").unwrap_err().contains("a, b"));
+        assert!(of(&["a", "b"], "").unwrap_err().contains("[a b]"));
         assert!(of(&["a"], "x").unwrap_err().contains("no container x"));
     }
 }

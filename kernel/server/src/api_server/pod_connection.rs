@@ -1,6 +1,5 @@
 //! Connects to a port of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::ApiServer;
-use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, stream};
 use sampan_api::{ApiError, Object, rpc};
 use std::{future::pending, pin::pin};
@@ -26,7 +25,7 @@ impl ApiServer {
             namespace: pod.metadata.namespace.clone(),
             pod: pod.metadata.name.clone(),
             port: port.into(),
-            data: Bytes::new(),
+            ..Default::default()
         };
         let (open, closed) = oneshot::channel::<()>();
         let rest = stream::unfold((reads, open), |(mut reads, open)| async move {

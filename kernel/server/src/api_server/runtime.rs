@@ -1,6 +1,7 @@
 //! The gRPC service for logs, images and connections to pods. It forwards calls to the nodes.
 mod exec;
 mod images;
+mod proxy;
 
 use super::{
     ApiServer, ResponseStream, authorization, caller,
@@ -137,7 +138,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         request: Request<Streaming<rpc::PortForwardRequest>>,
     ) -> Result<Response<Self::PortForwardStream>, Status> {
         let who = caller(&request)?;
-        authorization::check_admin(&who, "connect to pods")?;
+        let method = request.extensions().get::<http::Method>().cloned();
         let mut chunks = request.into_inner();
         let Some(mut first) = chunks.message().await? else {
             return Err(ApiError::bad_request("the request names no pod to connect to").into());
@@ -145,8 +146,17 @@ impl rpc::runtime_server::Runtime for Runtime {
         if first.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut first.namespace);
         }
-        self.0.allow_port_forward(&who, &first).await?;
-        let mut node = self.0.node_of_pod(&first.namespace, &first.pod)?;
+        let mut node = match first.proxy.clone() {
+            Some(target) => proxy::resolve(&self.0, &who, method.as_ref(), &target, &mut first).await?,
+            None => {
+                authorization::check_admin(&who, "connect to pods")?;
+                self.0.allow_port_forward(&who, &first).await?;
+                self.0.node_of_pod(&first.namespace, &first.pod)?
+            }
+        };
+        if first.check_only {
+            return Ok(Response::new(Box::pin(stream::empty())));
+        }
         // The stream to the node ends when the client aborts.
         let rest = chunks.take_while(|piece| std::future::ready(piece.is_ok()));
         let rest = rest.filter_map(|piece| std::future::ready(piece.ok()));

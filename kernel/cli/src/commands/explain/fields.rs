@@ -42,7 +42,7 @@ pub fn explain(path: &str, api_version: Option<&str>, recursive: bool) -> Result
     for description in descriptions.into_iter().flatten() {
         wrap(description, &mut text);
     }
-    for note in field.map(notes).unwrap_or_default() {
+    for note in field.map(Field::notes).unwrap_or_default() {
         wrap(&note, &mut text);
     }
     if let Some(of) = of {
@@ -145,27 +145,12 @@ fn type_name(schema: &Schema, value: &FieldType) -> String {
     }
 }
 
-/// Returns a field's default, and why Sampan refuses it or gives it no effect.
-fn notes(field: &Field) -> Vec<String> {
-    let default = field.default.as_ref().map(|default| format!("Default: {default}"));
-    let support = match &field.support {
-        Support::Honoured => None,
-        Support::NoEffect { reason } => Some(format!("No effect: {reason}")),
-        Support::Refused { accepted, reason } if accepted.is_empty() => Some(format!("Refused: {reason}")),
-        Support::Refused { accepted, reason } => {
-            let accepted: Vec<String> = accepted.iter().map(ToString::to_string).collect();
-            Some(format!("Refused except {}: {reason}", accepted.join(", ")))
-        }
-    };
-    default.into_iter().chain(support).collect()
-}
-
 fn list(schema: &Schema, of: &Type, text: &mut String) {
     for (at, field) in of.fields.iter().enumerate() {
         let gap = if at == 0 { "" } else { "\n" };
         text.push_str(&format!("{gap}  {}\t{}\n", field.name, type_of(schema, field)));
         wrap(field.description, text);
-        for note in notes(field) {
+        for note in field.notes() {
             wrap(&note, text);
         }
     }
@@ -298,7 +283,7 @@ mod tests {
     #[test]
     fn notes_say_what_becomes_of_a_field() {
         let of = |default, support| {
-            notes(&Field {
+            Field {
                 name: "a",
                 required: false,
                 value: FieldType::String,
@@ -306,7 +291,8 @@ mod tests {
                 description: "A text.",
                 default,
                 support,
-            })
+            }
+            .notes()
         };
         let reason = "why";
         assert_eq!(of(None, Support::Honoured), Vec::<String>::new());

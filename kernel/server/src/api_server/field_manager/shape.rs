@@ -6,32 +6,6 @@ use crate::custom::{
 use sampan_api::schema::{Field, FieldType, ListMerge, Schema, Type};
 use serde_json::{Map, Value};
 
-/// Types that have one owner as a whole (`+structType=atomic` in Kubernetes).
-const ATOMIC_TYPES: [&str; 12] = [
-    "ConfigMapKeySelector",
-    "LabelSelector",
-    "LocalObjectReference",
-    "NodeSelector",
-    "NodeSelectorTerm",
-    "ObjectFieldSelector",
-    "ObjectReference",
-    "OwnerReference",
-    "ResourceFieldSelector",
-    "SecretKeySelector",
-    "ServiceBackendPort",
-    "TypedLocalObjectReference",
-];
-
-/// Maps that have one owner as a whole (`+mapType=atomic`).
-const ATOMIC_MAPS: [&str; 2] = ["nodeSelector", "selector"];
-
-/// Types of list items that have a second key beside the merge key of patches (`+listMapKey`).
-const SECOND_KEYS: [(&str, &str); 3] = [
-    ("ContainerPort", "protocol"),
-    ("ServicePort", "protocol"),
-    ("TopologySpreadConstraint", "whenUnsatisfiable"),
-];
-
 /// The fields of an object's own metadata that have owners. The others identify the object, or the server sets them.
 const OWNED_METADATA: [&str; 4] = ["annotations", "finalizers", "labels", "ownerReferences"];
 
@@ -82,7 +56,7 @@ impl<'a> Shape<'a> {
     }
 
     fn of_type(of: &'static Type) -> Self {
-        if ATOMIC_TYPES.contains(&of.name) {
+        if of.is_atomic() {
             Shape::Atomic
         } else {
             Shape::Struct(of)
@@ -101,7 +75,7 @@ impl<'a> Shape<'a> {
         match (field.merge, Schema::get().fields_of(&field.value)) {
             (ListMerge::Key(key), Some(item)) => Shape::KeyedList(item, key),
             (ListMerge::Set, _) => Shape::Set,
-            (_, None) if ATOMIC_MAPS.contains(&field.name) => Shape::Atomic,
+            (_, None) if field.is_atomic_map() => Shape::Atomic,
             _ => Shape::of_value(&field.value),
         }
     }
@@ -138,8 +112,7 @@ impl<'a> Shape<'a> {
                 Shape::of_custom(list.items.as_deref(), item),
             )),
             Shape::KeyedList(of, key) => {
-                let second = SECOND_KEYS.iter().find(|(name, _)| *name == of.name);
-                let names = [key].into_iter().chain(second.map(|(_, key)| *key));
+                let names = [key].into_iter().chain(of.second_key());
                 let with_value = |name: &str| {
                     let given = item.get(name).filter(|value| !value.is_null() && **value != "");
                     let value = given.or_else(|| of.field(name)?.default.as_ref())?;

@@ -108,7 +108,8 @@ impl ApiServer {
         who: &Identity,
         first: &rpc::PortForwardRequest,
     ) -> Result<(), ApiError> {
-        let options = json!({"apiVersion": "v1", "kind": "PodPortForwardOptions", "ports": [first.port]});
+        let ports = Vec::from_iter((!first.check_only).then_some(first.port));
+        let options = json!({"apiVersion": "v1", "kind": "PodPortForwardOptions", "ports": ports});
         self.allow_connection(
             who,
             &Key::new("pods", &first.namespace, &first.pod),
@@ -116,6 +117,16 @@ impl ApiServer {
             options,
         )
         .await
+    }
+
+    pub(crate) async fn allow_proxy(&self, who: &Identity, key: &Key) -> Result<(), ApiError> {
+        let kind = match &*key.resource {
+            "pods" => "PodProxyOptions",
+            "services" => "ServiceProxyOptions",
+            _ => "NodeProxyOptions",
+        };
+        self.allow_connection(who, key, "proxy", json!({"apiVersion": "v1", "kind": kind}))
+            .await
     }
 
     async fn allow_connection(

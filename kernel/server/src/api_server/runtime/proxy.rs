@@ -1,0 +1,140 @@
+//! Finds the node and the port that the subresource `proxy` of a pod, a Service or a node leads to.
+use crate::{
+    api_server::{
+        ApiServer,
+        authorization::{self, Verb},
+        node_clients::Node,
+    },
+    pki::Identity,
+};
+use http::Method;
+use rand::seq::IteratorRandom;
+use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, rpc};
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+/// The port of a pod that declares none.
+const HTTP_PORT: u32 = 80;
+
+/// Authorizes a connection, sets the pod and the port of its first message, and returns the node to send it to.
+///
+/// `method` is that of the one HTTP request that the gateway sends over it. Other callers have none, and could send any.
+///
+/// # Errors
+/// `Forbidden`, `NotFound`, `BadRequest` for a port that the target does not have, `Unavailable` without a ready endpoint.
+pub async fn resolve(
+    api: &ApiServer,
+    who: &Identity,
+    method: Option<&Method>,
+    target: &rpc::ProxyTarget,
+    first: &mut rpc::PortForwardRequest,
+) -> Result<Node, ApiError> {
+    let namespace = match target.resource.as_str() {
+        "nodes" => "",
+        "pods" | "services" => &first.namespace,
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "\"{other}\" have no proxy: name pods, services or nodes"
+            )));
+        }
+    };
+    let (key, state) = (
+        Key::new(&target.resource, namespace, &target.name),
+        api.replica.snapshot(),
+    );
+    for verb in verbs(method) {
+        authorization::check_subresource(who, *verb, &key, "proxy", &state)?;
+    }
+    api.allow_proxy(who, &key).await?;
+    let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+    let no_port = |advice: &str| ApiError::bad_request(format!("{key} has no port \"{}\": {advice}", target.port));
+    (first.pod, first.port) = match target.resource.as_str() {
+        "nodes" => {
+            let advice = "its agent does not serve the kubelet's API; name another program's port as NAME:NUMBER";
+            first.port = target.port.parse().map_err(|_| no_port(advice))?;
+            return api.node_named(&target.name);
+        }
+        "pods" => {
+            let port = pod_port(&object, &target.port);
+            (target.name.clone(), port.ok_or_else(|| no_port("use its number"))?)
+        }
+        _ => endpoint(&state, &object, &target.port).ok_or_else(|| {
+            let port = if target.port.is_empty() {
+                String::new()
+            } else {
+                format!(":{}", target.port)
+            };
+            ApiError::unavailable(format!("no endpoints available for service \"{}{port}\"", target.name))
+        })?,
+    };
+    api.node_of_pod(&first.namespace, &first.pod)
+}
+
+fn verbs(method: Option<&Method>) -> &'static [Verb] {
+    match method.map(Method::as_str) {
+        Some("GET" | "HEAD" | "OPTIONS") => &[Verb::Get],
+        Some("POST") => &[Verb::Create],
+        Some("PUT") => &[Verb::Update],
+        Some("PATCH") => &[Verb::Patch],
+        Some("DELETE") => &[Verb::Delete],
+        _ => &[Verb::Get, Verb::Create, Verb::Update, Verb::Patch, Verb::Delete],
+    }
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn number(value: &Value) -> Option<u32> {
+    value.as_u64()?.try_into().ok()
+}
+
+fn name(port: &Value) -> &str {
+    port["name"].as_str().unwrap_or_default()
+}
+
+/// Without a number or a name, the port is the first that a container declares.
+fn pod_port(pod: &Object, wanted: &str) -> Option<u32> {
+    let spec = pod.field_value("spec");
+    let mut ports = items(&spec["containers"])
+        .iter()
+        .flat_map(|container| items(&container["ports"]));
+    match wanted {
+        "" => ports
+            .next()
+            .map_or(Some(HTTP_PORT), |port| number(&port["containerPort"])),
+        _ => (wanted.parse().ok()).or_else(|| number(&ports.find(|port| name(port) == wanted)?["containerPort"])),
+    }
+}
+
+/// Returns a ready pod of a Service at random, and its port. Endpoints that are not pods of the Service's namespace are never
+/// chosen: they would let a writer of EndpointSlices reach any address from a node.
+fn endpoint(state: &Snapshot, service: &Object, wanted: &str) -> Option<(String, u32)> {
+    let spec = service.field_value("spec");
+    let is_wanted = |port: &&Value| name(port) == wanted || number(&port["port"]) == Some(wanted.parse().unwrap_or(0));
+    let port_name = match items(&spec["ports"]) {
+        [only] if wanted.is_empty() => name(only),
+        ports => name(ports.iter().find(is_wanted)?),
+    };
+    let selection = Selection {
+        namespace: service.metadata.namespace.clone(),
+        labels: LabelSelector::parse(&format!("kubernetes.io/service-name={}", service.metadata.name)).ok()?,
+        ..Selection::of("endpointslices.discovery.k8s.io")
+    };
+    let mut ready = Vec::new();
+    for (_, slice) in state.list(&selection) {
+        let (ports, endpoints) = (slice.field_value("ports"), slice.field_value("endpoints"));
+        let port = items(&ports)
+            .iter()
+            .find(|port| name(port) == port_name)
+            .and_then(|port| number(&port["port"]));
+        let pods = items(&endpoints)
+            .iter()
+            .filter(|it| it["conditions"]["ready"] != false)
+            .map(|it| &it["targetRef"]);
+        let is_local = |pod: &&Value| pod["namespace"].as_str().is_none_or(|own| own == selection.namespace);
+        let pods = pods.filter(|pod| pod["kind"] == "Pod").filter(is_local);
+        ready.extend(pods.filter_map(|pod| Some((name(pod).to_owned(), port?))));
+    }
+    ready.into_iter().choose(&mut rand::rng())
+}
