@@ -54,6 +54,9 @@ pub struct ManagedFieldsEntry {
     /// JSON text, which takes a small part of the memory of its tree.
     #[serde(with = "json_text", skip_serializing_if = "String::is_empty")]
     pub fields_v1: String,
+    /// `status` if the manager wrote that subresource; else empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub subresource: String,
 }
 
 /// The kind of write by which a manager got its fields.

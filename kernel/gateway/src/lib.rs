@@ -8,6 +8,7 @@ mod backend;
 mod body;
 mod delete;
 mod discovery;
+mod duplicates;
 mod events;
 mod listener;
 mod openapi;

@@ -1,6 +1,6 @@
 //! Creates, replaces, patches and applies objects.
 use crate::{
-    body, events,
+    body, duplicates, events,
     response::{self, Response},
     router::Call,
     status::Failure,
@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::StatusCode;
-use sampan_api::rpc::{self, PatchType, write_response::Outcome};
+use sampan_api::rpc::{self, FieldValidation, PatchType, write_response::Outcome};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -92,7 +92,23 @@ fn object_for(target: &Target, json: Bytes) -> Result<Bytes, Failure> {
     Ok(object.to_string().into())
 }
 
-fn respond(call: &Call, written: rpc::WriteResponse) -> Result<Response, Failure> {
+/// Returns the warnings about repeated keys, which strict validation refuses.
+fn check_duplicates(call: &Call, options: &str, json: &[u8]) -> Result<Vec<String>, Failure> {
+    let validation = call.query.field_validation(options)?;
+    if validation == FieldValidation::Ignore || call.content_type.ends_with("protobuf") {
+        return Ok(Vec::new());
+    }
+    let found = duplicates::find(json);
+    if validation == FieldValidation::Strict && !found.is_empty() {
+        return Err(Failure::bad_request(format!(
+            "strict decoding error: {}",
+            found.join(", ")
+        )));
+    }
+    Ok(found)
+}
+
+fn respond(call: &Call, written: rpc::WriteResponse, mut warnings: Vec<String>) -> Result<Response, Failure> {
     let code = match written.outcome() {
         Outcome::Created => StatusCode::CREATED,
         _ => StatusCode::OK,
@@ -101,7 +117,8 @@ fn respond(call: &Call, written: rpc::WriteResponse) -> Result<Response, Failure
         None => success(code),
         object => call.output.respond(code, object)?,
     };
-    Ok(response::with_warnings(response, &written.warnings))
+    warnings.extend(written.warnings);
+    Ok(response::with_warnings(response, &warnings))
 }
 
 /// Returns the response to an action that results in no object.
@@ -112,8 +129,10 @@ pub fn success(code: StatusCode) -> Response {
 }
 
 pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let json = object_for(&call.target, body::to_json(&call.content_type, body)?)?;
-    respond(call, create_object(call, json).await?)
+    let json = body::to_json(&call.content_type, body)?;
+    let warnings = check_duplicates(call, "CreateOptions", &json)?;
+    let written = create_object(call, object_for(&call.target, json)?).await?;
+    respond(call, written, warnings)
 }
 
 async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, Failure> {
@@ -130,7 +149,9 @@ async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, F
 
 pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let (target, options) = (&call.target, "UpdateOptions");
-    let json = object_for(target, body::to_json(&call.content_type, body)?)?;
+    let json = body::to_json(&call.content_type, body)?;
+    let warnings = check_duplicates(call, options, &json)?;
+    let json = object_for(target, json)?;
     let request = rpc::ReplaceRequest {
         json: json.clone(),
         default_namespace: target.namespace.clone(),
@@ -146,7 +167,7 @@ pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
         Err(status) if creates && status.code() == tonic::Code::NotFound => create_object(call, json).await?,
         written => written?.into_inner(),
     };
-    respond(call, written)
+    respond(call, written, warnings)
 }
 
 pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
@@ -162,6 +183,7 @@ pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
         let message = "Forbidden: may not be specified for non-apply patch";
         return Err(Failure::invalid_option(options, "force", message));
     }
+    let warnings = check_duplicates(call, options, &patch)?;
     if events::is_translated(&target.kind) {
         let mut value = body::parse(&patch)?;
         events::to_stored(&mut value);
@@ -178,7 +200,7 @@ pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
         ..rpc::PatchRequest::default()
     };
     let written = call.api.objects().patch(request).await?.into_inner();
-    respond(call, written)
+    respond(call, written, warnings)
 }
 
 async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
@@ -188,8 +210,10 @@ async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
         let message = "Required value: is required for apply patch";
         return Err(Failure::invalid_option(options, "fieldManager", message));
     }
+    let json = body::yaml_to_json(body)?;
+    let warnings = check_duplicates(call, options, &json)?;
     let request = rpc::ServerSideApplyRequest {
-        json: object_for(target, body::yaml_to_json(body)?)?,
+        json: object_for(target, json)?,
         default_namespace: target.namespace.clone(),
         dry_run: call.query.dry_run(options)?,
         field_manager,
@@ -198,5 +222,5 @@ async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
         key: Some(target.key()),
     };
     let written = call.api.objects().server_side_apply(request).await?.into_inner();
-    respond(call, written)
+    respond(call, written, warnings)
 }

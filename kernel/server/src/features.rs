@@ -134,6 +134,8 @@ pub enum Feature {
     PodFinalizers,
     /// `metadata.managedFields`. A server of level 7 drops them, so its state would diverge.
     ManagedFields,
+    /// Managers of the status in `metadata.managedFields`. A server of level 8 drops their subresource.
+    StatusManagers,
     /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
     Autoscaling,
     /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
@@ -176,6 +178,7 @@ impl Feature {
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
+            Feature::StatusManagers => 9,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,

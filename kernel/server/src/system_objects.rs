@@ -14,7 +14,7 @@ use sampan_api::{
 use sampan_state::{Event, Snapshot, claims::Claim};
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, SocketAddrV4},
     time::Duration,
 };
@@ -40,6 +40,7 @@ pub const LOOP: LeaderLoop = LeaderLoop {
         "namespaces",
         "serviceaccounts",
         "services",
+        "endpoints",
         SLICES,
         peers::RESOURCE,
         features::RESOURCE,
@@ -52,7 +53,7 @@ pub const LOOP: LeaderLoop = LeaderLoop {
 fn is_relevant(event: &Event) -> bool {
     match &*event.key.resource {
         "serviceaccounts" => *event.key.name == *DEFAULT_ACCOUNT,
-        "services" | SLICES => event.key.name.starts_with(SERVICE),
+        "services" | "endpoints" | SLICES => event.key.name.starts_with(SERVICE),
         _ => true,
     }
 }
@@ -95,7 +96,7 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
             .get("component")
             .is_some_and(|name| name == "apiserver")
     }) {
-        writes.extend(slices(state)?);
+        writes.extend(endpoints(state)?);
     }
     Ok(writes.into_iter().map(Plan::from).collect())
 }
@@ -150,38 +151,65 @@ fn endpoint_of(member: &Object) -> Option<SocketAddrV4> {
     Some(SocketAddrV4::new(ip, port.parse().ok()?))
 }
 
-/// Returns the writes for one EndpointSlice for each port of the servers' Kubernetes API.
-fn slices(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
-    let mut by_port: BTreeMap<u16, Vec<Value>> = BTreeMap::new();
+/// Returns the writes for the Endpoints object, and for one EndpointSlice for each port of the servers' Kubernetes API.
+fn endpoints(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
+    let mut by_port: BTreeMap<u16, Vec<Ipv4Addr>> = BTreeMap::new();
     let members = Selection::of(peers::RESOURCE);
     for address in state.list(&members).filter_map(|(_, member)| endpoint_of(&member)) {
-        let endpoint = json!({"addresses": [address.ip()], "conditions": {"ready": true}});
-        by_port.entry(address.port()).or_default().push(endpoint);
+        by_port.entry(address.port()).or_default().push(*address.ip());
     }
-    let selection = Selection {
-        namespace: DEFAULT_NAMESPACE.to_owned(),
-        ..Selection::of(SLICES)
-    };
     let (label, servers) = MANAGED_BY;
-    let is_ours = |slice: &Object| slice.metadata.labels.get(label).is_some_and(|by| by == servers);
-    let mut unneeded: BTreeMap<_, _> = state.list(&selection).filter(|(_, slice)| is_ours(slice)).collect();
-    let mut writes = Vec::new();
-    for (port, endpoints) in by_port {
+    let (mut wanted, mut subsets) = (Vec::new(), Vec::new());
+    for (port, ips) in by_port {
+        let name = if wanted.is_empty() {
+            SERVICE.to_owned()
+        } else {
+            format!("{SERVICE}-{port}")
+        };
         let labels = json!({"kubernetes.io/service-name": SERVICE, label: servers});
-        let slice = Object::from_value(&json!({
+        let ports = json!([{"name": "https", "port": port, "protocol": "TCP"}]);
+        let endpoints = Vec::from_iter(
+            ips.iter()
+                .map(|ip| json!({"addresses": [ip], "conditions": {"ready": true}})),
+        );
+        subsets.push(json!({"addresses": Vec::from_iter(ips.iter().map(|ip| json!({"ip": ip}))), "ports": ports}));
+        wanted.push(json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
-            "metadata": {"name": format!("{SERVICE}-{port}"), "namespace": DEFAULT_NAMESPACE, "labels": labels},
-            "addressType": "IPv4", "endpoints": endpoints, "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
-        }))?;
-        let key = slice.key()?;
+            "metadata": {"name": name, "namespace": DEFAULT_NAMESPACE, "labels": labels},
+            "addressType": "IPv4", "endpoints": endpoints, "ports": ports,
+        }));
+    }
+    if !subsets.is_empty() {
+        let labels = json!({"endpointslice.kubernetes.io/skip-mirror": "true", label: servers});
+        let metadata = json!({"name": SERVICE, "namespace": DEFAULT_NAMESPACE, "labels": labels});
+        wanted.push(json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}));
+    }
+    let mut unneeded = BTreeSet::new();
+    for resource in [SLICES, "endpoints"] {
+        let selection = Selection {
+            namespace: DEFAULT_NAMESPACE.to_owned(),
+            ..Selection::of(resource)
+        };
+        let is_ours = |object: &Object| object.metadata.labels.get(label).is_some_and(|by| by == servers);
+        unneeded.extend(
+            state
+                .list(&selection)
+                .filter(|(_, object)| is_ours(object))
+                .map(|(key, _)| key),
+        );
+    }
+    let mut writes = Vec::new();
+    for manifest in &wanted {
+        let object = Object::from_value(manifest)?;
+        let key = object.key()?;
         unneeded.remove(&key);
         match state.get(&key) {
-            None => writes.push(Write::new(key, Operation::Create(slice))),
-            Some(stored) if stored.fields.same(&slice.fields, |_| true) => {}
-            Some(_) => writes.push(Write::new(key, Operation::Replace(slice))),
+            None => writes.push(Write::new(key, Operation::Create(object))),
+            Some(stored) if stored.fields.same(&object.fields, |_| true) => {}
+            Some(_) => writes.push(Write::new(key, Operation::Replace(object))),
         }
     }
     let delete = |key| Write::new(key, Operation::Delete(Deletion::default()));
-    writes.extend(unneeded.into_keys().map(delete));
+    writes.extend(unneeded.into_iter().map(delete));
     Ok(writes)
 }

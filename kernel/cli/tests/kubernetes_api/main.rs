@@ -8,10 +8,12 @@ mod clients;
 mod cluster;
 mod custom_resources;
 mod formats;
+mod helm;
 mod kubectl_verbs;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/leftovers.rs"]
 mod leftovers;
+mod operators;
 mod reads;
 mod streams;
 #[path = "../commands/test_server.rs"]

@@ -60,6 +60,9 @@ fn errors_have_the_words_of_kubernetes() {
         strict.ends_with("strict decoding error: unknown field \"dta\""),
         "{strict}"
     );
+    let twice = r#"{"metadata": {"name": "b"}, "data": {"a": "1", "a": "2"}}"#;
+    let strict = api.http("POST", &format!("{MAPS}?fieldValidation=Strict"), &[], twice);
+    assert_eq!(strict.message(400), "strict decoding error: duplicate field \"data.a\"");
     let warned = api.patch(&path, MERGE, &typo);
     assert!(
         warned.head.contains(r#"warning: 299 - "unknown field \"dta\"""#),
@@ -203,4 +206,37 @@ fn events_are_served_in_both_groups() {
     );
     let found = api.get(&format!("{events}?fieldSelector=regarding.name%3Dp")).is(200);
     assert_eq!(found["items"][0]["apiVersion"], "events.k8s.io/v1");
+}
+
+#[test]
+fn managers_apply_their_own_parts_of_a_status() {
+    let Some((_server, api)) = control_plane() else { return };
+    let spec = json!({"schedulerName": "none", "containers": [{"name": "c", "image": "c:1"}]});
+    api.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec}))
+        .is(201);
+    let apply = |query: &str, conditions: Value| {
+        let pod =
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "status": {"conditions": conditions}});
+        api.patch(
+            &format!("{PODS}/p/status?fieldManager={query}"),
+            "apply-patch+yaml",
+            &pod,
+        )
+    };
+    let condition = |name: &str, status: &str| json!([{"type": name, "status": status}]);
+    apply("a", condition("A", "True")).is(200);
+    let both = apply("b", condition("B", "True")).is(200);
+    assert_eq!(both["status"]["conditions"].as_array().unwrap().len(), 2);
+    assert_eq!(both["metadata"]["managedFields"][0]["subresource"], "status");
+    assert_eq!(apply("b", condition("B", "True")).is(200), both);
+    let conflict = apply("b", condition("A", "False")).message(409);
+    assert_eq!(
+        conflict,
+        r#"Apply failed with 1 conflict: conflict with "a": .status.conditions[type="A"].status"#
+    );
+    let forced = apply("b&force=true", condition("A", "False")).is(200);
+    assert_eq!(
+        forced["status"],
+        json!({"phase": "Pending", "conditions": condition("A", "False")})
+    );
 }

@@ -34,13 +34,9 @@ async fn they_are_there_from_the_start_and_come_back() {
     client.until("namespaces", "shop", |_| has_account("shop")).await;
     for (resource, name, field, value) in [
         ("sa", "default", "/kind", "ServiceAccount"),
+        ("ep", "kubernetes", "/subsets/0/addresses/0/ip", "192.0.2.7"),
         ("svc", "kubernetes", "/spec/clusterIP", "10.96.0.1"),
-        (
-            "endpointslices",
-            "kubernetes-6443",
-            "/endpoints/0/addresses/0",
-            "192.0.2.7",
-        ),
+        ("endpointslices", "kubernetes", "/endpoints/0/addresses/0", "192.0.2.7"),
     ] {
         client.until(resource, name, |_| true).await;
         client.delete(resource, name).await.unwrap();

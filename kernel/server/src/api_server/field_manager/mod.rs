@@ -8,6 +8,7 @@
 mod field_set;
 mod merge;
 mod shape;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -158,6 +159,7 @@ fn completed(mut object: Object) -> Object {
 struct Owner {
     manager: String,
     operation: ManagedOperation,
+    subresource: String,
     time: Option<Timestamp>,
     fields: FieldSet,
 }
@@ -179,6 +181,7 @@ impl Owners {
         let owner = |entry: &ManagedFieldsEntry| Owner {
             manager: entry.manager.clone(),
             operation: entry.operation,
+            subresource: entry.subresource.clone(),
             time: entry.time,
             fields: FieldSet::from_json(&serde_json::from_str(&entry.fields_v1).unwrap_or_default()),
         };
@@ -187,11 +190,18 @@ impl Owners {
     }
 
     fn entry(&mut self, manager: &str, operation: ManagedOperation) -> &mut Owner {
-        let is_it = |owner: &Owner| owner.manager == manager && owner.operation == operation;
+        self.entry_of(manager, operation, "")
+    }
+
+    fn entry_of(&mut self, manager: &str, operation: ManagedOperation, subresource: &str) -> &mut Owner {
+        let is_it = |owner: &Owner| {
+            owner.manager == manager && owner.operation == operation && owner.subresource == subresource
+        };
         let at = self.0.iter().position(is_it).unwrap_or_else(|| {
             self.0.push(Owner {
                 manager: manager.to_owned(),
                 operation,
+                subresource: subresource.to_owned(),
                 time: None,
                 fields: FieldSet::default(),
             });
@@ -259,6 +269,7 @@ impl Owners {
         let entry = |owner: Owner| ManagedFieldsEntry {
             manager: owner.manager,
             operation: owner.operation,
+            subresource: owner.subresource,
             api_version: object.api_version.clone(),
             time: owner.time,
             fields_type: "FieldsV1".to_owned(),

@@ -103,6 +103,16 @@ impl<'a> Shape<'a> {
         Some((format!("f:{name}"), shape))
     }
 
+    /// Returns the shape of the status of a whole object.
+    pub fn of_status(self, status: &Value) -> Self {
+        let shape = match self {
+            Shape::Object(of) => of.field("status").map(Shape::of_field),
+            Shape::CustomObject(custom) => Shape::of_custom_field(Some(custom.schema()), "status", status),
+            _ => None,
+        };
+        shape.unwrap_or(Shape::Atomic)
+    }
+
     /// Returns the element and the shape of a list item. `None` if the list is not divided.
     pub fn item(self, item: &Value) -> Option<(String, Self)> {
         match self {

@@ -1,5 +1,5 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
-use super::{ATTEMPTS, ApiServer, admission, apply, custom, write::Change};
+use super::{ATTEMPTS, ApiServer, admission, apply, custom, subresources::Subresource, write::Change};
 use crate::{
     api_server::{
         authorization::{self, Verb},
@@ -21,32 +21,50 @@ impl ApiServer {
         request: &rpc::ServerSideApplyRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
-        if !request.subresource.is_empty() {
-            return Err(ApiError::bad_request("a subresource cannot be applied: patch it"));
-        }
         let object = parse(request)?;
         let custom = self.kind_of_manifest(&object).await?;
         let admission::Manifest { key, object, warnings } = read(request, object, custom.as_ref())?;
-        let apply = Apply {
+        let mut apply = Apply {
             custom: custom.as_ref(),
             manifest: &apply::without_server_fields(&object),
             manager: &request.field_manager,
             force: request.force,
             now: Timestamp::from_millis(self.replica.now_millis()),
         };
+        let change = || Change {
+            custom: custom.clone(),
+            warnings: warnings.clone(),
+            expect: object.metadata.resource_version,
+            dry_run: request.dry_run,
+            ..Change::new(key.clone(), Verb::Patch)
+        };
+        if !request.subresource.is_empty() {
+            features::require(&self.replica.snapshot(), Feature::StatusManagers)?;
+            let subresource = Some(Subresource::named(&request.subresource, &key, custom.as_ref())?);
+            if subresource != Some(Subresource::Status) {
+                return Err(ApiError::bad_request(
+                    "of the subresources only status can be applied: patch the others",
+                ));
+            }
+            apply.manifest = &object;
+            let next = |stored: &Object| apply::check_uid(&key, &object, stored).and_then(|()| apply.to_status(stored));
+            return self
+                .change(
+                    who,
+                    Change {
+                        subresource,
+                        ..change()
+                    },
+                    next,
+                )
+                .await;
+        }
         for _ in 0..ATTEMPTS {
             let stored = self.replica.snapshot().get(&key);
             let result = if let Some(stored) = &stored {
                 authorization::check(who, Verb::Patch, &key, &self.replica.snapshot())?;
                 apply::check_uid(&key, &object, stored)?;
-                let change = Change {
-                    custom: custom.clone(),
-                    warnings: warnings.clone(),
-                    expect: object.metadata.resource_version,
-                    dry_run: request.dry_run,
-                    ..Change::new(key.clone(), Verb::Patch)
-                };
-                self.change(who, change, |stored| apply.to(Some(stored))).await
+                self.change(who, change(), |stored| apply.to(Some(stored))).await
             } else {
                 authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
                 let mut manifest = self
