@@ -61,6 +61,16 @@ static KINDS: &[KindInfo] = kinds! {
     "networking.k8s.io/v1" "NetworkPolicy" "networkpolicies.networking.k8s.io" "networkpolicies" "networkpolicy" ["netpol"] true;
     "networking.k8s.io/v1" "Ingress" "ingresses.networking.k8s.io" "ingresses" "ingress" ["ing"] true;
     "networking.k8s.io/v1" "IngressClass" "ingressclasses.networking.k8s.io" "ingressclasses" "ingressclass" [] false;
+    "rbac.authorization.k8s.io/v1" "Role" "roles.rbac.authorization.k8s.io" "roles" "role" [] true;
+    "rbac.authorization.k8s.io/v1" "RoleBinding" "rolebindings.rbac.authorization.k8s.io" "rolebindings" "rolebinding" [] true;
+    "rbac.authorization.k8s.io/v1" "ClusterRole" "clusterroles.rbac.authorization.k8s.io" "clusterroles" "clusterrole" [] false;
+    "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "clusterrolebindings.rbac.authorization.k8s.io" "clusterrolebindings" "clusterrolebinding" [] false;
+    "authentication.k8s.io/v1" "TokenReview" "tokenreviews.authentication.k8s.io" "tokenreviews" "tokenreview" [] false;
+    "authentication.k8s.io/v1" "SelfSubjectReview" "selfsubjectreviews.authentication.k8s.io" "selfsubjectreviews" "selfsubjectreview" [] false;
+    "authorization.k8s.io/v1" "SubjectAccessReview" "subjectaccessreviews.authorization.k8s.io" "subjectaccessreviews" "subjectaccessreview" [] false;
+    "authorization.k8s.io/v1" "LocalSubjectAccessReview" "localsubjectaccessreviews.authorization.k8s.io" "localsubjectaccessreviews" "localsubjectaccessreview" [] true;
+    "authorization.k8s.io/v1" "SelfSubjectAccessReview" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreviews" "selfsubjectaccessreview" [] false;
+    "authorization.k8s.io/v1" "SelfSubjectRulesReview" "selfsubjectrulesreviews.authorization.k8s.io" "selfsubjectrulesreviews" "selfsubjectrulesreview" [] false;
     "batch/v1" "Job" "jobs.batch" "jobs" "job" [] true;
     "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true;
     "apiextensions.k8s.io/v1" "CustomResourceDefinition" "customresourcedefinitions.apiextensions.k8s.io" "customresourcedefinitions" "customresourcedefinition" ["crd", "crds"] false;
@@ -210,9 +220,9 @@ mod tests {
 
     #[test]
     fn kinds_that_only_kubernetes_has_name_the_alternative() {
-        let error = of_manifest("rbac.authorization.k8s.io/v1", "Role").unwrap_err();
+        let error = of_manifest("gateway.networking.k8s.io/v1", "Gateway").unwrap_err();
         assert!(
-            error.message.starts_with("Role is not supported: leave it out: "),
+            error.message.starts_with("Gateway is not supported: use an Ingress"),
             "{error}"
         );
         let error = of_name("podtemplates").unwrap_err();

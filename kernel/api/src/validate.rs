@@ -15,6 +15,7 @@ mod limits;
 mod names;
 mod network;
 mod pods;
+mod rbac;
 pub mod scheduling;
 mod services;
 mod sets;
@@ -180,6 +181,8 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "ConfigMap" => config::config_map(value, causes),
         "Secret" => config::secret(value, causes),
         "Lease" => config::lease(spec, causes),
+        "Role" | "ClusterRole" => rbac::role(value, kind.namespaced, causes),
+        "RoleBinding" | "ClusterRoleBinding" => rbac::binding(value, kind.namespaced, causes),
         "Service" => services::service(object, spec, causes),
         "Endpoints" => endpoints::endpoints(value, causes),
         "NetworkPolicy" => network::policy(spec, causes),
@@ -254,6 +257,11 @@ fn metadata(object: &Object, causes: &mut Vec<Cause>) {
     };
     match (meta.name.as_str(), meta.generate_name.as_str()) {
         ("", "") => cause("name", "required: name or generateName".to_owned()),
+        (name, prefix) if object.api_version.starts_with(crate::rbac::GROUP) => {
+            if let Some(message) = rbac::wrong_name(if name.is_empty() { prefix } else { name }) {
+                cause("name", message);
+            }
+        }
         ("", prefix) if !is_name(prefix.trim_end_matches('-')) => cause("generateName", bad_name(prefix)),
         (name, _) if !name.is_empty() && !is_name(name) => cause("name", bad_name(name)),
         _ => {}

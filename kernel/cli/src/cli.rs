@@ -4,7 +4,7 @@ use crate::{
     contexts::{self, Access, Contexts},
     demo, doctor, failure,
     print::age,
-    session::Session,
+    session::{Impersonation, Session},
     terminal, up,
 };
 use anyhow::Result;
@@ -43,6 +43,8 @@ pub struct Global {
     /// Path to the config file [default: $SAMPAN_CONFIG or ~/.sampan/config]
     #[arg(long, global = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    #[command(flatten)]
+    pub impersonation: Impersonation,
     /// Time to wait for the response to a single request
     #[arg(long, global = true, value_name = "TIME", default_value = "30s", value_parser = age::parse_duration)]
     pub request_timeout: Duration,
@@ -339,6 +341,7 @@ impl Global {
     /// As [`Global::access`], or if the context's certificates are invalid.
     pub fn session(&self) -> Result<Session> {
         let mut session = Session::open(&self.access()?, self.request_timeout)?;
+        session.impersonation = self.impersonation.clone();
         if let Some(warning) = session.certificate().warning(jiff::Timestamp::now()) {
             terminal::warn(&warning);
         }

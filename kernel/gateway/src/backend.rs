@@ -43,6 +43,8 @@ pub struct Backend {
     services: Services,
     certificate: Option<ClientCertificate>,
     metadata: Arc<HeaderMap>,
+    /// The client's address, for the audit log.
+    pub peer: Option<std::net::SocketAddr>,
 }
 
 /// Returns whether the server gets a header of the request. It trusts none of them without a check.
@@ -56,6 +58,7 @@ impl Backend {
         Backend {
             services,
             certificate,
+            peer: None,
             metadata: Arc::new(passed_on.map(|(name, value)| (name.clone(), value.clone())).collect()),
         }
     }
@@ -102,6 +105,9 @@ impl Service<http::Request<Body>> for Backend {
         }
         if let Some(certificate) = &self.certificate {
             request.extensions_mut().insert(certificate.clone());
+        }
+        if let Some(peer) = self.peer {
+            request.extensions_mut().insert(peer);
         }
         (self.services.0)(request)
     }

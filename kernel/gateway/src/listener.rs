@@ -72,12 +72,14 @@ impl Gateway {
 }
 
 async fn serve(stream: TlsStream<TcpStream>, config: Arc<GatewayConfig>) {
-    let (_, session) = stream.get_ref();
+    let (socket, session) = stream.get_ref();
+    let peer = socket.peer_addr().ok();
     let is_http2 = session.alpn_protocol() == Some(b"h2");
     let shown = session.peer_certificates().and_then(<[_]>::first);
     let certificate = shown.map(|certificate| ClientCertificate(Arc::new(certificate.clone())));
     let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
-        let api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
+        let mut api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
+        api.peer = peer;
         let config = config.clone();
         async move {
             // Boxed, so that an idle connection does not hold the memory of the largest handler.

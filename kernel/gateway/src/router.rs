@@ -62,6 +62,7 @@ pub async fn route(
             (group, version) => Some(format!("{group}/{version}")),
         },
         "openapi" if is_get => return openapi::serve(&api, &request.into_parts().0).await,
+        ".well-known" | "openid" if is_get => return token_issuer(&api, uri.path()).await,
         "metrics" if is_get && path.is_empty() => {
             let metrics = api.cluster().metrics(rpc::MetricsRequest::default()).await?;
             return Ok(response::text(StatusCode::OK, metrics.into_inner().text));
@@ -80,6 +81,21 @@ pub async fn route(
             resource(api, target, request).await
         }
     }
+}
+
+/// Answers with one of the documents by which others verify the tokens of ServiceAccounts.
+async fn token_issuer(api: &Backend, path: &str) -> Result<Response, Failure> {
+    let (keys, content_type) = match path.strip_suffix('/').unwrap_or(path) {
+        "/.well-known/openid-configuration" => (false, "application/json"),
+        "/openid/v1/jwks" => (true, "application/jwk-set+json"),
+        _ => return Err(Failure::no_such_path()),
+    };
+    let document = api.cluster().token_issuer(rpc::TokenIssuerRequest { keys }).await?;
+    Ok(response::bytes(
+        StatusCode::OK,
+        content_type,
+        document.into_inner().json,
+    ))
 }
 
 /// Returns Kubernetes' verb of a request, if the target is served with it.

@@ -2,7 +2,7 @@
 //! plugins.
 use crate::{
     ServerConfig,
-    api_server::{namespace, spec_of},
+    api_server::{AccountTokens, kept_objects, namespace, roles, spec_of},
     builtins, features, new_object,
     peers::{self, LocalMember, members},
     replica::ReplicaHandle,
@@ -23,7 +23,12 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// If they cannot be written.
-pub async fn bootstrap(replica: &ReplicaHandle, config: &ServerConfig, own: &LocalMember) -> Result<(), ApiError> {
+pub async fn bootstrap(
+    replica: &ReplicaHandle,
+    config: &ServerConfig,
+    own: &LocalMember,
+    tokens: &AccountTokens,
+) -> Result<(), ApiError> {
     let digests = builtins::upload(replica, &config.builtin_plugins).await?;
     let state = replica.snapshot();
     let mut plans = Vec::new();
@@ -69,7 +74,9 @@ pub async fn bootstrap(replica: &ReplicaHandle, config: &ServerConfig, own: &Loc
         }
     }
     // They depend on the objects above. A server at its quota must start without them; its loop tries again.
-    let plans = system_objects::plans(&replica.snapshot())?;
+    let mut plans = system_objects::plans(&replica.snapshot())?;
+    plans.extend(roles::plans(&replica.snapshot())?);
+    plans.extend(kept_objects::plans(tokens, &replica.snapshot())?);
     if let Err(error) = replica.commit(plans).await {
         tracing::warn!(%error, "cannot create the system's objects yet");
     }

@@ -18,6 +18,8 @@ pub enum StartError {
     Listen { address: SocketAddr, source: io::Error },
     #[error(transparent)]
     Pki(#[from] PkiError),
+    #[error("the audit log {} cannot be written ({source}): choose another --audit-log", path.display())]
+    AuditLog { path: PathBuf, source: io::Error },
     #[error("this machine cannot run the plugins' engine: {0}")]
     Engine(String),
     #[error("the cluster's first objects cannot be written: {0}")]

@@ -95,6 +95,9 @@ pub enum Feature {
     /// EndpointSlices, NetworkPolicies, Ingresses, IngressClasses, and plugins of the worlds `network` and `ingress`. A
     /// server of level 2 refuses such objects when it applies them, so its state would diverge.
     Networking,
+    /// Roles, bindings and tokens of ServiceAccounts. A server of level 8 refuses such objects when it applies them, and accepts
+    /// no token.
+    Access,
     /// Endpoints, and `healthCheckNodePort` of Services. A server of level 7 refuses both.
     Endpoints,
     /// PriorityClasses, PodDisruptionBudgets and PodGroups; priorities and scheduling gates of new pods, and extended
@@ -166,6 +169,7 @@ impl Feature {
         match self {
             Feature::Standbys => 2,
             Feature::Networking => sampan_state::claims::LEVEL,
+            Feature::Access => 9,
             Feature::Endpoints => 8,
             Feature::Scheduling => priority::LEVEL,
             Feature::Ranges | Feature::Filters => 5,
@@ -238,6 +242,7 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
         sampan_api::definition::RESOURCE => require(state, Feature::CustomResources),
         _ if resource.ends_with(".admissionregistration.k8s.io") => require(state, Feature::Admission),
+        _ if sampan_api::rbac::is_resource(resource) => require(state, Feature::Access),
         "endpoints" => require(state, Feature::Endpoints),
         "statefulsets.apps"
         | "daemonsets.apps"

@@ -11,7 +11,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_BATCH: usize = 500;
 
 /// A loop that the leader runs.
-pub struct LeaderLoop {
+pub struct LeaderLoop<P = fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> {
     /// Name for the log.
     pub name: &'static str,
     /// The resources whose changes `is_relevant` is asked about.
@@ -20,10 +20,10 @@ pub struct LeaderLoop {
     /// Time after a change in which further changes are gathered.
     pub debounce: Duration,
     /// Returns the plans that bring a state in order; none if it is.
-    pub plans: fn(&Snapshot) -> Result<Vec<Plan>, ApiError>,
+    pub plans: P,
 }
 
-impl LeaderLoop {
+impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
     /// Runs whenever this member leads, until the server closes.
     pub async fn run(self, replica: ReplicaHandle, closing: CancellationToken) {
         let mut leadership = replica.leadership();

@@ -6,7 +6,10 @@ pub use config::{NODE_GRACE, QUOTA, ServerConfig};
 use crate::{
     StartError,
     address::{advertised, bind, duplicate, listen_error},
-    api_server::{ApiServer, LocalService, NodeClients, NodeLiveness, RunningServer, serve},
+    api_server::{
+        AccountTokens, ApiServer, AuditLog, Authenticator, LocalService, NodeClients, NodeLiveness, RunningServer,
+        kept_objects, roles, serve,
+    },
     backup,
     bootstrap::{self, bootstrap},
     builtins,
@@ -134,6 +137,8 @@ impl Server {
         let (listener, address) = bind(config.listen).await?;
         let authority = Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes);
         let authority = Arc::new(authority);
+        let authenticator = Authenticator::new(replica.clone(), authority.clone(), config.oidc.clone());
+        let audit = config.audit.clone().map(AuditLog::open).transpose()?;
         let advertised = advertised(&config, address);
         let names = config.certificate_names(address, &advertised, &replica.snapshot());
         let kube_api = config.advertised_kube_api(&advertised);
@@ -145,7 +150,7 @@ impl Server {
         let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
         let renewer = certificate.renewer().clone();
         let mut tasks = vec![tokio::spawn(members), tokio::spawn(certificate.keep(closing.clone()))];
-        create_first_objects(&replica, &config, &peers).await?;
+        create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
         let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
@@ -164,6 +169,8 @@ impl Server {
             webhooks: Default::default(),
             admission: Default::default(),
             authority,
+            authenticator,
+            audit,
             credentials,
             renewer,
             peers,
@@ -283,12 +290,17 @@ impl Server {
 }
 
 /// Creates missing objects, unless there may be no leader yet: of several voters, the leader creates them.
-async fn create_first_objects(replica: &ReplicaHandle, config: &ServerConfig, peers: &Peers) -> Result<(), StartError> {
+async fn create_first_objects(
+    replica: &ReplicaHandle,
+    config: &ServerConfig,
+    peers: &Peers,
+    tokens: &AccountTokens,
+) -> Result<(), StartError> {
     let is_first = config.enrolled.is_none() || config.alone;
     if !is_first || replica.status().voters.len() != 1 {
         return Ok(());
     }
-    bootstrap(replica, config, peers.own())
+    bootstrap(replica, config, peers.own(), tokens)
         .await
         .map_err(StartError::Bootstrap)?;
     ranges::check_given(config.ranges, &replica.snapshot()).map_err(StartError::Ranges)
@@ -358,6 +370,10 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
     }
+    let (_, replica, closing) = parts();
+    tasks.push(tokio::spawn(roles::LOOP.run(replica, closing)));
+    let ((_, replica, closing), tokens) = (parts(), api.authenticator.accounts.clone());
+    tasks.push(tokio::spawn(kept_objects::keep(tokens, replica, closing)));
     if let Some(schedule) = config.snapshots.clone() {
         let (_, replica, closing) = parts();
         let taking = take_snapshots(replica, schedule, config.cluster_name.clone(), closing);

@@ -4,6 +4,7 @@ use crate::{
     apply::{LIMIT_RANGES, QUOTAS},
     claims::{self, Claims},
     custom_kinds::CustomKinds,
+    grants::Grants,
     priority,
     resource_list::ResourceList,
     view::{NodeView, PodView, is_finished},
@@ -26,6 +27,7 @@ pub struct Index {
     pub(crate) custom_kinds: CustomKinds,
     /// The revision of the last removal of a CustomResourceDefinition. It only saves a search of the events.
     pub(crate) definition_removed_at: u64,
+    pub(crate) grants: Grants,
     /// The number of ResourceQuotas and LimitRanges.
     pub(crate) limits: usize,
     /// The feature level in force.
@@ -38,6 +40,7 @@ impl Index {
     /// Updates the indexes after an object was created, changed or deleted.
     pub fn change(&mut self, key: &Key, before: Option<&Object>, after: Option<&Object>) {
         self.own(key, before, after);
+        self.grants.change(key, before, after);
         match &*key.resource {
             "pods" => self.count(key, before, after),
             claims::RESOURCE => self.claims.change(key, before, after),

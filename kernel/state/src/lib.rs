@@ -10,6 +10,7 @@ pub mod claims;
 mod command;
 mod custom_kinds;
 mod election;
+mod grants;
 mod idempotency;
 mod index;
 mod log;
@@ -30,6 +31,7 @@ pub use checkpoint::{
 pub use command::Command;
 pub use custom_kinds::CustomKind;
 pub use election::Settings;
+pub use grants::Grant;
 pub use log::{Persisted, Recovered};
 pub use merge::merge_patch;
 pub use raft::eraftpb;

@@ -13,8 +13,6 @@ pub struct UnsupportedKind {
 }
 
 const VOLUMES: &str = "leave it out: drivers are plugins of the world storage, and a StorageClass has their parameters";
-const RIGHTS: &str =
-    "leave it out: members of the group system:masters may do everything, and there are no other rights";
 const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API and a controller";
 const DEVICES: &str =
     "leave it out, and resourceClaims in the pods, too: privileged containers have the devices in the node's /dev";
@@ -33,10 +31,6 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "CSIDriver" [] VOLUMES;
     "CSINode" [] VOLUMES;
     "CSIStorageCapacity" ["csistoragecapacities"] VOLUMES;
-    "Role" [] RIGHTS;
-    "RoleBinding" [] RIGHTS;
-    "ClusterRole" [] RIGHTS;
-    "ClusterRoleBinding" [] RIGHTS;
     "RuntimeClass" [] "leave it out, and runtimeClassName in the pods, too";
     "PodSecurityPolicy" ["psp", "podsecuritypolicies"] "label the namespace with pod-security.kubernetes.io/enforce";
     "CertificateSigningRequest" ["csr"] "`sampan certificate` lists and renews the cluster's certificates";

@@ -1,6 +1,6 @@
-//! Grants of controllers, such as `read:pods` and `write:configmaps`. `*` stands for all resources but Secrets, which must
-//! be named.
-use crate::{definition, kinds};
+//! Grants of controllers, such as `read:pods` and `write:configmaps`. `*` does not include Secrets, nor writing roles and
+//! bindings: these must be named.
+use crate::{definition, kinds, rbac};
 use std::{collections::BTreeSet, fmt};
 
 const SECRETS: &str = "secrets";
@@ -50,9 +50,13 @@ pub fn check_grant(grant: &str) -> Result<(), String> {
     })
 }
 
-/// Returns whether a grant needs the operator's consent. It does if it names Secrets.
+/// Returns whether a grant needs the operator's consent. It does if `*` would not include it.
 pub fn needs_consent(grant: &str) -> bool {
-    parts(grant).is_some_and(|(_, resource)| resource == SECRETS)
+    parts(grant).is_some_and(|(verb, resource)| must_be_named(verb, resource))
+}
+
+fn must_be_named(verb: AccessVerb, resource: &str) -> bool {
+    resource == SECRETS || (verb == AccessVerb::Write && rbac::is_resource(resource))
 }
 
 /// Returns the grants of a controller that does not say what it needs: everything but Secrets.
@@ -86,7 +90,7 @@ impl Access {
     }
 
     pub fn allows(&self, verb: AccessVerb, resource: &str) -> bool {
-        let covers = |known: &str| known == resource || (known == EVERY && resource != SECRETS);
+        let covers = |known: &str| known == resource || (known == EVERY && !must_be_named(verb, resource));
         let Some(granted) = &self.granted else { return true };
         granted.iter().any(|(known, of)| *known == verb && covers(of))
     }
@@ -182,6 +186,16 @@ mod tests {
         assert!(everything.allows(Read, "secrets") && everything.is_everything());
         assert!(!Access::of(&texts(&["secrets"])).allows(Read, "pods"));
         assert!(Access::of(&all_grants()).allows(Write, "secrets"));
+    }
+
+    #[test]
+    fn writing_roles_must_be_named_and_agreed_to() {
+        let grant = format!("write:{}", rbac::ROLE_BINDINGS);
+        let usual = Access::of(&all_grants());
+        assert!(usual.allows(Read, rbac::ROLE_BINDINGS) && !usual.allows(Write, rbac::ROLE_BINDINGS));
+        let request = AccessRequest::new(&[], Some((Vec::new(), texts(&[rbac::ROLE_BINDINGS]))), true);
+        assert_eq!(request.granted(&[]), Err(vec![grant.clone()]));
+        assert!(Access::of(&request.granted(&[grant]).unwrap()).allows(Write, rbac::ROLE_BINDINGS));
     }
 
     #[test]

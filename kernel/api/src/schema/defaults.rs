@@ -22,6 +22,7 @@ const TYPES: &[(&str, Rule)] = &[
     ("ServicePort", target_port),
     ("ServiceSpec", service),
     ("StatefulSetUpdateStrategy", rolling_update),
+    ("Subject", subject_group),
     ("Volume", volume_source),
 ];
 
@@ -86,6 +87,13 @@ fn rolling_update(strategy: &mut Map<String, Value>) -> Defaults {
             strategy.remove("rollingUpdate");
             Vec::new()
         }
+        _ => Vec::new(),
+    }
+}
+
+fn subject_group(subject: &mut Map<String, Value>) -> Defaults {
+    match text(subject, "kind") {
+        "User" | "Group" => vec![("apiGroup", crate::rbac::GROUP.into())],
         _ => Vec::new(),
     }
 }

@@ -3,6 +3,7 @@ use super::{Field, FieldType, ListMerge, Schema, Support, Type};
 use std::collections::HashMap;
 
 pub const FILES: &[&str] = &[
+    include_str!("access.txt"),
     include_str!("admission.txt"),
     include_str!("autoscaling.txt"),
     include_str!("config.txt"),

@@ -3,11 +3,8 @@ use super::{
     add,
     names::{bad_data_key, is_data_key},
 };
-use crate::Cause;
+use crate::{Cause, service_account};
 use serde_json::{Map, Value};
-
-/// The type of Secrets that Kubernetes fills with a token for its API.
-const SERVICE_ACCOUNT_TOKEN: &str = "kubernetes.io/service-account-token";
 
 /// Checks a ConfigMap.
 pub(super) fn config_map(map: &Value, causes: &mut Vec<Cause>) {
@@ -22,12 +19,10 @@ pub(super) fn config_map(map: &Value, causes: &mut Vec<Cause>) {
 /// Checks a Secret.
 pub(super) fn secret(secret: &Value, causes: &mut Vec<Cause>) {
     keys(secret, &["data", "stringData"], causes);
-    if secret["type"] == SERVICE_ACCOUNT_TOKEN {
-        let message = format!(
-            "\"{SERVICE_ACCOUNT_TOKEN}\" is not supported: there are no tokens of service accounts, so the Secret would stay \
-             empty; leave it out, or use the type Opaque for a token of your own"
-        );
-        add("type".to_owned(), message, causes);
+    let account = secret["metadata"]["annotations"][service_account::NAME_ANNOTATION].as_str();
+    if secret["type"] == service_account::SECRET_TYPE && account.is_none_or(str::is_empty) {
+        let field = format!("metadata.annotations[{}]", service_account::NAME_ANNOTATION);
+        add(field, "required: the name of the ServiceAccount", causes);
     }
 }
 
@@ -110,12 +105,12 @@ mod tests {
     }
 
     #[test]
-    fn no_secret_waits_for_a_token() {
+    fn a_secret_for_a_token_names_its_account() {
         let of = |kind: &str| wrong("Secret", &json!({ "type": kind }));
         assert_eq!(of("example.com/token"), []);
         let refused = of("kubernetes.io/service-account-token");
         assert!(
-            refused[0].0 == "type" && refused[0].1.contains("would stay empty"),
+            refused[0].0 == "metadata.annotations[kubernetes.io/service-account.name]",
             "{refused:?}"
         );
     }

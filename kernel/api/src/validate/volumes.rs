@@ -6,7 +6,7 @@ use super::{
     names::{bad_dns_label, is_dns_label},
     one_of,
 };
-use crate::Cause;
+use crate::{Cause, service_account::LIFETIMES};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -25,6 +25,9 @@ const SOURCES: [&str; 9] = [
 
 /// The sources that consist of files, which can also be parts of a projected volume.
 const FILE_SOURCES: [&str; 3] = ["configMap", "downwardAPI", "secret"];
+
+/// The parts that a projected volume can have.
+const PROJECTIONS: [&str; 4] = ["configMap", "downwardAPI", "secret", "serviceAccountToken"];
 
 pub(super) const HOST_PATH_TYPES: [&str; 7] = [
     "DirectoryOrCreate",
@@ -100,7 +103,12 @@ fn volume(at: &str, volume: &Value, causes: &mut Vec<Cause>) {
     mode(format!("{at}.projected.defaultMode"), &projected["defaultMode"], causes);
     for (number, part) in list(&projected["sources"]) {
         let at = format!("{at}.projected.sources[{number}]");
-        at_most_one(at.clone(), part, &FILE_SOURCES, causes);
+        at_most_one(at.clone(), part, &PROJECTIONS, causes);
+        let seconds = part["serviceAccountToken"]["expirationSeconds"].as_i64();
+        if let Some(seconds) = seconds.filter(|seconds| !LIFETIMES.contains(seconds)) {
+            let message = format!("{seconds} is out of range: expected 600 (ten minutes) to 2^32");
+            add(format!("{at}.serviceAccountToken.expirationSeconds"), message, causes);
+        }
         for source in FILE_SOURCES {
             files(&format!("{at}.{source}"), &part[source], causes);
         }

@@ -1,19 +1,21 @@
-//! `auth`: shows who the user is, and asks the servers what the user may do.
+//! `auth`: asks the servers who the user is, and what the user may do.
 use crate::{
     commands::version::print,
+    doc::{entries, list, plain},
     failure,
     print::{Format, Table},
-    session::{Session, commit_request},
-    targets,
+    session::Session,
+    targets, terminal,
 };
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::{
-    Key, KindInfo, Reason,
-    rpc::{self, write::Operation},
+    Key, Reason,
+    rbac::{ALL, Action, ResourceAction, Rule},
+    rpc,
 };
-use serde_json::json;
-use std::process::ExitCode;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, process::ExitCode};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  sampan auth whoami\n  sampan auth can-i delete pods")]
@@ -24,7 +26,7 @@ pub struct AuthArgs {
 
 #[derive(Debug, Subcommand)]
 enum AuthCommand {
-    /// Show the user and the groups of the context's certificate
+    /// Show the user and the groups that the servers see
     #[command(after_help = "Example:\n  sampan auth whoami -o json")]
     Whoami {
         /// Output format: yaml, json, jsonpath=…
@@ -35,26 +37,32 @@ enum AuthCommand {
     CanI(CanIArgs),
 }
 
-/// Verbs that `*` stands for.
-const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
-
-/// Name in the requests of checks that are about no particular object.
-const ANY: &str = "can-i";
+/// The headers of [`rule_rows`].
+pub const RULE_HEADERS: [&str; 4] = ["Resources", "Non-Resource URLs", "Resource Names", "Verbs"];
 
 const CAN_I_EXAMPLES: &str = "Examples:
   sampan auth can-i create deployments
-  sampan auth can-i delete pod/web-0 -n team-a
+  sampan auth can-i delete pod/web-0 -n team-a --as anna
+  sampan auth can-i get pods --subresource log
+  sampan auth can-i get /metrics
+  sampan auth can-i --list --as system:serviceaccount:team-a:builder
   sampan auth can-i '*' '*' --quiet && echo an administrator";
 
 #[derive(Debug, Args)]
 #[command(after_help = CAN_I_EXAMPLES)]
 struct CanIArgs {
-    /// Action to check; * stands for all
-    #[arg(value_parser = ["get", "list", "watch", "create", "update", "patch", "delete", "*"])]
-    verb: String,
-    /// Type of the resource, or one resource; * stands for all
-    #[arg(value_name = "TYPE[/NAME]")]
-    resource: String,
+    /// Action to check, such as get, list, create, patch or delete; * stands for all
+    #[arg(required_unless_present = "list")]
+    verb: Option<String>,
+    /// Type of the resource, one resource, or the path of a URL; * stands for all
+    #[arg(value_name = "TYPE[/NAME]", required_unless_present = "list")]
+    resource: Option<String>,
+    /// Subresource, such as log or scale
+    #[arg(long, value_name = "NAME")]
+    subresource: Option<String>,
+    /// List all that is allowed in the namespace
+    #[arg(long, conflicts_with_all = ["verb", "subresource", "all_namespaces", "quiet"])]
+    list: bool,
     /// Check the action in all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
@@ -65,176 +73,152 @@ struct CanIArgs {
 
 pub async fn run(args: AuthArgs, session: &Session) -> Result<ExitCode> {
     match args.what {
-        AuthCommand::Whoami { output } => {
-            whoami(output.as_ref(), session)?;
-            Ok(ExitCode::SUCCESS)
-        }
-        AuthCommand::CanI(args) => can_i(&args, session).await,
+        AuthCommand::Whoami { output } => whoami(output.as_ref(), session).await?,
+        AuthCommand::CanI(args) if args.list => list_rules(session).await?,
+        AuthCommand::CanI(args) => return can_i(&args, session).await,
     }
+    Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the identity in the client certificate, which is the one that servers see.
-fn whoami(output: Option<&Format>, session: &Session) -> Result<()> {
-    let certificate = &session.certificate().certificate;
-    let (user, groups) = (&certificate.user, &certificate.groups);
-    let value = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview",
-        "status": {"userInfo": {"username": user, "groups": groups}}});
+/// Returns a review with its status.
+async fn review(review: &Value, session: &Session) -> Result<Value> {
+    let request = rpc::CreateRequest {
+        json: review.to_string().into(),
+        ..rpc::CreateRequest::default()
+    };
+    let answer = session
+        .retry(|| async { session.objects().create(request.clone()).await })
+        .await?;
+    Ok(serde_json::from_slice(&answer.object.unwrap_or_default().json)?)
+}
+
+async fn whoami(output: Option<&Format>, session: &Session) -> Result<()> {
+    let mut value = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
+    match review(&value, session).await {
+        // An older server has no reviews, and knows users only by their certificates.
+        Err(error) if failure::reason(&error) == Some(Reason::BadRequest) && error.to_string().contains("no kind") => {
+            let certificate = &session.certificate().certificate;
+            value["status"] = json!({"userInfo": {"username": certificate.user, "groups": certificate.groups}});
+        }
+        answer => value = answer?,
+    }
     print(output, &value, || {
+        let user = &value["status"]["userInfo"];
         let mut table = Table::new(["ATTRIBUTE", "VALUE"]);
-        table.row(["Username", user]);
-        table.row(["Groups", &format!("[{}]", groups.join(" "))]);
+        table.row(["Username".to_owned(), plain(&user["username"])]);
+        if let Some(uid) = user["uid"].as_str() {
+            table.row(["UID", uid]);
+        }
+        table.row(["Groups".to_owned(), bracketed(list(user, "/groups").iter().map(plain))]);
+        for (key, values) in entries(user, "/extra") {
+            table.row([format!("Extra: {key}"), bracketed(list(values, "").iter().map(plain))]);
+        }
         table.to_text(true)
     })
 }
 
-async fn can_i(args: &CanIArgs, session: &Session) -> Result<ExitCode> {
-    let refusal = refusal(args, session).await?;
-    match &refusal {
-        _ if args.quiet => {}
-        None => println!("yes"),
-        Some(reason) => println!("no - {reason}"),
+fn bracketed(words: impl IntoIterator<Item = impl Into<String>>) -> String {
+    format!(
+        "[{}]",
+        Vec::<String>::from_iter(words.into_iter().map(Into::into)).join(" ")
+    )
+}
+
+/// Returns the full name of a resource, and whether it has namespaces. Roles may name resources that the cluster lacks, such as
+/// `users`, or those of a CustomResourceDefinition to come; the latter need their group.
+///
+/// # Errors
+/// For an unknown name without a group.
+pub fn resource_named(name: &str) -> Result<(String, bool)> {
+    match targets::kind(name) {
+        Ok(kind) => Ok((kind.resource.to_owned(), kind.namespaced)),
+        Err(_) if name == ALL || name.contains('.') => Ok((name.to_owned(), true)),
+        Err(_) if matches!(name, "users" | "groups") => Ok((name.to_owned(), false)),
+        Err(error) => Err(error),
     }
-    Ok(if refusal.is_none() {
+}
+
+async fn can_i(args: &CanIArgs, session: &Session) -> Result<ExitCode> {
+    let (verb, target) = (
+        args.verb.as_deref().unwrap_or_default(),
+        args.resource.as_deref().unwrap_or_default(),
+    );
+    let spec = if target.starts_with('/') {
+        if args.subresource.is_some() {
+            bail!("a URL has no subresources: leave out --subresource");
+        }
+        json!({"nonResourceAttributes": {"verb": verb, "path": target}})
+    } else {
+        let (resource, name) = target.split_once('/').unwrap_or((target, ""));
+        let (resource, namespaced) = resource_named(resource)?;
+        let namespace = match resource.as_str() {
+            "namespaces" if !matches!(verb, "create" | "list" | "watch") => name,
+            _ if namespaced && !args.all_namespaces => &session.namespace,
+            _ => "",
+        };
+        let key = Key::new(&resource, namespace, name);
+        let on = ResourceAction::on(verb, &key);
+        json!({"resourceAttributes": {"verb": verb, "group": on.group, "resource": on.resource,
+            "subresource": args.subresource, "namespace": namespace, "name": name}})
+    };
+    let asked = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "spec": spec});
+    let status = review(&asked, session).await?["status"].take();
+    let is_allowed = status["allowed"] == true;
+    match status["reason"].as_str() {
+        _ if args.quiet => {}
+        _ if is_allowed => println!("yes"),
+        Some(reason) => println!("no - {reason}"),
+        None => println!("no"),
+    }
+    Ok(if is_allowed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
 }
 
-/// Returns why a server refuses the action, or None if it allows it.
-async fn refusal(args: &CanIArgs, session: &Session) -> Result<Option<String>> {
-    if args.resource == "*" {
-        return refused(list("*", "", session).await);
+async fn list_rules(session: &Session) -> Result<()> {
+    let spec = json!({"namespace": session.namespace});
+    let asked = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectRulesReview", "spec": spec});
+    let status = review(&asked, session).await?["status"].take();
+    if let Some(why) = status["evaluationError"].as_str() {
+        terminal::warn(&format!("the list is incomplete: {why}"));
     }
-    let named = targets::parse(std::slice::from_ref(&args.resource))?;
-    let [target] = named.as_slice() else {
-        bail!(
-            "cannot check several types at once: specify one of \"{}\"",
-            args.resource
-        );
-    };
-    let is_everywhere = args.all_namespaces || !target.kind.namespaced;
-    let namespace = if is_everywhere { "" } else { session.namespace.as_str() };
-    let key = Key::new(target.kind.resource, namespace, target.name.as_deref().unwrap_or(ANY));
-    for verb in VERBS {
-        if (args.verb == verb || args.verb == "*")
-            && let Some(reason) = refused(attempt(verb, target.kind, &key, session).await)?
-        {
-            return Ok(Some(reason));
-        }
+    let mut table = Table::new(RULE_HEADERS);
+    for row in rule_rows(
+        list(&status, "/resourceRules")
+            .iter()
+            .chain(list(&status, "/nonResourceRules")),
+    ) {
+        table.row(row);
     }
-    Ok(None)
+    print!("{}", table.to_text(true));
+    Ok(())
 }
 
-/// Sends a request that needs the right to an action, and changes nothing. Servers check the rights before anything
-/// else that such a request can fail for.
-async fn attempt(verb: &str, kind: &KindInfo, key: &Key, session: &Session) -> Result<()> {
-    match verb {
-        "get" => session.get(key).await.map(drop),
-        "list" | "watch" => list(kind.resource, &key.namespace, session).await,
-        "patch" => {
-            let request = rpc::PatchRequest {
-                key: Some(key.into()),
-                r#type: rpc::PatchType::Merge.into(),
-                patch: "{}".into(),
-                dry_run: true,
-                ..rpc::PatchRequest::default()
-            };
-            session.patch(request).await.map(drop)
-        }
-        "delete" => {
-            let request = rpc::DeleteRequest {
-                key: Some(key.into()),
-                dry_run: true,
-                ..rpc::DeleteRequest::default()
-            };
-            session.delete(request).await.map(drop)
-        }
-        // Both have a dry run, too, but that checks the whole object first.
-        _ => {
-            let write = invalid_write(verb, kind, key);
-            // It has an idempotency key, with which the error of the plan is that of the call.
-            let request = commit_request(vec![rpc::Plan { writes: vec![write] }]);
-            session
-                .once(async { session.objects().commit(request).await })
-                .await
-                .map(drop)
+/// Returns a row for each resource, named object and path in some rules, with all its verbs.
+pub fn rule_rows<'a>(rules: impl Iterator<Item = &'a Value>) -> Vec<Vec<String>> {
+    let rules: Vec<Rule> = rules
+        .filter_map(|rule| serde_json::from_value(rule.clone()).ok())
+        .collect();
+    let mut verbs: BTreeMap<(&str, String, &str), Vec<&str>> = BTreeMap::new();
+    for action in rules.iter().flat_map(Rule::actions) {
+        let (target, verb) = match action {
+            Action::Path { verb, path } => ((path, String::new(), ""), verb),
+            Action::Resource(on) if on.subresource.is_empty() => (("", on.full_resource(), on.name), on.verb),
+            Action::Resource(on) => (
+                ("", format!("{}/{}", on.full_resource(), on.subresource), on.name),
+                on.verb,
+            ),
+        };
+        let known = verbs.entry(target).or_default();
+        if !known.contains(&verb) {
+            known.push(verb);
         }
     }
-}
-
-/// Returns a write that servers always refuse, because of its label.
-fn invalid_write(verb: &str, kind: &KindInfo, key: &Key) -> rpc::Write {
-    let metadata = json!({"labels": {"?": "?"}});
-    let object = json!({"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata});
-    let object = object.to_string().into();
-    let operation = if verb == "create" {
-        Operation::Create(object)
-    } else {
-        Operation::Replace(object)
-    };
-    rpc::Write {
-        key: Some(key.into()),
-        operation: Some(operation),
-        expect: 0,
-    }
-}
-
-async fn list(resource: &str, namespace: &str, session: &Session) -> Result<()> {
-    let selection = rpc::Selection {
-        resource: resource.to_owned(),
-        namespace: namespace.to_owned(),
-        ..rpc::Selection::default()
-    };
-    let request = rpc::ListRequest {
-        selection: Some(selection),
-        limit: 1,
-        ..rpc::ListRequest::default()
-    };
-    session
-        .retry(|| async { session.objects().list(request.clone()).await })
-        .await
-        .map(drop)
-}
-
-/// Returns the reason if a server has refused a request because of the user's rights.
-fn refused(result: Result<()>) -> Result<Option<String>> {
-    let Err(error) = result else { return Ok(None) };
-    match failure::reason(&error) {
-        Some(Reason::Forbidden) => Ok(Some(error.to_string())),
-        Some(Reason::NotFound | Reason::Invalid | Reason::BadRequest) => Ok(None),
-        _ => Err(error),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use sampan_api::{ApiError, kinds};
-
-    #[test]
-    fn only_a_lack_of_rights_is_an_answer() {
-        let of = |reason: Reason| refused(Err(ApiError::new(reason, "why").into()));
-        assert_eq!(of(Reason::Forbidden).unwrap().as_deref(), Some("why"));
-        assert_eq!(of(Reason::Invalid).unwrap(), None);
-        assert!(of(Reason::Unavailable).is_err());
-        assert_eq!(refused(Ok(())).unwrap(), None);
-    }
-
-    /// If a server accepted such an object, `can-i create` would create it.
-    #[test]
-    fn no_kind_accepts_the_write_that_checks_the_rights() {
-        for kind in kinds::all() {
-            for verb in ["create", "update"] {
-                let write = invalid_write(verb, kind, &Key::new(kind.resource, "default", ANY));
-                let Some(Operation::Create(json) | Operation::Replace(json)) = write.operation else {
-                    panic!("{verb}");
-                };
-                let mut object: serde_json::Value = serde_json::from_slice(&json).unwrap();
-                object["metadata"]["name"] = ANY.into();
-                let error = sampan_api::validate::manifest(object.to_string().as_bytes()).unwrap_err();
-                assert_eq!(error.reason, Reason::Invalid, "{}: {error}", kind.kind);
-            }
-        }
-    }
+    let rows = verbs.into_iter();
+    rows.map(|((path, resource, name), verbs)| {
+        vec![resource, format!("[{path}]"), format!("[{name}]"), bracketed(verbs)]
+    })
+    .collect()
 }

@@ -1,4 +1,5 @@
 //! Descriptions of objects for `describe`, in kubectl's layout, with the events at the end.
+mod access;
 mod autoscaling;
 mod configuration;
 mod events;
@@ -124,6 +125,8 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "ConfigMap" => configuration::config_map(doc, &mut page),
         "Secret" => configuration::secret(doc, &mut page),
         "Namespace" => configuration::namespace(doc, &mut page),
+        "Role" | "ClusterRole" => access::role(doc, &mut page),
+        "RoleBinding" | "ClusterRoleBinding" => access::binding(doc, &mut page),
         "PriorityClass" => scheduling::priority_class(doc, &mut page),
         "HorizontalPodAutoscaler" => autoscaling::describe(doc, &mut page),
         "PodDisruptionBudget" => scheduling::disruption_budget(doc, &mut page),

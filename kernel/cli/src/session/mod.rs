@@ -2,14 +2,16 @@
 //! step.
 mod certificate_warnings;
 mod connect;
+mod impersonation;
 mod retry;
 mod watcher;
 mod writer;
 
 pub use certificate_warnings::ContextCertificate;
 pub use connect::{channel, credentials};
+pub use impersonation::Impersonation;
 pub use watcher::{WatchEvent, Watcher};
-pub use writer::{Writer, commit_request};
+pub use writer::Writer;
 
 use crate::{contexts::Access, doc::Doc, failure};
 use anyhow::Result;
@@ -31,7 +33,10 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tonic::{Status, transport::Channel};
+use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
+
+/// A connection whose calls name the user to act as, if there is one.
+pub type Connection = InterceptedService<Channel, Impersonation>;
 
 /// Maximum size of a response: a page of the largest objects. Bytes.
 const MAX_RESPONSE: usize = 1 << 30;
@@ -53,6 +58,7 @@ pub struct Session {
     pub namespace: String,
     /// Whether the namespace is from the command line.
     pub namespace_given: bool,
+    pub impersonation: Impersonation,
     timeout: Duration,
     /// When the current server was last seen to have a leader.
     leader_seen: Arc<Mutex<Option<Instant>>>,
@@ -97,6 +103,7 @@ impl Session {
             server: access.server.clone(),
             namespace: access.namespace.clone(),
             namespace_given: false,
+            impersonation: Impersonation::default(),
             timeout,
             leader_seen: Arc::default(),
         })
@@ -111,8 +118,9 @@ impl Session {
         }
     }
 
-    fn channel(&self) -> Channel {
-        self.channel.read().unwrap_or_else(PoisonError::into_inner).clone()
+    fn channel(&self) -> Connection {
+        let channel = self.channel.read().unwrap_or_else(PoisonError::into_inner).clone();
+        InterceptedService::new(channel, self.impersonation.clone())
     }
 
     /// Returns the name of the context.
@@ -125,31 +133,31 @@ impl Session {
         &self.certificate
     }
 
-    pub fn certificates(&self) -> CertificatesClient<Channel> {
+    pub fn certificates(&self) -> CertificatesClient<Connection> {
         CertificatesClient::new(self.channel())
     }
 
-    pub fn objects(&self) -> ObjectsClient<Channel> {
+    pub fn objects(&self) -> ObjectsClient<Connection> {
         ObjectsClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 
-    pub fn cluster(&self) -> ClusterClient<Channel> {
+    pub fn cluster(&self) -> ClusterClient<Connection> {
         ClusterClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 
-    pub fn membership(&self) -> MembershipClient<Channel> {
+    pub fn membership(&self) -> MembershipClient<Connection> {
         MembershipClient::new(self.channel())
     }
 
-    pub fn plugins(&self) -> PluginsClient<Channel> {
+    pub fn plugins(&self) -> PluginsClient<Connection> {
         PluginsClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 
-    pub fn runtime(&self) -> RuntimeClient<Channel> {
+    pub fn runtime(&self) -> RuntimeClient<Connection> {
         RuntimeClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 
-    pub fn volumes(&self) -> VolumesClient<Channel> {
+    pub fn volumes(&self) -> VolumesClient<Connection> {
         VolumesClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 

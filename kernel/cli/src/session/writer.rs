@@ -116,7 +116,7 @@ impl Writer {
 }
 
 /// Returns a request with a new idempotency key, with which a repeated call takes effect only once.
-pub fn commit_request(plans: Vec<rpc::Plan>) -> rpc::CommitRequest {
+fn commit_request(plans: Vec<rpc::Plan>) -> rpc::CommitRequest {
     rpc::CommitRequest {
         plans,
         idempotency_key: format!("{:032x}", rand::random::<u128>()),

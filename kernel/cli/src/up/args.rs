@@ -1,5 +1,5 @@
 //! Flags of `up`, which `join` also has.
-use super::{Settings, data_dir, kube_api::KubeApi, ranges, saved_flags::SavedFlags};
+use super::{Settings, access::AccessArgs, data_dir, kube_api::KubeApi, ranges, saved_flags::SavedFlags};
 use crate::print::age;
 use anyhow::Result;
 use clap::Args;
@@ -123,6 +123,8 @@ pub struct UpArgs {
     /// Terminate the pods when this process ends
     #[arg(long)]
     pub(super) stop_pods: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 /// Parses the time between two snapshots.
@@ -209,6 +211,8 @@ impl UpArgs {
                 transition_period: self.eviction_pressure_transition_period,
                 image_gc_threshold: self.image_gc_high_threshold,
             },
+            audit: self.access.audit(),
+            oidc: self.access.oidc()?,
             agent: !self.no_agent,
             quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),

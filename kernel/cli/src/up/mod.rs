@@ -1,4 +1,5 @@
 //! `up`: runs a server and a node in this process, in the foreground, until SIGINT or SIGTERM.
+mod access;
 mod addresses;
 mod args;
 mod cluster;

@@ -59,6 +59,8 @@ pub struct Settings {
     pub snapshots: Option<SnapshotSchedule>,
     /// Continue with this server alone, after the loss of the others.
     pub force_new_cluster: bool,
+    pub audit: Option<sampan_server::api_server::AuditConfig>,
+    pub oidc: Option<sampan_server::api_server::OidcConfig>,
     /// Lifetimes of the certificates that the server issues.
     pub lifetimes: Lifetimes,
     /// Compiler of Wasm: in this process by default, since only the `sampan` binary has the `__compile` subcommand.
@@ -94,6 +96,8 @@ impl Settings {
             node_grace: sampan_server::NODE_GRACE,
             snapshots: None,
             force_new_cluster: false,
+            audit: None,
+            oidc: None,
             lifetimes: Lifetimes::default(),
             compiler: Compiler::Here(compile::precompiled()),
         }
@@ -117,6 +121,8 @@ impl Settings {
         if config.runs_pods {
             config.pod_cidr.clone_from(&self.pod_cidr);
         }
+        config.audit.clone_from(&self.audit);
+        config.oidc.clone_from(&self.oidc);
         config.ranges = self.ranges;
         config.lifetimes = self.lifetimes;
         config.compiler = self.compiler.clone();
@@ -133,6 +139,8 @@ impl Settings {
             ("--no-agent", !self.agent),
             ("--kube-api", self.kube_api != KubeApi::Default),
             ("--quota", self.quota_bytes != sampan_server::QUOTA),
+            ("--audit-log", self.audit.is_some()),
+            ("--oidc-issuer-url", self.oidc.is_some()),
             ("--snapshot-every", self.snapshots.is_some()),
         ];
         flags

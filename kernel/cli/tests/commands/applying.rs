@@ -102,7 +102,10 @@ fn empty_namespaces_and_selectors_do_not_select_everything() {
         let refused = stage.run_with(args, "", &[]);
         assert!(refused.code == 1 && refused.err.contains(expected), "{refused:?}");
     }
-    assert_eq!(stage.ok("get cm -n team -o name"), "configmap/theirs\n");
+    assert_eq!(
+        stage.ok("get cm -n team --field-selector metadata.name!=kube-root-ca.crt -o name"),
+        "configmap/theirs\n"
+    );
 }
 
 #[test]
@@ -163,7 +166,7 @@ fn prune_deletes_what_is_no_longer_applied() {
         "{done:?}"
     );
     assert_eq!(
-        stage.ok("get cm -o name"),
+        stage.ok("get cm --field-selector metadata.name!=kube-root-ca.crt -o name"),
         "configmap/by-hand\nconfigmap/new\nconfigmap/other\n"
     );
 

@@ -106,7 +106,10 @@ fn an_invalid_document_stops_the_whole_file() {
         (1, "error: STDIN:10:1: apiVersion is not set\n"),
         "{done:?}"
     );
-    assert_eq!(stage.ok("get cm -o name"), "");
+    assert_eq!(
+        stage.ok("get cm --field-selector metadata.name!=kube-root-ca.crt -o name"),
+        ""
+    );
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn users_see_who_they_are_and_what_they_may_do() {
     let stage = TestServer::new();
     assert_eq!(
         stage.ok("auth whoami"),
-        "ATTRIBUTE   VALUE\nUsername    admin\nGroups      [system:masters]\n"
+        "ATTRIBUTE   VALUE\nUsername    admin\nGroups      [system:masters system:authenticated]\n"
     );
     assert_eq!(stage.ok("auth whoami -o jsonpath={.status.userInfo.username}"), "admin");
     for action in [
@@ -44,7 +44,7 @@ fn users_see_who_they_are_and_what_they_may_do() {
     for verb in ["create", "update", "patch", "delete", "*"] {
         let done = stage.run(&format!("auth can-i {verb} clusters"));
         assert_eq!(done.code, 1, "{done:?}");
-        assert!(done.out.starts_with("no - users may not "), "{done:?}");
+        assert!(done.out.contains("only the servers write it"), "{done:?}");
     }
     let quiet = stage.run("auth can-i delete clusters -q");
     assert_eq!((quiet.code, quiet.out.as_str(), quiet.err.as_str()), (1, "", ""));

@@ -27,7 +27,10 @@ fn a_restarted_cluster_has_its_objects() {
         "{refused}"
     );
     stage.again();
-    assert_eq!(stage.ok("get cm -o name"), "configmap/kept\n");
+    assert_eq!(
+        stage.ok("get cm --field-selector metadata.name!=kube-root-ca.crt -o name"),
+        "configmap/kept\n"
+    );
 }
 
 /// Starts a cluster with these flags, kills it, and returns the message that it was ready.
@@ -83,7 +86,10 @@ fn a_second_cluster_in_the_same_directory_is_refused() {
     assert_eq!(second.status.code(), Some(1), "{second:?}");
     let words = String::from_utf8(second.stderr).unwrap();
     assert!(words.starts_with("error: the control plane cannot start: "), "{words}");
-    assert_eq!(stage.ok("get cm -o name"), "");
+    assert_eq!(
+        stage.ok("get cm --field-selector metadata.name!=kube-root-ca.crt -o name"),
+        ""
+    );
 }
 
 #[test]

@@ -19,6 +19,9 @@ fn offline(dir: &Path, args: &[&str]) -> Done {
     }
 }
 
+/// The ConfigMaps without those that have the authority's certificate, which a restore changes.
+const OWN_MAPS: &str = "configmaps --field-selector metadata.name!=kube-root-ca.crt,metadata.namespace!=kube-system";
+
 fn items(stage: &TestServer, what: &str) -> Vec<Value> {
     let list: Value = serde_json::from_str(&stage.ok(&format!("get {what} -A -o json"))).unwrap();
     list["items"].as_array().unwrap().clone()
@@ -59,7 +62,7 @@ fn a_snapshot_saved_under_writes_is_restored_as_a_new_cluster() {
     let file = stage.dir.path().join("saved.snap").display().to_string();
     let written = save_under_writes(&stage, &file);
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    let old = items(&stage, "configmaps");
+    let old = items(&stage, OWN_MAPS);
 
     let seen = offline(stage.dir.path(), &["snapshot", "inspect", &file, "-o", "json"]);
     let seen: Value = serde_json::from_str(&seen.out).unwrap();
@@ -79,7 +82,7 @@ fn a_snapshot_saved_under_writes_is_restored_as_a_new_cluster() {
     assert_eq!(new.ok("status -o jsonpath={.cluster}"), "drill");
     assert!(new.ok("member list").contains("s9"));
     assert_eq!(new.ok("token list"), "", "tokens named the old authority");
-    let restored = items(&new, "configmaps");
+    let restored = items(&new, OWN_MAPS);
     let during = restored.iter().filter(|map| {
         let name = map["metadata"]["name"].as_str().unwrap();
         name.starts_with("during-")
@@ -98,7 +101,7 @@ fn a_snapshot_saved_under_writes_is_restored_as_a_new_cluster() {
     assert_eq!(new.ok("get deploy -o name"), "deployment.apps/nginx-deployment\n");
     new.ok("create configmap after --from-literal=a=1");
     // The old cluster is unchanged.
-    assert_eq!(items(&stage, "configmaps"), old);
+    assert_eq!(items(&stage, OWN_MAPS), old);
 }
 
 #[test]

@@ -213,7 +213,10 @@ fn delete_refuses_a_name_beside_a_selector() {
     }
     let empty = stage.refused("delete cm --selector= --ignore-not-found");
     assert!(empty.contains("a selector (-l) or --all"), "{empty}");
-    assert_eq!(stage.ok("get cm -o name"), "configmap/a\n");
+    assert_eq!(
+        stage.ok("get cm --field-selector metadata.name!=kube-root-ca.crt -o name"),
+        "configmap/a\n"
+    );
 }
 
 #[test]
@@ -230,6 +233,9 @@ fn delete_waits_and_ignores_missing_objects_if_asked() {
     );
     assert_eq!(stage.ok("delete cm a --ignore-not-found"), "");
     assert!(stage.refused("delete cm").contains("--all"));
-    assert_eq!(stage.ok("delete cm --all -o name"), "configmap/b\nconfigmap/c\n");
+    assert_eq!(
+        stage.ok("delete cm --all -o name"),
+        "configmap/b\nconfigmap/c\nconfigmap/kube-root-ca.crt\n"
+    );
     assert_eq!(stage.ok("wait --for=delete cm/b"), "configmap/b condition met\n");
 }

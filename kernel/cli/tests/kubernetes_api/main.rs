@@ -1,6 +1,7 @@
 //! Tests of the Kubernetes API with real clients: kubectl, Helm and curl.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A panic here is the test failing.
 
+mod access;
 mod admission;
 mod clients;
 #[allow(dead_code)] // These tests need only a part of it.

@@ -200,7 +200,7 @@ fn a_server_recovers_from_a_full_disk() {
     assert!(refused.contains("space"), "{refused}");
     made.sort();
     assert_eq!(
-        cluster.ok("get configmaps -o name"),
+        cluster.ok("get configmaps --field-selector metadata.name!=kube-root-ca.crt -o name"),
         made.concat(),
         "reads still succeed"
     );
@@ -213,7 +213,10 @@ fn a_server_recovers_from_a_full_disk() {
     made.insert(0, "configmap/after\n".to_owned());
     cluster.kill();
     cluster.again();
-    assert_eq!(cluster.ok("get configmaps -o name"), made.concat());
+    assert_eq!(
+        cluster.ok("get configmaps --field-selector metadata.name!=kube-root-ca.crt -o name"),
+        made.concat()
+    );
     assert_eq!(cluster.processes(&stays), processes);
     cluster.note();
     cluster.ok("delete pods --all");

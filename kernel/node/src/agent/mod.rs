@@ -11,6 +11,7 @@ mod record;
 mod sandbox;
 mod source_watches;
 mod start;
+mod tokens;
 mod view;
 mod volumes;
 pub mod wasm;

@@ -2,6 +2,7 @@
 use super::{
     container_spec::{ContainerSpecBuilder, not_created},
     node::Node,
+    tokens,
 };
 use crate::{
     pod::{ConfigError, sources::SourceNames},
@@ -60,15 +61,17 @@ impl From<ConfigError> for StartFailure {
 
 async fn try_start(
     node: &Arc<Node>,
-    desired: Desired,
+    mut desired: Desired,
     link: Option<ShimClient>,
     ips: Vec<String>,
     index: Index,
     attempt: u32,
 ) -> Result<(), StartFailure> {
     let link = link.ok_or_else(|| not_created("the pod's shim is gone"))?;
-    let container = desired.container(index).cloned().unwrap_or_default();
-    let image = container.image.clone().unwrap_or_default();
+    let image = desired
+        .container(index)
+        .and_then(|container| container.image.clone())
+        .unwrap_or_default();
     let sources = async {
         let wanted = SourceNames::of(&desired.pod);
         let sources = node.sources(&desired.namespace, &wanted).await;
@@ -78,7 +81,14 @@ async fn try_start(
         need_no_root(node, &image)?;
         node.images.prepare(&image, &desired.uid).await.map_err(not_created)
     };
-    let (sources, prepared) = futures::try_join!(sources, prepared)?;
+    let (mut tokens, mut sources, prepared) =
+        futures::try_join!(tokens::fetch(node, &desired, true), sources, prepared)?;
+    tokens.add_to(&mut sources, node);
+    if !tokens.is_complete {
+        node.report(&desired.uid, Report::VolumesFailed);
+    }
+    desired.pod = tokens.pod;
+    let container = desired.container(index).cloned().unwrap_or_default();
     let name = container.name.clone();
     let builder = ContainerSpecBuilder {
         node: node.clone(),
@@ -88,19 +98,19 @@ async fn try_start(
         attempt,
         sources,
     };
-    for message in builder.unsupported() {
-        let reason = "Unsupported";
-        node.report(
-            &builder.desired.uid,
-            Report::Note {
-                container: Some(index),
-                warning: true,
-                reason,
-                message,
-            },
-        );
-    }
     let uid = builder.desired.uid.clone();
+    let warn = |reason: &'static str, message: String| {
+        let note = Report::Note {
+            container: Some(index),
+            warning: true,
+            reason,
+            message,
+        };
+        node.report(&uid, note);
+    };
+    for message in builder.unsupported() {
+        warn("Unsupported", message);
+    }
     let pod = builder.desired.pod.clone();
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
     let spec = spawn_blocking(move || builder.spec(prepared))
@@ -109,15 +119,7 @@ async fn try_start(
     match link.call(request(&pod, spec)).await {
         Ok(Reply::Started { warnings, .. }) => {
             for message in warnings {
-                node.report(
-                    &uid,
-                    Report::Note {
-                        container: Some(index),
-                        warning: true,
-                        reason: "Degraded",
-                        message,
-                    },
-                );
+                warn("Degraded", message);
             }
             Ok(())
         }

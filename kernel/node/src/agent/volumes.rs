@@ -1,6 +1,10 @@
 //! The agent's work on the volumes of pods: it pulls their images, lets their files follow ConfigMaps and Secrets, and
 //! compares their size with the pod's limits.
-use super::{actions::pull_secrets, node::Node};
+use super::{
+    actions::pull_secrets,
+    node::Node,
+    tokens::{self, Tokens},
+};
 use crate::{
     pod::{ConfigError, storage, volumes},
     reconcile::{Desired, Report},
@@ -45,20 +49,29 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigEr
     Ok(())
 }
 
-/// Brings the files of ConfigMaps, Secrets and the downward API up to date, and reports the result.
+/// Brings the files of ConfigMaps, Secrets, tokens and the downward API up to date, and reports the result.
 pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
     let uid = desired.uid.clone();
-    let updated = match node.volume_sources(&desired).await {
-        Ok(sources) => {
+    let sources = async { node.volume_sources(&desired).await.map_err(|error| error.message) };
+    let tokens = async {
+        tokens::fetch(&node, &desired, false)
+            .await
+            .map_err(|error| error.message)
+    };
+    let (sources, tokens) = futures::join!(sources, tokens);
+    let updated = match sources.and_then(|sources| Ok((sources, tokens?))) {
+        Ok((mut sources, mut tokens)) => {
+            tokens.add_to(&mut sources, &node);
+            let Tokens { pod, is_complete, .. } = tokens;
             let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
             let work = move || {
                 // The first container sets them up.
                 !dir.exists()
-                    || volumes::update(&desired.pod, &facts, &sources, &dir)
+                    || volumes::update(&pod, &facts, &sources, &dir)
                         .inspect_err(|error| tracing::warn!(pod = desired.name, %error, "cannot update a volume"))
                         .is_ok()
             };
-            spawn_blocking(work).await.unwrap_or(false)
+            spawn_blocking(work).await.unwrap_or(false) && is_complete
         }
         Err(error) => {
             tracing::debug!(pod = desired.name, %error, "cannot fetch the objects of volumes");

@@ -181,6 +181,13 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
     if let Ok(labels) = serde_json::from_value(identity.labels.clone()) {
         object.metadata.labels = labels;
     }
+    let annotations = [(
+        sampan_api::service_account::NODE_ANNOTATION.to_owned(),
+        "true".to_owned(),
+    )]
+    .into();
+    object.metadata.annotations = annotations;
+    let metadata = json!({"labels": identity.labels, "annotations": object.metadata.annotations});
     object.set_field("spec", &identity.spec());
     object.set_field("status", &status);
     let one = |operation| Plan::from(Write::new(identity.key(), operation));
@@ -191,7 +198,7 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
         .next()
     {
         Some(Err(error)) if error.reason == Reason::AlreadyExists => {
-            let merge = json!({"metadata": {"labels": identity.labels}, "spec": identity.spec()});
+            let merge = json!({"metadata": metadata, "spec": identity.spec()});
             let plans = [
                 one(Operation::Merge(merge)),
                 one(Operation::MergeStatus(json!({"status": status}))),

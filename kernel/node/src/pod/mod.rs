@@ -2,6 +2,7 @@
 //!
 //! Everything is computed from the pod, its image's configuration, and the ConfigMaps and Secrets that it refers to.
 //! Only [`volumes`] and [`storage`] access the disk.
+pub mod api_access;
 pub mod command;
 pub mod env;
 pub mod ephemeral;

@@ -1,6 +1,7 @@
 //! The ConfigMaps and Secrets that a pod refers to, and the Services in its environment.
 use super::ConfigError;
 use k8s_openapi::api::core::v1::{self as core, Pod};
+use sampan_api::service_account::AUTHORITY_CONFIG_MAP;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The objects that a pod refers to. Missing objects are left out.
@@ -9,6 +10,8 @@ pub struct Sources {
     pub namespace: String,
     pub config_maps: BTreeMap<String, core::ConfigMap>,
     pub secrets: BTreeMap<String, core::Secret>,
+    /// Tokens of the ServiceAccount, by the name of the volume and the path in it.
+    pub tokens: BTreeMap<(String, String), String>,
     /// Services in the pod's namespace, and `default/kubernetes`.
     pub services: Vec<core::Service>,
 }
@@ -49,9 +52,10 @@ impl SourceNames {
                 .iter()
                 .flat_map(|projected| projected.sources.iter().flatten())
             {
-                wanted
-                    .config_maps
-                    .extend(part.config_map.iter().map(|source| source.name.clone()));
+                // The node has the authority's certificate, so the automatic volume needs no server for it.
+                let names = part.config_map.iter().map(|source| source.name.clone());
+                let is_known = |name: &String| name == AUTHORITY_CONFIG_MAP && super::api_access::is_automatic(volume);
+                wanted.config_maps.extend(names.filter(|name| !is_known(name)));
                 wanted
                     .secrets
                     .extend(part.secret.iter().map(|source| source.name.clone()));

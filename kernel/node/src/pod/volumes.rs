@@ -185,6 +185,11 @@ fn kind(volume: &core::Volume) -> String {
     )
 }
 
+/// Returns the place of a file of a volume below `dir`, unless a name would lead out of it.
+pub fn file_in(dir: &Path, volume: &str, path: &str) -> Option<PathBuf> {
+    Some(dir.join(relative(volume)?).join(relative(path)?))
+}
+
 /// Returns a path if it is relative and has no "..".
 fn relative(path: &str) -> Option<&Path> {
     let path = Path::new(path);

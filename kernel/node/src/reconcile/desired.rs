@@ -22,7 +22,7 @@ pub struct Desired {
     /// Init containers and sidecars in their order, then the main containers, then the ephemeral ones.
     pub containers: Vec<ContainerSpec>,
     ephemeral: Vec<core::Container>,
-    /// True if it has volumes with files of ConfigMaps, Secrets or the downward API.
+    /// True if it has volumes with files of ConfigMaps, Secrets, tokens or the downward API.
     pub has_api_volumes: bool,
     /// True if it has limits of local storage that the kernel does not enforce.
     pub limits_storage: bool,
@@ -167,7 +167,8 @@ impl Desired {
             active_deadline: spec.active_deadline_seconds.map(seconds),
             containers,
             ephemeral,
-            has_api_volumes: spec.volumes.iter().flatten().any(is_from_api),
+            has_api_volumes: spec.volumes.iter().flatten().any(is_from_api)
+                || crate::pod::api_access::automounts(&spec),
             limits_storage: limits_storage(&spec),
             pod,
         }

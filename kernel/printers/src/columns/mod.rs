@@ -5,6 +5,7 @@ mod custom;
 mod limits;
 mod network;
 mod pod;
+mod rbac;
 pub mod scheduling;
 pub mod storage;
 mod workload;
@@ -205,6 +206,8 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "Secret" => SECRETS,
         "Namespace" => NAMESPACES,
         "ServiceAccount" => SERVICE_ACCOUNTS,
+        "Role" | "ClusterRole" => rbac::ROLES,
+        "RoleBinding" | "ClusterRoleBinding" => rbac::BINDINGS,
         "Lease" => LEASES,
         "Event" => EVENTS,
         "Plugin" => PLUGINS,

@@ -1,23 +1,44 @@
-//! Authenticates calls by client certificate before anything of them is read. Only health checks and joins need none.
-use crate::{metrics, pki::Identity};
+//! Authenticates calls before anything of them is read, by a client certificate or a bearer token. Only health checks and
+//! joins need neither.
+mod account_tokens;
+mod authenticator;
+mod impersonation;
+mod jwt;
+pub mod kept_objects;
+mod oidc;
+
+pub use account_tokens::{AccountTokens, Claims, ISSUER, check_alive};
+pub use authenticator::Authenticator;
+pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, OidcConfig};
+
+use super::{
+    ApiServer,
+    audit::{self, Recording},
+    authorization,
+};
+use crate::{
+    metrics,
+    pki::{Identity, MASTERS},
+};
+use http::{header, request::Parts};
 use sampan_api::{ApiError, Reason};
 use sampan_tls::ClientCertificate;
 use std::{
-    cell::RefCell,
     future::Future,
+    net::SocketAddr,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
-use tokio_util::task::TaskTracker;
 use tonic::{
-    Status,
+    Code, Status,
     body::Body,
     transport::server::{TcpConnectInfo, TlsConnectInfo},
 };
 use tower::{Layer, Service};
 
-/// Calls allowed without a certificate. A join is authenticated by its token.
+/// Calls allowed without credentials. A join is authenticated by its token.
 const UNAUTHENTICATED_PATHS: [&str; 3] = [
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
@@ -27,31 +48,25 @@ const UNAUTHENTICATED_PATHS: [&str; 3] = [
 /// Prefix of the calls between servers, whose streams last as long as the connection.
 const HEARTBEAT_PATHS: &str = "/sampan.v1.Peers/";
 
+/// Prefixes of the calls for the holder of a certificate alone. A renewal would turn a short token into a year's certificate.
+const CERTIFICATE_PATHS: [&str; 3] = [HEARTBEAT_PATHS, "/sampan.v1.Nodes/", "/sampan.v1.Certificates/Renew"];
+
 /// Timeout until a call returns a response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same for calls in which the client streams its part first.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-thread_local! {
-    /// The last certificate that this thread has parsed, and its identity. Most callers call again, and parsing takes longer
-    /// than many calls.
-    static LAST: RefCell<Option<(Vec<u8>, Identity)>> = const { RefCell::new(None) };
-}
-
 /// Adds authentication to all services.
 #[derive(Clone)]
-pub struct AuthLayer {
-    /// Calls that have not returned, except streams between servers.
-    pub calls: TaskTracker,
-}
+pub struct AuthLayer(pub Arc<ApiServer>);
 
 impl<S> Layer<S> for AuthLayer {
     type Service = AuthService<S>;
     fn layer(&self, inner: S) -> AuthService<S> {
         AuthService {
             inner,
-            calls: self.calls.clone(),
+            api: self.0.clone(),
         }
     }
 }
@@ -60,7 +75,7 @@ impl<S> Layer<S> for AuthLayer {
 #[derive(Clone)]
 pub struct AuthService<S> {
     inner: S,
-    calls: TaskTracker,
+    api: Arc<ApiServer>,
 }
 
 type ResponseFuture<E> = Pin<Box<dyn Future<Output = Result<http::Response<Body>, E>> + Send>>;
@@ -79,41 +94,119 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let path = request.uri().path().to_owned();
-        if !UNAUTHENTICATED_PATHS.contains(&path.as_str()) {
-            match identify(&request) {
-                Ok(identity) => drop(request.extensions_mut().insert(identity)),
-                Err(error) => {
-                    metrics::count("sampan_unauthenticated_calls_total", &[], 1.0);
-                    return Box::pin(std::future::ready(Ok(Status::from(error).into_http())));
-                }
-            }
-        }
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         // Only the instance that was polled is ready, so that one is called.
         let next = self.inner.clone();
-        let mut ready = std::mem::replace(&mut self.inner, next);
-        let lasts = path.starts_with(HEARTBEAT_PATHS);
-        let answer = async move {
-            let started = Instant::now();
-            let answer = tokio::time::timeout(timeout_of(&path), ready.call(request)).await;
-            record(&path, started);
-            match answer {
-                Ok(answer) => answer,
-                Err(_) => {
-                    let error = ApiError::new(
-                        Reason::Timeout,
-                        "the request timed out: check whether it took effect before you repeat it",
-                    );
-                    Ok(Status::from(error).into_http())
-                }
-            }
-        };
+        let ready = std::mem::replace(&mut self.inner, next);
+        let lasts = request.uri().path().starts_with(HEARTBEAT_PATHS);
+        let answer = answer(self.api.clone(), ready, request);
         if lasts {
             Box::pin(answer)
         } else {
-            Box::pin(self.calls.track_future(answer))
+            Box::pin(self.api.calls.track_future(answer))
         }
+    }
+}
+
+async fn answer<S>(
+    api: Arc<ApiServer>,
+    mut service: S,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, S::Error>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>>,
+{
+    let (mut head, body) = request.into_parts();
+    let (path, started) = (head.uri.path().to_owned(), Instant::now());
+    let is_open = UNAUTHENTICATED_PATHS.contains(&path.as_str());
+    let log = api.audit.as_ref().filter(|_| !is_open || path.starts_with("/sampan."));
+    let mut recording = log.map(|log| Box::new(Recording::new(log, audited(&head))));
+    if !is_open {
+        match admit(&api, &head, recording.as_deref_mut()).await {
+            Ok(identity) => drop(head.extensions.insert(identity)),
+            Err(error) => {
+                let status = Status::from(error);
+                if let Some(recording) = &mut recording {
+                    recording.code = status.code();
+                }
+                return Ok(status.into_http());
+            }
+        }
+    }
+    let call = tokio::time::timeout(timeout_of(&path), service.call(http::Request::from_parts(head, body)));
+    let answered = match &mut recording {
+        Some(recording) => recording.gather(call).await,
+        None => call.await,
+    };
+    record(&path, started);
+    let response = answered.unwrap_or_else(|_| {
+        let message = "the request timed out: check whether it took effect before you repeat it";
+        Ok(Status::from(ApiError::new(Reason::Timeout, message)).into_http())
+    })?;
+    if let Some(recording) = &mut recording {
+        let code = response.headers().get(Status::GRPC_STATUS);
+        recording.code = code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+    }
+    Ok(response)
+}
+
+/// Returns the user that a call acts as.
+async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'_>>) -> Result<Identity, ApiError> {
+    let certified = of_certificate(head);
+    let has_certificate = certified.is_some();
+    let caller = match certified {
+        Some(caller) => caller,
+        None => Box::pin(api.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
+    };
+    let caller = caller.inspect_err(|_| metrics::count("sampan_unauthenticated_calls_total", &[], 1.0))?;
+    let impersonate = || impersonation::requested(&caller, &head.headers, || api.replica.snapshot());
+    let other = match recording {
+        None => impersonate()?,
+        Some(recording) => {
+            recording.call.user = Some(caller.clone());
+            let other = recording.gather_now(impersonate)?;
+            recording.call.impersonated.clone_from(&other);
+            other
+        }
+    };
+    let path = head.uri.path();
+    if (!has_certificate || other.is_some()) && CERTIFICATE_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
+        let message =
+            format!("{path} needs the user's own client certificate: a token or impersonation does not suffice");
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    let mut who = other.unwrap_or(caller);
+    // The calls about objects are the frequent ones, and do not ask for it.
+    let is_asked = !path.starts_with("/sampan.v1.Objects/");
+    who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &api.replica.snapshot()));
+    Ok(who)
+}
+
+/// Returns the user of the client's certificate, if it has shown one.
+fn of_certificate(head: &Parts) -> Option<Result<Identity, ApiError>> {
+    if let Some(passed_on) = head.extensions.get::<ClientCertificate>() {
+        return Some(authenticator::of_certificate(&passed_on.0));
+    }
+    let shown = head.extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
+    shown.first().map(authenticator::of_certificate)
+}
+
+fn audited(head: &Parts) -> audit::Call {
+    let connection = head.extensions.get::<TlsConnectInfo<TcpConnectInfo>>();
+    let source = connection.and_then(|connection| connection.get_ref().remote_addr());
+    let user_agent = head
+        .headers
+        .get(header::USER_AGENT)
+        .and_then(|value| value.to_str().ok());
+    audit::Call {
+        path: head.uri.path().to_owned(),
+        source: source
+            .or(head.extensions.get::<SocketAddr>().copied())
+            .map(|address| address.ip()),
+        user_agent: user_agent.unwrap_or_default().to_owned(),
+        received: jiff::Timestamp::now(),
+        user: None,
+        impersonated: None,
     }
 }
 
@@ -137,28 +230,14 @@ fn record(path: &str, started: Instant) {
     );
 }
 
-fn identify(request: &http::Request<Body>) -> Result<Identity, ApiError> {
-    let unknown = |why: &str| {
-        let how = "use the certificate and key of a context that `sampan up` wrote";
-        ApiError::new(Reason::Unauthorized, format!("{why}: {how}"))
-    };
-    let shown = request
-        .extensions()
-        .get::<TlsConnectInfo<TcpConnectInfo>>()
-        .and_then(TlsConnectInfo::peer_certs);
-    let passed_on = request.extensions().get::<ClientCertificate>().map(|passed| &*passed.0);
-    let certificate = passed_on.or_else(|| shown.as_ref()?.first());
-    let certificate = certificate.ok_or_else(|| unknown("no client certificate was sent"))?;
-    let known = LAST.with_borrow(|last| {
-        let (read, identity) = last.as_ref()?;
-        (read[..] == **certificate).then(|| identity.clone())
-    });
-    if let Some(identity) = known {
-        return Ok(identity);
-    }
-    let identity = Identity::of_certificate(certificate).map_err(|error| unknown(&error.to_string()))?;
-    LAST.set(Some((certificate.to_vec(), identity.clone())));
-    Ok(identity)
+/// Returns a random UUID.
+pub fn random_id() -> String {
+    let (version, variant) = (0x4 << 76, 0b10 << 62);
+    let hex = format!(
+        "{:032x}",
+        (rand::random::<u128>() & !(0xf << 76 | 0b11 << 62)) | version | variant
+    );
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 /// Returns the identity of an authenticated caller.

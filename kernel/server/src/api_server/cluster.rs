@@ -20,7 +20,7 @@ impl rpc::cluster_server::Cluster for Cluster {
     }
 
     async fn metrics(&self, request: Request<rpc::MetricsRequest>) -> Result<Response<rpc::MetricsResponse>, Status> {
-        authorization::check_admin(&caller(&request)?, "read the cluster's metrics")?;
+        authorization::check_path(&caller(&request)?, "/metrics", &self.0.replica.snapshot())?;
         let (status, state) = (self.0.replica.status(), self.0.replica.snapshot());
         let gauges = [
             ("sampan_revision", state.revision()),
@@ -35,6 +35,16 @@ impl rpc::cluster_server::Cluster for Cluster {
             metrics::set(name, &[], value as f64);
         }
         Ok(Response::new(rpc::MetricsResponse { text: metrics::text() }))
+    }
+
+    async fn token_issuer(
+        &self,
+        request: Request<rpc::TokenIssuerRequest>,
+    ) -> Result<Response<rpc::TokenIssuerResponse>, Status> {
+        let (path, document) = self.0.authenticator.accounts.document(request.get_ref().keys);
+        authorization::check_path(&caller(&request)?, path, &self.0.replica.snapshot())?;
+        let json = document?.to_string().into();
+        Ok(Response::new(rpc::TokenIssuerResponse { json }))
     }
 
     type SnapshotStream = ResponseStream<rpc::SnapshotPiece>;

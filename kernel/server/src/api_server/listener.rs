@@ -79,9 +79,7 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         liveness: api.liveness.clone(),
         closing: api.closing.clone(),
     };
-    let authentication = AuthLayer {
-        calls: api.calls.clone(),
-    };
+    let authentication = AuthLayer(api.clone());
     let objects = ObjectsServer::new(Objects(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     let cluster = ClusterServer::new(Cluster(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     let runtime = RuntimeServer::new(Runtime(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES);

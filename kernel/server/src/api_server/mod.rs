@@ -1,4 +1,5 @@
 //! The API server: authentication, authorization and the gRPC services.
+mod audit;
 mod authentication;
 mod authorization;
 mod certificates;
@@ -23,6 +24,8 @@ mod status;
 mod trace;
 mod volumes;
 
+pub use audit::{AuditConfig, AuditLog};
+pub use authentication::{Authenticator, OIDC_ALGORITHMS, OidcConfig};
 pub use listener::{LocalService, RunningServer, serve};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
@@ -38,7 +41,8 @@ use crate::{
     policies::{EventRecorder, Policies},
     replica::ReplicaHandle,
 };
-pub(crate) use authentication::caller;
+pub(crate) use authentication::{AccountTokens, caller, kept_objects};
+pub(crate) use authorization::roles;
 pub(crate) use join::spec_of;
 pub(crate) use objects::chain::Author;
 use pagination::PageSnapshots;
@@ -64,6 +68,8 @@ pub struct ApiServer {
     pub webhooks: crate::webhooks::WebhookConnections,
     pub(crate) admission: objects::chain::ConfigurationCache,
     pub authority: Arc<Authority>,
+    pub authenticator: Authenticator,
+    pub audit: Option<AuditLog>,
     /// This server's certificate, and its renewal.
     pub credentials: Arc<Credentials>,
     pub renewer: Renewer,

@@ -4,12 +4,15 @@ mod images;
 mod proxy;
 
 use super::{
-    ApiServer, ResponseStream, authorization, caller,
+    ApiServer, ResponseStream,
+    authorization::{self, Verb},
+    caller,
     node_clients::{Node, no_node},
     trace,
 };
+use crate::pki::Identity;
 use futures::{StreamExt, stream};
-use sampan_api::{ApiError, rpc};
+use sampan_api::{ApiError, Key, rpc};
 use std::{future::Future, sync::Arc, time::Duration};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -67,6 +70,18 @@ where
     Ok((answers, problems))
 }
 
+/// Checks access to a subresource of a pod. The node sees only the server's certificate, so it cannot check the caller.
+fn check_pod(
+    api: &ApiServer,
+    who: &Identity,
+    verb: Verb,
+    (namespace, pod): (&str, &str),
+    subresource: &str,
+) -> Result<(), ApiError> {
+    let key = Key::new("pods", namespace, pod);
+    authorization::check_subresource(who, verb, &key, subresource, &api.replica.snapshot())
+}
+
 /// Implementation of the service `Runtime`.
 pub struct Runtime(pub Arc<ApiServer>);
 
@@ -75,11 +90,12 @@ impl rpc::runtime_server::Runtime for Runtime {
     type LogsStream = ResponseStream<rpc::LogsResponse>;
 
     async fn logs(&self, request: Request<rpc::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-        authorization::check_admin(&caller(&request)?, "read logs")?;
+        let who = caller(&request)?;
         let mut request = request.into_inner();
         if request.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
         }
+        check_pod(&self.0, &who, Verb::Get, (&request.namespace, &request.pod), "log")?;
         let mut node = self.0.node_of_pod(&request.namespace, &request.pod)?;
         match node.client.logs(request).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
@@ -149,7 +165,8 @@ impl rpc::runtime_server::Runtime for Runtime {
         let mut node = match first.proxy.clone() {
             Some(target) => proxy::resolve(&self.0, &who, method.as_ref(), &target, &mut first).await?,
             None => {
-                authorization::check_admin(&who, "connect to pods")?;
+                let pod = (first.namespace.as_str(), first.pod.as_str());
+                check_pod(&self.0, &who, Verb::Create, pod, "portforward")?;
                 self.0.allow_port_forward(&who, &first).await?;
                 self.0.node_of_pod(&first.namespace, &first.pod)?
             }
@@ -171,7 +188,6 @@ impl rpc::runtime_server::Runtime for Runtime {
 
     async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
         let who = caller(&request)?;
-        authorization::check_admin(&who, "exec into or attach to pods")?;
         Ok(Response::new(exec::forward(&self.0, &who, request.into_inner()).await?))
     }
 
@@ -198,7 +214,10 @@ impl rpc::runtime_server::Runtime for Runtime {
     }
 
     async fn usage(&self, request: Request<rpc::UsageRequest>) -> Result<Response<rpc::UsageResponse>, Status> {
-        authorization::check_admin(&caller(&request)?, "read the resource usage of nodes")?;
+        let (who, state) = (caller(&request)?, self.0.replica.snapshot());
+        for resource in ["nodes.metrics.k8s.io", "pods.metrics.k8s.io"] {
+            authorization::check(&who, Verb::List, &Key::new(resource, "", ""), &state)?;
+        }
         let name = request.into_inner().node;
         let answers = ask_each(&self.0, &name, |mut node| async move {
             let request = rpc::UsageRequest {

@@ -16,7 +16,8 @@ macro_rules! assert_fields {
 }
 
 assert_fields! {
-    cluster_name, replica, policies, engine, events, liveness, nodes, webhooks, admission, authority, credentials, renewer, peers, serving, calls,
+    cluster_name, replica, policies, engine, events, liveness, nodes, webhooks, admission, authority, authenticator, audit,
+    credentials, renewer, peers, serving, calls,
     lost, closing, build, data, pages, kube_api
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Only the authority's own key is on disk. The server issues itself a new certificate at each start, so there is no second
 //! key to protect, and new names of the host take effect. Clients trust the authority, so they do not notice.
-use super::identity::{Identity, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
+use super::identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
@@ -235,7 +235,9 @@ impl Authority {
     /// # Errors
     /// As [`Authority::sign_node`].
     pub fn sign_client(&self, who: &Identity, csr_pem: &str) -> Result<String, PkiError> {
-        let group = match &who.groups[..] {
+        let groups = who.groups.iter().map(String::as_str);
+        let groups = Vec::from_iter(groups.filter(|group| *group != AUTHENTICATED));
+        let group = match &groups[..] {
             [] => "",
             [group] => group,
             several => {
@@ -254,6 +256,11 @@ impl Authority {
     /// The authority's private key, for another server of the cluster only.
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
+    }
+
+    /// The authority's private key in PKCS #8, which also signs the tokens of ServiceAccounts.
+    pub(crate) fn key_der(&self) -> &[u8] {
+        self.issuer.key().serialized_der()
     }
 
     /// The authority's digest, as in tokens.
@@ -444,10 +451,7 @@ mod tests {
     fn a_signed_certificate_is_for_the_key_and_the_identity_alone() {
         let authority = Authority::make("one").unwrap();
         let request = sampan_tls::Request::new().unwrap();
-        let who = Identity {
-            user: "anna".to_owned(),
-            groups: vec!["devs".to_owned()],
-        };
+        let who = Identity::new("anna".to_owned(), vec!["devs".to_owned()]);
         let cert_pem = authority.sign_client(&who, &request.csr_pem).unwrap();
         let pair = request.answered(cert_pem);
         assert_eq!(identity(&pair), who);

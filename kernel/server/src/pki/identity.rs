@@ -1,9 +1,12 @@
 //! The identity in a client certificate: the subject's common name is the user, its organisations are the groups.
 use rustls_pki_types::CertificateDer;
+use std::collections::BTreeMap;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The administrators' group, with all rights.
 pub const MASTERS: &str = "system:masters";
+/// The group of all authenticated callers.
+pub const AUTHENTICATED: &str = "system:authenticated";
 /// The node agents' group.
 pub const NODES: &str = "system:nodes";
 /// Prefix of a node agent's user name, before the node's name.
@@ -18,10 +21,16 @@ const MAX_NAME: usize = 320;
 const MAX_GROUPS: usize = 32;
 
 /// The user and groups of a caller.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     pub user: String,
     pub groups: Vec<String>,
+    /// Tells the user from an earlier one of the same name; empty for certificates.
+    pub uid: String,
+    /// Further facts about the credential, such as the pod that a token is bound to.
+    pub extra: BTreeMap<String, Vec<String>>,
+    /// True if the user could administer the cluster when the call began.
+    pub is_admin: bool,
 }
 
 /// Why a certificate contains no valid identity.
@@ -38,6 +47,14 @@ pub enum IdentityError {
 }
 
 impl Identity {
+    pub fn new(user: String, groups: Vec<String>) -> Self {
+        Identity {
+            user,
+            groups,
+            ..Identity::default()
+        }
+    }
+
     /// Reads the identity from a peer's certificate. TLS has verified that the cluster's authority issued it.
     ///
     /// # Errors
@@ -57,9 +74,21 @@ impl Identity {
         let groups = subject.iter_organization().take(MAX_GROUPS + 1);
         let groups: Option<Vec<String>> = groups.map(|group| group.as_str().ok().and_then(text)).collect();
         match groups {
-            Some(groups) if groups.len() <= MAX_GROUPS => Ok(Identity { user, groups }),
+            Some(groups) if groups.len() <= MAX_GROUPS => Ok(Identity::new(user, groups)),
             _ => Err(IdentityError::Groups),
         }
+    }
+
+    /// Returns Kubernetes' UserInfo as JSON.
+    pub fn user_info(&self) -> serde_json::Value {
+        let mut info = serde_json::json!({"username": self.user, "groups": self.groups});
+        if !self.uid.is_empty() {
+            info["uid"] = self.uid.as_str().into();
+        }
+        if !self.extra.is_empty() {
+            info["extra"] = serde_json::json!(self.extra);
+        }
+        info
     }
 
     pub fn is_in(&self, group: &str) -> bool {
@@ -93,6 +122,7 @@ mod tests {
         let who = |groups: &[&str]| Identity {
             user: "system:node:n1".to_owned(),
             groups: groups.iter().map(|group| (*group).to_owned()).collect(),
+            ..Identity::default()
         };
         assert_eq!(who(&[NODES]).node(), Some("n1"));
         assert_eq!(who(&[]).node(), None);

@@ -1,7 +1,14 @@
 //! Configuration of a server.
 use crate::{
-    BuiltinPlugin, enroll::Enrolled, features::Build, membership::pod_range, peers::member, ranges,
-    snapshot_schedule::SnapshotSchedule, system_objects,
+    BuiltinPlugin,
+    api_server::{AuditConfig, OidcConfig},
+    enroll::Enrolled,
+    features::Build,
+    membership::pod_range,
+    peers::member,
+    ranges,
+    snapshot_schedule::SnapshotSchedule,
+    system_objects,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_sandbox::Compiler;
@@ -57,6 +64,10 @@ pub struct ServerConfig {
     pub build: Build,
     /// Lifetimes of the certificates issued here, the server's own included.
     pub lifetimes: Lifetimes,
+    /// The file of the audit log; none: there is no such log.
+    pub audit: Option<AuditConfig>,
+    /// The provider whose ID tokens are accepted.
+    pub oidc: Option<OidcConfig>,
     /// Compiles plugins.
     pub compiler: Compiler,
 }
@@ -85,6 +96,8 @@ impl ServerConfig {
             snapshots: None,
             build: Build::this(),
             lifetimes: Lifetimes::default(),
+            audit: None,
+            oidc: None,
             compiler: Compiler::default(),
         }
     }

@@ -105,12 +105,16 @@ async fn who_is_in_no_group_may_do_nothing() {
     let error = bob.get("pods", "x").await.unwrap_err();
     assert_eq!(error.reason, Reason::Forbidden);
     assert!(
-        error.message.starts_with("user \"bob\" may not get pods \"x\""),
+        error
+            .message
+            .starts_with("pods \"x\" is forbidden: User \"bob\" cannot get"),
         "{error}"
     );
     let channel = bench.channel(Some(&pair));
     // Methods that only nodes serve do not exist here.
     let served = methods().into_iter().filter(|path| !path.contains(".NodePlugins/"));
+    // Every user may discover the kinds.
+    let served = served.filter(|path| !path.ends_with("/Discover"));
     for path in served {
         let code = call(&channel, &path).await;
         assert!(
@@ -301,7 +305,8 @@ async fn an_agent_has_no_business_elsewhere() {
             .unwrap_err(),
     );
     let mut runtime = RuntimeClient::new(channel.clone());
-    forbidden(runtime.exec(futures::stream::empty()).await.unwrap_err());
+    let start = rpc::ExecRequest::from(rpc::exec_request::Input::Start(rpc::ExecStart::default()));
+    forbidden(runtime.exec(futures::stream::iter([start])).await.unwrap_err());
     let beat = |node: &str| futures::stream::iter([rpc::HeartbeatRequest { node: node.to_owned() }]);
     let mut nodes = NodesClient::new(channel);
     let mut answers = nodes.heartbeat(beat("n1")).await.unwrap().into_inner();

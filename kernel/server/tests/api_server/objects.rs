@@ -1,5 +1,5 @@
 //! Tests of the generic verbs.
-use crate::test_server::{TestServer, config_map, deployment, key, pod, selection, written};
+use crate::test_server::{TestServer, config_map, deployment, key, own_config_maps, pod, written};
 use sampan_api::{
     Reason,
     rpc::{self, PatchType, write_response::Outcome},
@@ -231,7 +231,7 @@ async fn pages_show_one_revision() {
         client.create(config_map(&format!("c{i}"), "1")).await.unwrap();
     }
     let mut request = rpc::ListRequest {
-        selection: selection("cm"),
+        selection: own_config_maps(),
         limit: 3,
         ..Default::default()
     };

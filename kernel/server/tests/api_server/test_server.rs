@@ -213,6 +213,15 @@ pub fn selection(resource: &str) -> Option<rpc::Selection> {
     })
 }
 
+/// Selects the ConfigMaps of a test, without those that the servers keep.
+pub fn own_config_maps() -> Option<rpc::Selection> {
+    Some(rpc::Selection {
+        namespace: "default".to_owned(),
+        field_selector: "metadata.name!=kube-root-ca.crt".to_owned(),
+        ..selection("cm")?
+    })
+}
+
 pub fn config_map(name: &str, value: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"key": value}})
 }

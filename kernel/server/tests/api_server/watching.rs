@@ -1,5 +1,5 @@
 //! Tests of watches: from the beginning, from a revision, and from an expired one.
-use crate::test_server::{TestServer, config_map, json_of, selection};
+use crate::test_server::{TestServer, config_map, json_of, own_config_maps, selection};
 use sampan_api::{
     Reason,
     rpc::{self, EventType, PatchType},
@@ -21,7 +21,7 @@ async fn begins_with_what_there_is_and_resumes_where_it_ended() {
     let mut client = bench.objects();
     client.create(config_map("a", "1")).await.unwrap();
     let request = rpc::WatchRequest {
-        selection: selection("configmaps"),
+        selection: own_config_maps(),
         revision: 0,
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();
@@ -42,7 +42,7 @@ async fn begins_with_what_there_is_and_resumes_where_it_ended() {
         .unwrap();
     client.delete("cm", "a").await.unwrap();
     let request = rpc::WatchRequest {
-        selection: selection("configmaps"),
+        selection: own_config_maps(),
         revision: bookmark.revision,
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();
@@ -144,7 +144,7 @@ async fn a_server_that_closes_ends_its_watches() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     let request = rpc::WatchRequest {
-        selection: selection("cm"),
+        selection: own_config_maps(),
         revision: 0,
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();

@@ -8,7 +8,6 @@ use sampan_cli::{
 };
 use std::{path::PathBuf, process::Command, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
-use tonic::transport::Channel;
 
 /// A group of Sampan servers.
 pub struct Sampan {
@@ -185,6 +184,7 @@ fn all() -> rpc::Selection {
     rpc::Selection {
         resource: "configmaps".to_owned(),
         namespace: "default".to_owned(),
+        field_selector: "metadata.name!=kube-root-ca.crt".to_owned(),
         ..rpc::Selection::default()
     }
 }
@@ -201,7 +201,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    fn objects(&self) -> ObjectsClient<Channel> {
+    fn objects(&self) -> ObjectsClient<sampan_cli::session::Connection> {
         self.session.objects()
     }
 }

@@ -33,6 +33,14 @@ pub fn differences() -> Vec<String> {
         ValidatingAdmissionPolicy in admission, ValidatingAdmissionPolicyBinding in admission,
     );
     compare::<k8s_openapi::api::coordination::v1::Lease>("Lease", &found);
+    {
+        use k8s_openapi::api::{authentication::v1 as authn, authorization::v1 as authz, rbac::v1 as rbac};
+        compare!(
+            Role in rbac, RoleBinding in rbac, ClusterRole in rbac, ClusterRoleBinding in rbac,
+            TokenReview in authn, TokenRequest in authn, SelfSubjectReview in authn, SelfSubjectRulesReview in authz,
+            SubjectAccessReview in authz, LocalSubjectAccessReview in authz, SelfSubjectAccessReview in authz,
+        );
+    }
     compare!(
         Endpoints in core,
         Pod in core, Node in core, Namespace in core, Service in core, ConfigMap in core, Secret in core,

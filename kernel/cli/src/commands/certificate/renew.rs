@@ -91,10 +91,7 @@ fn sign_here(data: &Path, access: &Access, request: &Request) -> Result<String> 
             access.context
         );
     }
-    let who = Identity {
-        user: certificate.user,
-        groups: certificate.groups,
-    };
+    let who = Identity::new(certificate.user, certificate.groups);
     Ok(authority.sign_client(&who, &request.csr_pem)?)
 }
 

@@ -1,4 +1,5 @@
 //! `create`: creates objects from manifests, and common kinds from flags.
+mod access;
 mod data;
 mod env_file;
 mod ingress;
@@ -87,6 +88,16 @@ enum CreateCommand {
     /// Create a service account with the specified name
     #[command(visible_alias = "sa")]
     Serviceaccount(ServiceAccountArgs),
+    /// Request a token of a service account
+    Token(access::TokenArgs),
+    /// Create a role with the specified rule
+    Role(access::RoleArgs),
+    /// Create a cluster role with the specified rule
+    Clusterrole(access::RoleArgs),
+    /// Grant a role or a cluster role in a namespace
+    Rolebinding(access::BindingArgs),
+    /// Grant a cluster role in the whole cluster
+    Clusterrolebinding(access::BindingArgs),
     /// Create a priority class with the specified name
     #[command(visible_alias = "pc")]
     Priorityclass(PriorityClassArgs),
@@ -154,6 +165,10 @@ pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
             jobs::from_cron_job(&name, &from, &global.session()?).await?,
             write_flags,
         ),
+        CreateCommand::Token(_) if args.write_flags.on_client() || args.write_flags.on_server() => {
+            bail!("a token has no dry run: leave out --dry-run");
+        }
+        CreateCommand::Token(token) => return access::token(&token, &global.session()?).await,
         what => what.manifest()?,
     };
     // As in kubectl, flags may also stand before the kind.
@@ -181,6 +196,13 @@ impl CreateCommand {
             CreateCommand::Service(args) => service::service(args)?,
             CreateCommand::Ingress(args) => (ingress::ingress(&args)?, args.write_flags),
             CreateCommand::Serviceaccount(args) => (service_account(&args), args.write_flags),
+            CreateCommand::Token(_) => bail!("a token has no manifest"),
+            CreateCommand::Role(args) => (access::role("Role", &args)?, args.write_flags),
+            CreateCommand::Clusterrole(args) => (access::role("ClusterRole", &args)?, args.write_flags),
+            CreateCommand::Rolebinding(args) => (access::binding("RoleBinding", &args)?, args.write_flags),
+            CreateCommand::Clusterrolebinding(args) => {
+                (access::binding("ClusterRoleBinding", &args)?, args.write_flags)
+            }
             CreateCommand::Priorityclass(args) => (scheduling::priority_class(&args), args.write_flags),
             CreateCommand::Poddisruptionbudget(args) => (scheduling::disruption_budget(&args)?, args.write_flags),
         })

@@ -1,4 +1,4 @@
-//! Asks before a controller is loaded that reads or writes Secrets.
+//! Asks before a controller is loaded that reads or writes Secrets, or writes roles or bindings.
 use super::chunks;
 use crate::session::Session;
 use anyhow::{Context, Result, bail};

@@ -39,9 +39,17 @@ pub(super) fn files(
             all.extend(pick(data, source.items.as_deref(), mode, source.optional)?);
         } else if let Some(source) = &part.downward_api {
             all.extend(downward(pod, facts, source.items.as_deref(), mode)?);
+        } else if let Some(source) = &part.service_account_token {
+            // The automatic volume lacks its token while no server answers.
+            let token = sources.tokens.get(&(volume.name.clone(), source.path.clone()));
+            all.extend(
+                token
+                    .map(|token| file(&source.path, token.clone().into_bytes(), mode))
+                    .transpose()?,
+            );
         } else {
             return Err(ConfigError::config(
-                "unsupported source of a projected volume: expected configMap, secret or downwardAPI",
+                "unsupported source of a projected volume: expected configMap, secret, downwardAPI or serviceAccountToken",
             ));
         }
     }

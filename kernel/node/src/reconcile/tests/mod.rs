@@ -23,7 +23,9 @@ struct Fixture {
     wake_at: Option<Millis>,
 }
 
-fn pod(spec: Value) -> Pod {
+fn pod(mut spec: Value) -> Pod {
+    // The token would add periodic work to every test.
+    spec["automountServiceAccountToken"] = false.into();
     let metadata = json!({"name": "web", "namespace": "default", "uid": "u1", "generation": 1});
     serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
 }

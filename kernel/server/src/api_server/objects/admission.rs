@@ -205,6 +205,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         return super::custom::check(key, stored, next, state);
     }
     features::admits(state, &key.resource)?;
+    super::reviews::refuse_storing(key)?;
     let mut completed = None;
     if features::enabled(state, Feature::Defaults) && stored.is_none_or(|stored| !same_text(stored, next)) {
         let given = (stored.is_none() && has_incomplete_deployment(key, next, state)).then(|| next.clone());
@@ -240,7 +241,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     restart_on_change::admit(key, next, state)?;
     super::chain::check(key, stored, next, state)?;
     if &*key.resource == "pods" && stored.is_none() {
-        service_accounts::add_pull_secrets(key, next, state);
+        service_accounts::admit(key, next, state);
     }
     if &*key.resource == "namespaces" {
         label_with_name(next);

@@ -47,7 +47,7 @@ impl ApiServer {
         mut manifest: admission::Manifest,
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        authorization::check(who, Verb::Create, &manifest.key, &self.replica.snapshot())?;
+        authorization::check_create(who, &manifest.key, &manifest.object, &self.replica.snapshot())?;
         let wanted = without_server_fields(&manifest.object).to_value();
         manifest.object.metadata.resource_version = 0;
         manifest

@@ -84,6 +84,7 @@ fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan
     for (write, message) in admitted.writes.iter_mut().zip(&plan.writes) {
         authorization::check(who, Verb::of_write(write), &write.key, state)?;
         admission.write(write, Some(json_of(message)))?;
+        authorization::check_planned(who, write, state)?;
     }
     Ok(admitted)
 }

@@ -26,6 +26,12 @@ pub fn changed(stored: &Object, next: &Object) -> Result<(), ApiError> {
         "IngressClass" if spec(stored)["controller"] != spec(next)["controller"] => {
             fixed("spec.controller", ": delete the object and create it again");
         }
+        "RoleBinding" | "ClusterRoleBinding" if stored.field_value("roleRef") != next.field_value("roleRef") => {
+            fixed(
+                "roleRef",
+                ": cannot change roleRef; delete the binding and create it again",
+            );
+        }
         "PriorityClass" => {
             if stored.field_value("value") != next.field_value("value") {
                 fixed("value", ": may not be changed in an update");

@@ -136,7 +136,7 @@ impl<'a> PlanAdmission<'a> {
         if object.kind == "Pod" {
             let has_defaults = || features::enabled(self.state, Feature::Defaults);
             pod_specs::complete(object, json, *self.has_defaults.get_or_init(has_defaults))?;
-            service_accounts::add_pull_secrets(key, object, self.state);
+            service_accounts::admit(key, object, self.state);
             super::storage::check_pod(object, self.state)?;
         } else {
             validate::planned(object, &text_of(object, json))?;

@@ -39,6 +39,11 @@ pub fn whole(selection: &Selection) -> Key {
     Key::new(&selection.resource, &selection.namespace, "")
 }
 
+/// Returns the key for checking access to a selection. The right to one name suffices if the selection demands that name.
+pub fn selected(selection: &Selection) -> Key {
+    whole(selection).sibling(selection.fields.name().unwrap_or_default())
+}
+
 impl ApiServer {
     /// Returns a client of the leader if a read may include Leases of nodes: only the leader has all heartbeats.
     async fn leader_for_leases(&self, read: &Key, stale: bool) -> Result<Option<ObjectsClient<Channel>>, ApiError> {
@@ -105,7 +110,7 @@ impl ApiServer {
             self.replica.barrier().await?;
         }
         let now = self.replica.snapshot();
-        authorization::check(who, Verb::List, &whole(&selection), &now)?;
+        authorization::check(who, Verb::List, &selected(&selection), &now)?;
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
             return Ok(leader.list(request.clone()).await?.into_inner());
         }

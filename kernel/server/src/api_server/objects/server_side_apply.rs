@@ -66,7 +66,7 @@ impl ApiServer {
                 apply::check_uid(&key, &object, stored)?;
                 self.change(who, change(), |stored| apply.to(Some(stored))).await
             } else {
-                authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
+                authorization::check_create(who, &key, &object, &self.replica.snapshot())?;
                 let mut manifest = self
                     .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                     .await?;

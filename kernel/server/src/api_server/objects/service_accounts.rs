@@ -1,34 +1,147 @@
-//! Gives new pods the `imagePullSecrets` of their ServiceAccount.
-use crate::system_objects::DEFAULT_ACCOUNT;
-use sampan_api::{Key, Object};
+//! Admission of new pods by their ServiceAccount: its `imagePullSecrets`, and the volume with its token.
+//!
+//! Only a pod that names an account, or asks for the token, gets the volume in its spec. Nodes give the same volume to the
+//! other pods, whose specs thus stay small.
+use crate::{
+    features::{self, Feature},
+    system_objects::DEFAULT_ACCOUNT,
+};
+use sampan_api::{
+    Key, Object,
+    service_account::{self, MOUNT_PATH, VOLUME_PREFIX},
+};
 use sampan_state::Snapshot;
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json, value::RawValue};
+use std::cell::RefCell;
 
-const FIELD: &str = "imagePullSecrets";
+const PULL_SECRETS: &str = "imagePullSecrets";
+const AUTOMOUNT: &str = "automountServiceAccountToken";
 
-/// Copies the account's list into a new pod that has none of its own. The pod's node may then read these Secrets.
-pub fn add_pull_secrets(key: &Key, pod: &mut Object, state: &Snapshot) {
+thread_local! {
+    /// The last spec that got the volume, before and after. The pods of a template come in thousands.
+    static LAST: RefCell<Option<(Box<RawValue>, Box<RawValue>)>> = const { RefCell::new(None) };
+}
+
+/// The fields of a pod's spec that are about its account.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AccountFields {
+    service_account_name: Option<String>,
+    automount_service_account_token: Option<bool>,
+}
+
+/// Completes a new pod. Its node may then read the Secrets for pulling images, and request its token.
+pub fn admit(key: &Key, pod: &mut Object, state: &Snapshot) {
     // The spec of most pods is not parsed.
-    let names_account = pod
-        .fields
-        .get("spec")
-        .is_some_and(|spec| spec.get().contains("serviceAccountName"));
-    let spec = if names_account {
-        pod.field_value("spec")
-    } else {
-        Value::Null
+    let spec = pod.fields.get("spec").map(RawValue::get);
+    let spec = spec.filter(|spec| spec.contains("serviceAccountName") || spec.contains(AUTOMOUNT));
+    let given: AccountFields = spec
+        .and_then(|spec| serde_json::from_str(spec).ok())
+        .unwrap_or_default();
+    let name = given.service_account_name.as_deref().filter(|name| !name.is_empty());
+    let account = state.get(&Key::new(
+        service_account::RESOURCE,
+        &key.namespace,
+        name.unwrap_or(DEFAULT_ACCOUNT),
+    ));
+    let of_account = |field: &str| {
+        account
+            .as_ref()
+            .map(|account| account.field_value(field))
+            .unwrap_or_default()
     };
-    let name = spec["serviceAccountName"].as_str().filter(|name| !name.is_empty());
-    let account = Key::new("serviceaccounts", &key.namespace, name.unwrap_or(DEFAULT_ACCOUNT));
     let has_items = |list: &Value| list.as_array().is_some_and(|list| !list.is_empty());
-    if let Some(secrets) = state
-        .get(&account)
-        .map(|account| account.field_value(FIELD))
-        .filter(has_items)
-        && let Value::Object(mut spec) = pod.field_value("spec")
-        && !spec.get(FIELD).is_some_and(has_items)
-    {
-        spec.insert(FIELD.to_owned(), secrets);
+    if let Some(secrets) = Some(of_account(PULL_SECRETS)).filter(has_items) {
+        change_spec(pod, |spec| {
+            if !has_items(&spec[PULL_SECRETS]) {
+                spec[PULL_SECRETS] = secrets;
+            }
+        });
+    }
+    match (given.automount_service_account_token, of_account(AUTOMOUNT).as_bool()) {
+        (Some(false), _) => {}
+        // Nodes do not read accounts.
+        (None, Some(false)) => change_spec(pod, |spec| spec[AUTOMOUNT] = false.into()),
+        (None, _) if name.is_none() => {}
+        // An older agent would not start the pod.
+        _ if !state.all_nodes_fetch_tokens() || !features::enabled(state, Feature::Access) => {}
+        _ => add_volume(pod, name.unwrap_or(DEFAULT_ACCOUNT)),
+    }
+}
+
+/// Returns whether a pod's spec, or else its account, asks for the automatic volume or declines it.
+pub fn automounts(spec: &Value, account: Option<&Object>) -> Option<bool> {
+    spec[AUTOMOUNT]
+        .as_bool()
+        .or_else(|| account?.field_value(AUTOMOUNT).as_bool())
+}
+
+fn change_spec(pod: &mut Object, change: impl FnOnce(&mut Value)) {
+    let mut spec = pod.field_value("spec");
+    if spec.is_object() {
+        change(&mut spec);
         pod.set_field("spec", &spec);
+    }
+}
+
+fn add_volume(pod: &mut Object, account: &str) {
+    let Some(given) = pod.fields.get("spec").map(ToOwned::to_owned) else {
+        return;
+    };
+    let known = LAST.with_borrow(|last| {
+        let last = last.as_ref().filter(|(before, _)| before.get() == given.get());
+        last.map(|(_, after)| after.clone())
+    });
+    if let Some(spec) = known {
+        return pod.fields.set("spec", spec);
+    }
+    change_spec(pod, |spec| mount_everywhere(spec, account));
+    LAST.set(pod.fields.get("spec").map(|after| (given, after.to_owned())));
+}
+
+/// Mounts the volume in each container that has nothing at its path. A copy of another pod has the volume already.
+fn mount_everywhere(spec: &mut Value, account: &str) {
+    let names = spec["volumes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|volume| volume["name"].as_str());
+    let present = names
+        .into_iter()
+        .find(|name| name.starts_with(VOLUME_PREFIX))
+        .map(str::to_owned);
+    let name = present.clone().unwrap_or_else(|| {
+        let suffix = crc32fast::hash(account.as_bytes()) & 0xf_ffff;
+        format!("{VOLUME_PREFIX}{suffix:05x}")
+    });
+    let mut is_needed = false;
+    for list in ["initContainers", "containers"] {
+        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            let mut mounts = container["volumeMounts"].as_array().into_iter().flatten();
+            if !mounts.any(|mount| {
+                mount["mountPath"]
+                    .as_str()
+                    .is_some_and(|path| path.trim_end_matches('/') == MOUNT_PATH)
+            }) {
+                push(
+                    container,
+                    "volumeMounts",
+                    json!({"name": name, "mountPath": MOUNT_PATH, "readOnly": true}),
+                );
+                is_needed = true;
+            }
+        }
+    }
+    if is_needed && present.is_none() {
+        push(spec, "volumes", service_account::volume(&name));
+    }
+}
+
+fn push(object: &mut Value, field: &str, item: Value) {
+    let Value::Object(fields) = object else { return };
+    match fields.entry(field).or_insert(Value::Null) {
+        Value::Array(items) => items.push(item),
+        other => *other = json!([item]),
     }
 }

@@ -238,6 +238,7 @@ impl ApiServer {
         let key = key_of(request.key.as_ref())?;
         admission::check_depth(&request.json)?;
         match (&*key.resource, request.subresource.as_str()) {
+            ("serviceaccounts", "token") => Box::pin(self.request_token(who, key, request)).await,
             ("pods", "binding") => self.bind(who, key, request).await,
             (_, name) => Err(missing(name, &key)),
         }

@@ -1,6 +1,10 @@
 //! Watches objects: sends the current ones, then the changes that match a selection.
-use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::whole};
-use crate::{custom::KindVersion, pki::Identity, replica::Changes};
+use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::selected};
+use crate::{
+    custom::KindVersion,
+    pki::{Identity, MASTERS},
+    replica::Changes,
+};
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{sync::Arc, time::Duration};
@@ -64,10 +68,9 @@ fn only_object(selection: &Selection) -> Option<Key> {
     is_one.then(|| Key::new(&selection.resource, &selection.namespace, name))
 }
 
-/// Checks the right to watch a selection. The right to one object suffices if the selection names it.
 fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<(), ApiError> {
-    let key = only_object(selection).unwrap_or_else(|| whole(selection));
-    authorization::check(who, Verb::Watch, &key, state)
+    crate::api_server::authentication::check_alive(who, state)?;
+    authorization::check(who, Verb::Watch, &selected(selection), state)
 }
 
 /// The client has disconnected, or has lost its right to watch.
@@ -152,9 +155,10 @@ impl Watcher {
         result.map_err(|_| Gone)
     }
 
-    /// Sends a change, or ends the watch: a node's right to a Secret ends with its last pod that names it.
+    /// Sends a change, or ends the watch: roles can be taken away, and a node's right to a Secret ends with its last pod that
+    /// names it.
     async fn send_change(&self, event: rpc::WatchEvent) -> Result<(), Gone> {
-        let may_end = self.selection.resource == "secrets";
+        let may_end = self.selection.resource == "secrets" || (self.who.node().is_none() && !self.who.is_in(MASTERS));
         if let Some(Err(error)) = may_end.then(|| authorize(&self.who, &self.selection, &self.replica.snapshot())) {
             let _ = self.events.send(Err(error.into())).await;
             return Err(Gone);

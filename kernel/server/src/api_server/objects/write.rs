@@ -45,10 +45,13 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.create_subresource(who, request).await;
         }
+        if let Some(review) = super::reviews::read(request) {
+            return Box::pin(self.review(who, review)).await;
+        }
         let mut manifest = self
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
-        authorization::check(who, Verb::Create, &manifest.key, &self.replica.snapshot())?;
+        authorization::check_create(who, &manifest.key, &manifest.object, &self.replica.snapshot())?;
         admission::as_new(&mut manifest.object);
         self.create_object(who, manifest, request.dry_run).await
     }
@@ -214,6 +217,7 @@ impl ApiServer {
                 &mut warnings,
             )
             .await?;
+            authorization::check_content(who, &key, Some(&stored), &next, &state)?;
             if let Some(manager) = manager {
                 let now = Timestamp::from_millis(self.replica.now_millis());
                 field_manager::record_update(custom, &stored, &mut next, manager, now)?;

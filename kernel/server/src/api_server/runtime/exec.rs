@@ -1,9 +1,12 @@
 //! Forwards the sessions of `exec` and `attach` to the pod's node.
-use crate::api_server::{ApiServer, ResponseStream};
+use crate::{
+    api_server::{ApiServer, ResponseStream, authorization::Verb},
+    pki::Identity,
+};
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
-    rpc::{self, exec_request::Input},
+    rpc::{self, exec_request::Input, exec_start::Process},
 };
 use tokio::sync::oneshot;
 use tonic::{Code, Streaming};
@@ -14,7 +17,7 @@ use tonic::{Code, Streaming};
 /// If the pod has no node, or the node refuses or cannot be reached.
 pub async fn forward(
     api: &ApiServer,
-    who: &crate::pki::Identity,
+    who: &Identity,
     mut requests: Streaming<rpc::ExecRequest>,
 ) -> Result<ResponseStream<rpc::ExecResponse>, ApiError> {
     let Some(Input::Start(mut start)) = requests.message().await?.and_then(|first| first.input) else {
@@ -23,6 +26,11 @@ pub async fn forward(
     if start.namespace.is_empty() {
         sampan_api::DEFAULT_NAMESPACE.clone_into(&mut start.namespace);
     }
+    let subresource = match start.process {
+        Some(Process::Attach(_)) => "attach",
+        _ => "exec",
+    };
+    super::check_pod(api, who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
     api.allow_session(who, &start).await?;
     let mut node = api.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session with its requests. They end when the client fails, and when the responses are dropped.

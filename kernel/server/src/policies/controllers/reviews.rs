@@ -58,10 +58,7 @@ impl Reviews {
         let user = format!("system:serviceaccount:kube-system:{slot}-controller");
         Reviews {
             reviewer,
-            who: Arc::new(Identity {
-                user,
-                groups: groups.map(str::to_owned).into(),
-            }),
+            who: Arc::new(Identity::new(user, groups.map(str::to_owned).into())),
             running: HashMap::new(),
             finished: Arc::default(),
         }

@@ -36,8 +36,14 @@ impl Settings {
             return Settings::without_rights();
         };
         let is_builtin = object.metadata.annotations.get(BUILTIN) == Some(&spec.digest);
+        // A plugin from before there were grants keeps what it could do then, which was not to write roles.
+        let grants = if spec.grants.is_empty() && !is_builtin {
+            plugin::access::all_grants()
+        } else {
+            spec.grants
+        };
         Settings {
-            access: Access::of(&spec.grants),
+            access: Access::of(&grants),
             limits: (!is_builtin).then(|| spec.limits.unwrap_or_default()),
         }
     }
@@ -171,6 +177,8 @@ mod tests {
         };
         let builtin = of("sha256:a", json!({"world": "controller", "digest": "sha256:a"}));
         assert!(builtin.limits.is_none() && builtin.access.allows(AccessVerb::Write, "secrets"));
+        let old = of("", json!({"world": "controller", "digest": "sha256:a"})).access;
+        assert!(old.allows(AccessVerb::Write, "secrets") && !old.allows(AccessVerb::Write, sampan_api::rbac::ROLES));
         let limits = json!({"creations": 7});
         let spec = json!({"world": "controller", "digest": "sha256:b", "limits": limits, "grants": ["read:pods"]});
         let replaced = of("sha256:a", spec);

@@ -1,60 +1,8 @@
-//! Authorization: a fixed table of rights.
-use crate::{
-    features,
-    pki::{Identity, MASTERS},
-    pod_references,
-};
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, storage};
+//! The fixed rights of node agents.
+use super::Verb;
+use crate::pod_references;
+use sampan_api::{Key, Object, storage};
 use sampan_state::Snapshot;
-use std::fmt;
-
-/// The kind of access requested.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
-    Get,
-    List,
-    Watch,
-    Create,
-    Update,
-    Patch,
-    UpdateStatus,
-    Delete,
-    /// Remove an object at once, whatever its finalizers and grace period. Finalizers keep a pod, which has then ended.
-    Finish,
-    Bind,
-}
-
-impl fmt::Display for Verb {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Verb::Get => "get",
-            Verb::List => "list",
-            Verb::Watch => "watch",
-            Verb::Create => "create",
-            Verb::Update => "update",
-            Verb::Patch => "patch",
-            Verb::UpdateStatus => "update the status of",
-            Verb::Delete => "delete",
-            Verb::Finish => "remove",
-            Verb::Bind => "bind",
-        })
-    }
-}
-
-impl Verb {
-    /// Returns the verb that a write needs.
-    pub fn of_write(write: &Write) -> Self {
-        match &write.operation {
-            Operation::Create(_) => Verb::Create,
-            Operation::Replace(_) => Verb::Update,
-            Operation::Merge(_) => Verb::Patch,
-            Operation::ReplaceStatus(_) | Operation::MergeStatus(_) => Verb::UpdateStatus,
-            Operation::Delete(deletion) if deletion.final_ => Verb::Finish,
-            Operation::Delete(_) => Verb::Delete,
-            Operation::Bind(_) => Verb::Bind,
-        }
-    }
-}
 
 /// The objects of a resource that an agent may access.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +20,7 @@ enum ObjectScope {
     NamedByIngresses,
 }
 
-/// Rights of node agents. The group `system:masters` may do everything, all other users nothing.
+/// Rights of node agents.
 const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (
         &[Verb::Get, Verb::List, Verb::Watch],
@@ -113,99 +61,11 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (&[Verb::Create, Verb::Patch], &["events"], ObjectScope::All),
 ];
 
-/// Checks access to an object or, with an empty name, to all objects of a resource.
-///
-/// # Errors
-/// `Forbidden`, with the user, the verb and the object.
-pub fn check(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> Result<(), ApiError> {
-    if &*key.resource == features::RESOURCE && !matches!(verb, Verb::Get | Verb::List | Verb::Watch) {
-        let message = format!("users may not {verb} {}: only the servers write it", key.resource);
-        return Err(ApiError::new(Reason::Forbidden, message));
-    }
-    if who.is_in(MASTERS) {
-        return Ok(());
-    }
-    let allowed = who.node().is_some_and(|node| {
-        let rules = AGENTS
-            .iter()
-            .filter(|(verbs, resources, _)| verbs.contains(&verb) && resources.contains(&&*key.resource));
-        rules
-            .into_iter()
-            .any(|(_, _, which)| is_among(*which, node, key, state))
-    });
-    if allowed {
-        return Ok(());
-    }
-    let what = if key.name.is_empty() {
-        key.resource.to_string()
-    } else {
-        key.to_string()
-    };
-    let why = match who.node() {
-        Some(node) => {
-            format!("an agent may only write its own node and the pods bound to \"{node}\", and read what they need")
-        }
-        None => format!(
-            "this needs the group {MASTERS}, but the certificate has {}",
-            listed(&who.groups)
-        ),
-    };
-    Err(ApiError::new(
-        Reason::Forbidden,
-        format!("user \"{}\" may not {verb} {what}: {why}", who.user),
-    ))
-}
-
-/// Checks access to a subresource of an object.
-///
-/// # Errors
-/// As [`check`].
-pub fn check_subresource(
-    who: &Identity,
-    verb: Verb,
-    key: &Key,
-    subresource: &str,
-    state: &Snapshot,
-) -> Result<(), ApiError> {
-    match (subresource, verb) {
-        ("status", Verb::Update | Verb::Patch) => check(who, Verb::UpdateStatus, key, state),
-        _ => check(who, verb, key, state),
-    }
-}
-
-/// Checks access to a path of the Kubernetes API that names no resource. Every user may discover the kinds.
-///
-/// # Errors
-/// As [`check_admin`].
-pub fn check_path(who: &Identity, path: &str, _state: &Snapshot) -> Result<(), ApiError> {
-    if path == "/apis" {
-        return Ok(());
-    }
-    check_admin(who, &format!("get {path}"))
-}
-
-/// Checks access to anything that is not an object: plugins, images, logs, metrics.
-///
-/// # Errors
-/// `Forbidden`, with the user and the action.
-pub fn check_admin(who: &Identity, what: &str) -> Result<(), ApiError> {
-    if who.is_in(MASTERS) {
-        return Ok(());
-    }
-    let groups = listed(&who.groups);
-    let message = format!(
-        "user \"{}\" may not {what}: this needs the group {MASTERS}, but the certificate has {groups}",
-        who.user
-    );
-    Err(ApiError::new(Reason::Forbidden, message))
-}
-
-fn listed(groups: &[String]) -> String {
-    if groups.is_empty() {
-        "no group".to_owned()
-    } else {
-        groups.join(", ")
-    }
+/// Returns whether a node may access an object or, with an empty name, all objects of a resource.
+pub fn allows(node: &str, verb: Verb, key: &Key, state: &Snapshot) -> bool {
+    let applies = |verbs: &[Verb], resources: &[&str]| verbs.contains(&verb) && resources.contains(&&*key.resource);
+    let mut rules = AGENTS.iter().filter(|(verbs, resources, _)| applies(verbs, resources));
+    rules.any(|(_, _, which)| is_among(*which, node, key, state))
 }
 
 fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool {
@@ -215,7 +75,7 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
             namespace: key.namespace.to_string(),
             ..sampan_api::Selection::of(resource)
         };
-        !key.name.is_empty() && state.list(&selection).any(|(_, object)| names(&object))
+        !key.name.is_empty() && !key.namespace.is_empty() && state.list(&selection).any(|(_, object)| names(&object))
     };
     match which {
         ObjectScope::All => true,
@@ -264,6 +124,7 @@ fn shows_secret(ingress: &Object, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_api::{Operation, Write};
 
     fn pod(spec: &serde_json::Value) -> Object {
         Object::default().with_field("spec", spec)
@@ -306,32 +167,5 @@ mod tests {
         let ingress = Object::default().with_field("spec", &spec);
         assert!(shows_secret(&ingress, "s") && !shows_secret(&ingress, "t"));
         assert!(!shows_secret(&Object::default(), "s"));
-    }
-
-    #[test]
-    fn denials_name_who_what_and_which() {
-        let state = Snapshot::default();
-        let key = Key::new("deployments.apps", "default", "web");
-        let bob = Identity {
-            user: "bob".to_owned(),
-            groups: vec!["devs".to_owned()],
-        };
-        let error = check(&bob, Verb::Delete, &key, &state).unwrap_err();
-        assert_eq!(error.reason, Reason::Forbidden);
-        assert!(
-            error
-                .message
-                .starts_with("user \"bob\" may not delete deployments.apps \"web\""),
-            "{error}"
-        );
-        let root = Identity {
-            user: "root".to_owned(),
-            groups: vec![MASTERS.to_owned()],
-        };
-        assert_eq!(check(&root, Verb::Delete, &key, &state), Ok(()));
-        let cluster = features::key();
-        let error = check(&root, Verb::UpdateStatus, &cluster, &state).unwrap_err();
-        assert!(error.message.contains("only the servers write it"), "{error}");
-        assert_eq!(check(&root, Verb::Get, &cluster, &state), Ok(()));
     }
 }

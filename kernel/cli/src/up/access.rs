@@ -1,0 +1,99 @@
+//! The flags of a server for its audit log and for an OpenID Connect provider.
+use anyhow::{Context, Result};
+use clap::Args;
+use sampan_server::api_server::{AuditConfig, OIDC_ALGORITHMS, OidcConfig};
+use sampan_tls::files::read_small;
+use std::path::PathBuf;
+
+/// Size limit of `--oidc-ca-file`. Bytes.
+const MAX_CA_FILE: u64 = 1 << 20;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Audit log and OpenID Connect")]
+pub struct AccessArgs {
+    /// Write who has done what to this file, as JSON lines
+    #[arg(long, value_name = "FILE")]
+    audit_log: Option<PathBuf>,
+    /// Size in MiB at which the audit log becomes FILE.1, in place of the one before
+    #[arg(long, value_name = "MIB", default_value_t = 100, requires = "audit_log", value_parser = clap::value_parser!(u32).range(1..))]
+    audit_log_maxsize: u32,
+    /// Accept the ID tokens of this OpenID Connect provider
+    #[arg(long, value_name = "URL", requires = "oidc_client_id", value_parser = issuer_url)]
+    oidc_issuer_url: Option<String>,
+    /// Audience that ID tokens must have
+    #[arg(long, value_name = "ID", requires = "oidc_issuer_url")]
+    oidc_client_id: Option<String>,
+    /// Authorities of the provider's certificate (PEM) [default: those of this machine]
+    #[arg(long, value_name = "FILE", requires = "oidc_issuer_url")]
+    oidc_ca_file: Option<PathBuf>,
+    /// Claim with the user's name
+    #[arg(long, value_name = "CLAIM", default_value = "sub", requires = "oidc_issuer_url")]
+    oidc_username_claim: String,
+    /// Prefix of user names, or - for none [default: the issuer's URL and #, unless the claim is email]
+    #[arg(long, value_name = "TEXT", requires = "oidc_issuer_url")]
+    oidc_username_prefix: Option<String>,
+    /// Claim with the user's groups
+    #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
+    oidc_groups_claim: Option<String>,
+    /// Prefix of group names
+    #[arg(long, value_name = "TEXT", requires = "oidc_groups_claim")]
+    oidc_groups_prefix: Option<String>,
+    /// Claim that ID tokens must have; repeat the flag for several
+    #[arg(long, value_name = "CLAIM=VALUE", requires = "oidc_issuer_url", value_parser = claim)]
+    oidc_required_claim: Vec<(String, String)>,
+    /// Accepted algorithms of signatures, with commas between them
+    #[arg(long, value_name = "NAMES", default_value = "RS256", requires = "oidc_issuer_url", value_delimiter = ',', value_parser = OIDC_ALGORITHMS)]
+    oidc_signing_algs: Vec<String>,
+}
+
+fn issuer_url(text: &str) -> Result<String, &'static str> {
+    let is_plain = |url: http::Uri| url.scheme_str() == Some("https") && !text.contains(['?', '#', '@']);
+    if text.parse().is_ok_and(is_plain) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected an https URL without user, query and fragment")
+    }
+}
+
+fn claim(text: &str) -> Result<(String, String), &'static str> {
+    let (claim, value) = text.split_once('=').ok_or("expected CLAIM=VALUE")?;
+    Ok((claim.to_owned(), value.to_owned()))
+}
+
+impl AccessArgs {
+    pub fn audit(&self) -> Option<AuditConfig> {
+        Some(AuditConfig {
+            path: self.audit_log.clone()?,
+            max_bytes: u64::from(self.audit_log_maxsize) << 20,
+        })
+    }
+
+    /// # Errors
+    /// If the file of the authorities cannot be read, or has no certificate.
+    pub fn oidc(self) -> Result<Option<OidcConfig>> {
+        let Some((issuer_url, client_id)) = self.oidc_issuer_url.zip(self.oidc_client_id) else {
+            return Ok(None);
+        };
+        let read = |path: PathBuf| {
+            let wrong = || {
+                format!(
+                    "--oidc-ca-file: cannot read a certificate in PEM from {}",
+                    path.display()
+                )
+            };
+            let pem = read_small(&path, MAX_CA_FILE).with_context(wrong)?;
+            pem.filter(|pem| pem.contains("BEGIN CERTIFICATE")).with_context(wrong)
+        };
+        Ok(Some(OidcConfig {
+            issuer_url,
+            client_id,
+            ca_pem: self.oidc_ca_file.map(read).transpose()?,
+            username_claim: self.oidc_username_claim,
+            username_prefix: self.oidc_username_prefix.filter(|prefix| !prefix.is_empty()),
+            groups_claim: self.oidc_groups_claim,
+            groups_prefix: self.oidc_groups_prefix.unwrap_or_default(),
+            required_claims: self.oidc_required_claim,
+            algorithms: self.oidc_signing_algs,
+        }))
+    }
+}

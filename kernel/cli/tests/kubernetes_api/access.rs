@@ -1,0 +1,163 @@
+//! Tests of roles, tokens and impersonation with kubectl, from outside and from a pod.
+use crate::{
+    clients::{Clients, control_plane, program, send},
+    cluster::{Cluster, SLEEP, is_root},
+    tools::have,
+};
+use serde_json::{Value, json};
+use std::{fs, path::Path};
+
+const DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const ROBOT: &str = "system:serviceaccount:default:robot";
+
+#[test]
+fn kubectl_grants_roles_and_acts_as_others() {
+    let Some((server, clients)) = control_plane() else {
+        return;
+    };
+    clients.ok("create serviceaccount robot");
+    clients.ok("create role reader --verb=get,list --resource=configmaps,deployments/scale");
+    clients.ok("create rolebinding reader --role=reader --serviceaccount=default:robot --user=anna");
+    assert!(clients.ok("get rolebindings -o wide").contains("default/robot"));
+    assert!(clients.ok("--as anna get configmaps").contains("kube-root-ca.crt"));
+    let text = "secrets is forbidden: User \"anna\" cannot list resource \"secrets\" in API group \"\" in the namespace \"default\"";
+    assert_eq!(
+        clients.refused("--as anna get secrets", ""),
+        format!("Error from server (Forbidden): {text}\n")
+    );
+    assert!(server.refused("--as anna get secrets").contains(text));
+    for (question, answer) in [
+        ("list configmaps", "yes\n"),
+        ("get deployments --subresource scale", "yes\n"),
+        ("get deployments", "no\n"),
+        ("get /metrics", "no\n"),
+    ] {
+        let line = format!("auth can-i {question} --as anna");
+        assert_eq!(
+            [clients.feed(&line, "").out, server.run(&line).out],
+            [answer; 2],
+            "{line}"
+        );
+    }
+    for line in ["auth can-i --list --as anna", "describe role reader"] {
+        for table in [clients.ok(line), server.ok(line)] {
+            assert!(
+                table.contains("deployments.apps/scale") && table.contains("[get list]"),
+                "{table}"
+            );
+        }
+    }
+    let whoami = format!("auth whoami --as {ROBOT}");
+    assert_eq!(clients.ok(&whoami), server.ok(&whoami));
+    for line in [
+        "create role r --verb=get,watch --resource=pods,pods/log --resource-name=a",
+        "create clusterrole r --verb=get --resource=deployments.apps --non-resource-url=/metrics",
+        "create clusterrolebinding b --clusterrole=view --user=u --group=g --serviceaccount=n:s",
+    ] {
+        let line = format!("{line} --dry-run=client -o json");
+        let [theirs, ours] =
+            [clients.ok(&line), server.ok(&line)].map(|json| serde_json::from_str::<Value>(&json).unwrap());
+        for field in ["rules", "roleRef", "subjects"] {
+            assert_eq!(theirs[field], ours[field], "{line}");
+        }
+    }
+
+    let get = |path: &str, token: &str| {
+        send(
+            clients.anonymous_curl(path),
+            "GET",
+            &[&format!("Authorization: Bearer {}", token.trim())],
+            b"",
+        )
+    };
+    let tokens = [
+        clients.ok("create token robot"),
+        server.ok("create token robot --duration 10m"),
+    ];
+    for token in &tokens {
+        get("/api/v1/namespaces/default/configmaps", token).is(200);
+        assert!(
+            get("/api/v1/configmaps", token)
+                .message(403)
+                .ends_with("at the cluster scope")
+        );
+    }
+    assert_eq!(get("/openid/v1/jwks", &tokens[0]).is(200)["keys"][0]["alg"], "ES256");
+    assert!(get("/.well-known/openid-configuration", &tokens[0]).is(200)["jwks_uri"].is_string());
+    clients.ok("delete serviceaccount robot");
+    get("/api/v1/namespaces/default/configmaps", &tokens[0]).is(401);
+}
+
+fn pod(name: &str, mut spec: Value) -> String {
+    // kubectl may be linked dynamically.
+    let kubectl = fs::canonicalize(program("kubectl").unwrap()).unwrap();
+    let files = [
+        ("kubectl", &*kubectl),
+        ("lib", Path::new("/lib")),
+        ("lib64", Path::new("/lib64")),
+    ];
+    let files = files.into_iter().filter(|(_, path)| path.exists());
+    let mut volumes = Vec::from_iter(files.map(|(name, path)| json!({"name": name, "hostPath": {"path": path}})));
+    let token = json!({"serviceAccountToken": {"path": "token", "audience": "vault"}});
+    volumes.extend((name == "named").then(|| json!({"name": "vault", "projected": {"sources": [token]}})));
+    let mount = |volume: &Value| json!({"name": volume["name"], "mountPath": format!("/{}", volume["name"].as_str().unwrap()), "readOnly": true});
+    let mounts = Vec::from_iter(volumes.iter().map(mount));
+    spec["volumes"] = volumes.into();
+    spec["containers"] = json!([{"name": "c", "image": "busybox:1", "imagePullPolicy": "Never", "command": ["sh", "-c", SLEEP], "volumeMounts": mounts}]);
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}).to_string()
+}
+
+#[test]
+fn kubectl_in_a_pod_is_its_service_account() {
+    if !have(&["busybox"]) || !is_root() {
+        return;
+    }
+    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    let Some(clients) = Clients::of(&cluster) else { return };
+    cluster.load_busybox("busybox:1");
+    clients.ok("create serviceaccount robot");
+    clients.ok("create rolebinding robot --clusterrole=view --serviceaccount=default:robot");
+    for (name, spec) in [
+        ("early", json!({"serviceAccountName": "late"})),
+        ("named", json!({"serviceAccountName": "robot"})),
+        ("plain", json!({})),
+        ("shy", json!({"automountServiceAccountToken": false})),
+    ] {
+        clients.ok_with("create -f -", &pod(name, spec));
+    }
+    clients.ok("wait --for=condition=Ready pods --all --timeout=120s");
+    let list = |pod: &str| cluster.run(&format!("exec {pod} -- busybox ls {DIR}")).out;
+    assert_eq!(
+        ["early", "plain", "shy"].map(list),
+        ["ca.crt\nnamespace\n", "ca.crt\nnamespace\ntoken\n", ""]
+    );
+    clients.ok("create serviceaccount late");
+
+    cluster.until("exec named -- /kubectl get pods -o name", |pods| {
+        pods.contains("pod/shy")
+    });
+    assert!(cluster.refused("exec named -- /kubectl get secrets").contains(ROBOT));
+    assert!(
+        cluster
+            .ok("exec plain -- /kubectl auth whoami")
+            .contains("system:serviceaccount:default:default")
+    );
+    let spec = json!({"token": cluster.ok("exec named -- busybox cat /vault/token"), "audiences": ["vault"]});
+    let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec});
+    let status = || {
+        clients
+            .post("/apis/authentication.k8s.io/v1/tokenreviews", &review)
+            .is(201)["status"]
+            .take()
+    };
+    assert_eq!(
+        status()["user"]["extra"]["authentication.kubernetes.io/node-name"],
+        json!(["n1"])
+    );
+    clients.ok("delete pod named");
+    assert_eq!(status()["authenticated"], false);
+    cluster.until(&format!("exec early -- busybox ls {DIR}"), |files| {
+        files.contains("token")
+    });
+    cluster.finish();
+}

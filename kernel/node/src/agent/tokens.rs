@@ -1,0 +1,198 @@
+//! Fetches the tokens of ServiceAccounts for a pod's volumes. The file in the volume is the only copy on the node, and says
+//! itself when it must be replaced.
+use super::node::Node;
+use crate::{
+    pod::{
+        ConfigError, Sources,
+        api_access::{self, IMPLICIT_VOLUME},
+    },
+    reconcile::Desired,
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccountTokenProjection};
+use sampan_api::{ApiError, Key, Reason, rpc, service_account};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+
+/// Longest wait for a token. A container then starts without that of the automatic volume.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The servers create the account `default` just after its namespace, so it is asked for again after these milliseconds.
+const DEFAULT_ACCOUNT_DELAYS: [u64; 3] = [20, 100, 400];
+
+/// A token is replaced this many seconds before four fifths of its lifetime have passed: volumes are updated that often.
+const UPDATE_PERIOD: i64 = 300;
+
+/// A token is replaced at this age in seconds at the latest.
+const MAX_AGE: i64 = 24 * 3600;
+
+/// The length of a signature in base64. A file may be incomplete after a crash of the machine.
+const SIGNATURE_LENGTH: usize = 86;
+
+/// The tokens of a pod.
+pub struct Tokens {
+    /// The pod, with the automatic volume if it gets one.
+    pub pod: Arc<Pod>,
+    /// By the name of the volume and the path in it.
+    by_file: BTreeMap<(String, String), String>,
+    /// False if a token is missing or due, and must be fetched again soon.
+    pub is_complete: bool,
+}
+
+impl Tokens {
+    /// Adds the tokens to the content of a pod's volumes, and the authority's certificate, which the node has itself.
+    pub fn add_to(&mut self, sources: &mut Sources, node: &Node) {
+        sources.tokens = std::mem::take(&mut self.by_file);
+        let authority = sources
+            .config_maps
+            .entry(service_account::AUTHORITY_CONFIG_MAP.to_owned());
+        authority.or_insert_with(|| ConfigMap {
+            data: Some([("ca.crt".to_owned(), node.config.ca_pem.clone())].into()),
+            ..ConfigMap::default()
+        });
+    }
+}
+
+/// Returns the tokens for a container that `starts`, or for the volumes of those that run.
+///
+/// # Errors
+/// If a volume other than the automatic one has no token yet, and none can be had.
+pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Tokens, ConfigError> {
+    let dir = node.volumes_dir(&desired.uid);
+    let may_add = starts || dir.join(IMPLICIT_VOLUME).exists();
+    let added = may_add.then(|| api_access::with_volume(&desired.pod)).flatten();
+    let pod = added.map_or_else(|| desired.pod.clone(), Arc::new);
+    let mut tokens = Tokens {
+        pod: pod.clone(),
+        by_file: BTreeMap::new(),
+        is_complete: true,
+    };
+    for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+        let parts = volume
+            .projected
+            .iter()
+            .flat_map(|projected| projected.sources.iter().flatten());
+        for wanted in parts.filter_map(|part| part.service_account_token.as_ref()) {
+            let kept = crate::pod::volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path));
+            let fetched = match &kept {
+                Some((token, Age::Fresh)) => Ok(token.clone()),
+                _ => request_in_time(node, desired, wanted).await,
+            };
+            let token = match (fetched, kept) {
+                (Ok(token), _) => Some(token),
+                (Err(error), None) if !api_access::is_automatic(volume) => {
+                    return Err(ConfigError::mount(
+                        &volume.name,
+                        format!("cannot fetch a token: {error}"),
+                    ));
+                }
+                // The account declines the volume, or the servers are too old for tokens.
+                (Err(error), None) if volume.name == IMPLICIT_VOLUME && starts && !may_pass(&error) => {
+                    tokens.pod = desired.pod.clone();
+                    None
+                }
+                (Err(error), kept) => {
+                    tracing::debug!(pod = desired.name, %error, "cannot fetch a token");
+                    tokens.is_complete = false;
+                    kept.map(|(token, _)| token)
+                }
+            };
+            tokens
+                .by_file
+                .extend(token.map(|token| ((volume.name.clone(), wanted.path.clone()), token)));
+        }
+    }
+    Ok(tokens)
+}
+
+fn may_pass(error: &ApiError) -> bool {
+    matches!(error.reason, Reason::Unavailable | Reason::Timeout | Reason::NotFound)
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Age {
+    Fresh,
+    Due,
+}
+
+fn read(path: &Path) -> Option<(String, Age)> {
+    let token = std::fs::read_to_string(path).ok()?;
+    let age = age(&token, (sampan_client::unix_millis() / 1000).cast_signed())?;
+    Some((token, age))
+}
+
+/// Returns the age of a token at a time in seconds since the Unix epoch, or None if the text is no whole token.
+fn age(token: &str, now: i64) -> Option<Age> {
+    let mut parts = token.split('.').skip(1);
+    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(parts.next()?).ok()?).ok()?;
+    parts.next().filter(|signature| signature.len() >= SIGNATURE_LENGTH)?;
+    let (issued, expires) = (claims["iat"].as_i64()?, claims["exp"].as_i64()?);
+    let due = issued + ((expires - issued) / 5 * 4).min(MAX_AGE) - UPDATE_PERIOD;
+    Some(if now < due { Age::Fresh } else { Age::Due })
+}
+
+async fn request_in_time(
+    node: &Node,
+    desired: &Desired,
+    wanted: &ServiceAccountTokenProjection,
+) -> Result<String, ApiError> {
+    let named = desired
+        .pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.service_account_name.as_deref());
+    let account = named.filter(|name| !name.is_empty()).unwrap_or("default");
+    let audience = wanted.audience.as_ref().filter(|audience| !audience.is_empty());
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "name": desired.name, "uid": desired.uid});
+    let spec = json!({"audiences": Vec::from_iter(audience), "expirationSeconds": wanted.expiration_seconds, "boundObjectRef": pod});
+    let request = rpc::CreateRequest {
+        json: json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
+            .to_string()
+            .into(),
+        subresource: "token".to_owned(),
+        key: Some((&Key::new(service_account::RESOURCE, &desired.namespace, account)).into()),
+        ..rpc::CreateRequest::default()
+    };
+    let attempts = async {
+        let mut delays = DEFAULT_ACCOUNT_DELAYS.into_iter().filter(|_| account == "default");
+        loop {
+            let answer = node
+                .plane
+                .objects()
+                .create(request.clone())
+                .await
+                .map_err(ApiError::from);
+            match (answer, delays.next()) {
+                (Err(error), Some(delay)) if error.reason == Reason::NotFound => {
+                    tokio::time::sleep(Duration::from_millis(delay)).await;
+                }
+                (answer, _) => return answer,
+            }
+        }
+    };
+    let answer = tokio::time::timeout(TIMEOUT, attempts).await;
+    let answer = answer
+        .map_err(|_| ApiError::unavailable("no server has answered in time"))??
+        .into_inner();
+    let status = answer.object.unwrap_or_default().object()?.field_value("status");
+    let token = status["token"].as_str().map(str::to_owned);
+    token.ok_or_else(|| ApiError::internal("the answer has no token"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_due_at_the_last_update_before_four_fifths_of_its_life() {
+        let token = |lifetime: i64, signature: usize| {
+            let claims = URL_SAFE_NO_PAD.encode(json!({"iat": 0, "exp": lifetime}).to_string());
+            format!("e30.{claims}.{}", "A".repeat(signature))
+        };
+        for (lifetime, due) in [(600, 180), (3600, 2580), (1 << 32, MAX_AGE - UPDATE_PERIOD)] {
+            let ages = [due - 1, due].map(|now| age(&token(lifetime, SIGNATURE_LENGTH), now));
+            assert_eq!(ages, [Some(Age::Fresh), Some(Age::Due)]);
+        }
+        assert_eq!([age(&token(600, 10), 0), age("", 0)], [None, None]);
+    }
+}

@@ -1,0 +1,102 @@
+//! Appends the lines of the audit log to its file, on a thread of its own, so that a slow disk delays no call.
+use crate::{StartError, metrics};
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    path::{Path, PathBuf},
+    sync::mpsc::{self, SyncSender},
+    thread::JoinHandle,
+};
+
+/// Lines that wait for the disk. Further ones are dropped, and counted.
+const MAX_QUEUED: usize = 32_768;
+
+/// The place and the size of the audit log.
+#[derive(Clone, Debug)]
+pub struct AuditConfig {
+    pub path: PathBuf,
+    /// A file of this size gets the suffix `.1`, in place of the one before.
+    pub max_bytes: u64,
+}
+
+/// An open audit log. Dropping it writes the remaining lines.
+pub struct AuditLog(Option<(SyncSender<String>, JoinHandle<()>)>);
+
+impl AuditLog {
+    /// Opens the file, or creates it.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn open(config: AuditConfig) -> Result<Self, StartError> {
+        let path = config.path.clone();
+        Self::start(config).map_err(|source| StartError::AuditLog { path, source })
+    }
+
+    fn start(config: AuditConfig) -> io::Result<Self> {
+        let mut file = open(&config.path)?;
+        let (sender, lines) = mpsc::sync_channel::<String>(MAX_QUEUED);
+        let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
+            let mut has_failed = false;
+            for line in lines {
+                let result = append(&mut file, &config, &line);
+                if let Err(error) = &result {
+                    count_lost();
+                    if !has_failed {
+                        tracing::error!(path = %config.path.display(), %error, "cannot write the audit log");
+                    }
+                }
+                has_failed = result.is_err();
+            }
+        })?;
+        Ok(AuditLog(Some((sender, writer))))
+    }
+
+    pub(super) fn write(&self, event: &Value) {
+        if self
+            .0
+            .as_ref()
+            .is_none_or(|(lines, _)| lines.try_send(format!("{event}\n")).is_err())
+        {
+            count_lost();
+        }
+    }
+}
+
+impl Drop for AuditLog {
+    fn drop(&mut self) {
+        if let Some((lines, writer)) = self.0.take() {
+            drop(lines);
+            let _ = writer.join();
+        }
+    }
+}
+
+fn count_lost() {
+    metrics::count("sampan_audit_events_lost_total", &[], 1.0);
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    let file = File::options().append(true).create(true).mode(0o600).open(path)?;
+    if file.metadata()?.is_file() {
+        file.set_permissions(fs::Permissions::from_mode(0o600))?;
+    }
+    Ok(file)
+}
+
+fn append(file: &mut File, config: &AuditConfig, line: &str) -> io::Result<()> {
+    let mut length = file.metadata()?.len();
+    if length > 0 && length + line.len() as u64 > config.max_bytes {
+        match fs::rename(&config.path, config.path.with_added_extension("1")) {
+            // The file was moved already, and opening the next one has failed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => renamed?,
+        }
+        *file = open(&config.path)?;
+        length = 0;
+    }
+    // Half a line on a full disk would spoil the next one.
+    file.write_all(line.as_bytes())
+        .inspect_err(|_| drop(file.set_len(length)))
+}

@@ -1,0 +1,109 @@
+//! Finds the user of a client certificate or of a bearer token.
+use super::{
+    account_tokens::{AccountTokens, ISSUER},
+    jwt::{Jwt, TokenError},
+    oidc::{Oidc, OidcConfig},
+};
+use crate::{
+    clock,
+    pki::{AUTHENTICATED, Authority, Identity},
+    replica::ReplicaHandle,
+};
+use rustls_pki_types::CertificateDer;
+use sampan_api::{ApiError, Reason};
+use std::{cell::RefCell, sync::Arc};
+
+thread_local! {
+    /// The last certificate that this thread has parsed, and its identity. Most callers call again, and parsing takes longer
+    /// than many calls.
+    static LAST: RefCell<Option<(Vec<u8>, Identity)>> = const { RefCell::new(None) };
+}
+
+/// The verifiers of bearer tokens.
+pub struct Authenticator {
+    replica: ReplicaHandle,
+    pub accounts: Arc<AccountTokens>,
+    oidc: Option<Oidc>,
+}
+
+impl Authenticator {
+    pub fn new(replica: ReplicaHandle, authority: Arc<Authority>, oidc: Option<OidcConfig>) -> Self {
+        Authenticator {
+            replica,
+            accounts: Arc::new(AccountTokens::new(authority)),
+            oidc: oidc.map(Oidc::new),
+        }
+    }
+
+    /// Returns the user of a token, and those of the audiences that it is meant for. Without any, it must be meant for the API.
+    pub async fn verify(&self, token: &str, audiences: &[String]) -> Result<(Identity, Vec<String>), TokenError> {
+        let (token, now) = (Jwt::parse(token)?, clock::now_millis());
+        let mut audiences = if audiences.is_empty() {
+            vec![ISSUER.to_owned()]
+        } else {
+            audiences.to_vec()
+        };
+        let who = if token.claims["iss"] == ISSUER {
+            audiences.retain(|wanted| token.texts("aud").any(|audience| audience == wanted));
+            let verify = || self.accounts.verify(&token, &self.replica.snapshot(), now);
+            match verify() {
+                // Another server has issued it for an object that this one does not have yet.
+                Err(TokenError::Gone(_)) if self.replica.barrier().await.is_ok() => verify(),
+                verified => verified,
+            }
+        } else {
+            audiences.retain(|wanted| wanted == ISSUER);
+            let oidc = self.oidc.as_ref().filter(|oidc| oidc.has_issued(&token));
+            // Boxed, since the future of every call would have its size.
+            Box::pin(
+                oidc.ok_or(TokenError::Issuer)?
+                    .verify(&token, (now / 1000).cast_signed()),
+            )
+            .await
+        }?;
+        if audiences.is_empty() {
+            return Err(TokenError::Audience);
+        }
+        Ok((who, audiences))
+    }
+
+    /// Returns the user of the header `authorization`.
+    ///
+    /// # Errors
+    /// `Unauthorized`, with the reason.
+    pub async fn of_header(&self, header: Option<&http::HeaderValue>) -> Result<Identity, ApiError> {
+        let header = header.ok_or_else(|| no_certificate("neither a client certificate nor a token was sent"))?;
+        let parts = header.to_str().ok().and_then(|text| text.trim().split_once(' '));
+        let refused = |why: &dyn std::fmt::Display| {
+            ApiError::new(Reason::Unauthorized, format!("the bearer token is not accepted: {why}"))
+        };
+        let Some((_, token)) = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")) else {
+            return Err(refused(&"the header authorization must be \"Bearer TOKEN\""));
+        };
+        let verified = self.verify(token.trim_start(), &[]).await;
+        verified.map(|(who, _)| who).map_err(|error| refused(&error))
+    }
+}
+
+fn no_certificate(why: &str) -> ApiError {
+    let how = "use the certificate and key of a context that `sampan up` wrote";
+    ApiError::new(Reason::Unauthorized, format!("{why}: {how}"))
+}
+
+/// Returns the user of a certificate that TLS has verified.
+///
+/// # Errors
+/// `Unauthorized`, if it names none.
+pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Identity, ApiError> {
+    let known = LAST.with_borrow(|last| {
+        let (read, identity) = last.as_ref()?;
+        (read[..] == **certificate).then(|| identity.clone())
+    });
+    if let Some(identity) = known {
+        return Ok(identity);
+    }
+    let mut identity = Identity::of_certificate(certificate).map_err(|error| no_certificate(&error.to_string()))?;
+    identity.groups.push(AUTHENTICATED.to_owned());
+    LAST.set(Some((certificate.to_vec(), identity.clone())));
+    Ok(identity)
+}

@@ -1,0 +1,91 @@
+//! JSON Web Tokens in their compact form (RFC 7519, RFC 7515): splits one into its parts, and checks the registered claims.
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::Value;
+
+/// Limit of a token in bytes.
+const MAX_BYTES: usize = 32 << 10;
+
+/// Time by which the issuer's clock may be ahead, in seconds.
+const CLOCK_SKEW: i64 = 60;
+
+/// Why a token is not accepted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenError {
+    #[error("it is no JSON Web Token of up to {MAX_BYTES} bytes")]
+    Malformed,
+    #[error("its issuer is unknown")]
+    Issuer,
+    #[error("its signature does not match: it was changed, or is of another cluster or issuer")]
+    Signature,
+    #[error("it has expired")]
+    Expired,
+    #[error("it is not valid yet")]
+    Early,
+    #[error("it is meant for another audience")]
+    Audience,
+    #[error("its {0} was deleted")]
+    Gone(&'static str),
+    #[error("its claim {0:?} is missing or not accepted")]
+    Claim(String),
+    #[error("the keys of its issuer cannot be had: see the server's log")]
+    NoKeys,
+}
+
+/// A token whose signature is not verified yet.
+pub struct Jwt<'a> {
+    pub header: Value,
+    pub claims: Value,
+    /// The text that the signature is about.
+    pub signed: &'a str,
+    pub signature: Vec<u8>,
+}
+
+impl<'a> Jwt<'a> {
+    pub fn parse(token: &'a str) -> Result<Self, TokenError> {
+        let object = |part: &str| serde_json::from_slice(&decode(part)?).ok().filter(Value::is_object);
+        let parsed = || {
+            let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= MAX_BYTES)?;
+            let (header, claims) = signed.split_once('.')?;
+            Some(Jwt {
+                // `crit` lists extensions that a verifier must understand.
+                header: object(header).filter(|header| header.get("crit").is_none())?,
+                claims: object(claims)?,
+                signed,
+                signature: decode(signature)?,
+            })
+        };
+        parsed().ok_or(TokenError::Malformed)
+    }
+
+    /// Checks `exp` and `nbf`, as far as the token has them. `now` is in seconds since the Unix epoch.
+    pub fn check_times(&self, now: i64) -> Result<(), TokenError> {
+        let time = |name: &str| {
+            let seconds = self.claims.get(name).map(Value::as_f64);
+            seconds
+                .map(|seconds| seconds.ok_or_else(|| TokenError::Claim(name.to_owned())))
+                .transpose()
+        };
+        if time("exp")?.is_some_and(|end| end <= now as f64) {
+            return Err(TokenError::Expired);
+        }
+        if time("nbf")?.is_some_and(|start| start > (now + CLOCK_SKEW) as f64) {
+            return Err(TokenError::Early);
+        }
+        Ok(())
+    }
+
+    /// Returns the entries of a claim that is a text or a list of texts.
+    pub fn texts(&self, claim: &str) -> impl Iterator<Item = &str> {
+        let value = &self.claims[claim];
+        let entries = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        entries.iter().filter_map(Value::as_str)
+    }
+}
+
+pub fn encode(bytes: impl AsRef<[u8]>) -> String {
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+pub fn decode(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text).ok()
+}

@@ -1,0 +1,142 @@
+//! Keeps the objects that carry credentials: the ConfigMaps with the authority's certificate, and the Secrets of the type
+//! `kubernetes.io/service-account-token`.
+use super::account_tokens::{AccountTokens, Claims, ISSUER};
+use crate::{
+    clock,
+    features::{self, Feature},
+    leader_loop::LeaderLoop,
+    replica::ReplicaHandle,
+    system_objects,
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::{
+    ApiError, Key, Object, Operation, Plan, Selection, Write,
+    plan::Deletion,
+    service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
+};
+use sampan_state::{Event, Snapshot};
+use serde_json::json;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
+
+/// The ConfigMap in `kube-system` from which other servers learn whose client certificates to trust.
+const CLIENT_AUTHORITY: &str = "extension-apiserver-authentication";
+
+/// The annotation of a filled Secret with the uid of its account.
+const UID_ANNOTATION: &str = "kubernetes.io/service-account.uid";
+
+/// Keeps the objects whenever this member leads, until the server closes.
+pub async fn keep(tokens: Arc<AccountTokens>, replica: ReplicaHandle, closing: CancellationToken) {
+    let keeping = LeaderLoop {
+        name: "credentials",
+        resources: &[
+            "namespaces",
+            "configmaps",
+            "secrets",
+            service_account::RESOURCE,
+            features::RESOURCE,
+        ],
+        is_relevant,
+        debounce: Duration::from_millis(5),
+        plans: move |state: &Snapshot| plans(&tokens, state),
+    };
+    keeping.run(replica, closing).await;
+}
+
+fn is_relevant(event: &Event) -> bool {
+    match &*event.key.resource {
+        "configmaps" => [AUTHORITY_CONFIG_MAP, CLIENT_AUTHORITY].contains(&&*event.key.name),
+        "secrets" => is_for_token(&event.object),
+        _ => true,
+    }
+}
+
+fn is_for_token(secret: &Object) -> bool {
+    secret.metadata.annotations.contains_key(NAME_ANNOTATION) && secret.field_value("type") == SECRET_TYPE
+}
+
+/// Returns a plan for each object that is missing or outdated.
+///
+/// # Errors
+/// If no token can be signed.
+pub fn plans(tokens: &AccountTokens, state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
+    if !features::enabled(state, Feature::Access) {
+        return Ok(Vec::new());
+    }
+    let pem = tokens.authority().ca_pem();
+    let namespaces = Selection::of("namespaces");
+    let active = state
+        .list(&namespaces)
+        .filter(|(_, namespace)| namespace.metadata.deletion_timestamp.is_none());
+    // At the first start, these are created just before.
+    let mut namespaces = BTreeSet::from(system_objects::NAMESPACES.map(Arc::from));
+    namespaces.extend(active.map(|(key, _)| key.name));
+    let mut writes = Vec::new();
+    for namespace in namespaces {
+        writes.extend(config_map(
+            Key::new("configmaps", &namespace, AUTHORITY_CONFIG_MAP),
+            "ca.crt",
+            pem,
+            state,
+        )?);
+    }
+    writes.extend(config_map(
+        Key::new("configmaps", "kube-system", CLIENT_AUTHORITY),
+        "client-ca-file",
+        pem,
+        state,
+    )?);
+    for (key, secret) in state
+        .list(&Selection::of("secrets"))
+        .filter(|(_, secret)| is_for_token(secret))
+    {
+        let operation = token_secret(tokens, &secret, state)?;
+        writes
+            .extend(operation.map(|operation| Write::new(key, operation).expecting(secret.metadata.resource_version)));
+    }
+    Ok(writes.into_iter().map(Plan::from).collect())
+}
+
+fn config_map(key: Key, field: &str, pem: &str, state: &Snapshot) -> Result<Option<Write>, ApiError> {
+    let data = json!({field: pem});
+    let operation = match state.get(&key) {
+        Some(stored) if stored.field_value("data")[field] == pem => return Ok(None),
+        Some(_) => Operation::Merge(json!({"data": data})),
+        None => {
+            let metadata = json!({"name": key.name, "namespace": key.namespace});
+            let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
+            Operation::Create(Object::from_value(&manifest)?)
+        }
+    };
+    Ok(Some(Write::new(key, operation)))
+}
+
+/// Fills a Secret whose account exists, and deletes one whose account is gone. A Secret that was never filled waits for it.
+fn token_secret(tokens: &AccountTokens, secret: &Arc<Object>, state: &Snapshot) -> Result<Option<Operation>, ApiError> {
+    let meta = &secret.metadata;
+    if meta.deletion_timestamp.is_some() {
+        return Ok(None);
+    }
+    let name = meta.annotations.get(NAME_ANNOTATION).map_or("", String::as_str);
+    let uid = meta.annotations.get(UID_ANNOTATION).filter(|uid| !uid.is_empty());
+    let account = state.get(&Key::new(service_account::RESOURCE, &meta.namespace, name));
+    let Some(account) = account.filter(|account| uid.is_none_or(|uid| *uid == account.metadata.uid)) else {
+        return Ok(uid.map(|_| Operation::Delete(Deletion::default())));
+    };
+    // A restored cluster has another authority, and needs other tokens.
+    let (data, authority) = (secret.field_value("data"), STANDARD.encode(tokens.authority().ca_pem()));
+    if uid.is_some() && data["ca.crt"] == authority && data["token"].as_str().is_some_and(|token| !token.is_empty()) {
+        return Ok(None);
+    }
+    let token = tokens.issue(&Claims {
+        account: &account,
+        audiences: &[ISSUER.to_owned()],
+        issued: (clock::now_millis() / 1000).cast_signed(),
+        expires: None,
+        objects: std::slice::from_ref(secret),
+    })?;
+    Ok(Some(Operation::Merge(json!({
+        "metadata": {"annotations": {UID_ANNOTATION: account.metadata.uid}},
+        "data": {"token": STANDARD.encode(token), "ca.crt": authority, "namespace": STANDARD.encode(&meta.namespace)},
+    }))))
+}

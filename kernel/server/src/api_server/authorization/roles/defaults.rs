@@ -1,0 +1,293 @@
+//! The roles and bindings that every cluster has, as far as Kubernetes' own are about kinds and components that exist here.
+use sampan_api::{ApiError, Object, rbac::Rule};
+use serde_json::{Value, json};
+
+/// The annotation of a default object. With the value `false`, the servers leave the object as it is.
+pub const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+
+const AGGREGATE_TO: &str = "rbac.authorization.k8s.io/aggregate-to-";
+
+/// Verbs, an API group, and resources or paths. Spaces separate the entries.
+type Row = (&'static str, &'static str, &'static str);
+
+/// In place of the API group: the row is about paths.
+const PATHS: &str = "/";
+
+const READ: &str = "get list watch";
+const WRITE: &str = "create delete deletecollection patch update";
+const READ_WRITE: &str = "create delete deletecollection get list patch update watch";
+
+const VIEW: &[Row] = &[
+    (
+        READ,
+        "",
+        "configmaps endpoints events limitranges namespaces namespaces/status serviceaccounts",
+    ),
+    (
+        READ,
+        "",
+        "bindings pods pods/log pods/status resourcequotas resourcequotas/status services services/status",
+    ),
+    (READ, "", "persistentvolumeclaims persistentvolumeclaims/status"),
+    (
+        READ,
+        "",
+        "replicationcontrollers replicationcontrollers/scale replicationcontrollers/status",
+    ),
+    (
+        READ,
+        "apps",
+        "controllerrevisions daemonsets daemonsets/status deployments deployments/scale deployments/status",
+    ),
+    (
+        READ,
+        "apps",
+        "replicasets replicasets/scale replicasets/status statefulsets statefulsets/scale statefulsets/status",
+    ),
+    (
+        READ,
+        "autoscaling",
+        "horizontalpodautoscalers horizontalpodautoscalers/status",
+    ),
+    (READ, "batch", "cronjobs cronjobs/status jobs jobs/status"),
+    (READ, "discovery.k8s.io", "endpointslices"),
+    (READ, "events.k8s.io", "events"),
+    // The group is gone, but the Roles of charts still name it, and an admin can only grant what it has.
+    (
+        READ,
+        "extensions",
+        "daemonsets deployments ingresses ingresses/status networkpolicies replicasets",
+    ),
+    (READ, "metrics.k8s.io", "nodes pods"),
+    (READ, "networking.k8s.io", "ingresses ingresses/status networkpolicies"),
+    (READ, "policy", "poddisruptionbudgets poddisruptionbudgets/status"),
+    (READ, "scheduling.x-k8s.io", "podgroups"),
+    (READ, "snapshot.storage.k8s.io", "volumesnapshots"),
+];
+
+const EDIT: &[Row] = &[
+    (
+        READ_WRITE,
+        "",
+        "pods/attach pods/exec pods/portforward pods/proxy secrets services/proxy",
+    ),
+    (
+        WRITE,
+        "",
+        "configmaps events persistentvolumeclaims pods serviceaccounts services",
+    ),
+    (WRITE, "", "replicationcontrollers replicationcontrollers/scale"),
+    ("create", "", "pods/eviction serviceaccounts/token"),
+    ("impersonate", "", "serviceaccounts"),
+    (
+        WRITE,
+        "apps",
+        "daemonsets deployments deployments/scale replicasets replicasets/scale",
+    ),
+    (WRITE, "apps", "statefulsets statefulsets/scale"),
+    (WRITE, "autoscaling", "horizontalpodautoscalers"),
+    (WRITE, "batch", "cronjobs jobs"),
+    (READ_WRITE, "coordination.k8s.io", "leases"),
+    (WRITE, "events.k8s.io", "events"),
+    (
+        WRITE,
+        "extensions",
+        "daemonsets deployments ingresses networkpolicies replicasets",
+    ),
+    (WRITE, "networking.k8s.io", "ingresses networkpolicies"),
+    (WRITE, "policy", "poddisruptionbudgets"),
+    (WRITE, "scheduling.x-k8s.io", "podgroups"),
+    (WRITE, "snapshot.storage.k8s.io", "volumesnapshots"),
+];
+
+const ADMIN: &[Row] = &[
+    ("create", "authorization.k8s.io", "localsubjectaccessreviews"),
+    (READ_WRITE, "rbac.authorization.k8s.io", "rolebindings roles"),
+];
+
+/// For programs that act as a kubelet. Agents have their own, narrower rights.
+const NODE: &[Row] = &[
+    ("create", "authentication.k8s.io", "tokenreviews"),
+    (
+        "create",
+        "authorization.k8s.io",
+        "localsubjectaccessreviews subjectaccessreviews",
+    ),
+    (READ, "", "configmaps nodes pods secrets services"),
+    (
+        "get",
+        "",
+        "endpoints persistentvolumeclaims persistentvolumes serviceaccounts",
+    ),
+    ("create patch update", "", "events nodes"),
+    (
+        "patch update",
+        "",
+        "nodes/status persistentvolumeclaims/status pods/status",
+    ),
+    ("create delete", "", "pods"),
+    ("create", "", "pods/eviction serviceaccounts/token"),
+    ("create delete get patch update", "coordination.k8s.io", "leases"),
+];
+
+/// ClusterRoles with their rules, and the groups that a ClusterRoleBinding of the same name gives them to.
+const CLUSTER_ROLES: &[(&str, &[Row], &[&str])] = &[
+    (
+        "cluster-admin",
+        &[("*", "*", "*"), ("*", PATHS, "*")],
+        &["system:masters"],
+    ),
+    (
+        "system:auth-delegator",
+        &[
+            ("create", "authentication.k8s.io", "tokenreviews"),
+            ("create", "authorization.k8s.io", "subjectaccessreviews"),
+        ],
+        &[],
+    ),
+    (
+        "system:basic-user",
+        &[
+            (
+                "create",
+                "authorization.k8s.io",
+                "selfsubjectaccessreviews selfsubjectrulesreviews",
+            ),
+            ("create", "authentication.k8s.io", "selfsubjectreviews"),
+        ],
+        &["system:authenticated"],
+    ),
+    (
+        "system:discovery",
+        &[(
+            "get",
+            PATHS,
+            "/api /api/* /apis /apis/* /healthz /livez /openapi /openapi/* /readyz /version /version/",
+        )],
+        &["system:authenticated"],
+    ),
+    (
+        "system:monitoring",
+        &[
+            (
+                "get",
+                PATHS,
+                "/healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/*",
+            ),
+            ("get", "", "nodes/metrics"),
+        ],
+        &["system:monitoring"],
+    ),
+    ("system:node", NODE, &[]),
+    (
+        "system:node-problem-detector",
+        &[
+            ("get", "", "nodes"),
+            ("patch", "", "nodes/status"),
+            ("create patch update", "", "events"),
+            ("create patch update", "events.k8s.io", "events"),
+        ],
+        &[],
+    ),
+    (
+        "system:persistent-volume-provisioner",
+        &[
+            ("create delete get list watch", "", "persistentvolumes"),
+            ("get list update watch", "", "persistentvolumeclaims"),
+            (READ, "storage.k8s.io", "storageclasses"),
+            ("create patch update watch", "", "events"),
+            ("create patch update", "events.k8s.io", "events"),
+        ],
+        &[],
+    ),
+    (
+        "system:public-info-viewer",
+        &[("get", PATHS, "/healthz /livez /readyz /version /version/")],
+        &["system:authenticated", "system:unauthenticated"],
+    ),
+    (
+        "system:service-account-issuer-discovery",
+        &[
+            (
+                "get",
+                PATHS,
+                "/.well-known/openid-configuration /.well-known/openid-configuration/",
+            ),
+            ("get", PATHS, "/openid/v1/jwks /openid/v1/jwks/"),
+        ],
+        &["system:serviceaccounts"],
+    ),
+];
+
+/// The roles for people, their own rules, and the role that includes each.
+const AGGREGATED: [(&str, &[Row], Option<&str>); 3] = [
+    ("view", VIEW, Some("edit")),
+    ("edit", EDIT, Some("admin")),
+    ("admin", ADMIN, None),
+];
+
+fn rules(rows: &[Row]) -> Vec<Rule> {
+    let words = |text: &str| Vec::from_iter(text.split(' ').map(str::to_owned));
+    let rule = |(verbs, group, targets): &Row| {
+        let mut rule = Rule {
+            verbs: words(verbs),
+            ..Rule::default()
+        };
+        if *group == PATHS {
+            rule.paths = words(targets);
+        } else {
+            (rule.api_groups, rule.resources) = (words(group), words(targets));
+        }
+        rule
+    };
+    rows.iter().map(rule).collect()
+}
+
+fn object(kind: &str, name: &str, part_of: Option<&str>) -> Result<Object, ApiError> {
+    let mut object = Object::new(
+        sampan_api::kinds::of_manifest("rbac.authorization.k8s.io/v1", kind)?,
+        "",
+        name,
+    );
+    let labels = &mut object.metadata.labels;
+    labels.insert("kubernetes.io/bootstrapping".to_owned(), "rbac-defaults".to_owned());
+    labels.extend(part_of.map(|role| (format!("{AGGREGATE_TO}{role}"), "true".to_owned())));
+    object
+        .metadata
+        .annotations
+        .insert(AUTOUPDATE.to_owned(), "true".to_owned());
+    Ok(object)
+}
+
+/// Returns all default objects. The aggregated roles have no rules yet.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn objects() -> Result<Vec<Object>, ApiError> {
+    let mut all = Vec::new();
+    for (name, rows, groups) in CLUSTER_ROLES {
+        all.push(object("ClusterRole", name, None)?.with_field("rules", &rules(rows)));
+        let reference =
+            |kind: &str, name: &str| json!({"apiGroup": sampan_api::rbac::GROUP, "kind": kind, "name": name});
+        let subjects: Vec<Value> = groups.iter().map(|group| reference("Group", group)).collect();
+        if !subjects.is_empty() {
+            let binding = object("ClusterRoleBinding", name, None)?.with_field("subjects", &subjects);
+            all.push(binding.with_field("roleRef", &reference("ClusterRole", name)));
+        }
+    }
+    for (name, rows, part_of) in AGGREGATED {
+        let part = object("ClusterRole", &format!("system:aggregate-to-{name}"), Some(name))?;
+        all.push(part.with_field("rules", &rules(rows)));
+        let selectors = json!({"clusterRoleSelectors": [{"matchLabels": {format!("{AGGREGATE_TO}{name}"): "true"}}]});
+        all.push(object("ClusterRole", name, part_of)?.with_field("aggregationRule", &selectors));
+    }
+    let mut reader = object("Role", "extension-apiserver-authentication-reader", None)?;
+    "kube-system".clone_into(&mut reader.metadata.namespace);
+    let mut rules = rules(&[(READ, "", "configmaps")]);
+    for rule in &mut rules {
+        rule.resource_names
+            .push("extension-apiserver-authentication".to_owned());
+    }
+    all.push(reader.with_field("rules", &rules));
+    Ok(all)
+}

@@ -1,0 +1,191 @@
+//! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
+use super::{ApiServer, admission, write::response};
+use crate::{
+    api_server::authorization::{self, Decision, Verb},
+    pki::{Identity, MASTERS},
+};
+use k8s_openapi::api::{
+    authentication::v1::TokenReviewSpec,
+    authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec},
+};
+use sampan_api::{
+    ApiError, Cause, Key, Object,
+    rbac::{ALL, Action, ResourceAction, Rule},
+    rpc::{self, write_response::Outcome},
+    validate,
+};
+use sampan_state::Snapshot;
+use serde_json::{Value, json};
+
+fn is_review(resource: &str) -> bool {
+    let group = resource.split_once('.').map(|(_, group)| group);
+    matches!(group, Some("authentication.k8s.io" | "authorization.k8s.io"))
+}
+
+/// Checks that objects of a resource can be stored.
+///
+/// # Errors
+/// `BadRequest` for reviews.
+pub fn refuse_storing(key: &Key) -> Result<(), ApiError> {
+    if is_review(&key.resource) {
+        return Err(ApiError::bad_request(format!(
+            "{} are answered and not stored: use create",
+            key.resource
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the review in a request, if it has one.
+pub fn read(request: &rpc::CreateRequest) -> Option<admission::Manifest> {
+    // Other manifests are not parsed twice.
+    str::from_utf8(&request.json)
+        .ok()
+        .filter(|json| json.contains("Review\""))?;
+    admission::check_depth(&request.json).ok()?;
+    let manifest = admission::let_in(
+        Object::from_json(&request.json).ok()?,
+        &request.default_namespace,
+        Vec::new(),
+    );
+    manifest.ok().filter(|manifest| is_review(&manifest.key.resource))
+}
+
+impl ApiServer {
+    /// Returns a review with its status.
+    pub(super) async fn review(
+        &self,
+        who: &Identity,
+        manifest: admission::Manifest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let admission::Manifest {
+            key, object: review, ..
+        } = manifest;
+        let state = self.replica.snapshot();
+        authorization::check(who, Verb::Create, &key, &state)?;
+        let status = match review.kind.as_str() {
+            "TokenReview" => self.review_token(&review).await?,
+            "SelfSubjectReview" => json!({"userInfo": who.user_info()}),
+            "SelfSubjectRulesReview" => rules(who, &review, &state)?,
+            _ => access(who, &review, &state)?,
+        };
+        Ok(response(
+            &key,
+            Some(&review.with_field("status", &status)),
+            Outcome::Created,
+            Vec::new(),
+        ))
+    }
+
+    async fn review_token(&self, review: &Object) -> Result<Value, ApiError> {
+        let spec: TokenReviewSpec = review.field("spec")?;
+        if spec.token.is_empty() {
+            return Err(ApiError::bad_request(
+                "token is required for TokenReview in authentication",
+            ));
+        }
+        Ok(
+            match self
+                .authenticator
+                .verify(&spec.token, &spec.audiences.unwrap_or_default())
+                .await
+            {
+                Ok((who, audiences)) => json!({"authenticated": true, "user": who.user_info(), "audiences": audiences}),
+                Err(error) => {
+                    json!({"authenticated": false, "user": {}, "error": format!("invalid bearer token: {error}")})
+                }
+            },
+        )
+    }
+}
+
+fn text(value: &Option<String>) -> &str {
+    value.as_deref().unwrap_or_default()
+}
+
+fn access(caller: &Identity, review: &Object, state: &Snapshot) -> Result<Value, ApiError> {
+    let spec: SubjectAccessReviewSpec = review.field("spec")?;
+    let wrong = |field: &str, message: &str| {
+        let (field, message) = (format!("spec.{field}"), message.to_owned());
+        Err(validate::invalid(review, vec![Cause { field, message }]))
+    };
+    let (is_local, namespace) = (
+        review.kind == "LocalSubjectAccessReview",
+        review.metadata.namespace.as_str(),
+    );
+    let action = match (&spec.resource_attributes, &spec.non_resource_attributes) {
+        (Some(on), None) if is_local && text(&on.namespace) != namespace => {
+            return wrong("resourceAttributes.namespace", "must match metadata.namespace");
+        }
+        (Some(on), None) => Action::Resource(ResourceAction {
+            verb: text(&on.verb),
+            group: text(&on.group),
+            resource: text(&on.resource),
+            subresource: text(&on.subresource),
+            namespace: text(&on.namespace),
+            name: text(&on.name),
+        }),
+        (None, Some(_)) if is_local => return wrong("nonResourceAttributes", "disallowed on this kind of request"),
+        (None, Some(on)) => Action::Path {
+            verb: text(&on.verb),
+            path: text(&on.path),
+        },
+        _ => {
+            return wrong(
+                "resourceAttributes",
+                "exactly one of nonResourceAttributes or resourceAttributes must be specified",
+            );
+        }
+    };
+    let named = Identity::new(text(&spec.user).to_owned(), spec.groups.clone().unwrap_or_default());
+    let who = match review.kind.as_str() {
+        "SelfSubjectAccessReview" => caller,
+        _ if named == Identity::default() => return wrong("user", "at least one of user or group must be specified"),
+        _ => &named,
+    };
+    let decision = authorization::decide(who, &action, state);
+    let mut status = json!({"allowed": decision.is_allowed()});
+    if let Some(reason) = Some(decision.reason()).filter(|reason| !reason.is_empty()) {
+        status["reason"] = reason.into();
+    }
+    if matches!(decision, Decision::Denied(_)) {
+        status["denied"] = true.into();
+    }
+    Ok(status)
+}
+
+fn rules(who: &Identity, review: &Object, state: &Snapshot) -> Result<Value, ApiError> {
+    let spec: SelfSubjectRulesReviewSpec = review.field("spec")?;
+    if text(&spec.namespace).is_empty() {
+        return Err(ApiError::bad_request("no namespace on request: set spec.namespace"));
+    }
+    let (mut on_objects, mut on_paths): (Vec<Value>, Vec<Value>) = Default::default();
+    // The group has all rights without its binding, too.
+    if who.is_in(MASTERS) {
+        on_objects.push(json!({"verbs": [ALL], "apiGroups": [ALL], "resources": [ALL]}));
+        on_paths.push(json!({"verbs": [ALL], "nonResourceURLs": [ALL]}));
+    }
+    let mut seen = std::collections::HashSet::<&Rule>::new();
+    for grant in authorization::grants(who, text(&spec.namespace), state) {
+        let is_effective = |rule: &&Rule| rule.paths.is_empty() || grant.namespace.is_empty();
+        for rule in grant.rules.iter().filter(is_effective).filter(|rule| seen.insert(rule)) {
+            let (list, rule) = (
+                if rule.paths.is_empty() {
+                    &mut on_objects
+                } else {
+                    &mut on_paths
+                },
+                json!(rule),
+            );
+            if list.first() != Some(&rule) {
+                list.push(rule);
+            }
+        }
+    }
+    let mut status =
+        json!({"resourceRules": on_objects, "nonResourceRules": on_paths, "incomplete": who.node().is_some()});
+    if who.node().is_some() {
+        status["evaluationError"] = "the fixed rights of nodes are not listed".into();
+    }
+    Ok(status)
+}

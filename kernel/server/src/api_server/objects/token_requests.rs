@@ -1,0 +1,167 @@
+//! The subresource `token` of ServiceAccounts: answers TokenRequests.
+use super::{ApiServer, write::response};
+use crate::{
+    api_server::{
+        authentication::{Claims, ISSUER},
+        authorization::{self, Verb},
+    },
+    clock,
+    features::{self, Feature},
+    pki::Identity,
+    system_objects::DEFAULT_ACCOUNT,
+};
+use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
+use sampan_api::{
+    ApiError, Cause, Key, Object, Reason,
+    rpc::{self, write_response::Outcome},
+    service_account::LIFETIMES,
+    time::Timestamp,
+    validate,
+};
+use sampan_state::Snapshot;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Lifetime of a token whose request names none, in seconds.
+const DEFAULT_LIFETIME: i64 = 3600;
+
+/// Limit of a token's audiences together, in bytes.
+const MAX_AUDIENCE_BYTES: usize = 8 << 10;
+
+impl ApiServer {
+    pub(super) async fn request_token(
+        &self,
+        who: &Identity,
+        key: Key,
+        request: &rpc::CreateRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let mut answer = Object::from_json(&request.json)?;
+        (answer.api_version, answer.kind) = ("authentication.k8s.io/v1".to_owned(), "TokenRequest".to_owned());
+        let mut spec = read(&answer)?;
+        let find = || objects_of(who, &key, &spec, &self.replica.snapshot());
+        // This server may not have the pod or the account yet. Most requests need not wait for the leader.
+        let (account, objects) = match find() {
+            Err(_) => self.replica.barrier().await.and_then(|_| find()),
+            found => found,
+        }?;
+        let issued = (clock::now_millis() / 1000).cast_signed();
+        let expires = issued + *spec.expiration_seconds.get_or_insert(DEFAULT_LIFETIME);
+        let audiences = spec.audiences.get_or_insert_default();
+        if audiences.is_empty() {
+            audiences.push(ISSUER.to_owned());
+        }
+        let claims = Claims {
+            account: &account,
+            audiences,
+            issued,
+            expires: Some(expires),
+            objects: &objects,
+        };
+        let token = if request.dry_run {
+            String::new()
+        } else {
+            self.authenticator.accounts.issue(&claims)?
+        };
+        let end = Timestamp::from_millis(expires.cast_unsigned() * 1000);
+        (answer.metadata.name, answer.metadata.namespace) = (key.name.to_string(), key.namespace.to_string());
+        answer.set_field("spec", &spec);
+        answer.set_field("status", &json!({"token": token, "expirationTimestamp": end}));
+        Ok(response(&key, Some(&answer), Outcome::Created, Vec::new()))
+    }
+}
+
+fn read(request: &Object) -> Result<TokenRequestSpec, ApiError> {
+    let spec: TokenRequestSpec = request.field("spec")?;
+    let audience_bytes: usize = spec.audiences.iter().flatten().map(|audience| audience.len() + 3).sum();
+    let (field, message) = match spec.expiration_seconds.unwrap_or(DEFAULT_LIFETIME) {
+        seconds if seconds < *LIFETIMES.start() => {
+            ("expirationSeconds", "may not specify a duration less than 10 minutes")
+        }
+        seconds if seconds > *LIFETIMES.end() => (
+            "expirationSeconds",
+            "may not specify a duration larger than 2^32 seconds",
+        ),
+        _ if audience_bytes > MAX_AUDIENCE_BYTES => ("audiences", "must not be longer than 8 KiB together"),
+        _ if spec.attestations.as_ref().is_some_and(|claims| !claims.is_empty()) => {
+            ("attestations", "the servers attest no claims: leave it out")
+        }
+        _ => return Ok(spec),
+    };
+    let (field, message) = (format!("spec.{field}"), message.to_owned());
+    Err(validate::invalid(request, vec![Cause { field, message }]))
+}
+
+/// The account of a token, and its other objects.
+type TokenObjects = (Arc<Object>, Vec<Arc<Object>>);
+
+/// Checks a request against the state.
+fn objects_of(who: &Identity, key: &Key, spec: &TokenRequestSpec, state: &Snapshot) -> Result<TokenObjects, ApiError> {
+    let bound = spec
+        .bound_object_ref
+        .as_ref()
+        .map(|reference| bound_object(key, reference, state));
+    let pod = bound.iter().flatten().find(|object| object.kind == "Pod");
+    let pod_spec = pod.map(|pod| pod.field_value("spec")).unwrap_or_default();
+    let account = state.get(key);
+    let is_for_own_pod = who.node().is_some_and(|node| pod_spec["nodeName"] == node);
+    let audiences = spec.audiences.as_deref().unwrap_or_default();
+    if !is_for_own_pod || !mounts_token(&pod_spec, account.as_deref(), audiences) {
+        authorization::check_subresource(who, Verb::Create, key, "token", state)?;
+    }
+    features::require(state, Feature::Access)?;
+    let mut objects = Vec::from_iter(bound.transpose()?);
+    if !pod_spec.is_null() {
+        let name = pod_spec["serviceAccountName"].as_str().filter(|name| !name.is_empty());
+        let name = name.unwrap_or(DEFAULT_ACCOUNT);
+        if name != &*key.name {
+            let message = format!("cannot bind a token of {key} to a pod that runs with the ServiceAccount {name:?}");
+            return Err(ApiError::bad_request(message));
+        }
+        objects.extend(state.get(&Key::new(
+            "nodes",
+            "",
+            pod_spec["nodeName"].as_str().unwrap_or_default(),
+        )));
+    }
+    Ok((account.ok_or_else(|| ApiError::not_found(key))?, objects))
+}
+
+fn bound_object(account: &Key, reference: &BoundObjectReference, state: &Snapshot) -> Result<Arc<Object>, ApiError> {
+    let name = reference.name.as_deref().unwrap_or_default();
+    let key = match reference.kind.as_deref().unwrap_or_default() {
+        "Pod" => Key::new("pods", &account.namespace, name),
+        "Secret" => Key::new("secrets", &account.namespace, name),
+        "Node" => Key::new("nodes", "", name),
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "cannot bind a token to a {other:?}: use Pod, Secret or Node"
+            )));
+        }
+    };
+    let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+    if reference
+        .uid
+        .as_ref()
+        .is_some_and(|uid| !uid.is_empty() && *uid != object.metadata.uid)
+    {
+        let message = format!("{key} has another uid than boundObjectRef: it was deleted and created again");
+        return Err(ApiError::new(Reason::Conflict, message));
+    }
+    Ok(object)
+}
+
+/// Returns whether a pod gets a token for these audiences, by a volume of its own or by the automatic one.
+fn mounts_token(spec: &Value, account: Option<&Object>, audiences: &[String]) -> bool {
+    let audience = match audiences {
+        [] => "",
+        [only] => only,
+        _ => return false,
+    };
+    let volumes = spec["volumes"].as_array().into_iter().flatten();
+    let sources = volumes
+        .filter_map(|volume| volume["projected"]["sources"].as_array())
+        .flatten();
+    let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
+    tokens.any(|token| token["audience"].as_str().unwrap_or_default() == audience)
+        || (audience.is_empty() && super::service_accounts::automounts(spec, account) != Some(false))
+}

@@ -1,0 +1,84 @@
+//! Tests of the audit log.
+use crate::{
+    roles::{channel, client},
+    test_server::{TestServer, config, config_map},
+    tokens::{bearer, whoami},
+};
+use sampan_server::{Server, api_server::AuditConfig};
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+
+async fn start(max_bytes: u64) -> TestServer {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = config(dir.path());
+    let path = dir.path().join("audit.log");
+    config.audit = Some(AuditConfig { path, max_bytes });
+    let server = Some(Server::start(config).await.unwrap());
+    TestServer { server, dir }
+}
+
+/// Returns the text of a file once it has a whole line with a word.
+async fn text_with(path: &Path, word: &str) -> String {
+    for _ in 0..1500 {
+        let text = fs::read_to_string(path).unwrap_or_default();
+        if text.contains(word) && text.ends_with('\n') {
+            return text;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    panic!("{word} is not in the audit log");
+}
+
+#[tokio::test]
+async fn the_log_says_who_did_what_without_any_content() {
+    let bench = start(1 << 20).await;
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": {"a": "aGlkZGVu"}});
+    bench.objects().create(secret).await.unwrap();
+    client(&bench, "bob").get("secrets", "s").await.unwrap_err();
+    bearer(&bench, "hidden").await.unwrap_err();
+    whoami(channel(&bench, "bob"), &[("impersonate-user", "admin")])
+        .await
+        .unwrap_err();
+    whoami(bench.admin(), &[("impersonate-user", "eve")]).await.unwrap();
+    let path = bench.dir.path().join("audit.log");
+    let text = text_with(&path, "\"eve\"").await;
+    assert!(!text.contains("aGlkZGVu") && !text.contains("hidden"), "{text}");
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    let events: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let facts = |event: &Value| {
+        let (user, other) = (&event["user"]["username"], &event["impersonatedUser"]["username"]);
+        let object = &event["objectRef"];
+        json!([
+            user,
+            other,
+            event["verb"],
+            object["resource"],
+            object["name"],
+            event["responseStatus"]["code"]
+        ])
+    };
+    let expected = json!([
+        ["admin", null, "create", "secrets", "s", 200],
+        ["bob", null, "get", "secrets", "s", 403],
+        [null, null, "create", null, null, 401],
+        ["bob", null, "impersonate", "users", "admin", 403],
+        ["admin", "eve", "create", "selfsubjectreviews", null, 200],
+    ]);
+    assert_eq!(Value::from_iter(events.iter().map(facts)), expected);
+    assert_eq!(events[1]["annotations"]["authorization.k8s.io/decision"], "forbid");
+    assert_eq!(events[1]["sourceIPs"], json!(["127.0.0.1"]));
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn the_log_keeps_two_files_of_its_size() {
+    let bench = start(4096).await;
+    let mut admin = bench.objects();
+    for number in 0..30 {
+        admin.create(config_map(&format!("map-{number}"), "")).await.unwrap();
+    }
+    let newest = text_with(&bench.dir.path().join("audit.log"), "map-29").await;
+    let older = fs::read_to_string(bench.dir.path().join("audit.log.1")).unwrap();
+    assert!(newest.len() <= 4096 && older.len() <= 4096 && !older.contains("map-0"));
+    bench.stop().await;
+}

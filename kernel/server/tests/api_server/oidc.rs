@@ -1,0 +1,142 @@
+//! Tests of ID tokens, against a provider on the loopback.
+use crate::{
+    test_server::{TestServer, config},
+    tokens::bearer,
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use parking_lot::Mutex;
+use ring::{
+    rand::SystemRandom,
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use sampan_server::{Authority, Server, api_server::OidcConfig};
+use serde_json::{Value, json};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpListener,
+};
+
+struct SigningKey(EcdsaKeyPair);
+
+impl SigningKey {
+    fn new() -> Self {
+        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
+        SigningKey(EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap())
+    }
+
+    fn public(&self) -> Value {
+        let (x, y) = self.0.public_key().as_ref()[1..].split_at(32);
+        json!({"kty": "EC", "crv": "P-256", "x": URL_SAFE_NO_PAD.encode(x), "y": URL_SAFE_NO_PAD.encode(y)})
+    }
+
+    fn sign(&self, claims: &Value) -> String {
+        let signed = [&json!({"alg": "ES256"}), claims]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let signature = self.0.sign(&SystemRandom::new(), signed.as_bytes()).unwrap();
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
+/// Serves the discovery document and a key over HTTPS until the test ends, and returns the URL.
+async fn provider(authority: &Authority, key: Arc<Mutex<Value>>) -> String {
+    let pair = authority.issue_server("idp", &["127.0.0.1".to_owned()].into()).unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let chain = vec![CertificateDer::from_pem_slice(pair.cert_pem.as_bytes()).unwrap()];
+    let tls = tls.with_single_cert(chain, PrivateKeyDer::from_pem_slice(pair.key_pem.as_bytes()).unwrap());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}/realm", listener.local_addr().unwrap());
+    let discovery = json!({"issuer": url, "jwks_uri": format!("{url}/keys")});
+    tokio::spawn(async move {
+        loop {
+            let Ok(stream) = acceptor.accept(listener.accept().await.unwrap().0).await else {
+                continue;
+            };
+            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            let body = match head.split(' ').nth(1).unwrap() {
+                "/realm/.well-known/openid-configuration" => discovery.to_string(),
+                _ => json!({"keys": [*key.lock()]}).to_string(),
+            };
+            let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
+            let _ = stream.shutdown().await;
+        }
+    });
+    url
+}
+
+async fn start(issuer: &str, trusted: &Authority) -> TestServer {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = config(dir.path());
+    config.oidc = Some(OidcConfig {
+        issuer_url: issuer.to_owned(),
+        client_id: "cluster".to_owned(),
+        ca_pem: Some(trusted.ca_pem().to_owned()),
+        username_claim: "email".to_owned(),
+        groups_claim: Some("groups".to_owned()),
+        required_claims: vec![("tenant".to_owned(), "a".to_owned())],
+        algorithms: vec!["ES256".to_owned()],
+        ..OidcConfig::default()
+    });
+    let server = Some(Server::start(config).await.unwrap());
+    TestServer { server, dir }
+}
+
+#[tokio::test]
+async fn an_id_token_names_its_user_if_all_its_claims_hold() {
+    let (authority, key) = (Authority::make("idp").unwrap(), SigningKey::new());
+    let published = Arc::new(Mutex::new(key.public()));
+    let issuer = provider(&authority, published.clone()).await;
+    let bench = start(&issuer, &authority).await;
+    let now = jiff::Timestamp::now().as_second();
+    let claims = json!({"iss": issuer, "aud": ["other", "cluster"], "exp": now + 600, "tenant": "a",
+        "email": "anna@example.com", "groups": ["devs", "system:masters"]});
+    let anna = json!({"username": "anna@example.com", "groups": ["devs", "system:authenticated"]});
+    assert_eq!(bearer(&bench, &key.sign(&claims)).await, Ok(anna));
+    for (claim, value, words) in [
+        ("iss", json!("https://127.0.0.1:1"), "issuer is unknown"),
+        ("aud", json!("other"), "another audience"),
+        ("exp", json!(now - 1), "expired"),
+        ("exp", Value::Null, "\"exp\""),
+        ("nbf", json!(now + 600), "not valid yet"),
+        ("tenant", json!("b"), "\"tenant\""),
+        ("email_verified", json!(false), "\"email_verified\""),
+        ("email", json!("system:node:n1"), "\"email\""),
+    ] {
+        let mut claims = claims.clone();
+        claims[claim] = value;
+        let error = bearer(&bench, &key.sign(&claims)).await.unwrap_err();
+        assert!(error.contains(words), "{claim}: {error}");
+    }
+
+    let next = SigningKey::new();
+    assert!(
+        bearer(&bench, &next.sign(&claims))
+            .await
+            .unwrap_err()
+            .contains("signature")
+    );
+    *published.lock() = next.public();
+    let accepted = async {
+        while bearer(&bench, &next.sign(&claims)).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), accepted).await.unwrap();
+    bearer(&bench, &key.sign(&claims)).await.unwrap_err();
+
+    let distrusting = start(&issuer, &Authority::make("other").unwrap()).await;
+    assert!(
+        bearer(&distrusting, &next.sign(&claims))
+            .await
+            .unwrap_err()
+            .contains("keys of its issuer")
+    );
+    tokio::join!(bench.stop(), distrusting.stop());
+}

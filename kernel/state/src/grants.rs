@@ -1,0 +1,95 @@
+//! An index of roles and bindings by subject and namespace, so that a decision reads only the bindings of its user.
+use crate::Snapshot;
+use imbl::{HashMap, OrdMap};
+use sampan_api::{
+    Key, Object,
+    rbac::{self, Rule, Subject},
+    service_account,
+};
+use std::sync::Arc;
+
+/// A subject, with the namespace and the name of a binding that has it. A ClusterRoleBinding has an empty namespace.
+type Entry = (Subject, Arc<str>, Arc<str>);
+
+/// The index; cloning it is cheap.
+#[derive(Clone, Default)]
+pub(crate) struct Grants {
+    rules: HashMap<Key, Arc<[Rule]>>,
+    roles: OrdMap<Entry, Key>,
+    /// The number of Nodes whose agents cannot fetch tokens for volumes.
+    nodes_without_tokens: usize,
+}
+
+/// A role that a subject has.
+#[derive(Clone, Copy, Debug)]
+pub struct Grant<'a> {
+    pub subject: &'a Subject,
+    /// The namespace of the binding; empty for a ClusterRoleBinding.
+    pub namespace: &'a str,
+    /// The name of the binding.
+    pub binding: &'a str,
+    pub role: &'a Key,
+    /// Empty if the role does not exist.
+    pub rules: &'a [Rule],
+}
+
+impl Grants {
+    /// Updates the index after an object was created, changed or deleted.
+    pub(crate) fn change(&mut self, key: &Key, before: Option<&Object>, after: Option<&Object>) {
+        match &*key.resource {
+            rbac::ROLES | rbac::CLUSTER_ROLES => match after.and_then(|role| rbac::rules_of(role).ok()) {
+                Some(rules) => drop(self.rules.insert(key.clone(), rules.into())),
+                None => drop(self.rules.remove(key)),
+            },
+            rbac::ROLE_BINDINGS | rbac::CLUSTER_ROLE_BINDINGS => self.bind(key, before, after),
+            "nodes" => {
+                let lacks = |node: &&Object| !node.metadata.annotations.contains_key(service_account::NODE_ANNOTATION);
+                self.nodes_without_tokens += after.filter(lacks).iter().count();
+                self.nodes_without_tokens -= before.filter(lacks).iter().count();
+            }
+            _ => {}
+        }
+    }
+
+    fn bind(&mut self, key: &Key, before: Option<&Object>, after: Option<&Object>) {
+        let entries = |binding: &Object| {
+            let subjects = rbac::subjects_of(key, binding).into_iter();
+            subjects.map(|subject| (subject, key.namespace.clone(), key.name.clone()))
+        };
+        for entry in before.into_iter().flat_map(entries) {
+            self.roles.remove(&entry);
+        }
+        if let Some(binding) = after
+            && let Ok(role) = rbac::role_of(key, binding)
+        {
+            self.roles.extend(entries(binding).map(|entry| (entry, role.clone())));
+        }
+    }
+}
+
+impl Snapshot {
+    /// Returns the roles that the RoleBindings of a namespace give a subject or, for an empty namespace, the
+    /// ClusterRoleBindings.
+    pub fn grants(&self, subject: Subject, namespace: &str) -> impl Iterator<Item = Grant<'_>> + use<'_> {
+        let first: Entry = (subject, namespace.into(), Arc::default());
+        let found = self.index.grants.roles.range(first.clone()..);
+        let found = found.take_while(move |((subject, namespace, _), _)| (subject, namespace) == (&first.0, &first.1));
+        found.map(|((subject, namespace, binding), role)| Grant {
+            subject,
+            namespace,
+            binding,
+            role,
+            rules: self.rules_of(role).unwrap_or_default(),
+        })
+    }
+
+    /// Returns the rules of a Role or a ClusterRole, if it exists.
+    pub fn rules_of(&self, role: &Key) -> Option<&[Rule]> {
+        self.index.grants.rules.get(role).map(|rules| &**rules)
+    }
+
+    /// Returns whether the agents of all nodes can fetch tokens for volumes.
+    pub fn all_nodes_fetch_tokens(&self) -> bool {
+        self.index.grants.nodes_without_tokens == 0
+    }
+}
