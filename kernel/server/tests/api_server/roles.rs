@@ -406,6 +406,36 @@ async fn aggregated_and_default_roles_follow_changes() {
 }
 
 #[tokio::test]
+async fn admission_policies_can_ask_about_roles() {
+    let bench = TestServer::start().await;
+    let mut admin = bench.objects();
+    admin.create(binding("RoleBinding", "edit", "bob")).await.unwrap();
+    admin.create(binding("RoleBinding", "edit", "eve")).await.unwrap();
+    grant(
+        &bench,
+        "ClusterRoleBinding",
+        "eve",
+        json!([rule(&["approve"], "", &["configmaps"])]),
+    )
+    .await;
+    let object = |kind: &str, spec: Value| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": "p"}, "spec": spec});
+    let rules =
+        json!([{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}]);
+    let validations = json!([{"expression": "authorizer.requestResource.check('approve').allowed()"}]);
+    let policy = json!({"matchConstraints": {"resourceRules": rules}, "validations": validations});
+    admin.create(object("ValidatingAdmissionPolicy", policy)).await.unwrap();
+    let bound = json!({"policyName": "p", "validationActions": ["Deny"]});
+    admin
+        .create(object("ValidatingAdmissionPolicyBinding", bound))
+        .await
+        .unwrap();
+    let error = client(&bench, "bob").create(config_map("a", "")).await.unwrap_err();
+    assert!(error.to_string().contains("denied request"), "{error}");
+    client(&bench, "eve").create(config_map("a", "")).await.unwrap();
+    bench.stop().await;
+}
+
+#[tokio::test]
 async fn wrong_roles_and_bindings_are_refused() {
     let bench = TestServer::start().await;
     let with = |mut object: Value, pointer: &str, value: Value| {

@@ -3,9 +3,18 @@ use super::{
     configuration::Causes,
     review::{Review, View},
 };
+use crate::{
+    api_server::{authentication::groups_in, authorization},
+    pki::Identity,
+};
+use sampan_api::{
+    rbac::{Action, ResourceAction},
+    service_account,
+};
 use sampan_expressions::{
     AccessCheck, Bindings, Budget, CompileError, Environment, EvalError, Expression, Type, has_format,
 };
+use sampan_state::Snapshot;
 use serde::Deserialize;
 
 const MAX_CONDITIONS: usize = 64;
@@ -39,12 +48,34 @@ pub fn with_bindings<T>(review: &Review<'_>, view: &View, evaluate: impl FnOnce(
         name: review.name().to_owned(),
         ..AccessCheck::default()
     };
-    let authorize = |check: &AccessCheck| check.service_account.is_none() && request.who.is_in(crate::pki::MASTERS);
+    let authorize = |check: &AccessCheck| is_allowed(request.who, check, review.state);
     let bindings = Bindings::default()
         .json("object", &view.object)
         .json("oldObject", &view.old)
         .json("request", &view.request);
     evaluate(bindings.authorizer(&own, &authorize))
+}
+
+/// Answers a question to the variable `authorizer` about the request's user, or about the ServiceAccount that it names.
+fn is_allowed(who: &Identity, check: &AccessCheck, state: &Snapshot) -> bool {
+    let account = check.service_account.as_ref();
+    let account =
+        account.map(|(namespace, name)| Identity::new(service_account::user(namespace, name), groups_in(namespace)));
+    let action = match check.path.as_str() {
+        "" => Action::Resource(ResourceAction {
+            verb: &check.verb,
+            group: &check.group,
+            resource: &check.resource,
+            subresource: &check.subresource,
+            namespace: &check.namespace,
+            name: &check.name,
+        }),
+        path => Action::Path {
+            verb: &check.verb,
+            path,
+        },
+    };
+    authorization::decide(account.as_ref().unwrap_or(who), &action, state).is_allowed()
 }
 
 /// An expression with its text. One that does not compile fails when it is evaluated.

@@ -96,7 +96,7 @@ impl<'a> Request<'a> {
 
     /// Returns the field `userInfo` of an AdmissionRequest.
     pub(super) fn user_info(&self) -> Value {
-        json!({"username": self.who.user, "groups": self.who.groups})
+        self.who.user_info()
     }
 
     /// Returns the field `options` of an AdmissionRequest.
