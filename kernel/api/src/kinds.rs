@@ -77,6 +77,8 @@ static KINDS: &[KindInfo] = kinds! {
     "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false;
     "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
     "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true;
+    "metrics.k8s.io/v1beta1" "PodMetrics" "pods.metrics.k8s.io" "pods" "podmetrics" [] true;
+    "metrics.k8s.io/v1beta1" "NodeMetrics" "nodes.metrics.k8s.io" "nodes" "nodemetrics" [] false;
     "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true;
     "coordination.k8s.io/v1" "Lease" "leases.coordination.k8s.io" "leases" "lease" [] true;
     "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicy" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicies" "mutatingadmissionpolicy" [] false;

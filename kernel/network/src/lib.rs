@@ -3,7 +3,8 @@
 //!
 //! [`PreparedNetwork`] is the network before any server is contacted, [`Network`] the running one. [`interfaces`]
 //! connects pods, [`plugins`] runs the plugins, `host_network` applies their plans to the overlay and the [`datapath`],
-//! [`dns`] resolves names, [`ingress`] serves requests from outside, [`trace`] explains the path of a packet.
+//! [`dns`] resolves names, [`ingress`] serves requests from outside, `waking` holds connections to workloads
+//! without replicas, [`trace`] explains the path of a packet.
 mod config;
 pub mod datapath;
 pub mod dns;
@@ -20,6 +21,7 @@ mod node_address;
 mod node_ports;
 pub mod plugins;
 pub mod trace;
+mod waking;
 
 pub use config::NetworkConfig;
 pub use host_network::{LocalPod, sweep};
@@ -28,3 +30,4 @@ pub use ingress::server::IngressAddresses;
 pub use network::{Network, PreparedNetwork};
 pub use node_address::NodeAddress;
 pub use sampan_overlay::PeerStatus;
+pub use waking::HeldServices;

@@ -21,6 +21,7 @@ use crate::{
         registry::PluginRegistry,
     },
     trace::{Packet, PacketLocation, TraceStep},
+    waking::Waking,
 };
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
@@ -155,6 +156,7 @@ impl PreparedNetwork {
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
         let filter_plugins = FilterPlugins::new(plane.clone(), writer.clone(), compiler, cache);
         let stored = slots.sums().flat_map(|(_, datapath)| datapath.entries());
+        let waking = Waking::new(plane, inputs.clone());
         let controller = NetworkController {
             me: Identity {
                 node: config.name.clone(),
@@ -173,7 +175,8 @@ impl PreparedNetwork {
             slots,
             ingresses,
             ipam: ipam.clone(),
-            ingress_server: IngressServer::new(config, node_address, plane, filter_plugins.filters()),
+            ingress_server: IngressServer::new(config, node_address, plane, filter_plugins.filters(), &waking),
+            waking,
             filter_plugins,
             resuming: true,
             host_ports: Datapath::default(),

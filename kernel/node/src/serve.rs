@@ -179,7 +179,9 @@ impl rpc::runtime_server::Runtime for Service {
 
     async fn usage(&self, request: Request<rpc::UsageRequest>) -> Result<Response<rpc::UsageResponse>, Status> {
         authorization::check(&request)?;
-        Ok(Response::new(usage::sample(self.node.clone()).await?))
+        Ok(Response::new(
+            usage::sample(self.node.clone(), request.get_ref().details).await?,
+        ))
     }
 
     async fn remove_image(

@@ -141,6 +141,11 @@ pub enum Feature {
     StatusManagers,
     /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
     Autoscaling,
+    /// `minReplicas: 0`. A server of level 8 does not wake a workload.
+    ScaleToZero,
+    /// Changes of a bound pod's resources. A server of level 8 does not check them against the node when it applies them, so
+    /// its state would diverge.
+    Resize,
     /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
     /// others refuse.
     Sidecars,
@@ -185,6 +190,8 @@ impl Feature {
             Feature::StatusManagers => 9,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
+            Feature::ScaleToZero => 9,
+            Feature::Resize => sampan_state::RESIZE_LEVEL,
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,
             Feature::Defaults => 7,
             Feature::Workloads => sampan_state::CORDON_LEVEL,

@@ -347,6 +347,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         tokio::spawn(telling),
         tokio::spawn(pod_metrics::run(api.clone())),
         tokio::spawn(crate::api_server::move_volumes(api.clone())),
+        tokio::spawn(crate::pod_gc::run(replica.clone(), config.pod_gc, closing.clone())),
         tokio::spawn(event_ttl::delete_expired_events(replica, config.event_ttl, closing)),
     ];
     let (_, replica, closing) = parts();

@@ -4,7 +4,8 @@ mod limit;
 mod usage;
 
 pub use detect::Hierarchy;
-pub use usage::{Usage, measure};
+pub use limit::resize;
+pub use usage::{Usage, measure, pressure};
 
 use crate::{
     error::{SetupError, reason},

@@ -1,7 +1,7 @@
 //! The shim: a small process per pod that outlives the agent. It holds the pod's namespaces, starts the containers,
 //! waits for them, and writes their logs.
 //!
-//! The agent uses [`protocol`], [`client`], [`measure_cgroups`] and [`sweep_cgroups`]; the binary `sampan-shim` only
+//! The agent uses [`protocol`], [`client`], and the functions for cgroups; the binary `sampan-shim` only
 //! calls [`pod::run`]. The process must stay single-threaded, because it forks and runs ordinary Rust in the child, so
 //! nothing here may start a thread.
 //!
@@ -35,7 +35,10 @@ mod server;
 mod sys;
 mod termination;
 
-pub use cgroup::{Usage as CgroupUsage, measure as measure_cgroups, sweep as sweep_cgroups};
+pub use cgroup::{
+    Usage as CgroupUsage, measure as measure_cgroups, pressure as cgroup_pressure, resize as resize_cgroup,
+    sweep as sweep_cgroups,
+};
 pub use client::{Client, ClientError, Launched, launch};
 pub use files::read_exit;
 pub use privileges::{CAPABILITIES, DEFAULT_CAPABILITIES};

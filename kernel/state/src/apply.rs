@@ -6,7 +6,7 @@ mod delete;
 mod limits;
 
 pub use admission::would_admit;
-pub use bind::CORDON_LEVEL;
+pub use bind::{CORDON_LEVEL, RESIZE_LEVEL};
 pub use delete::FINALIZERS_LEVEL;
 pub use limits::{LIMIT_RANGES, QUOTAS, remove_excess_creations};
 
@@ -322,6 +322,7 @@ impl<'a> Draft<'a> {
         next.metadata.generation = kept.generation + i64::from(!same);
         if !same && &*key.resource == "pods" {
             check_node(&key, &stored, &next)?;
+            self.check_growth(&key, &stored, &next)?;
         }
         let ending = next.metadata.deletion_timestamp.is_some() && next.metadata.finalizers.is_empty();
         // A pod with a grace period is removed when its node reports that it has ended.

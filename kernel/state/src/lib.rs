@@ -23,7 +23,9 @@ mod snapshot;
 mod store;
 mod view;
 
-pub use apply::{CORDON_LEVEL, FINALIZERS_LEVEL, MANAGED_FIELDS_LEVEL, remove_excess_creations, would_admit};
+pub use apply::{
+    CORDON_LEVEL, FINALIZERS_LEVEL, MANAGED_FIELDS_LEVEL, RESIZE_LEVEL, remove_excess_creations, would_admit,
+};
 pub use bootstrap::{REVISION_GAP, genesis, reset_to_single_member, restore_as_new_cluster};
 pub use checkpoint::{
     CheckpointError, ChecksumVerifier, Decoder, Header, decode as decode_checkpoint, encode as encode_checkpoint,

@@ -45,6 +45,11 @@ impl History {
         }
     }
 
+    /// Forgets the latest recommendation, so that the replicas count as recommended when the next one is recorded.
+    pub fn forget_recommendation(&mut self) {
+        self.recommended = None;
+    }
+
     pub fn record_change(&mut self, added: i64, at_ms: u64) {
         self.changes.push((added, at_ms));
     }

@@ -9,6 +9,7 @@ mod pods;
 mod quantity;
 mod status;
 mod target;
+mod zero;
 
 use behavior::Behavior;
 use metric::{Metric, Proposal};
@@ -47,8 +48,23 @@ impl Controller for Autoscaler {
     fn access() -> Option<Access> {
         use target::{CONTROLLERS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS};
         Some(Access {
-            reads: &["pods", DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, CONTROLLERS],
-            writes: &[AUTOSCALERS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, CONTROLLERS],
+            reads: &[
+                "pods",
+                "services",
+                zero::SLICES,
+                DEPLOYMENTS,
+                REPLICA_SETS,
+                STATEFUL_SETS,
+                CONTROLLERS,
+            ],
+            writes: &[
+                AUTOSCALERS,
+                zero::SLICES,
+                DEPLOYMENTS,
+                REPLICA_SETS,
+                STATEFUL_SETS,
+                CONTROLLERS,
+            ],
         })
     }
 
@@ -64,7 +80,9 @@ impl Controller for Autoscaler {
         plan.requeue_after(key, next.filter(|delay| *delay > 0).unwrap_or(RETRY_MS));
 
         let mut status = Status::of(&autoscaler, now_ms);
-        match Target::of(&autoscaler, snapshot) {
+        let target = Target::of(&autoscaler, snapshot);
+        zero::mark_services(&autoscaler, target.as_ref().ok(), snapshot, &mut plan);
+        match target {
             Ok(target) => {
                 if let Some(Rescale {
                     replicas,
@@ -80,6 +98,9 @@ impl Controller for Autoscaler {
                     );
                     status.history.record_change(replicas - target.replicas, at_ms);
                     status.rescaled(target.replicas, replicas);
+                    zero::record(&autoscaler, replicas, &mut status);
+                } else {
+                    zero::record(&autoscaler, target.replicas, &mut status);
                 }
             }
             Err(cause) => status.fail(ABLE, "FailedGetScale", &cause),
@@ -118,7 +139,7 @@ fn decide(
         status.set(ABLE, true, "SucceededGetScale", "the target exists");
         status.set_replicas(current, current);
     }
-    if current == 0 {
+    if current == 0 && behavior.min > 0 {
         status.set_replicas(0, 0);
         status.clear_metrics();
         status.set(
@@ -150,6 +171,7 @@ fn decide(
         )
     } else {
         let (recommended, metric) = recommend(autoscaler, target, sample, status)?;
+        let recommended = recommended.max(zero::is_waking(autoscaler, target, at_ms).into());
         match behavior.apply(current, recommended, at_ms, status) {
             more if more > current => (more, format!("{metric} above target")),
             fewer => (fewer, "All metrics below target".to_owned()),

@@ -66,10 +66,25 @@ impl<'a> Metric<'a> {
 
     /// Returns the proposal for a target with these pods, or why the metric is unknown.
     pub fn propose(&self, target: &Target<'_>, pods: &[Object]) -> Result<Proposal, String> {
+        let has_source = self.measured["pods"]
+            .as_object()
+            .is_some_and(|values| !values.is_empty())
+            || self.problem().is_some();
         match self.kind {
-            "Object" | "External" => self.propose_by_sum(target, pods),
+            "Object" | "External" if has_source || target.replicas > 0 => self.propose_by_sum(target, pods),
+            // The pods that would report it are those that are scaled to zero.
+            _ if target.replicas == 0 => Ok(self.propose_none()),
             _ => self.propose_by_average(target.replicas, pods),
         }
+    }
+
+    fn propose_none(&self) -> Proposal {
+        let current = match text(&self.source["target"]["type"]) {
+            "Utilization" => json!({"averageValue": "0", "averageUtilization": 0}),
+            "Value" => json!({"value": "0"}),
+            _ => json!({"averageValue": "0"}),
+        };
+        Proposal { replicas: 0, current }
     }
 
     fn propose_by_average(&self, replicas: i64, pods: &[Object]) -> Result<Proposal, String> {
@@ -147,11 +162,16 @@ impl<'a> Metric<'a> {
         let (sum, goal) = (values.values().filter_map(Value::as_f64).sum::<f64>(), self.goal());
         let (field, level, needed) = if self.source["target"]["type"] == "Value" {
             let ready = pods.iter().filter(|pod| pod.has_condition("Ready", "True"));
-            ("value", sum, sum * ready.count() as f64 / goal)
+            (
+                "value",
+                sum,
+                sum * ready.count().max((target.replicas <= 1).into()) as f64 / goal,
+            )
         } else {
-            ("averageValue", (sum / target.replicas as f64).ceil(), sum / goal)
+            ("averageValue", (sum / target.replicas.max(1) as f64).ceil(), sum / goal)
         };
         let replicas = match needed.ceil() as i64 {
+            needed if target.replicas == 0 => needed,
             _ if self.tolerance.contains(&(level / goal)) => target.replicas,
             needed if level > goal => needed.max(target.replicas),
             needed => needed.min(target.replicas),

@@ -67,6 +67,10 @@ impl<'a> Status<'a> {
         }
     }
 
+    pub fn remove(&mut self, kind: &str) {
+        self.conditions.retain(|condition| condition["type"] != kind);
+    }
+
     /// Records why no metric can be evaluated.
     pub fn fail(&mut self, kind: &str, reason: &str, message: &str) {
         self.set(kind, false, reason, message);

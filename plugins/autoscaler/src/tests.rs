@@ -103,3 +103,64 @@ fn quantities_are_read_in_thousandths() {
     assert_eq!(read, [250.0, 2e3, 3e6, 1_024e3, 1e6, 5.0, 1e21]);
     assert_eq!(quantity::parse(&"1x".into()), None);
 }
+
+/// Reconciles an autoscaler with `minReplicas: 0` and one metric for each value, with a sample each. A `null` stands for a
+/// connection that wakes the target. Returns the replicas after each.
+fn follow_to_zero(kind: &str, is_ready: bool, values: &Value) -> Vec<i64> {
+    let metadata = |name: &str| json!({"name": name, "namespace": "default", "uid": "a", "labels": {"app": "web"}});
+    let source = json!({"metric": {"name": "load"}, "target": {"type": "AverageValue", "averageValue": "100m"}});
+    let mut autoscaler = json!({"kind": "HorizontalPodAutoscaler", "metadata": metadata("web"), "spec": {
+        "scaleTargetRef": {"kind": "Deployment", "name": "web"}, "minReplicas": 0, "maxReplicas": 9,
+        "metrics": [{"type": kind, kind.to_lowercase(): source}],
+        "behavior": {"scaleDown": {"stabilizationWindowSeconds": 30},
+            "scaleUp": {"policies": [{"type": "Percent", "value": 100, "periodSeconds": 1}]}}}});
+    let [key, deployment] = [AUTOSCALERS, target::DEPLOYMENTS].map(|resource| Key::new(resource, "default", "web"));
+    let mut replicas = 1;
+    let step = |(value, step): (&Value, u64)| {
+        let at_ms = step * INTERVAL_MS;
+        if value.is_null() {
+            (replicas, autoscaler["status"]["lastScaleTime"]) = (1, sampan_sdk::time::format(at_ms).into());
+        }
+        let measured = json!({"pods": {"a": value.as_i64().unwrap_or(0)}});
+        let ready = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }});
+        let mut objects = vec![
+            autoscaler.take(),
+            json!({"kind": "HorizontalPodAutoscaler", "metadata": metadata("web/metrics"),
+                "sample": {"atMs": at_ms, "nextMs": at_ms + INTERVAL_MS, "metrics": [measured]}}),
+            json!({"kind": "Deployment", "metadata": metadata("web"),
+                "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}}}}),
+        ];
+        let pod =
+            json!({"kind": "Pod", "metadata": metadata("a"), "status": {"phase": "Running", "conditions": [ready]}});
+        objects.extend((replicas > 0).then_some(pod));
+        let mut state = FakeSnapshot::from_json(&objects.into());
+        state.apply(&Autoscaler.reconcile(&key, &state, at_ms + 200).unwrap());
+        let stored = state.get(&key).unwrap();
+        replicas = state.get(&deployment).unwrap().spec_number("/replicas", 0);
+        assert_eq!(stored.has_condition("ScaledToZero", "True"), replicas == 0);
+        autoscaler = stored.json;
+        replicas
+    };
+    items(values).iter().zip(1_000_000..).map(step).collect()
+}
+
+#[test]
+fn the_last_replica_goes_after_a_window_without_load_and_a_woken_one_stays_as_long() {
+    let values = json!([1, 0, 0, 0, 0, null, 0, 0]);
+    assert_eq!(follow_to_zero("Pods", true, &values), [1, 1, 1, 0, 0, 1, 1, 0]);
+}
+
+#[test]
+fn an_external_metric_scales_from_zero() {
+    let values = json!([0, 0, 0, 0, 400, 400, 400]);
+    assert_eq!(follow_to_zero("External", true, &values), [1, 1, 0, 0, 1, 2, 4]);
+}
+
+#[test]
+fn a_woken_pod_has_a_minute_to_become_ready() {
+    let values = json!([0, 0, 0, null, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(
+        follow_to_zero("External", false, &values),
+        [1, 1, 0, 1, 1, 1, 1, 1, 1, 0]
+    );
+}

@@ -6,6 +6,7 @@ mod history;
 
 use cron_schedule::{Schedule, TimeZone};
 use sampan_sdk::{
+    Value,
     controller::{Access, Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     serde_json::json,
     time,
@@ -53,10 +54,19 @@ impl Controller for CronJob {
         history::prune(&cron, finished, &mut plan);
         if cron.spec()["suspend"] != true
             && let Some(due_ms) = due(&cron, now_ms, &mut plan)?
-            && may_start(&cron, &active, due_ms, now_ms, &mut plan)
         {
-            start(&cron, &active, due_ms, snapshot, &mut plan);
-            status["lastScheduleTime"] = json!(time::format(due_ms));
+            if let Some(skip) = skip(&cron, &active, due_ms, now_ms) {
+                status["lastSkipped"] = skip.report(&cron, due_ms, &mut plan);
+            } else if plan.events.is_empty() {
+                start(&cron, &active, due_ms, snapshot, &mut plan);
+                status["lastScheduleTime"] = json!(time::format(due_ms));
+                if !cron.status()["lastSkipped"].is_null() {
+                    status["lastSkipped"] = Value::Null;
+                }
+            } else {
+                // Finished Jobs get a plan of their own, since a quota may refuse the one that creates a Job.
+                plan.requeue_after(key, 0);
+            }
         }
         plan.patch_status(&cron, status);
         // No Job starts after the CronJob was suspended or replaced.
@@ -82,20 +92,43 @@ fn due(cron: &Object, now_ms: u64, plan: &mut Plan) -> Result<Option<u64>, Strin
     Ok(schedule.latest(&zone, since, now).map(in_ms))
 }
 
-/// Returns whether the deadline and the concurrency policy allow a Job now. If not, an event has the reason.
-fn may_start(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64, plan: &mut Plan) -> bool {
+/// Why a time gets no Job now.
+struct Skip {
+    is_warning: bool,
+    reason: &'static str,
+    message: String,
+}
+
+impl Skip {
+    /// Emits an event, unless the status shows one for this time and reason. Returns `status.lastSkipped`.
+    fn report(self, cron: &Object, due_ms: u64, plan: &mut Plan) -> Value {
+        let skipped = json!({"time": time::format(due_ms), "reason": self.reason});
+        if cron.status()["lastSkipped"] != skipped {
+            let emit = if self.is_warning { Plan::warning } else { Plan::normal };
+            emit(plan, cron, self.reason, self.message);
+        }
+        skipped
+    }
+}
+
+/// Returns why the deadline or the concurrency policy allows no Job now.
+fn skip(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64) -> Option<Skip> {
     let deadline = cron.spec()["startingDeadlineSeconds"].as_u64();
     if deadline.is_some_and(|seconds| (now_ms - due_ms) / 1000 > seconds) {
-        let message = format!("Missed scheduled time to start a job: {}", time::format(due_ms));
-        plan.warning(cron, "MissSchedule", message);
-        return false;
+        return Some(Skip {
+            is_warning: true,
+            reason: "MissSchedule",
+            message: format!("Missed scheduled time to start a job: {}", time::format(due_ms)),
+        });
     }
-    if let Some(job) = active.first().filter(|_| cron.spec()["concurrencyPolicy"] == "Forbid") {
-        let message = format!("Job {} is still running, and concurrencyPolicy is Forbid", job.name());
-        plan.normal(cron, "JobAlreadyActive", message);
-        return false;
-    }
-    true
+    let job = active
+        .first()
+        .filter(|_| cron.spec()["concurrencyPolicy"] == "Forbid")?;
+    Some(Skip {
+        is_warning: false,
+        reason: "JobAlreadyActive",
+        message: format!("Job {} is still running, and concurrencyPolicy is Forbid", job.name()),
+    })
 }
 
 /// Creates the Job of a time, unless a Job has its name.
@@ -120,9 +153,4 @@ fn start(cron: &Object, active: &[Object], due_ms: u64, snapshot: &dyn Snapshot,
 sampan_sdk::export_controller!(CronJob);
 
 #[cfg(test)]
-mod tests {
-    #[test]
-    fn golden() {
-        sampan_sdk::testing::golden::<super::CronJob>(concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));
-    }
-}
+mod tests;

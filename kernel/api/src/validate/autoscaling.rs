@@ -57,11 +57,9 @@ pub(super) fn autoscaler(object: &Object, spec: &Value, causes: &mut Vec<Cause>)
     reference("spec.scaleTargetRef", &spec["scaleTargetRef"], &SCALABLE, causes);
     required("spec", spec, &["maxReplicas"], causes);
     let min = spec["minReplicas"].as_i64().unwrap_or(1);
+    within("spec", spec, "minReplicas", 0..=*POSITIVE.end(), causes);
     if min == 0 {
-        let message = "0 is not supported: no request to a Service would start the first pod; use 1 or more";
-        add("spec.minReplicas".to_owned(), message, causes);
-    } else {
-        within("spec", spec, "minReplicas", POSITIVE, causes);
+        within("spec", spec, "maxReplicas", POSITIVE, causes);
     }
     if let Some(max) = spec["maxReplicas"].as_i64().filter(|max| *max < min) {
         add(

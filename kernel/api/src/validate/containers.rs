@@ -1,5 +1,5 @@
-//! Rules of a container's probes, lifecycle hooks and environment variables.
-use super::{add, exactly_one, list, names::is_qualified_name};
+//! Rules of a container's probes, lifecycle hooks, resize policies and environment variables.
+use super::{add, exactly_one, list, names::is_qualified_name, one_of};
 use crate::Cause;
 use serde_json::Value;
 
@@ -34,6 +34,7 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Vec<Cause>) {
     for (number, container) in list(&spec["containers"]) {
         let at = format!("{path}.containers[{number}]");
         handlers(&at, container, causes);
+        resize_policy(&at, container, spec["restartPolicy"] != "Never", causes);
         variables(&at, container, causes);
     }
     for (number, container) in list(&spec["initContainers"]) {
@@ -48,7 +49,37 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Vec<Cause>) {
                 }
             }
         }
+        let restarts = container["restartPolicy"] == "Always" && spec["restartPolicy"] != "Never";
+        resize_policy(&at, container, restarts, causes);
         variables(&at, container, causes);
+    }
+}
+
+fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Vec<Cause>) {
+    let policies = &container["resizePolicy"];
+    for (number, policy) in list(policies) {
+        let [name, restart] =
+            ["resourceName", "restartPolicy"].map(|field| format!("{at}.resizePolicy[{number}].{field}"));
+        one_of(&name, &policy["resourceName"], &["cpu", "memory"], causes);
+        one_of(
+            &restart,
+            &policy["restartPolicy"],
+            &["NotRequired", "RestartContainer"],
+            causes,
+        );
+        if list(policies)
+            .take(number.min(2))
+            .any(|(_, earlier)| earlier["resourceName"] == policy["resourceName"])
+        {
+            add(name, "has a policy already: remove one of the two", causes);
+        }
+        if policy["restartPolicy"] == "RestartContainer" && !may_restart {
+            add(
+                restart,
+                "must be NotRequired in an init container, and if the pod's restartPolicy is Never",
+                causes,
+            );
+        }
     }
 }
 

@@ -117,6 +117,9 @@ pub struct UpArgs {
     /// Seconds that a node may be unresponsive before it is marked unhealthy
     #[arg(long, value_name = "SECONDS", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     node_monitor_grace_period: u64,
+    /// Number of terminated pods above which the oldest are deleted; 0 keeps all
+    #[arg(long, value_name = "COUNT", default_value_t = sampan_server::PodGcConfig::default().threshold)]
+    terminated_pod_gc_threshold: usize,
     /// Continue with this server alone, after the permanent loss of a majority of the servers
     #[arg(long)]
     pub(super) force_new_cluster: bool,
@@ -216,6 +219,7 @@ impl UpArgs {
             agent: !self.no_agent,
             quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
+            terminated_pods: self.terminated_pod_gc_threshold,
             snapshots,
             force_new_cluster: self.force_new_cluster,
             ..Settings::new(data)

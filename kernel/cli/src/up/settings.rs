@@ -55,6 +55,8 @@ pub struct Settings {
     pub quota_bytes: u64,
     /// Time that a node may be unresponsive before it is marked unhealthy.
     pub node_grace: Duration,
+    /// Number of terminated pods that are kept; 0 keeps all.
+    pub terminated_pods: usize,
     /// Schedule of automatic snapshots.
     pub snapshots: Option<SnapshotSchedule>,
     /// Continue with this server alone, after the loss of the others.
@@ -94,6 +96,7 @@ impl Settings {
             agent: true,
             quota_bytes: sampan_server::QUOTA,
             node_grace: sampan_server::NODE_GRACE,
+            terminated_pods: sampan_server::PodGcConfig::default().threshold,
             snapshots: None,
             force_new_cluster: false,
             audit: None,
@@ -115,6 +118,7 @@ impl Settings {
         config.alone = self.force_new_cluster;
         config.quota_bytes = self.quota_bytes;
         config.node_grace = self.node_grace;
+        config.pod_gc.threshold = self.terminated_pods;
         config.snapshots.clone_from(&self.snapshots);
         config.advertise.clone_from(&self.advertise);
         config.runs_pods = self.agent && !self.rootless;

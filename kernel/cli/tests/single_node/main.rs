@@ -21,6 +21,7 @@ mod pod_life;
 mod registry;
 mod restarts;
 mod rootless;
+mod scale_to_zero;
 mod sessions;
 #[path = "../commands/test_server.rs"]
 mod test_server;

@@ -23,6 +23,7 @@ mod connections;
 mod conntrack;
 mod error;
 mod forwarding;
+mod holding;
 mod intervals;
 mod kernel;
 mod layout;
@@ -40,9 +41,10 @@ mod shapes;
 mod state;
 
 pub use error::DatapathError;
+pub(crate) use holding::HoldingTable;
 pub use kernel::{ChangeResult, KernelDatapath};
 pub use listeners::Listener;
-pub(crate) use nft::{DroppingChain, dropping_chains};
+pub(crate) use nft::{DroppingChain, PacketQueue, dropping_chains};
 pub use pods::PodLink;
 pub use settings::Settings;
 

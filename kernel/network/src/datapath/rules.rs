@@ -149,7 +149,7 @@ pub(super) fn refuse(side: &str, family: Family) -> Vec<Vec<Expression>> {
     rules
 }
 
-fn is_local() -> Vec<Expression> {
+pub(super) fn is_local() -> Vec<Expression> {
     vec![
         Expression::DestinationKind(SCRATCH),
         Expression::Equal(SCRATCH, number(LOCAL)),

@@ -35,6 +35,7 @@ pub use filter::{Filters, NoFilters, Onward};
 pub(crate) use listener::bind;
 pub use table::Table;
 
+use crate::HeldServices;
 use ipnet::IpNet;
 use metrics::IngressMetrics;
 use parking_lot::{Mutex, RwLock};
@@ -107,6 +108,8 @@ pub struct IngressConfig {
     pub limits: IngressLimits,
     /// The filters that routes may name.
     pub filters: Arc<dyn Filters>,
+    /// The Services whose requests wait for a first pod.
+    pub held: Option<Arc<HeldServices>>,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
 }
@@ -120,6 +123,7 @@ impl IngressConfig {
             timeouts: IngressTimeouts::default(),
             limits: IngressLimits::default(),
             filters: Arc::new(NoFilters),
+            held: None,
             trusted_proxies: Vec::new(),
         }
     }
@@ -167,6 +171,7 @@ impl Ingress {
             metrics: IngressMetrics::default(),
             timeouts: config.timeouts,
             filters: config.filters,
+            held: config.held,
             trusted_proxies: config.trusted_proxies,
             https_port: config.https.first().map(SocketAddr::port),
             tasks: TaskTracker::new(),

@@ -12,8 +12,9 @@ use super::{
     routing::RoutingState,
     table::RouteMatch,
     tunnel,
-    upstream::UpstreamError,
+    upstream::{Upstream, UpstreamError},
 };
+use crate::HeldServices;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use ipnet::IpNet;
@@ -31,6 +32,7 @@ pub struct Proxy {
     pub metrics: IngressMetrics,
     pub timeouts: IngressTimeouts,
     pub filters: Arc<dyn Filters>,
+    pub held: Option<Arc<HeldServices>>,
     pub trusted_proxies: Vec<IpNet>,
     pub https_port: Option<u16>,
     /// Tasks of connections.
@@ -163,19 +165,16 @@ impl Proxy {
         mut request: Request<Body>,
         context: &RequestContext,
     ) -> Result<Response<Incoming>, Response<Body>> {
-        let backends = routing.backends(pool);
+        let name = routing.table.pools().get(pool).map_or("", |pool| &pool.name);
+        let backends = match self.held.as_ref().filter(|held| held.holds(name)) {
+            // Boxed, since few requests wait.
+            Some(held) => Box::pin(self.woken_backends(held, name)).await,
+            None => routing.backends(pool),
+        };
         if backends.is_empty() {
             self.metrics.count(IngressCounter::NoBackend);
             return Err(error_response::no_backend());
         }
-        let name = || {
-            routing
-                .table
-                .pools()
-                .get(pool)
-                .map(|pool| pool.name.as_str())
-                .unwrap_or_default()
-        };
         for (tried, backend) in backends.iter().enumerate() {
             if tried > 0 {
                 self.metrics.count(IngressCounter::Retried);
@@ -184,24 +183,35 @@ impl Proxy {
             let answered = backend.send(request, &self.timeouts);
             let Some(result) = context.activity.within(context.timeout, answered).await else {
                 self.metrics.count(IngressCounter::Late);
-                tracing::debug!(pool = name(), backend = %backend.address, "a backend did not answer in time");
+                tracing::debug!(pool = name, backend = %backend.address, "a backend did not answer in time");
                 return Err(error_response::late());
             };
             match result {
                 Ok(response) => return Ok(response),
                 Err(UpstreamError::Unsent(unsent, why)) => {
                     self.metrics.count(IngressCounter::Unreached);
-                    tracing::debug!(pool = name(), backend = %backend.address, why, "cannot connect to a backend");
+                    tracing::debug!(pool = name, backend = %backend.address, why, "cannot connect to a backend");
                     request = *unsent;
                 }
                 Err(UpstreamError::Sent(error)) => {
                     self.metrics.count(IngressCounter::Broken);
-                    tracing::debug!(pool = name(), backend = %backend.address, %error, "a backend closed the connection early");
+                    tracing::debug!(pool = name, backend = %backend.address, %error, "a backend closed the connection early");
                     return Err(error_response::broken());
                 }
             }
         }
         Err(error_response::unreached())
+    }
+
+    /// Waits for the first pod of a pool's Service, and returns the backends that the pool has then.
+    async fn woken_backends(&self, held: &Arc<HeldServices>, pool: &str) -> Vec<Arc<Upstream>> {
+        let backends = || {
+            let routing = self.routing.read().clone();
+            let number = routing.table.pools().iter().position(|known| known.name == pool);
+            number.map(|number| routing.backends(number)).unwrap_or_default()
+        };
+        held.wait(pool, || Some(backends().first()?.address)).await;
+        backends()
     }
 
     /// Converts a backend's response to one for the client.

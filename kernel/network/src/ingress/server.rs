@@ -1,6 +1,6 @@
 //! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
 use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions};
-use crate::{NetworkConfig, NodeAddress, listening::Part};
+use crate::{NetworkConfig, NodeAddress, listening::Part, waking::Waking};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
@@ -74,6 +74,7 @@ impl IngressServer {
         node_address: &NodeAddress,
         plane: &ControlPlane,
         filters: Arc<dyn Filters>,
+        waking: &Waking,
     ) -> Self {
         let (secrets, wanted) = watch::channel(BTreeSet::new());
         let ingress_server = IngressServer {
@@ -81,6 +82,7 @@ impl IngressServer {
             node_address: node_address.clone(),
             config: IngressConfig {
                 filters,
+                held: Some(waking.services()),
                 trusted_proxies: config.trusted_proxies.clone(),
                 ..IngressConfig::new(Vec::new(), Vec::new())
             },

@@ -19,6 +19,7 @@ use crate::{
     metrics::{self, NetworkMetrics},
     node_ports::{HealthChecks, LoopbackPorts},
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
+    waking::Waking,
 };
 use sampan_api::{Key, plugin};
 use sampan_client::WatchEvent;
@@ -26,11 +27,11 @@ use sampan_overlay::PeerStatus;
 use sampan_sandbox::{
     Loaded,
     ingress::{IngressPlugin, Routing},
-    network::{Datapath, Identity, NetworkPlugin, Op, Range},
+    network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range},
 };
 use std::{
     collections::BTreeMap,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         mpsc::{Receiver, RecvTimeoutError},
@@ -78,6 +79,8 @@ pub enum ControllerEvent {
     Metrics(oneshot::Sender<NetworkMetrics>),
     /// Requests the overlay's peers.
     Peers(oneshot::Sender<Vec<PeerStatus>>),
+    /// The first backend of a held frontend accepts connections.
+    Listens(FrontendKey, SocketAddr),
     /// The machine's address has changed to this one.
     Moved(IpAddr),
     /// A plugin has failed that another thread called.
@@ -116,6 +119,7 @@ pub struct NetworkController {
     pub host_port_conflicts: HostPortConflicts,
     pub loopback_ports: LoopbackPorts,
     pub health_checks: HealthChecks,
+    pub waking: Waking,
     pub informers: Informers,
     pub host_network: HostNetwork,
     pub peers: Peers,
@@ -170,7 +174,10 @@ impl NetworkController {
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
+            let entries = self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
+            self.waking.hold(&ops, entries);
             self.settle(&ops);
+            self.waking.release();
             for look in std::mem::take(&mut self.looks) {
                 look(&self);
             }
@@ -187,6 +194,7 @@ impl NetworkController {
                     self.ingresses.update(&change);
                     self.filter_plugins.update(&change);
                     self.health_checks.update(&change);
+                    self.waking.update(&change);
                     self.resuming |= self.ingress_options.update(&change);
                 }
             }
@@ -214,6 +222,7 @@ impl NetworkController {
             ControllerEvent::Inspection(look) => self.looks.push(look),
             ControllerEvent::Metrics(asks) => drop(asks.send(self.metrics())),
             ControllerEvent::Peers(asks) => drop(asks.send(self.host_network.peers_with_device_drops())),
+            ControllerEvent::Listens(key, backend) => self.waking.listens(&key, backend),
             ControllerEvent::Moved(address) => {
                 self.host_network.moved(address);
                 self.ingress_server.moved(address);

@@ -2,7 +2,7 @@
 use super::{
     node::Node,
     pod_controller::{PodEntry, key},
-    sandbox, start, volumes,
+    resize, sandbox, start, volumes,
 };
 use crate::{
     hooks,
@@ -41,6 +41,14 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
                 (index, hook, attempt),
             )));
         }
+        Action::Resize {
+            index,
+            attempt,
+            changes_memory_limit,
+        } => drop(tokio::task::spawn_blocking(move || {
+            let result = resize::resize(&node, &desired, index, changes_memory_limit);
+            node.report(&desired.uid, Report::Resized { index, attempt, result });
+        })),
         Action::UpdateVolumes => drop(tokio::spawn(volumes::update(node, desired, ips))),
         Action::MeasureStorage => drop(tokio::spawn(volumes::measure(node, desired))),
         Action::Forget => forget(&node, entry),

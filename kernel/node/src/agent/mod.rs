@@ -8,6 +8,7 @@ mod node;
 mod objects;
 mod pod_controller;
 mod record;
+mod resize;
 mod sandbox;
 mod source_watches;
 mod start;

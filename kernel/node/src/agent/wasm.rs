@@ -1,5 +1,8 @@
 //! Wasm containers: the pod's shim runs `sampan __wasm`, a separate process for one component.
-use super::container_spec::{ContainerSpecBuilder, shim_limits};
+use super::{
+    container_spec::{ContainerSpecBuilder, shim_limits},
+    node::Node,
+};
 use crate::pod::{
     ConfigError, command, env,
     limits::Limits,
@@ -60,20 +63,17 @@ pub fn spec(
         listen: listen(&builder.container, &builder.facts.pod_ips, node.config.rootless),
         ..WorkloadSpec::default()
     };
-    let dir = node.pod_dir(&builder.desired.uid).join("wasm");
-    let file = dir.join(format!("{name}.json"));
-    let written = fs::create_dir_all(&dir).and_then(|()| fs::write(&file, serde_json::to_vec(&runner)?));
+    let file = spec_file(node, &builder.desired.uid, &name);
+    let written = file
+        .parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::write(&file, serde_json::to_vec(&runner)?));
     written.map_err(|error| ConfigError {
         reason: "CreateContainerError",
         message: format!("{}: {error}", file.display()),
     })?;
     let sampan = fs::canonicalize(&node.config.sampan).unwrap_or_else(|_| node.config.sampan.clone());
     let text = |path: PathBuf| path.to_string_lossy().into_owned();
-    let mut cgroup = shim_limits(&limits);
-    cgroup.memory = limits.memory.map(|memory| memory.saturating_add(RUNNER_MEMORY));
-    if node.config.rootless {
-        cgroup = sampan_shim::Limits::default();
-    }
     Ok(ContainerSpec {
         rootfs: Rootfs::Host,
         args: vec![text(sampan), "__wasm".to_owned(), "--spec".to_owned(), text(file)],
@@ -86,9 +86,25 @@ pub fn spec(
             builder.files(&["hosts", "resolv.conf"]).collect()
         },
         no_new_privileges: true,
-        limits: cgroup,
+        limits: runner_limits(node, &limits),
         ..base
     })
+}
+
+/// Returns the path of the runner's configuration, which only Wasm containers have.
+pub fn spec_file(node: &Node, uid: &str, container: &str) -> PathBuf {
+    node.pod_dir(uid).join(format!("wasm/{container}.json"))
+}
+
+/// Returns the limits of the runner's cgroup.
+pub fn runner_limits(node: &Node, limits: &Limits) -> sampan_shim::Limits {
+    if node.config.rootless {
+        return sampan_shim::Limits::default();
+    }
+    sampan_shim::Limits {
+        memory: limits.memory.map(|memory| memory.saturating_add(RUNNER_MEMORY)),
+        ..shim_limits(limits)
+    }
 }
 
 /// Returns the program's name and arguments, as for any container. An image without a command has its own name as the

@@ -1,5 +1,5 @@
 //! Actual state of a pod, as far as the agent knows it.
-use super::{Backoff, Desired, Millis, ProbeKind};
+use super::{Backoff, Desired, Millis, ProbeKind, resize::Resize};
 use std::collections::BTreeMap;
 
 /// Actual state of a pod.
@@ -126,6 +126,7 @@ pub struct Container {
     pub kill_at: Option<Millis>,
     /// Progress until the stop signal.
     pub stopping: Stopping,
+    pub resize: Resize,
     pub probes: BTreeMap<ProbeKind, Probing>,
     /// Whether its startup probe has succeeded, or it has none.
     pub started: bool,

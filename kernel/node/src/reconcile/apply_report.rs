@@ -1,7 +1,7 @@
 //! Applies reports of drivers to the actual state.
 use super::{
     Action, Actual, Desired, Exit, Hook, Image, Index, Millis, Pull, ReconcileOutcome, Report, Role, Sandbox, State,
-    Terminated, Waiting, hook, periodic, probe, retry_delay, step,
+    Terminated, Waiting, hook, periodic, probe, resize, retry_delay, step,
 };
 
 /// Applies a report to `actual`. Returns actions that cannot wait for [`super::reconcile`]: events, and stopping a
@@ -80,6 +80,9 @@ fn apply_to_container(
             attempt,
             succeeded,
         } if runs(actual, index, attempt) => hook::ended(desired, actual, (index, hook), succeeded, now, step),
+        Report::Resized { index, attempt, result } if runs(actual, index, attempt) => {
+            resize::ended(actual, index, result, now, step)
+        }
         // The others are about an earlier run, or about the pod.
         _ => {}
     }

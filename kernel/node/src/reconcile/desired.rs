@@ -1,5 +1,5 @@
 //! Desired state of a pod, read once from its object.
-use super::Millis;
+use super::{Millis, resize::Size};
 use k8s_openapi::{
     api::core::v1::{self as core, Pod},
     apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
@@ -77,6 +77,9 @@ pub struct ContainerSpec {
     pub post_start: bool,
     /// True if it has a `preStop` hook.
     pub pre_stop: bool,
+    pub size: Size,
+    /// The resources whose change restarts it.
+    pub restarts_for: Vec<String>,
 }
 
 /// A lifecycle hook.
@@ -225,7 +228,11 @@ impl ContainerSpec {
         // Init containers have neither probes nor hooks, unless they are sidecars.
         let probe = |probe: &Option<core::Probe>| probe.clone().filter(|_| role != Role::Init).map(Probe::new);
         let lifecycle = container.lifecycle.as_ref().filter(|_| role != Role::Init);
+        let policies = container.resize_policy.iter().flatten();
+        let restarting = policies.filter(|policy| policy.restart_policy == "RestartContainer");
         ContainerSpec {
+            size: Size::of(container.resources.as_ref()),
+            restarts_for: restarting.map(|policy| policy.resource_name.clone()).collect(),
             name: container.name.clone(),
             role,
             pull_always: pull_policy(container) == "Always",

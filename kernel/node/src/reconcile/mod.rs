@@ -10,6 +10,7 @@ mod desired;
 mod hook;
 mod periodic;
 mod probe;
+mod resize;
 mod restore;
 mod status;
 mod step;
@@ -24,6 +25,7 @@ pub use desired::{
     ContainerSpec, Deletion, Desired, Hook, Probe, ProbeKind, Restart, Role, is_from_api, is_on_disk, port_number,
     pull_policy, storage_limit,
 };
+pub use resize::ResizeResult;
 pub use restore::{RestoredContainer, restore};
 pub use status::{NodeFacts, qos_class, status};
 pub use step::{has_finished, reconcile};
@@ -47,6 +49,12 @@ pub enum Action {
     Stop { index: Index },
     /// Kill the container.
     Kill { index: Index },
+    /// Give the running container the requests and limits of its spec.
+    Resize {
+        index: Index,
+        attempt: u32,
+        changes_memory_limit: bool,
+    },
     /// Run a probe of the container.
     Probe {
         index: Index,
@@ -137,6 +145,11 @@ pub enum Report {
         hook: Hook,
         attempt: u32,
         succeeded: bool,
+    },
+    Resized {
+        index: Index,
+        attempt: u32,
+        result: ResizeResult,
     },
     VolumesUpdated,
     /// The volumes could not be updated.

@@ -3,6 +3,7 @@ use super::{
     Actual, Container, Desired, Exit, Image, Millis, Sandbox, State, StopCause, Terminated, Waiting,
     actual::{Stop, Terminal},
     apply_report, probe,
+    resize::{Resize, Size},
 };
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time};
 
@@ -130,7 +131,10 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
 }
 
 fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now: Millis) -> Container {
+    // An agent that could not resize containers has reported no resources.
+    let reported = seen.resources.as_ref().map(|resources| Size::of(Some(resources)));
     let mut container = Container {
+        resize: Resize::new(reported.unwrap_or_else(|| desired.containers[index].size.clone())),
         attempt: u32::try_from(seen.restart_count).unwrap_or(0),
         container_id: seen.container_id.clone().unwrap_or_default(),
         image: Image {

@@ -1,5 +1,7 @@
 //! Builds a pod's status as Kubernetes defines it.
-use super::{Actual, Container, ContainerSpec, Desired, Millis, Role, Sandbox, State, StopCause, Terminated, Waiting};
+use super::{
+    Actual, Container, ContainerSpec, Desired, Millis, Role, Sandbox, State, StopCause, Terminated, Waiting, resize,
+};
 use k8s_openapi::{
     api::core::v1 as core,
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
@@ -94,7 +96,14 @@ fn container_status(
     } else {
         &container.image.name
     };
+    let size = if container.state.is_alive() {
+        container.resize.applied()
+    } else {
+        &spec.size
+    };
     core::ContainerStatus {
+        resources: Some(size.resources()),
+        allocated_resources: spec.size.resources().requests,
         name: spec.name.clone(),
         image: image.clone(),
         image_id: container.image.id.clone(),
@@ -237,6 +246,7 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         .map(|(name, value)| condition(actual, name, value, now))
         .collect();
     list.push(scheduled);
+    list.extend(resizing(desired, actual, now));
     list.extend(foreign(desired));
     if let Some(message) = actual.disruption.clone() {
         list.retain(|condition| condition.type_ != "DisruptionTarget");
@@ -244,6 +254,21 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         list.push(condition(actual, "DisruptionTarget", value, now));
     }
     list
+}
+
+/// Returns the condition of a resize that is not complete.
+fn resizing(desired: &Desired, actual: &mut Actual, now: Millis) -> Option<core::PodCondition> {
+    let current = resize::condition(actual);
+    for kind in [resize::PENDING, resize::IN_PROGRESS] {
+        if current.as_ref().is_none_or(|(current, ..)| *current != kind) {
+            actual.conditions.remove(kind);
+        }
+    }
+    let (kind, reason, message) = current?;
+    Some(core::PodCondition {
+        observed_generation: desired.pod.metadata.generation,
+        ..condition(actual, kind, (true, (reason, message)), now)
+    })
 }
 
 fn names<'a>(
@@ -301,7 +326,9 @@ fn scheduled(desired: &Desired, actual: &Actual) -> core::PodCondition {
         })
 }
 
-const OURS: [&str; 5] = [
+const OURS: [&str; 7] = [
+    resize::PENDING,
+    resize::IN_PROGRESS,
     "PodReadyToStartContainers",
     "Initialized",
     "Ready",

@@ -3,7 +3,9 @@ use super::{
     Action, Actual, Container, ContainerSpec, Deletion, Desired, Index, Millis, Pull, ReconcileOutcome, Restart, Role,
     Sandbox, State, StopCause, Waiting,
     actual::{Stop, Terminal},
-    hook, periodic, probe, stop,
+    hook, periodic, probe,
+    resize::{self, Resize},
+    stop,
 };
 
 /// Returns what to do now for a pod. Started actions are recorded in `actual`, so that they are not started twice.
@@ -13,6 +15,7 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         return step;
     }
     stop::notice(desired, actual, now, &mut step);
+    resize::resume(actual);
     finish(desired, actual, now);
     if actual.stop.is_none() && actual.terminal.is_none() {
         create_sandbox(actual, now, &mut step);
@@ -20,6 +23,7 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         if actual.sandbox == Sandbox::Ready {
             start(desired, actual, now, &mut step);
         }
+        resize::schedule(desired, actual, now, &mut step);
         probe::schedule(desired, actual, now, &mut step);
         periodic::schedule(desired, actual, now, &mut step);
     }
@@ -196,6 +200,7 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
         _ => Waiting::default(),
     };
     container.state = State::Starting(waited);
+    container.resize = Resize::new(spec.size.clone());
     // With the pull policy `Always` the next run contacts the registry again.
     container.pull = if spec.pull_always { Pull::Unknown } else { Pull::Ready };
     step.act(Action::Start {

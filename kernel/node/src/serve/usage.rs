@@ -1,4 +1,6 @@
 //! Reads the processor time and the memory that the node and its pods use.
+mod details;
+
 use crate::agent::Node;
 use sampan_api::{ApiError, rpc};
 use std::{fs, sync::Arc};
@@ -10,9 +12,16 @@ const TICK_MICROS: u64 = 10_000;
 ///
 /// # Errors
 /// If the agent is shutting down.
-pub async fn sample(node: Arc<Node>) -> Result<rpc::UsageResponse, ApiError> {
+pub async fn sample(node: Arc<Node>, with_details: bool) -> Result<rpc::UsageResponse, ApiError> {
     // The kernel may take milliseconds for the memory of a busy cgroup.
-    let sampled = tokio::task::spawn_blocking(move || read(&node)).await;
+    let sampled = tokio::task::spawn_blocking(move || {
+        let mut usage = read(&node);
+        if with_details {
+            details::add(&node, &mut usage);
+        }
+        usage
+    })
+    .await;
     let node = sampled.map_err(|_| ApiError::unavailable("the agent is shutting down"))?;
     Ok(rpc::UsageResponse {
         nodes: vec![node],
@@ -28,6 +37,7 @@ fn read(node: &Node) -> rpc::NodeUsage {
         cpu_micros: busy_micros(&file("/proc/stat")),
         memory_bytes: memory_in_use(&file("/proc/meminfo")),
         pods: pods(node),
+        details: None,
     }
 }
 
@@ -47,6 +57,7 @@ fn pods(node: &Node) -> Vec<rpc::PodUsage> {
                 name,
                 uid: view.uid,
                 containers,
+                details: None,
             });
         }
     }

@@ -503,6 +503,10 @@ impl rpc::objects_server::Objects for Service {
 impl rpc::nodes_server::Nodes for Service {
     type HeartbeatStream = ResponseStream<rpc::HeartbeatResponse>;
 
+    async fn wake(&self, _: Request<rpc::WakeRequest>) -> Result<Response<rpc::WakeResponse>, Status> {
+        Ok(Response::new(rpc::WakeResponse {}))
+    }
+
     async fn heartbeat(
         &self,
         request: Request<Streaming<rpc::HeartbeatRequest>>,

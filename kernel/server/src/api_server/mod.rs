@@ -23,6 +23,7 @@ mod snapshot;
 mod status;
 mod trace;
 mod volumes;
+mod wake;
 
 pub use audit::{AuditConfig, AuditLog};
 pub use authentication::{Authenticator, OIDC_ALGORITHMS, OidcConfig};

@@ -1,4 +1,4 @@
-//! The gRPC service for the node agents' heartbeats.
+//! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
 use super::{ApiServer, ResponseStream, caller};
 use crate::pki::{Identity, MASTERS};
 use sampan_api::{ApiError, Reason, rpc};
@@ -25,6 +25,19 @@ impl rpc::nodes_server::Nodes for Nodes {
         let (answers, receiver) = mpsc::channel(1);
         tokio::spawn(listen(self.0.clone(), who, request.into_inner(), answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    async fn wake(&self, request: Request<rpc::WakeRequest>) -> Result<Response<rpc::WakeResponse>, Status> {
+        let who = caller(&request)?;
+        if who.node().is_none() && !who.is_in(MASTERS) {
+            let message = format!(
+                "user \"{}\" may not wake workloads: only the agents of nodes may",
+                who.user
+            );
+            return Err(ApiError::new(Reason::Forbidden, message).into());
+        }
+        self.0.wake(request.get_ref()).await?;
+        Ok(Response::new(rpc::WakeResponse {}))
     }
 }
 

@@ -82,6 +82,20 @@ fn check_pod(
     authorization::check_subresource(who, verb, &key, subresource, &api.replica.snapshot())
 }
 
+/// Takes a sample of a node's counters, or of those of all nodes if the name is empty.
+pub(super) async fn usage(api: &ApiServer, name: &str, details: bool) -> Result<rpc::UsageResponse, ApiError> {
+    let answers = ask_each(api, name, |mut node| async move {
+        let request = rpc::UsageRequest {
+            node: node.name.clone(),
+            details,
+        };
+        node.client.usage(request).await
+    });
+    let (answers, problems) = answers.await?;
+    let nodes = answers.into_iter().flat_map(|(_, answer)| answer.nodes).collect();
+    Ok(rpc::UsageResponse { nodes, problems })
+}
+
 /// Implementation of the service `Runtime`.
 pub struct Runtime(pub Arc<ApiServer>);
 
@@ -218,16 +232,8 @@ impl rpc::runtime_server::Runtime for Runtime {
         for resource in ["nodes.metrics.k8s.io", "pods.metrics.k8s.io"] {
             authorization::check(&who, Verb::List, &Key::new(resource, "", ""), &state)?;
         }
-        let name = request.into_inner().node;
-        let answers = ask_each(&self.0, &name, |mut node| async move {
-            let request = rpc::UsageRequest {
-                node: node.name.clone(),
-            };
-            node.client.usage(request).await
-        });
-        let (answers, problems) = answers.await?;
-        let nodes = answers.into_iter().flat_map(|(_, answer)| answer.nodes).collect();
-        Ok(Response::new(rpc::UsageResponse { nodes, problems }))
+        let rpc::UsageRequest { node, details } = request.into_inner();
+        Ok(Response::new(usage(&self.0, &node, details).await?))
     }
 
     async fn remove_image(

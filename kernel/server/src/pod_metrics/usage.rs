@@ -81,7 +81,10 @@ fn placement(pod: &Object) -> (String, Vec<String>) {
 
 async fn fetch(api: &ApiServer, name: &str) -> Result<rpc::NodeUsage, ReadError> {
     let mut node = api.node_named(name)?;
-    let call = node.client.usage(rpc::UsageRequest { node: name.to_owned() });
+    let call = node.client.usage(rpc::UsageRequest {
+        node: name.to_owned(),
+        details: false,
+    });
     let response = tokio::time::timeout(TIMEOUT, call).await;
     let response = response.map_err(|_| ReadError::Timeout(format!("node \"{name}\"")))?;
     let mut response = response.map_err(|status| node.explain(status))?.into_inner();

@@ -58,6 +58,7 @@ pub struct ServerConfig {
     pub node_grace: Duration,
     /// Time for which events are kept.
     pub event_ttl: Duration,
+    pub pod_gc: crate::PodGcConfig,
     /// Schedule of snapshots; none: only on request.
     pub snapshots: Option<SnapshotSchedule>,
     /// Version and feature level of this program.
@@ -93,6 +94,7 @@ impl ServerConfig {
             quota_bytes: QUOTA,
             node_grace: NODE_GRACE,
             event_ttl: Duration::from_secs(60 * 60),
+            pod_gc: crate::PodGcConfig::default(),
             snapshots: None,
             build: Build::this(),
             lifetimes: Lifetimes::default(),

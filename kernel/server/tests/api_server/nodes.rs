@@ -349,7 +349,10 @@ async fn usage_is_asked_of_one_node_or_of_all() {
     register(&bench, "n3").await;
     let mut runtime = RuntimeClient::new(bench.admin());
     for (node, nodes, away) in [("", vec!["n1", "n2"], vec!["n3"]), ("n2", vec!["n2"], vec![])] {
-        let request = rpc::UsageRequest { node: node.to_owned() };
+        let request = rpc::UsageRequest {
+            node: node.to_owned(),
+            details: false,
+        };
         let usage = runtime.usage(request).await.unwrap().into_inner();
         let found: Vec<_> = usage.nodes.iter().map(|node| &*node.node).collect();
         let problems: Vec<_> = usage.problems.iter().map(|problem| &*problem.node).collect();

@@ -1,4 +1,5 @@
 //! Writes limits to the files of a cgroup.
+use super::{Hierarchy, usage::usage_of};
 use crate::protocol::Limits;
 use std::{fs, io, path::Path};
 
@@ -26,6 +27,37 @@ pub fn apply(dir: &Path, v2: bool, controllers: &[&str], limits: &Limits) -> io:
                 _ => {}
             }
         }
+    }
+    Ok(())
+}
+
+/// Changes the limits of a running container's cgroup, such as `sampan/<uid>/<container>`.
+///
+/// # Errors
+/// If the container uses more memory than its new limit, since the kernel would kill it; if the kernel refuses a limit.
+pub fn resize(name: &str, limits: &Limits) -> io::Result<()> {
+    resize_in(&Hierarchy::detect(), name, limits)
+}
+
+fn resize_in(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
+    hierarchy.missing(limits).map_err(|error| io::Error::other(error.0))?;
+    if let Some((limit, used)) = limits.memory.zip(usage_of(hierarchy, name).memory)
+        && used > limit
+    {
+        return Err(io::Error::other(format!(
+            "it uses more memory than its new limit of {limit} bytes"
+        )));
+    }
+    for mount in &hierarchy.mounts {
+        let dir = mount.path.join(name);
+        if let Some(memory) = limits
+            .memory
+            .filter(|_| !mount.v2 && mount.controllers.contains(&"memory"))
+        {
+            // Version 1 keeps this limit at or above the other, so it must rise first. A fall fails here, and follows.
+            let _ = fs::write(dir.join("memory.memsw.limit_in_bytes"), memory.to_string());
+        }
+        apply(&dir, mount.v2, &mount.controllers, limits)?;
     }
     Ok(())
 }
@@ -87,6 +119,27 @@ fn weight(shares: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_memory_limit_falls_no_lower_than_the_usage() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = format!("1 1 0:1 / {} rw - cgroup2 cgroup2 rw", dir.path().display());
+        let hierarchy = Hierarchy::parse(&table, |_| "cpu memory pids".to_owned());
+        fs::write(dir.path().join("memory.current"), "5000\n").unwrap();
+        let resize = |memory| {
+            let limits = Limits {
+                memory: Some(memory),
+                ..Limits::default()
+            };
+            let result = resize_in(&hierarchy, "", &limits);
+            (
+                result.is_ok(),
+                fs::read_to_string(dir.path().join("memory.max")).unwrap(),
+            )
+        };
+        assert_eq!(resize(6000), (true, "6000".to_owned()));
+        assert_eq!(resize(4000), (false, "6000".to_owned()));
+    }
 
     #[test]
     fn both_versions_say_the_same() {

@@ -20,7 +20,18 @@ pub fn measure(names: &[String]) -> Vec<Usage> {
     names.iter().map(|name| usage_of(&hierarchy, name)).collect()
 }
 
-fn usage_of(hierarchy: &Hierarchy, name: &str) -> Usage {
+/// Returns the texts of a cgroup's pressure stall information for `cpu`, `memory` and `io`. They are empty unless the
+/// host has its controllers in version 2.
+pub fn pressure(name: &str) -> [String; 3] {
+    let hierarchy = Hierarchy::detect();
+    let unified = hierarchy.mounts.iter().find(|mount| mount.v2);
+    ["cpu", "memory", "io"].map(|resource| {
+        let file = unified.map(|mount| mount.path.join(name).join(format!("{resource}.pressure")));
+        file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default()
+    })
+}
+
+pub(super) fn usage_of(hierarchy: &Hierarchy, name: &str) -> Usage {
     let with = |controller: &str| {
         let mut mounts = hierarchy.mounts.iter();
         mounts.find(|mount| mount.controllers.contains(&controller))

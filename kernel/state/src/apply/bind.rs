@@ -16,6 +16,9 @@ use std::sync::Arc;
 /// The feature level from which on a pod that tolerates a cordon can be bound to the node, as DaemonSets need.
 pub const CORDON_LEVEL: u32 = 8;
 
+/// The feature level from which on a bound pod can request more only if its node has it.
+pub const RESIZE_LEVEL: u32 = 9;
+
 impl Draft<'_> {
     pub(super) fn bind(&mut self, key: Key, mut pod: Object, binding: &Binding) -> Result<(), ApiError> {
         let refused = |why: String| {
@@ -58,6 +61,33 @@ impl Draft<'_> {
         let status = scheduled(super::field(&key, &pod, "status")?, &self.now.to_string());
         pod.set_field("status", &status);
         self.put(key, pod)
+    }
+
+    /// Refuses a change of a bound pod that adds more to its requests than its node has free.
+    pub(super) fn check_growth(&self, key: &Key, stored: &Object, next: &Object) -> Result<(), ApiError> {
+        if self.level() < u64::from(RESIZE_LEVEL) {
+            return Ok(());
+        }
+        let (Some((name, before)), Some((_, after))) = (counts(stored, self.level()), counts(next, self.level()))
+        else {
+            return Ok(());
+        };
+        let Some(node) = self.node(&name).filter(|_| before != after) else {
+            return Ok(());
+        };
+        let (more, free) = (
+            after.usual.minus(before.usual),
+            node.has.usual.minus(self.used(&name).usual),
+        );
+        if more.fits(free) {
+            return Ok(());
+        }
+        let message = format!(
+            "{key} is forbidden: node {name} is full: the pod requests {} mCPU and {} bytes of memory more; free are {} mCPU \
+             and {} bytes of memory",
+            more.milli_cpu, more.memory, free.milli_cpu, free.memory
+        );
+        Err(ApiError::new(Reason::Forbidden, message))
     }
 
     /// Returns a node, including this plan's earlier writes.

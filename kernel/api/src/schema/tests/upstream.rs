@@ -11,9 +11,10 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 4] = [
+const OURS: [&str; 5] = [
     "PersistentVolumeStatus.data",
     "HorizontalPodAutoscalerStatus.history",
+    "CronJobStatus.lastSkipped",
     "NodeDaemonEndpoints.overlayEndpoint",
     "NodeDaemonEndpoints.ports",
 ];

@@ -1,4 +1,5 @@
 //! Load of nodes and containers: the difference between two samples of their counters.
+use super::details::Details;
 use crate::{session::Session, terminal::warn_of};
 use anyhow::Result;
 use sampan_api::rpc;
@@ -16,19 +17,21 @@ pub struct Load {
     pub memory: Option<u64>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub struct NodeLoad {
     pub name: String,
     pub load: Load,
+    pub details: Details,
     pub pods: Vec<PodLoad>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub struct PodLoad {
     pub namespace: String,
     pub name: String,
     pub uid: String,
     pub containers: Vec<(String, Load)>,
+    pub details: Details,
 }
 
 impl PodLoad {
@@ -47,8 +50,11 @@ impl PodLoad {
 ///
 /// # Errors
 /// If no server answers, or the named node does not.
-pub async fn measure(node: &str, session: &Session) -> Result<Vec<NodeLoad>> {
-    let request = rpc::UsageRequest { node: node.to_owned() };
+pub async fn measure(node: &str, details: bool, session: &Session) -> Result<Vec<NodeLoad>> {
+    let request = rpc::UsageRequest {
+        node: node.to_owned(),
+        details,
+    };
     let first = sample(&request, session).await?;
     tokio::time::sleep(INTERVAL).await;
     let second = sample(&request, session).await?;
@@ -73,6 +79,7 @@ fn loads(first: &rpc::UsageResponse, second: &rpc::UsageResponse) -> Vec<NodeLoa
                 name: pod.name.clone(),
                 uid: pod.uid.clone(),
                 containers: containers(before, pod, elapsed),
+                details: Details::new(before.and_then(|before| before.details), pod.details, elapsed),
             }
         };
         NodeLoad {
@@ -81,6 +88,7 @@ fn loads(first: &rpc::UsageResponse, second: &rpc::UsageResponse) -> Vec<NodeLoa
                 millicores: millicores(before.and_then(|before| before.cpu_micros), node.cpu_micros, elapsed),
                 memory: node.memory_bytes,
             },
+            details: Details::new(before.and_then(|before| before.details), node.details, elapsed),
             pods: node.pods.iter().map(pod).collect(),
         }
     };
@@ -131,6 +139,7 @@ mod tests {
             cpu_micros: Some(cpu),
             memory_bytes: Some(1 << 30),
             pods: vec![pod],
+            details: None,
         };
         rpc::UsageResponse {
             nodes: vec![node],

@@ -1,4 +1,5 @@
-//! `top`: shows the processor time and the memory that nodes and pods use.
+//! `top`: shows the resources that nodes and pods use.
+mod details;
 mod load;
 
 use crate::{
@@ -45,7 +46,7 @@ struct NodeArgs {
   sampan top pods
   sampan top pods -A --sort-by=cpu
   sampan top pod web-0 --containers
-  sampan top pods -l app=web")]
+  sampan top pods -l app=web -o wide")]
 struct PodArgs {
     #[command(flatten)]
     shown: SelectionArgs,
@@ -53,7 +54,7 @@ struct PodArgs {
     #[arg(short = 'A', long, conflicts_with = "name")]
     all_namespaces: bool,
     /// Print the usage of each container
-    #[arg(long)]
+    #[arg(long, conflicts_with = "output")]
     containers: bool,
 }
 
@@ -70,6 +71,9 @@ struct SelectionArgs {
     /// Don't print headers
     #[arg(long)]
     no_headers: bool,
+    /// `wide` adds network, disk and pressure
+    #[arg(short = 'o', long, value_parser = ["wide"])]
+    output: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -94,11 +98,8 @@ async fn nodes(shown: &SelectionArgs, session: &Session) -> Result<()> {
         terminal::tell_empty(None);
         return Ok(());
     }
-    let loads = measure(shown.name.as_deref().unwrap_or_default(), session).await?;
-    print!(
-        "{}",
-        node_table(&nodes, &loads, shown.sort_by).to_text(!shown.no_headers)
-    );
+    let loads = measure(shown.name.as_deref().unwrap_or_default(), shown.is_wide(), session).await?;
+    print!("{}", node_table(&nodes, &loads, shown).to_text(!shown.no_headers));
     Ok(())
 }
 
@@ -114,7 +115,7 @@ async fn pods(args: &PodArgs, session: &Session) -> Result<()> {
         [pod] => pod.text("/spec/nodeName"),
         _ => "",
     };
-    let mut loads: Vec<PodLoad> = measure(node, session)
+    let mut loads: Vec<PodLoad> = measure(node, args.shown.is_wide(), session)
         .await?
         .into_iter()
         .flat_map(|node| node.pods)
@@ -129,6 +130,10 @@ async fn pods(args: &PodArgs, session: &Session) -> Result<()> {
 }
 
 impl SelectionArgs {
+    fn is_wide(&self) -> bool {
+        self.output.is_some()
+    }
+
     /// Returns the named object, or the selected ones.
     async fn objects(&self, kind: &str, all_namespaces: bool, session: &Session) -> Result<Vec<Doc>> {
         let kind = targets::kind(kind)?;
@@ -154,24 +159,28 @@ fn order(load: Load, by: Option<SortBy>) -> Reverse<Option<u64>> {
     })
 }
 
-fn node_table(nodes: &[Doc], loads: &[NodeLoad], by: Option<SortBy>) -> Table {
-    let load = |node: &Doc| {
+fn node_table(nodes: &[Doc], loads: &[NodeLoad], shown: &SelectionArgs) -> Table {
+    let measured = |node: &Doc| {
         let found = loads.iter().find(|load| load.name == node.name());
-        found.map(|found| found.load).unwrap_or_default()
+        found.map(|found| (found.load, found.details)).unwrap_or_default()
     };
-    let mut rows: Vec<(Load, &Doc)> = nodes.iter().map(|node| (load(node), node)).collect();
-    rows.sort_by_key(|(load, node)| (order(*load, by), node.name().to_owned()));
-    let mut table = Table::new(["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]);
-    for (load, node) in rows {
+    let mut rows: Vec<_> = nodes.iter().map(|node| (measured(node), node)).collect();
+    rows.sort_by_key(|((load, _), node)| (order(*load, shown.sort_by), node.name().to_owned()));
+    let mut headers = vec!["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"];
+    headers.extend(shown.is_wide().then_some(details::HEADERS).into_iter().flatten());
+    let mut table = Table::new(headers);
+    for ((load, details), node) in rows {
         let cores = quantity::millis(node.text("/status/allocatable/cpu")).ok();
         let memory = quantity::units(node.text("/status/allocatable/memory")).ok();
-        table.row([
+        let mut row = vec![
             node.name().to_owned(),
             cpu(load),
             percent(load.millicores, cores),
             mebibytes(load),
             percent(load.memory, memory),
-        ]);
+        ];
+        row.extend(shown.is_wide().then(|| details.cells()).into_iter().flatten());
+        table.row(row);
     }
     table
 }
@@ -183,6 +192,7 @@ fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
     headers.extend(args.all_namespaces.then_some("NAMESPACE"));
     headers.extend(args.containers.then_some("POD"));
     headers.extend(["NAME", "CPU(cores)", "MEMORY(bytes)"]);
+    headers.extend(args.shown.is_wide().then_some(details::HEADERS).into_iter().flatten());
     let mut table = Table::new(headers);
     for mut pod in loads {
         let total = (pod.name.clone(), pod.total());
@@ -198,6 +208,7 @@ fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
             row.extend(args.all_namespaces.then(|| pod.namespace.clone()));
             row.extend(args.containers.then(|| pod.name.clone()));
             row.extend([name, cpu(load), mebibytes(load)]);
+            row.extend(args.shown.is_wide().then(|| pod.details.cells()).into_iter().flatten());
             table.row(row);
         }
     }
@@ -240,6 +251,7 @@ mod tests {
             name: name.into(),
             uid: name.into(),
             containers,
+            details: details::Details::default(),
         }
     }
 
@@ -250,6 +262,7 @@ mod tests {
                 selector: None,
                 sort_by,
                 no_headers: false,
+                output: None,
             },
             all_namespaces: containers,
             containers,
@@ -266,11 +279,12 @@ mod tests {
         let loads = [NodeLoad {
             name: "n2".into(),
             load: load(500, 250),
+            details: details::Details::default(),
             pods: Vec::new(),
         }];
         let nodes = [node("n1"), node("n2")];
         assert_eq!(
-            node_table(&nodes, &loads, Some(SortBy::Cpu)).to_text(true),
+            node_table(&nodes, &loads, &args(false, Some(SortBy::Cpu)).shown).to_text(true),
             "NAME   CPU(cores)   CPU(%)      MEMORY(bytes)   MEMORY(%)\n\
              n2     500m         25%         250Mi           25%\n\
              n1     <unknown>    <unknown>   <unknown>       <unknown>\n"

@@ -117,6 +117,12 @@ impl Batch {
         self.say(NEW_TABLE, F_CREATE, |bytes| bytes.u32(2, 0));
     }
 
+    /// Creates a table that only the submitting socket can change, and that the kernel removes with it
+    /// (`NFT_TABLE_F_OWNER`).
+    pub(in crate::datapath) fn owned_table(&mut self) {
+        self.say(NEW_TABLE, F_CREATE, |bytes| bytes.u32(2, 2));
+    }
+
     pub(in crate::datapath) fn delete_table(&mut self) {
         self.say(DELETE_TABLE, 0, |_| {});
     }

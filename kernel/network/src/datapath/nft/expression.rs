@@ -114,6 +114,10 @@ pub(in crate::datapath) enum Expression {
         data: Register,
     },
     Counter,
+    /// Passes the packet to the program that reads this queue, or accepts it if there is none.
+    Queue(u16),
+    /// The same with the target `NFQUEUE` of iptables, for kernels without `CONFIG_NFT_QUEUE`.
+    QueueTarget(u16),
 }
 
 /// An address of this machine, as the kernel calls it (`RTN_LOCAL`).
@@ -127,6 +131,9 @@ pub(in crate::datapath) const STATUS_DNAT: u32 = 1 << 5;
 
 /// `NF_NAT_RANGE_PROTO_RANDOM_FULLY`: random ports, so that simultaneous connections do not compete for the same one.
 const RANDOM_FULLY: u32 = 1 << 4;
+
+/// `NFT_QUEUE_FLAG_BYPASS` and `NFQ_FLAG_BYPASS`.
+const QUEUE_BYPASS: u16 = 1;
 
 fn value(bytes: &mut Bytes, kind: u16, data: &[u8]) {
     bytes.nested(kind, |bytes| bytes.bytes(1, data));
@@ -155,6 +162,8 @@ impl Expression {
             RejectReset | RejectUnreachable => "reject",
             Note { .. } | Forget { .. } => "dynset",
             Counter => "counter",
+            Queue(_) => "queue",
+            QueueTarget(_) => "target",
         }
     }
 
@@ -299,6 +308,16 @@ impl Expression {
                 bytes.u32(3, 2);
                 bytes.u32(4, key.number());
                 bytes.u32(5, data.number());
+            }
+            Expression::Queue(number) => {
+                bytes.bytes(1, &number.to_be_bytes());
+                bytes.bytes(3, &QUEUE_BYPASS.to_be_bytes());
+            }
+            Expression::QueueTarget(number) => {
+                bytes.text(1, "NFQUEUE");
+                bytes.u32(2, 3);
+                // `xt_NFQ_info_v3`: the first queue, the number of queues, flags; and padding.
+                bytes.bytes(3, &[*number, 1, QUEUE_BYPASS, 0].map(u16::to_ne_bytes).concat());
             }
             // A counter has no attributes; all others are handled above.
             _ => {}

@@ -6,6 +6,7 @@ mod dropping;
 pub(super) mod expression;
 mod message;
 mod query;
+mod queue;
 pub(super) mod set;
 mod socket;
 
@@ -13,5 +14,6 @@ pub(super) use batch::{Batch, Hook, HookPoint};
 pub(crate) use dropping::{DroppingChain, dropping_chains};
 pub(super) use expression::{Expression, Register, Verdict};
 pub(super) use message::{Bytes, F_DUMP, attribute};
+pub(crate) use queue::PacketQueue;
 pub(super) use set::{Element, SetKind};
 pub(super) use socket::{Refusal, SendError, Socket};

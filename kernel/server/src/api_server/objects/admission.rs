@@ -243,6 +243,8 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     if &*key.resource == "pods" && stored.is_none() {
         service_accounts::admit(key, next, state);
     }
+    super::metrics::refuse_unless_read(&key.resource)?;
+    crate::api_server::wake::check(next, state)?;
     if &*key.resource == "namespaces" {
         label_with_name(next);
     }

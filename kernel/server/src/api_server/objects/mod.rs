@@ -9,6 +9,7 @@ mod ephemeral;
 mod eviction;
 mod immutable;
 mod ip_families;
+mod metrics;
 pub mod nodes;
 mod past;
 mod planned;

@@ -73,6 +73,9 @@ impl ApiServer {
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
         }
+        if super::metrics::is_measured(&key.resource) {
+            return self.get_metrics(&key).await;
+        }
         let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
         let object = self.view(custom, self.liveness.renewed(&key, object)).await?;
         Ok(rpc::Object::new(&key, &object))
@@ -113,6 +116,9 @@ impl ApiServer {
         authorization::check(who, Verb::List, &selected(&selection), &now)?;
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
             return Ok(leader.list(request.clone()).await?.into_inner());
+        }
+        if super::metrics::is_measured(&selection.resource) {
+            return self.list_metrics(&selection).await;
         }
         past::check_reached(&now, request.revision)?;
         if request.exact && request.revision < now.revision() {

@@ -29,6 +29,7 @@ impl ApiServer {
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         authorize(who, &selection, &state)?;
+        super::metrics::refuse_unless_read(&selection.resource)?;
         let from = if request.revision == 0 {
             state.revision()
         } else {

@@ -1,0 +1,207 @@
+//! Holds connections to Services whose workload is scaled to zero, and asks the servers for its first pod.
+//!
+//! The autoscaler marks such a Service with an EndpointSlice that has no endpoints. While a frontend of the Service has
+//! no backend, the first packet of each connection waits in the kernel (`packets`), and requests of the ingress wait in
+//! the proxy (`held`). Nothing is proxied: a released connection keeps its source, and policies apply to it.
+mod held;
+mod packets;
+
+pub use held::HeldServices;
+
+use crate::{
+    datapath::HoldingTable,
+    plugins::{controller::ControllerEvent, endpoints, objects::ObjectChange},
+};
+use held::{Hold, Holds};
+use sampan_api::Key;
+use sampan_client::ControlPlane;
+use sampan_sandbox::network::{Entry, EntryKey, Frontend, FrontendKey, Op, Protocol};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::SocketAddr,
+    sync::{Arc, mpsc::Sender},
+    time::Duration,
+};
+use tokio::{net::TcpStream, runtime::Handle, time::timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+/// The annotation of an EndpointSlice with the name of the autoscaler that a connection to its Service wakes.
+const WAKES: &str = "sampan.dev/wakes";
+
+/// Longest time for which a ready pod may refuse connections before they are released.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A pod that neither accepts nor refuses a connection within this time has a NetworkPolicy against this node.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The Services that can be woken, and their held frontends.
+pub struct Waking {
+    runtime: Handle,
+    inputs: Sender<ControllerEvent>,
+    services: Arc<HeldServices>,
+    /// The Service, as `default/web`, and the autoscaler of each marking EndpointSlice.
+    marks: BTreeMap<Key, (String, String)>,
+    have_marks_changed: bool,
+    holds: Holds,
+    /// True while the kernel or the waiting connections lack a change of `holds`.
+    is_stale: bool,
+    /// The probes of the frontends whose first backend may not listen yet.
+    probes: BTreeMap<FrontendKey, AbortOnDropHandle<()>>,
+    kernel: Option<(HoldingTable, AbortOnDropHandle<()>)>,
+    has_logged_failure: bool,
+}
+
+impl Waking {
+    /// Must be called within a tokio runtime.
+    pub fn new(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Self {
+        Waking {
+            runtime: Handle::current(),
+            inputs,
+            services: Arc::new(HeldServices::new(plane.clone())),
+            marks: BTreeMap::new(),
+            have_marks_changed: false,
+            holds: Holds::default(),
+            is_stale: false,
+            probes: BTreeMap::new(),
+            kernel: None,
+            has_logged_failure: false,
+        }
+    }
+
+    pub fn services(&self) -> Arc<HeldServices> {
+        self.services.clone()
+    }
+
+    /// Follows the marks of Services.
+    pub fn update(&mut self, ObjectChange { key, object }: &ObjectChange) {
+        if *key.resource != *endpoints::RESOURCE {
+            return;
+        }
+        let mark = object.as_ref().and_then(|slice| {
+            let autoscaler = slice.metadata.annotations.get(WAKES)?;
+            let service = slice.metadata.labels.get("kubernetes.io/service-name")?;
+            Some((format!("{}/{service}", key.namespace), autoscaler.clone()))
+        });
+        let before = match mark {
+            Some(mark) => self.marks.insert(key.clone(), mark),
+            None => self.marks.remove(key),
+        };
+        self.have_marks_changed |= before.as_ref() != self.marks.get(key);
+    }
+
+    /// Holds the frontends that lose their backends by these operations. Call it before the datapath gets them, which
+    /// then refuses no connection. `entries` are all entries, with the operations applied.
+    pub fn hold<'a>(&mut self, ops: &'a [Op], entries: impl Iterator<Item = &'a Entry>) {
+        if std::mem::take(&mut self.have_marks_changed) {
+            self.holds.set_autoscalers(self.marks.values().cloned());
+            self.is_stale = true;
+            entries.for_each(|entry| self.take(entry));
+        }
+        if self.marks.is_empty() {
+            return;
+        }
+        for op in ops {
+            match op {
+                Op::Set(entry) => self.take(entry),
+                Op::Remove(EntryKey::Frontend(key)) => self.is_stale |= self.holds.remove(key),
+                Op::Remove(_) => {}
+            }
+        }
+        if self.is_stale {
+            self.services.publish(&self.holds);
+            // Frontends are removed from the kernel only when the datapath has their backends.
+            self.set_kernel();
+        }
+    }
+
+    fn take(&mut self, entry: &Entry) {
+        let Entry::Frontend(frontend) = entry else { return };
+        let service = held::service_of(&frontend.service);
+        let hold = match (first_backend(frontend), self.holds.get(&frontend.key)) {
+            (None, _) => Hold::Asleep,
+            (Some(backend), Some(_)) => Hold::Starting(backend),
+            (Some(_), None) => return,
+        };
+        if self.holds.set(service, frontend.key, hold) {
+            self.probes.remove(&frontend.key);
+            self.is_stale = true;
+        }
+    }
+
+    /// Records that the backend of a frontend accepts connections.
+    pub fn listens(&mut self, key: &FrontendKey, backend: SocketAddr) {
+        if self.holds.get(key) == Some(Hold::Starting(backend)) {
+            self.is_stale |= self.holds.remove(key);
+        }
+    }
+
+    /// Releases the connections to the frontends that have backends. Call it after the datapath has got them.
+    pub fn release(&mut self) {
+        if !self.is_stale {
+            return;
+        }
+        self.probes.retain(|key, _| self.holds.get(key).is_some());
+        for (key, backend) in self.holds.starting() {
+            self.probes.entry(key).or_insert_with(|| {
+                let inputs = self.inputs.clone();
+                AbortOnDropHandle::new(self.runtime.spawn(async move {
+                    if key.protocol == Protocol::Tcp {
+                        let _ = timeout(LISTEN_TIMEOUT, until_listens(backend)).await;
+                    }
+                    let _ = inputs.send(ControllerEvent::Listens(key, backend));
+                }))
+            });
+        }
+        self.services.publish(&self.holds);
+        if self.marks.is_empty() {
+            self.kernel = None;
+        }
+        self.is_stale = !self.set_kernel();
+    }
+
+    /// Gives the held frontends to the kernel. Returns whether it has them.
+    fn set_kernel(&mut self) -> bool {
+        let held: BTreeSet<FrontendKey> = self.holds.frontends().collect();
+        let result = match &mut self.kernel {
+            Some((table, _)) => table.set(held),
+            None if held.is_empty() => Ok(()),
+            None => self.open().and_then(|kernel| self.kernel.insert(kernel).0.set(held)),
+        };
+        if let (Err(error), false) = (&result, self.has_logged_failure) {
+            tracing::error!(
+                %error,
+                "cannot hold connections to workloads without replicas, so only Ingresses wake them: this needs Linux \
+                 5.12 with CONFIG_NETFILTER_NETLINK_QUEUE and CONFIG_NFT_QUEUE"
+            );
+        }
+        self.has_logged_failure = result.is_err();
+        result.is_ok()
+    }
+
+    fn open(&self) -> io::Result<(HoldingTable, AbortOnDropHandle<()>)> {
+        let _runtime = self.runtime.enter();
+        let packets = packets::HeldPackets::open(self.services.clone())?;
+        let table = HoldingTable::create(packets.queue_number())?;
+        Ok((table, AbortOnDropHandle::new(tokio::spawn(packets.run()))))
+    }
+}
+
+/// Returns a backend that takes new connections. A terminating one may close its port at any moment.
+fn first_backend(frontend: &Frontend) -> Option<SocketAddr> {
+    let mut backends = frontend.inside.backends.iter();
+    let backend = backends.find(|backend| backend.weight > 0 && !backend.terminating)?;
+    Some(SocketAddr::new(backend.address.into(), backend.port))
+}
+
+/// Returns when a backend no longer refuses connections. A pod without a readiness probe is ready before its program
+/// listens.
+async fn until_listens(backend: SocketAddr) {
+    let started = tokio::time::Instant::now();
+    while let Ok(Err(error)) = timeout(PROBE_TIMEOUT, TcpStream::connect(backend)).await
+        && error.kind() == io::ErrorKind::ConnectionRefused
+    {
+        // The delay grows with the time of the start, and adds a twentieth to it.
+        tokio::time::sleep(started.elapsed() / 20).await;
+    }
+}

@@ -1,0 +1,198 @@
+//! Brings running containers to the requests and limits of their spec: in place, or by a restart if their
+//! `resizePolicy` asks for one.
+use super::{Action, Actual, Desired, Index, Millis, ReconcileOutcome, State, stop};
+use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::api::resource::Quantity};
+use std::collections::BTreeMap;
+
+pub(super) const PENDING: &str = "PodResizePending";
+pub(super) const IN_PROGRESS: &str = "PodResizeInProgress";
+
+/// Delay after a failed change, which may succeed once the container uses less memory.
+const RETRY_DELAY: Millis = 2_000;
+
+/// The requests and limits of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    requests: BTreeMap<String, String>,
+    limits: BTreeMap<String, String>,
+}
+
+/// The size of a container's run, and its change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resize {
+    applied: Size,
+    progress: Progress,
+    /// Why the last change in place has failed.
+    error: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Idle,
+    UnderWay(Size),
+    Failed(Size, Millis),
+    Infeasible(Size),
+    /// The container is being stopped, and starts again whatever its exit code.
+    Restarting,
+}
+
+/// Result of a change in place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResizeResult {
+    Done,
+    Failed(String),
+    /// No further attempt can succeed.
+    Infeasible(String),
+}
+
+impl Size {
+    pub(super) fn of(resources: Option<&core::ResourceRequirements>) -> Self {
+        let texts = |list: Option<&BTreeMap<String, Quantity>>| {
+            let entries = list.into_iter().flatten();
+            entries.map(|(name, amount)| (name.clone(), amount.0.clone())).collect()
+        };
+        Size {
+            requests: texts(resources.and_then(|resources| resources.requests.as_ref())),
+            limits: texts(resources.and_then(|resources| resources.limits.as_ref())),
+        }
+    }
+
+    pub(super) fn resources(&self) -> core::ResourceRequirements {
+        let quantities = |list: &BTreeMap<String, String>| {
+            let entries = list
+                .iter()
+                .map(|(name, amount)| (name.clone(), Quantity(amount.clone())));
+            (!list.is_empty()).then(|| entries.collect())
+        };
+        core::ResourceRequirements {
+            requests: quantities(&self.requests),
+            limits: quantities(&self.limits),
+            claims: None,
+        }
+    }
+
+    fn differs(&self, other: &Size, resource: &str) -> bool {
+        self.requests.get(resource) != other.requests.get(resource)
+            || self.limits.get(resource) != other.limits.get(resource)
+    }
+}
+
+impl Resize {
+    /// Returns the state of a run that has this size.
+    pub(super) fn new(applied: Size) -> Self {
+        Resize {
+            applied,
+            ..Resize::default()
+        }
+    }
+
+    pub(super) fn applied(&self) -> &Size {
+        &self.applied
+    }
+}
+
+/// Lets the containers start again that were stopped for a new size.
+pub(super) fn resume(actual: &mut Actual) {
+    for container in actual.containers.iter_mut().filter(|_| actual.stop.is_none()) {
+        if let (Progress::Restarting, State::Terminated(ended)) = (&container.resize.progress, &container.state) {
+            container.last = Some(ended.clone());
+            container.state = State::default();
+            container.resize.progress = Progress::Idle;
+        }
+    }
+}
+
+/// Begins to change each running container whose size differs from its spec.
+pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
+    for (index, spec) in desired.containers.iter().enumerate() {
+        let container = &mut actual.containers[index];
+        if !container.state.is_running() || container.kill_at.is_some() {
+            continue;
+        }
+        let resize = &mut container.resize;
+        let differs = |resource: &String| resize.applied.differs(&spec.size, resource);
+        let needs_restart = spec.restarts_for.iter().any(differs);
+        match &resize.progress {
+            Progress::UnderWay(_) | Progress::Restarting => continue,
+            Progress::Infeasible(size) if *size == spec.size && !needs_restart => continue,
+            Progress::Failed(size, retry_at) if *size == spec.size && now < *retry_at => {
+                step.wake(*retry_at);
+                continue;
+            }
+            Progress::Failed(size, _) if *size == spec.size => {}
+            // A failed change may have set some limits, so the former size is applied again, too.
+            Progress::Failed(..) => resize.error = None,
+            Progress::Idle if resize.applied == spec.size => continue,
+            Progress::Idle | Progress::Infeasible(_) => resize.error = None,
+        }
+        if needs_restart {
+            resize.progress = Progress::Restarting;
+            let why = format!("Container {} resize requires restart", spec.name);
+            stop::stop_one(
+                desired,
+                actual,
+                index,
+                now.saturating_add(desired.grace),
+                now,
+                why,
+                step,
+            );
+        } else {
+            resize.progress = Progress::UnderWay(spec.size.clone());
+            step.act(Action::Resize {
+                index,
+                attempt: container.attempt,
+                changes_memory_limit: resize.applied.limits.get("memory") != spec.size.limits.get("memory"),
+            });
+        }
+    }
+}
+
+/// Applies the result of a change in place.
+pub(super) fn ended(actual: &mut Actual, index: Index, result: ResizeResult, now: Millis, step: &mut ReconcileOutcome) {
+    let resize = &mut actual.containers[index].resize;
+    let Progress::UnderWay(size) = resize.progress.clone() else {
+        return;
+    };
+    let (progress, reason, message) = match result {
+        ResizeResult::Done => {
+            *resize = Resize::new(size);
+            // The downward API shows requests and limits.
+            actual.volumes.expedite();
+            return step.event(
+                Some(index),
+                false,
+                "ResizeCompleted",
+                "Changed the container's resources in place",
+            );
+        }
+        ResizeResult::Failed(message) => (Progress::Failed(size, now + RETRY_DELAY), "ResizeError", message),
+        ResizeResult::Infeasible(message) => (Progress::Infeasible(size), "ResizeInfeasible", message),
+    };
+    resize.progress = progress;
+    if resize.error.replace(message.clone()).as_ref() != Some(&message) {
+        step.event(Some(index), true, reason, message);
+    }
+}
+
+/// Returns the type, the reason and the message of the pod's condition, while a container's size is not that of its spec.
+pub(super) fn condition(actual: &Actual) -> Option<(&'static str, Option<String>, Option<String>)> {
+    let running = actual
+        .containers
+        .iter()
+        .filter(|container| container.state.is_running());
+    let changing = running
+        .map(|container| &container.resize)
+        .filter(|resize| resize.progress != Progress::Idle);
+    let resize = changing.max_by_key(|resize| resize.error.is_some())?;
+    let (kind, reason) = match resize.progress {
+        Progress::Infeasible(_) => (PENDING, "Infeasible"),
+        _ => (IN_PROGRESS, "Error"),
+    };
+    Some((
+        kind,
+        resize.error.as_ref().map(|_| reason.to_owned()),
+        resize.error.clone(),
+    ))
+}

@@ -1,0 +1,88 @@
+//! Reads the use of network and disk by the node and its pods, and their pressure.
+use crate::{agent::Node, pod::storage::disk_usage, runtime};
+use sampan_api::rpc;
+use std::fs;
+
+/// The name of a pod's own interface.
+const POD_INTERFACE: &str = "eth0";
+
+/// Adds the details to a sample. Blocks.
+pub fn add(node: &Node, usage: &mut rpc::NodeUsage) {
+    let pressure = ["cpu", "memory", "io"].map(|resource| read(&format!("/proc/pressure/{resource}")));
+    let routes = read("/proc/thread-self/net/route");
+    let traffic = default_interface(&routes).and_then(|name| traffic(&read("/proc/thread-self/net/dev"), name));
+    let disk = rustix::fs::statvfs(node.config.pods_dir()).ok();
+    let disk = disk.map(|disk| disk.f_blocks.saturating_sub(disk.f_bfree).saturating_mul(disk.f_frsize));
+    usage.details = Some(details(traffic, disk, &pressure));
+    for pod in &mut usage.pods {
+        let disk = disk_usage(&node.pod_dir(&pod.uid)).bytes;
+        let pressure = sampan_shim::cgroup_pressure(&node.cgroup(&pod.uid));
+        pod.details = Some(details(traffic_of_pod(node, &pod.uid), Some(disk), &pressure));
+    }
+}
+
+fn details(traffic: Option<(u64, u64)>, disk_bytes: Option<u64>, [cpu, memory, io]: &[String; 3]) -> rpc::UsageDetails {
+    rpc::UsageDetails {
+        received_bytes: traffic.map(|(received, _)| received),
+        sent_bytes: traffic.map(|(_, sent)| sent),
+        disk_bytes,
+        cpu_pressure: stalled(cpu),
+        memory_pressure: stalled(memory),
+        io_pressure: stalled(io),
+    }
+}
+
+/// Returns `None` for a pod in the node's network.
+fn traffic_of_pod(node: &Node, uid: &str) -> Option<(u64, u64)> {
+    let pid = runtime::alive(&node.shim_dir(uid))?.pid;
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
+    if namespace(&pid.to_string())? == namespace("thread-self")? {
+        return None;
+    }
+    traffic(&read(&format!("/proc/{pid}/net/dev")), POD_INTERFACE)
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+/// Returns the interface of the default route, from the text of `/proc/net/route`.
+fn default_interface(routes: &str) -> Option<&str> {
+    routes
+        .lines()
+        .find_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
+            [name, "00000000", _, _, _, _, _, "00000000", ..] => Some(name),
+            _ => None,
+        })
+}
+
+/// Returns the bytes that an interface has received and sent, from the text of `/proc/net/dev`.
+fn traffic(devices: &str, interface: &str) -> Option<(u64, u64)> {
+    let mut lines = devices.lines().filter_map(|line| line.split_once(':'));
+    let mut counters = lines.find(|(name, _)| name.trim() == interface)?.1.split_whitespace();
+    Some((counters.next()?.parse().ok()?, counters.nth(7)?.parse().ok()?))
+}
+
+/// Returns `some avg10` of pressure stall information.
+fn stalled(text: &str) -> Option<f32> {
+    text.strip_prefix("some avg10=")?.split(' ').next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_texts_of_the_kernel_are_read() {
+        let routes = "Iface\tDestination\tGateway\nvpn\t00000000\t0100000A\t0003\t0\t0\t0\t00000080\t0\n\
+                      ens3\t00000000\t0100000A\t0003\t0\t0\t0\t00000000\t0\n";
+        assert_eq!(default_interface(routes), Some("ens3"));
+        let devices = "Inter-|   Receive\n    lo: 1 1 0 0 0 0 0 0 1 1\n  eth0:700 5 0 0 0 0 0 0 900 6 0 0 0 0 0 0\n";
+        assert_eq!(
+            (traffic(devices, "eth0"), traffic(devices, "eth1")),
+            (Some((700, 900)), None)
+        );
+        let pressure = "some avg10=1.50 avg60=0.20 avg300=0.00 total=9\nfull avg10=0.10 avg60=0.00\n";
+        assert_eq!((stalled(pressure), stalled("")), (Some(1.5), None));
+    }
+}

@@ -1,0 +1,64 @@
+//! Gives a workload that is scaled to zero its first replica, when a node holds a connection for it.
+//!
+//! The server writes the replica itself: a turn of the autoscaler would add a commit to the client's wait.
+use super::ApiServer;
+use crate::features::{self, Feature};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
+use sampan_state::Snapshot;
+use serde_json::json;
+
+const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
+
+/// Checks that all servers can wake the target, if an object is an autoscaler with `minReplicas: 0`.
+///
+/// # Errors
+/// As [`features::require`].
+pub fn check(object: &Object, state: &Snapshot) -> Result<(), ApiError> {
+    if object.kind == "HorizontalPodAutoscaler" && object.field_value("spec")["minReplicas"] == 0 {
+        return features::require(state, Feature::ScaleToZero);
+    }
+    Ok(())
+}
+
+impl ApiServer {
+    /// Does nothing unless the autoscaler allows zero replicas, and its target has none.
+    pub(super) async fn wake(&self, request: &rpc::WakeRequest) -> Result<(), ApiError> {
+        let key = Key::new(AUTOSCALERS, &request.namespace, &request.autoscaler);
+        loop {
+            let now = Timestamp::from_millis(self.replica.now_millis());
+            let Some(plan) = plan(&key, &self.replica.snapshot(), now) else {
+                return Ok(());
+            };
+            match self.replica.commit_one(plan).await {
+                // A controller has written the target, or another node has woken it.
+                Err(error) if error.reason == Reason::Conflict => {}
+                Err(error) => return Err(error),
+                Ok(_) => break,
+            }
+        }
+        let message = "New size: 1; reason: a connection waits for a pod";
+        self.events.of("autoscaler").normal(&key, "SuccessfulRescale", message);
+        Ok(())
+    }
+}
+
+fn plan(key: &Key, state: &Snapshot, now: Timestamp) -> Option<Plan> {
+    let spec = state.get(key)?.field_value("spec");
+    let text = |field: &str| spec["scaleTargetRef"][field].as_str();
+    let target = Key::new(
+        kinds::of_name(text("kind")?).ok()?.resource,
+        &key.namespace,
+        text("name")?,
+    );
+    let stored = state.get(&target)?;
+    if spec["minReplicas"] != 0 || stored.field_value("spec")["replicas"] != 0 {
+        return None;
+    }
+    let scale = Operation::Merge(json!({"spec": {"replicas": 1}}));
+    let status = Operation::MergeStatus(json!({"status": {"desiredReplicas": 1, "lastScaleTime": now.to_string()}}));
+    let writes = vec![
+        Write::new(target, scale).expecting(stored.metadata.resource_version),
+        Write::new(key.clone(), status),
+    ];
+    Some(Plan { writes })
+}

@@ -1,0 +1,61 @@
+//! Tests of the collection of pods.
+use crate::test_server::{TestServer, config, pod};
+use sampan_api::{Object, Operation, Plan, Selection, Write};
+use sampan_server::{PodGcConfig, Server, ServerConfig};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+fn create(mut value: Value, status: Value) -> Write {
+    if value["kind"] == "Pod" {
+        value["metadata"]["namespace"] = "default".into();
+    }
+    let object = Object::from_value(&value).unwrap().with_field("status", &status);
+    Write::new(object.key().unwrap(), Operation::Create(object))
+}
+
+#[tokio::test]
+async fn surplus_terminated_pods_and_those_of_missing_nodes_are_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let pod_gc = PodGcConfig {
+        threshold: 2,
+        period: Duration::from_millis(20),
+    };
+    let server = Some(
+        Server::start(ServerConfig {
+            pod_gc,
+            ..config(dir.path())
+        })
+        .await
+        .unwrap(),
+    );
+    let test = TestServer { server, dir };
+    let mut counted = pod("counted", "gone");
+    counted["metadata"]["finalizers"] = json!(["example.com/count"]);
+    let writes = vec![
+        create(
+            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}),
+            json!({}),
+        ),
+        create(pod("a", "n1"), json!({"phase": "Succeeded"})),
+        create(pod("b", "n1"), json!({"phase": "Failed"})),
+        create(pod("c", "n1"), json!({"phase": "Succeeded"})),
+        create(pod("evicted", "n1"), json!({"phase": "Failed", "reason": "Evicted"})),
+        create(pod("running", "n1"), json!({"phase": "Running"})),
+        create(pod("lost", "gone"), json!({"phase": "Running"})),
+        create(pod("lost-ended", "gone"), json!({"phase": "Succeeded"})),
+        create(counted, json!({"phase": "Running"})),
+    ];
+    test.server().replica().commit_one(Plan { writes }).await.unwrap();
+
+    let is_ended = |pod: &Value| pod["metadata"]["deletionGracePeriodSeconds"] == 0;
+    let counted = test.objects().until("pods", "counted", is_ended).await;
+    let status = &counted["status"];
+    assert_eq!(
+        (&status["phase"], &status["conditions"][0]["reason"]),
+        (&json!("Failed"), &json!("DeletionByPodGC"))
+    );
+    let (state, pods) = (test.server().replica().snapshot(), Selection::of("pods"));
+    let left: Vec<String> = state.list(&pods).map(|(key, _)| key.name.to_string()).collect();
+    assert_eq!(left, ["b", "c", "counted", "running"]);
+    test.stop().await;
+}

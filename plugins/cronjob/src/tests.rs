@@ -1,0 +1,88 @@
+//! Golden cases, and CronJobs that are reconciled minute by minute.
+use super::*;
+use sampan_sdk::controller::{FakeSnapshot, Operation};
+
+#[test]
+fn golden() {
+    sampan_sdk::testing::golden::<CronJob>(concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));
+}
+
+fn cron(start: &str, mut spec: Value) -> Value {
+    spec["jobTemplate"] = json!({"spec": {"template": {}}});
+    json!({"apiVersion": "batch/v1", "kind": "CronJob", "spec": spec,
+        "metadata": {"name": "a", "namespace": "default", "uid": "a", "creationTimestamp": start}})
+}
+
+/// Follows the requeues of a CronJob for some hours. Returns the time and the reason of each event.
+fn events(start: &str, hours: u64, spec: Value) -> Vec<String> {
+    let (mut state, key) = (
+        FakeSnapshot::from_json(&json!([cron(start, spec)])),
+        Key::new(CRON_JOBS, "default", "a"),
+    );
+    let (mut now_ms, mut events) = (time::parse(start).unwrap(), Vec::new());
+    let end_ms = now_ms + hours * 3_600_000;
+    while now_ms < end_ms {
+        let plan = CronJob.reconcile(&key, &state, now_ms).unwrap();
+        let now = time::format(now_ms);
+        events.extend(
+            plan.events
+                .iter()
+                .map(|event| format!("{} {}", &now[8..16], event.reason)),
+        );
+        state.apply(&plan);
+        now_ms += plan.wake_ups.iter().map(|(_, after)| *after).min().unwrap();
+    }
+    events
+}
+
+#[test]
+fn each_night_has_one_job_when_the_clocks_change() {
+    let nightly = json!({"schedule": "30 2 * * *", "timeZone": "Europe/Berlin"});
+    for (start, times) in [
+        ("2026-03-28T00:00:00Z", ["28T01:30", "29T01:30", "30T00:30"]),
+        ("2026-10-24T00:00:00Z", ["24T00:30", "25T00:30", "26T01:30"]),
+    ] {
+        assert_eq!(
+            events(start, 72, nightly.clone()),
+            times.map(|time| format!("{time} SuccessfulCreate"))
+        );
+    }
+}
+
+#[test]
+fn a_time_without_a_job_has_one_event_for_each_reason() {
+    let spec = json!({"schedule": "@hourly", "concurrencyPolicy": "Forbid", "startingDeadlineSeconds": 600});
+    let expected = [
+        "01T01:00 SuccessfulCreate",
+        "01T02:00 JobAlreadyActive",
+        "01T02:11 MissSchedule",
+    ];
+    assert_eq!(events("2026-03-01T00:00:00Z", 3, spec), expected);
+}
+
+#[test]
+fn a_finished_job_is_pruned_by_a_plan_that_no_quota_refuses() {
+    let start = "2026-03-01T00:00:00Z";
+    let owner = json!({"kind": "CronJob", "name": "a", "uid": "a", "controller": true});
+    let job = json!({"kind": "Job", "metadata": {"name": "old", "namespace": "default", "ownerReferences": [owner]},
+        "status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    let cron = cron(start, json!({"schedule": "@hourly", "successfulJobsHistoryLimit": 0}));
+    let (mut state, key) = (
+        FakeSnapshot::from_json(&json!([cron, job])),
+        Key::new(CRON_JOBS, "default", "a"),
+    );
+    let mut next = || {
+        let plan = CronJob
+            .reconcile(&key, &state, time::parse(start).unwrap() + 3_600_000)
+            .unwrap();
+        state.apply(&plan);
+        let has = |is: fn(&Operation) -> bool| plan.writes.iter().any(|write| is(&write.operation));
+        let deletes = has(|operation| *operation == Operation::Delete);
+        (
+            deletes,
+            has(|operation| matches!(operation, Operation::Create(_))),
+            plan.wake_ups.contains(&(key.clone(), 0)),
+        )
+    };
+    assert_eq!([next(), next()], [(true, false, true), (false, true, false)]);
+}
