@@ -91,7 +91,7 @@ fn cpu_ticks(pid: u32) -> Result<u64> {
     Ok(ticks(11)? + ticks(12)?)
 }
 
-fn megabytes(pid: u32, field: &str) -> Result<f64> {
+pub fn megabytes(pid: u32, field: &str) -> Result<f64> {
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let line = rollup.lines().find(|line| line.starts_with(field));
     let kilobytes: f64 = line

@@ -1,6 +1,7 @@
 //! Benchmarks: `cargo run --release -p bench -- NAME [--json]`. Each prints its results, their targets, and the results
 //! of a peer in the same run; a missing peer is reported.
 mod admission;
+mod autoscaling;
 mod baseline;
 mod controllers;
 mod custom_resources;
@@ -52,12 +53,17 @@ enum Bench {
     Scheduler,
     /// Time and memory per node and per pod with very many of them
     Scale,
-    /// Objects per second that the controllers of workloads give their pods or Jobs
+    /// Objects per second of the controllers of workloads, compared with kube-controller-manager; the delay of 1,000
+    /// CronJobs that are due together; the memory of idle controllers
     Controllers,
     /// Time until a CustomResourceDefinition is established, and memory for each, with a thousand of them
     CustomResources,
     /// Latency of a write with twenty admission plugins, and with twenty policies in CEL
     Admission,
+    /// Time from a connection to a workload without replicas to its answer (needs root)
+    ScaleFromZero,
+    /// An autoscaler that follows a load of `ab` from 1 to 10 replicas and back (needs root)
+    Autoscale,
     /// Durable puts, linearizable reads and lists, compared with etcd
     Store,
     /// Ten thousand watchers of one change, compared with etcd
@@ -126,6 +132,8 @@ async fn main() -> anyhow::Result<()> {
         Bench::Admission => admission::run().await?,
         Bench::Controllers => controllers::run().await?,
         Bench::CustomResources => custom_resources::run().await?,
+        Bench::ScaleFromZero => tokio::task::spawn_blocking(autoscaling::from_zero).await??,
+        Bench::Autoscale => tokio::task::spawn_blocking(autoscaling::under_load).await??,
         Bench::Store => store::run(&args.case).await?,
         Bench::Watch => watch::run().await?,
         Bench::Failover => failover::run().await?,

@@ -158,3 +158,46 @@ async fn a_thousand_cron_jobs_that_missed_years_start_one_job_each() {
     assert_eq!(jobs(&plane), 1000);
     plane.server.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_only_slices_show_does_not_write_the_endpoints_object() {
+    let plane = control_plane().await;
+    plane.node("n", 10).await;
+    let metadata = |name: &str| json!({"name": name, "namespace": "default", "labels": {"app": "a"}});
+    let spec = json!({"clusterIP": "None", "selector": {"app": "a"}, "ports": [{"port": 80}]});
+    plane
+        .create(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata("a"), "spec": spec}))
+        .await;
+    let ready = |status: &str| json!({"conditions": [{"type": "Ready", "status": status}]});
+    for (name, address) in [("stays", "10.42.0.2"), ("goes", "10.42.0.3")] {
+        let (mut spec, mut status) = (template("1")["spec"].take(), ready("True"));
+        (spec["nodeName"], status["podIP"]) = (json!("n"), json!(address));
+        plane
+            .create(
+                json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata(name), "spec": spec, "status": status}),
+            )
+            .await;
+    }
+    let (pod, mut versions) = (Key::new("pods", "default", "goes"), Vec::new());
+    for (operation, serving) in [
+        (Operation::Delete(Deletion::default()), true),
+        (Operation::MergeStatus(json!({"status": ready("False")})), false),
+    ] {
+        plane.commit(vec![Write::new(pod.clone(), operation)]).await;
+        let conditions = json!({"ready": false, "serving": serving, "terminating": true}).to_string();
+        let shows = |plane: &ControlPlane| {
+            json!(list(plane, "endpointslices.discovery.k8s.io"))
+                .to_string()
+                .contains(&conditions)
+        };
+        plane.until("the slice shows the change", shows).await;
+        let endpoints = plane
+            .server
+            .replica()
+            .snapshot()
+            .get(&Key::new("endpoints", "default", "a"));
+        versions.push(endpoints.unwrap().metadata.resource_version);
+    }
+    assert_eq!(versions[0], versions[1]);
+    plane.server.shutdown().await;
+}
