@@ -57,6 +57,7 @@ impl KindInfo {
                 "log",
                 "portforward",
                 "proxy",
+                "resize",
                 "status",
             ],
             "Namespace" => &["finalize", "status"],

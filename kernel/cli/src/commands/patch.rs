@@ -9,6 +9,7 @@ use std::path::PathBuf;
 const EXAMPLES: &str = "Examples:
   sampan patch deploy/web -p '{\"spec\": {\"replicas\": 3}}'
   sampan patch deploy web --type=json -p '[{\"op\": \"remove\", \"path\": \"/spec/paused\"}]'
+  sampan patch pod web --subresource=resize --patch-file=resources.yaml
   sampan patch node n1 --type=merge --patch-file=taints.yaml";
 
 #[derive(Debug, Args)]
@@ -31,7 +32,7 @@ pub struct PatchArgs {
     #[arg(long = "type", value_name = "TYPE", value_enum, default_value = "strategic")]
     kind: Kind,
     /// Subresource to patch in place of the resource itself
-    #[arg(long, value_parser = ["status"])]
+    #[arg(long, value_parser = ["status", "resize"])]
     subresource: Option<String>,
     #[command(flatten)]
     write_flags: WriteArgs,
@@ -63,7 +64,13 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         let request = rpc::PatchRequest {
             r#type: kind.into(),
             patch: patch.clone().into(),
-            status: args.subresource.is_some(),
+            // Older servers know only this form of the status.
+            status: args.subresource.as_deref() == Some("status"),
+            subresource: args
+                .subresource
+                .clone()
+                .filter(|name| name != "status")
+                .unwrap_or_default(),
             ..rpc::PatchRequest::default()
         };
         let Some(written) = errors.note(args.write_flags.patch(&doc, request, session).await) else {

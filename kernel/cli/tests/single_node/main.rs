@@ -19,6 +19,7 @@ mod network;
 mod nginx;
 mod pod_life;
 mod registry;
+mod resources;
 mod restarts;
 mod rootless;
 mod scale_to_zero;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::{
     fs::{self, File},
     io::{self, ErrorKind, Read, Write},
-    net::TcpStream,
+    net::{TcpStream, UdpSocket},
     os::{fd::AsFd, unix::fs::PermissionsExt},
     sync::atomic::{AtomicBool, Ordering},
     thread,
@@ -68,14 +68,14 @@ fn play() {
     let seen = cluster.ok(&format!("exec client -- wget -qO- http://{CLUSTER_IP}/cgi-bin/peer"));
     assert_eq!(seen.trim(), client, "the server sees the client's own address");
 
+    too_many_connections_are_refused(&cluster);
+
     // An autoscaler that keeps a replica is paused by a workload without one.
     cluster.ok(r#"patch hpa web -p {"spec":{"minReplicas":1}}"#);
     cluster.ok("scale deploy/web --replicas=0");
     cluster.until("get endpointslices -o name", |names| !names.contains("web-"));
     cluster.until("get deploy web -o jsonpath={.spec.replicas}", |replicas| {
-        let refused =
-            get(CLUSTER_IP, Duration::from_secs(1)).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
-        replicas == "0" && refused
+        replicas == "0" && is_refused()
     });
     cluster.finish();
 }
@@ -116,7 +116,8 @@ fn create(cluster: &Cluster) {
     let workload =
         json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod(SCRIPT)}});
     let service = json!({"type": "NodePort", "clusterIP": "10.96.0.80", "selector": labels,
-        "ports": [{"port": 80, "targetPort": 8080, "nodePort": 30080}]});
+        "ports": [{"port": 80, "targetPort": 8080, "nodePort": 30080, "name": "http"},
+            {"port": 80, "protocol": "UDP", "name": "udp"}]});
     let path =
         json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}});
     let ingress = json!({"rules": [{"host": "web.example", "http": {"paths": [path]}}]});
@@ -165,6 +166,24 @@ fn a_steady_client_outlasts_the_last_pod(cluster: &Cluster) {
     cluster.until("describe hpa web", |page| {
         page.contains("New size: 1; reason: a connection waits for a pod")
     });
+}
+
+fn is_refused() -> bool {
+    get(CLUSTER_IP, Duration::from_secs(1)).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+}
+
+fn too_many_connections_are_refused(cluster: &Cluster) {
+    cluster.ok("cordon n1");
+    sleep(cluster);
+    for _ in 0..2048 {
+        UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"?", CLUSTER_IP).unwrap();
+    }
+    cluster.until("get deploy web -o jsonpath={.spec.replicas}", |replicas| {
+        replicas == "1"
+    });
+    assert!(is_refused());
+    cluster.ok("uncordon n1");
+    cluster.until("get pods -l app=web -o name", |_| get(CLUSTER_IP, TIMEOUT).is_ok());
 }
 
 fn sleep(cluster: &Cluster) {

@@ -1,8 +1,9 @@
-//! Tests of CronJobs, StatefulSets, DaemonSets, ReplicationControllers and quotas, with real containers.
+//! Tests of CronJobs, StatefulSets, DaemonSets, ReplicationControllers and quotas, with real containers and Wasm.
 use crate::{
-    cluster::{Cluster, is_root},
+    cluster::{Cluster, get, is_root},
     tools::have,
 };
+use serde_json::json;
 
 const WORKLOADS: &str = include_str!("../fixtures/workloads.yaml");
 
@@ -21,6 +22,46 @@ fn each_kind_of_workload_runs_and_is_operated_by_the_commands() {
     replicas_within_a_quota(&cluster);
     stateful_set(&cluster);
     daemon_set(&cluster);
+    cluster.finish();
+}
+
+#[test]
+fn each_kind_of_workload_runs_wasm() {
+    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--rootless"]);
+    for (name, bytes) in [("hello", sampan_builtin::HELLO), ("primes", sampan_builtin::PRIMES)] {
+        let component = cluster.dir.path().join(format!("{name}.wasm"));
+        std::fs::write(&component, bytes).unwrap();
+        cluster.ok(&format!("image build {} -t localhost/{name}:1", component.display()));
+    }
+    for (version, kind) in [
+        ("v1", "ReplicationController"),
+        ("apps/v1", "DaemonSet"),
+        ("apps/v1", "StatefulSet"),
+    ] {
+        let (name, labels) = (kind.to_lowercase(), json!({"app": kind}));
+        let selector = if version == "v1" {
+            labels.clone()
+        } else {
+            json!({"matchLabels": labels})
+        };
+        let pod = json!({"containers": [{"name": "c", "image": "localhost/hello:1"}]});
+        let spec = json!({"selector": selector, "template": {"metadata": {"labels": labels}, "spec": pod}});
+        let object = json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec});
+        assert_eq!(cluster.feed("apply -f -", &object.to_string()).code, 0);
+        cluster.until(
+            &format!("get pods -l app={kind} -o jsonpath={{.items[*].status.podIP}}"),
+            |address| get(&format!("{address}:8080")).contains(&format!("hello from the component {name}")),
+        );
+    }
+    let create = [
+        "create",
+        "cronjob",
+        "tick",
+        "--image=localhost/primes:1",
+        "--schedule=@every 1s",
+    ];
+    assert_eq!(cluster.run_with(&create, "", &[]).code, 0);
+    shows(&cluster, "describe cj tick", "condition: Complete");
     cluster.finish();
 }
 

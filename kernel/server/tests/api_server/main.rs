@@ -22,6 +22,7 @@ mod plugin_settings;
 mod plugins;
 mod pod_gc;
 mod pod_sources;
+mod resizing;
 mod roles;
 mod services;
 mod starting;

@@ -174,7 +174,8 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
         if stored.get(name) != next.get(name) {
             fixed(
                 &format!("spec.{name}"),
-                ": only images, activeDeadlineSeconds and additional tolerations of a bound pod can change",
+                ": only images, activeDeadlineSeconds and additional tolerations of a bound pod can change, and \
+                 resources through the subresource resize",
             );
         }
     }

@@ -22,7 +22,9 @@ struct Samples {
 
 /// Returns the stored resource whose objects a resource measures.
 fn measured(resource: &str) -> Option<&str> {
-    resource.strip_suffix(GROUP)
+    resource
+        .strip_suffix(GROUP)
+        .filter(|stored| matches!(*stored, "pods" | "nodes"))
 }
 
 pub fn is_measured(resource: &str) -> bool {

@@ -17,6 +17,7 @@ mod pod_specs;
 mod policies;
 mod ranges;
 mod read;
+mod resize;
 mod reviews;
 mod scheduling;
 mod server_side_apply;

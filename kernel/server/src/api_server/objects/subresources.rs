@@ -29,6 +29,7 @@ pub enum Subresource {
     Status,
     Scale,
     EphemeralContainers,
+    Resize,
     Finalize,
 }
 
@@ -36,6 +37,7 @@ const VIEWS: &[(Subresource, &str)] = &[
     (Subresource::Status, "status"),
     (Subresource::Scale, "scale"),
     (Subresource::EphemeralContainers, "ephemeralcontainers"),
+    (Subresource::Resize, "resize"),
     (Subresource::Finalize, "finalize"),
 ];
 
@@ -92,6 +94,7 @@ impl Subresource {
                 let containers = given.field_value("spec")["ephemeralContainers"].clone();
                 set_in_spec(&mut next, "ephemeralContainers", containers);
             }
+            Subresource::Resize => next = super::resize::update(&next, given)?,
             Subresource::Finalize => {
                 let finalizer = admission::NAMESPACE_FINALIZER;
                 let kept = given.field_value("spec")["finalizers"].clone();

@@ -71,7 +71,13 @@ impl ApiServer {
         state: &Snapshot,
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
-        let check = |object: &mut Object| admission::check(request.key, request.old, object, state);
+        let check = |object: &mut Object| {
+            let stored = request.old.filter(|_| request.subresource == "resize");
+            let resized = stored
+                .map(|stored| super::resize::check(stored, object, state))
+                .transpose()?;
+            admission::check(request.key, resized.as_ref().or(request.old), object, state)
+        };
         let more = if request.subresource == "scale" {
             check(next)?;
             let custom = KindVersion::of_object(state, &request.key.resource, next);

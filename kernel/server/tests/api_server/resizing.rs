@@ -1,0 +1,108 @@
+//! Tests of the subresource `resize` of pods.
+use crate::test_server::{Client, TestServer, key, pod};
+use sampan_api::{ApiError, rpc};
+use serde_json::{Value, json};
+
+async fn patch(objects: &mut Client, subresource: &str, spec: Value) -> Result<(), ApiError> {
+    let request = rpc::PatchRequest {
+        key: Some(key("pods", "p")),
+        r#type: rpc::PatchType::Strategic.into(),
+        patch: json!({"spec": spec}).to_string().into(),
+        subresource: subresource.to_owned(),
+        ..Default::default()
+    };
+    objects.0.patch(request).await?;
+    Ok(())
+}
+
+fn sized(resources: &Value) -> Value {
+    json!({"containers": [{"name": "a", "resources": resources}]})
+}
+
+/// Creates a pod with 1 of the 4 cores of its node, a quota of 6 cores, and a LimitRange of 1Gi.
+async fn create(objects: &mut Client) {
+    let object =
+        |kind: &str, spec: Value| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "n1"}, "spec": spec});
+    objects.create(object("Node", json!({}))).await.unwrap();
+    let status = json!({"status": {"allocatable": {"cpu": "4", "memory": "8Gi", "pods": "9"}}});
+    let request = rpc::PatchRequest {
+        key: Some(key("nodes", "n1")),
+        r#type: rpc::PatchType::Merge.into(),
+        patch: status.to_string().into(),
+        status: true,
+        ..Default::default()
+    };
+    objects.0.patch(request).await.unwrap();
+    let mut pod = pod("p", "n1");
+    let resources = json!({"requests": {"cpu": "1", "memory": "1Mi"}, "limits": {"cpu": "2", "memory": "1Mi"}});
+    pod["spec"]["initContainers"] =
+        json!([{"name": "init", "image": "i", "resources": {"limits": {"cpu": "1", "memory": "1Mi"}}}]);
+    pod["spec"]["containers"][0]["resources"] = resources;
+    objects.create(pod).await.unwrap();
+    objects
+        .create(object("ResourceQuota", json!({"hard": {"limits.cpu": "6"}})))
+        .await
+        .unwrap();
+    let limits = json!({"limits": [{"type": "Container", "max": {"memory": "1Gi"}}]});
+    objects.create(object("LimitRange", limits)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
+    let test = TestServer::start().await;
+    let mut objects = test.objects();
+    create(&mut objects).await;
+    let before = objects.get("pods", "p").await.unwrap();
+    let policy = json!([{"resourceName": "gpu", "restartPolicy": "NotRequired"}]);
+    for (spec, expected) in [
+        (
+            sized(&json!({"requests": {"cpu": "4100m"}, "limits": {"cpu": "5"}})),
+            "node n1 is full",
+        ),
+        (sized(&json!({"limits": {"cpu": "7"}})), "exceeded quota: n1"),
+        (
+            sized(&json!({"limits": {"memory": "2Gi"}})),
+            "maximum memory usage per Container is 1Gi",
+        ),
+        (
+            sized(&json!({"requests": {"cpu": "2000m"}})),
+            "QOS Class may not change",
+        ),
+        (sized(&json!({"requests": {"cpu": "3"}})), "limit"),
+        (sized(&json!({"requests": {"cpu": "much"}})), "much"),
+        (sized(&json!({"limits": {"cpu": null}})), "limits cannot be removed"),
+        (
+            sized(&json!({"limits": {"ephemeral-storage": "1Gi"}})),
+            "only cpu and memory",
+        ),
+        (
+            json!({"initContainers": [{"name": "init", "resources": {"limits": {"cpu": "2"}}}]}),
+            "non-sidecar init containers",
+        ),
+        (json!({"containers": [{"name": "b", "image": "i"}]}), "may not be added"),
+        (
+            json!({"containers": [{"name": "a", "resizePolicy": policy}]}),
+            "not one of cpu, memory",
+        ),
+    ] {
+        let error = patch(&mut objects, "resize", spec.clone()).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{spec}: {error}");
+    }
+    let mut larger = sized(&json!({"requests": {"cpu": "4000m"}, "limits": {"cpu": "6"}}));
+    let error = patch(&mut objects, "", larger.clone()).await.unwrap_err();
+    assert!(error.to_string().contains("through the subresource resize"), "{error}");
+    assert_eq!(objects.get("pods", "p").await.unwrap(), before);
+
+    larger["containers"][0]["image"] = "ignored".into();
+    patch(&mut objects, "resize", larger).await.unwrap();
+    let container = objects.get("pods", "p").await.unwrap()["spec"]["containers"][0].take();
+    assert_eq!(
+        (&container["image"], &container["resources"]["requests"]["cpu"]),
+        (&json!("i"), &json!("4"))
+    );
+    assert_eq!(
+        objects.get("resourcequotas", "n1").await.unwrap()["status"]["used"]["limits.cpu"],
+        "6"
+    );
+    test.stop().await;
+}
