@@ -50,6 +50,7 @@ const PLUGINS: &[&str] = &[
     "volume-local",
     "volume-memory",
     "volume-image",
+    "volume-shared",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.

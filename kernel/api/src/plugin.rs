@@ -4,6 +4,7 @@
 //! others the slot with their own name. At most one plugin of a slot is `Active`. A swap is one plan that changes the
 //! modes of two plugins.
 pub mod access;
+pub mod mounts;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,6 +30,7 @@ pub struct PluginSpec {
     #[serde(skip_serializing_if = "Value::is_null")]
     pub config: Value,
     /// Grants of a controller, as in `read:secrets`; see [`access`]. Without any, it may read and write everything.
+    /// For a storage driver, see [`mounts`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<String>,
     /// How much a controller may write.
@@ -56,6 +58,15 @@ impl Default for WriteLimits {
 }
 
 impl PluginSpec {
+    /// Returns what is wrong with the first grant that a plugin of this world cannot have.
+    pub fn wrong_grant(&self) -> Option<String> {
+        let check = match self.world {
+            World::Storage => mounts::check_grant,
+            _ => access::check_grant,
+        };
+        self.grants.iter().find_map(|grant| check(grant).err())
+    }
+
     /// Returns what is wrong with the slot, if no plugin of this world can fill it.
     pub fn wrong_slot(&self) -> Option<String> {
         let wrong = self.world == World::Ipam && self.slot != IPAM;

@@ -9,7 +9,7 @@ pub const CLASSES: &str = "storageclasses.storage.k8s.io";
 pub const ATTRIBUTES_CLASSES: &str = "volumeattributesclasses.storage.k8s.io";
 pub const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
 
-/// Label of a driver's volume, and of a snapshot: the node that has the data.
+/// Label of a driver's volume, and of a snapshot: the node that has the data, or that creates and deletes remote data.
 pub const NODE_LABEL: &str = "storage.sampan.dev/node";
 
 /// Annotation of a volume or snapshot: the data on the same node that it is a copy of.
@@ -32,6 +32,12 @@ pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// Annotation of the class of claims that name none, with the value `true`.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// Label of a class that a claim has used. Nodes report their room only for these.
+pub const USED_CLASS: &str = "storage.sampan.dev/used";
+
+/// Annotation of a node: a JSON object with a [`ClassRoom`] for each used class that has a limit there.
+pub const ROOM: &str = "storage.sampan.dev/room";
 
 /// The provisioner of classes whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -120,6 +126,30 @@ pub fn access_modes(spec: &Value) -> Vec<&str> {
         .collect()
 }
 
+/// Returns whether a volume's data is on a file server.
+pub fn is_remote(volume: &Object) -> bool {
+    volume.field_value("status")["data"]["remote"] == true
+}
+
+/// The room of a node for a new volume of one class.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct ClassRoom {
+    /// The largest size.
+    pub bytes: u64,
+    /// Why the node can create no volume at all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
+impl ClassRoom {
+    /// Returns `None` if the node has reported no limit.
+    pub fn of(node: &Object, class: &str) -> Option<Self> {
+        let report = node.metadata.annotations.get(ROOM)?;
+        let mut all: std::collections::BTreeMap<String, Self> = serde_json::from_str(report).ok()?;
+        all.remove(class)
+    }
+}
+
 /// The nodes that can reach a volume.
 #[derive(Clone, Debug)]
 pub struct Topology {
@@ -132,8 +162,9 @@ pub struct Topology {
 impl Topology {
     pub fn of_volume(volume: &Object) -> Self {
         let terms = &volume.field_value("spec")["nodeAffinity"]["required"]["nodeSelectorTerms"];
+        let node = volume.metadata.labels.get(NODE_LABEL);
         Topology {
-            node: volume.metadata.labels.get(NODE_LABEL).cloned(),
+            node: node.filter(|_| !is_remote(volume)).cloned(),
             terms: terms.as_array().cloned().unwrap_or_default(),
         }
     }

@@ -1,8 +1,12 @@
-//! Plugins of the world `storage`, which decide how a node keeps and mounts volumes, and the checks of their answers.
+//! Plugins of the world `storage`, which decide how a node keeps and mounts volumes. Each call checks its answer.
+mod check;
+
 use crate::{
     CallError,
+    error::bounded,
     instance::{Instance, world},
 };
+use check::require;
 
 pub(crate) mod bindings {
     #![allow(missing_docs, clippy::all, rust_2018_idioms)]
@@ -13,115 +17,97 @@ pub(crate) mod bindings {
     });
 }
 
-pub use bindings::sampan::storage::types::{AccessMode, Backing, Image, Layout, MountFlag, Node, Volume};
+pub use bindings::sampan::storage::types::{
+    AccessMode, Backing, Fuse, Image, Layout, MountFlag, Nfs, Node, Probe, PublishPlan, Removal, Request, Room, Share,
+    StagePlan, Volume,
+};
 
 pub(crate) use bindings::Storage as StorageWorld;
 
 world!(Storage, StoragePre, (), |_| Ok(()));
 
-/// An instance of a storage driver, for one call. The error `Refused` has the driver's message for users; any other is a
-/// failure of the driver.
+/// An instance of a storage driver, for one call; `wit/storage` describes the calls. The error `Refused` has the driver's
+/// message for users. Any other error is a failure of the driver, such as an answer that the node cannot carry out.
 pub struct StoragePlugin {
     pub(crate) instance: Instance<bindings::Storage>,
 }
 
+/// Calls a function of the interface `policy`.
+macro_rules! call {
+    ($plugin:ident.$function:ident($($argument:expr),*)) => {{
+        let policy = $plugin.instance.world.sampan_storage_policy();
+        $plugin.instance.guarded.call(|store| policy.$function(store, $($argument),*))?
+    }};
+}
+
 impl StoragePlugin {
-    /// Returns the layout of a new volume.
-    ///
-    /// # Errors
-    /// If the call fails, or the node cannot create that layout from the source.
-    pub fn create(mut self, volume: &Volume, source: Option<&Layout>, node: &Node) -> Result<Layout, CallError> {
-        let policy = self.instance.world.sampan_storage_policy();
-        let answer = self
-            .instance
-            .guarded
-            .call(|store| policy.call_create(store, volume, source, node))?;
+    /// Calls `clone` if there is a source, and else `create`.
+    pub fn create(mut self, request: &Request, source: Option<&Layout>) -> Result<Layout, CallError> {
+        let answer = match source {
+            Some(source) => call!(self.call_clone(request, source)),
+            None => call!(self.call_create(request)),
+        };
         let layout = answer.map_err(CallError::refused)?;
-        check_layout(&layout, volume.bytes, source, node).map(|()| layout)
+        check::layout(&layout, request, source).map(|()| layout)
     }
 
-    /// Returns the new size of a volume.
-    ///
-    /// # Errors
-    /// If the call fails, or the size is too small.
-    pub fn expand(mut self, volume: &Volume, current: &Layout, node: &Node) -> Result<u64, CallError> {
-        let policy = self.instance.world.sampan_storage_policy();
-        let answer = self
-            .instance
-            .guarded
-            .call(|store| policy.call_expand(store, volume, current, node))?;
-        let bytes = answer.map_err(CallError::refused)?;
-        check_size(&current.backing, bytes, volume.bytes.max(current.bytes)).map(|()| bytes)
+    pub fn expand(mut self, request: &Request, current: &Layout) -> Result<u64, CallError> {
+        let bytes = call!(self.call_expand(request, current)).map_err(CallError::refused)?;
+        check::size(&current.backing, bytes, request.volume.bytes.max(current.bytes)).map(|()| bytes)
     }
 
-    /// Returns the flags of a volume's mount.
-    ///
-    /// # Errors
-    /// If the call fails, or a directory gets flags.
-    pub fn mount(mut self, volume: &Volume, current: &Layout) -> Result<Vec<MountFlag>, CallError> {
-        let policy = self.instance.world.sampan_storage_policy();
-        let answer = self
-            .instance
-            .guarded
-            .call(|store| policy.call_mount(store, volume, current))?;
-        let flags = answer.map_err(CallError::refused)?;
+    pub fn snapshot(mut self, request: &Request, current: &Layout) -> Result<(), CallError> {
+        call!(self.call_snapshot(request, current)).map_err(CallError::refused)?;
         require(
-            flags.is_empty() || current.backing != Backing::Directory,
-            "a directory has no mount flags",
-        )?;
-        Ok(flags)
+            matches!(current.backing, Backing::Image(_)),
+            "only images can be copied",
+        )
     }
 
-    /// Asks whether a snapshot may be taken.
-    ///
+    pub fn delete(mut self, request: &Request, current: &Layout) -> Result<Removal, CallError> {
+        let removal = call!(self.call_delete(request, current)).map_err(CallError::refused)?;
+        let is_possible = removal == Removal::Erase || current.backing != Backing::Memory;
+        require(is_possible, "a tmpfs cannot be archived").map(|()| removal)
+    }
+
+    pub fn attach(mut self, request: &Request, current: &Layout, epoch: u64) -> Result<(), CallError> {
+        call!(self.call_attach(request, current, epoch)).map_err(CallError::refused)
+    }
+
+    pub fn detach(mut self, request: &Request, current: &Layout, epoch: u64) -> Result<(), CallError> {
+        call!(self.call_detach(request, current, epoch)).map_err(CallError::refused)
+    }
+
     /// # Errors
-    /// If the call fails, or the volume cannot be copied.
-    pub fn snapshot(mut self, volume: &Volume, current: &Layout, node: &Node) -> Result<(), CallError> {
-        let policy = self.instance.world.sampan_storage_policy();
-        let answer = self
-            .instance
-            .guarded
-            .call(|store| policy.call_snapshot(store, volume, current, node))?;
-        answer.map_err(CallError::refused)?;
-        require(file_system(&current.backing).is_some(), "only images can be copied")
+    /// `Forbidden` if the plan needs a grant that is not among `grants`.
+    pub fn stage(
+        mut self,
+        request: &Request,
+        current: &Layout,
+        epoch: u64,
+        grants: &[String],
+    ) -> Result<StagePlan, CallError> {
+        let plan = call!(self.call_stage(request, current, epoch)).map_err(CallError::refused)?;
+        check::stage(&plan, current, &request.node, grants).map(|()| plan)
     }
-}
 
-fn check_layout(layout: &Layout, requested: u64, source: Option<&Layout>, node: &Node) -> Result<(), CallError> {
-    let chosen = file_system(&layout.backing);
-    require(
-        node.can_mount || layout.backing == Backing::Directory,
-        "the node cannot mount",
-    )?;
-    require(
-        chosen.is_none_or(|name| node.file_systems.contains(name)),
-        "the node lacks that file system",
-    )?;
-    let fits = source.is_none_or(|source| chosen.is_some() && chosen == file_system(&source.backing));
-    require(fits, "a copy must be an image with the file system of its source")?;
-    check_size(
-        &layout.backing,
-        layout.bytes,
-        requested.max(source.map_or(1, |source| source.bytes)),
-    )
-}
-
-fn check_size(backing: &Backing, bytes: u64, least: u64) -> Result<(), CallError> {
-    require(bytes >= least, "the size is less than the volume needs")?;
-    require(i64::try_from(bytes).is_ok(), "the size is 8 EiB or more")?;
-    let is_aligned = file_system(backing).is_none() || bytes.is_multiple_of(1 << 20);
-    require(is_aligned, "the size of an image must be a multiple of 1 MiB")
-}
-
-fn file_system(backing: &Backing) -> Option<&String> {
-    match backing {
-        Backing::Image(image) => Some(&image.file_system),
-        Backing::Directory | Backing::Memory => None,
+    pub fn publish(mut self, request: &Request, current: &Layout) -> Result<PublishPlan, CallError> {
+        let plan = call!(self.call_publish(request, current)).map_err(CallError::refused)?;
+        let is_possible = plan != PublishPlan::Overlay || request.node.can_mount;
+        require(is_possible, "the node cannot mount").map(|()| plan)
     }
-}
 
-fn require(holds: bool, otherwise: &str) -> Result<(), CallError> {
-    holds
-        .then_some(())
-        .ok_or_else(|| CallError::Rubbish(otherwise.to_owned()))
+    pub fn topology(mut self, request: &Request, current: &Layout) -> Result<Vec<String>, CallError> {
+        let keys = call!(self.call_topology(request, current)).map_err(CallError::refused)?;
+        let is_bounded = keys.len() <= 16 && keys.iter().all(|key| check::is_word(key));
+        require(is_bounded, "a topology has at most 16 keys of labels").map(|()| keys)
+    }
+
+    pub fn capacity(mut self, request: &Request) -> Result<Room, CallError> {
+        call!(self.call_capacity(request)).map_err(CallError::refused)
+    }
+
+    pub fn health(mut self, request: &Request, current: &Layout, probe: &Probe) -> Result<Option<String>, CallError> {
+        Ok(call!(self.call_health(request, current, probe)).map(bounded))
+    }
 }

@@ -45,7 +45,7 @@ impl BuiltinPlugin {
             "scheduler" => (World::Scheduler, DEFAULT_SCHEDULER, Mode::Active),
             "spread" | "binpack" => (World::Scheduler, DEFAULT_SCHEDULER, Mode::Standby),
             "routes" | "service" | "network-policy" => (World::Network, name, Mode::Active),
-            "volume-local" | "volume-memory" | "volume-image" => {
+            "volume-local" | "volume-memory" | "volume-image" | "volume-shared" => {
                 (World::Storage, name.strip_prefix("volume-")?, Mode::Active)
             }
             "volume-binder" => (World::Controller, name, Mode::Active),
@@ -258,6 +258,7 @@ fn new_plugin(builtin: &BuiltinPlugin, digest: &str, mode: Mode) -> Result<Objec
         digest: digest.to_owned(),
         slot: builtin.slot.to_owned(),
         mode,
+        grants: Vec::from_iter((builtin.name == "volume-shared").then(|| plugin::mounts::NFS.to_owned())),
         ..PluginSpec::default()
     };
     let mut object = Object::new(kind, "", builtin.name)

@@ -1,29 +1,28 @@
 //! The storage world: decides how a node keeps and mounts the volumes of a StorageClass.
 //!
-//! A [`Driver`] receives a volume and facts about the node, and returns a [`Layout`]. The node creates, mounts, copies
-//! and deletes. [`crate::testing::storage::conformance`] tests a driver against the contract.
+//! A [`Driver`] receives a [`Request`] with a volume and facts about the node, and returns layouts and plans. The node
+//! creates, mounts, copies and deletes. [`crate::testing::storage::conformance`] tests a driver against the contract.
+mod export;
+mod requests;
+
 pub use crate::scheduler::{Description, description};
 
 /// The generated bindings, for drivers that implement the contract directly.
 #[doc(hidden)]
 pub use world_storage as bindings;
 
-pub use bindings::sampan::storage::types::{AccessMode, Backing, Image, Layout, MountFlag, Node, Volume};
+pub use bindings::sampan::storage::types::{
+    AccessMode, Backing, Fuse, Image, Layout, MountFlag, Nfs, Node, Probe, PublishPlan, Removal, Request, Room, Share,
+    StagePlan, Volume,
+};
+pub use requests::{check_parameters, check_request, max_volumes, mount_flags, parameter, removal, switch};
 
 use crate::Value;
 
 /// The size of an image is a multiple of this.
 pub const MIB: u64 = 1 << 20;
 
-const MOUNT_FLAGS: [(&str, MountFlag); 5] = [
-    ("noatime", MountFlag::Noatime),
-    ("nodiratime", MountFlag::Nodiratime),
-    ("noexec", MountFlag::Noexec),
-    ("sync", MountFlag::Sync),
-    ("lazytime", MountFlag::Lazytime),
-];
-
-/// A storage driver. Each call gets a fresh instance. Errors are messages for users; the node calls again later.
+/// A storage driver. Each call gets a fresh instance. An error is a message for users, and the node calls again later.
 pub trait Driver: Default + 'static {
     fn describe() -> Description;
 
@@ -35,24 +34,15 @@ pub trait Driver: Default + 'static {
         crate::check_keys(config, &[])
     }
 
-    /// Returns the layout of a new, empty volume.
-    ///
-    /// # Errors
-    /// If the driver cannot serve the request on this node; [`check_request`] finds the usual reasons.
-    fn create(&self, volume: &Volume, node: &Node) -> Result<Layout, String>;
+    /// Returns the layout of a new, empty volume. [`check_request`] finds the usual reasons to refuse it.
+    fn create(&self, request: &Request) -> Result<Layout, String>;
 
     /// Returns the new size of a volume that requests more than it has.
-    ///
-    /// # Errors
-    /// If the volume cannot grow that much.
-    fn expand(&self, volume: &Volume, current: &Layout, node: &Node) -> Result<u64, String>;
+    fn expand(&self, request: &Request, current: &Layout) -> Result<u64, String>;
 
-    /// Returns the layout of a new volume that begins as a copy. By default it is that of an empty one.
-    ///
-    /// # Errors
-    /// If the source does not fit into that layout.
-    fn create_from(&self, volume: &Volume, source: &Layout, node: &Node) -> Result<Layout, String> {
-        let layout = self.create(volume, node)?;
+    /// Returns the layout of a new volume that begins as a copy: the call `clone`. By default it is that of an empty one.
+    fn create_from(&self, request: &Request, source: &Layout) -> Result<Layout, String> {
+        let layout = self.create(request)?;
         let (from, to) = (&image(source)?.file_system, &image(&layout)?.file_system);
         if from != to {
             return Err(format!(
@@ -68,36 +58,81 @@ pub trait Driver: Default + 'static {
         Ok(layout)
     }
 
-    /// Returns the flags of a volume's mount. By default they are its mount options.
-    ///
-    /// # Errors
-    /// If an option is not supported.
-    fn mount(&self, volume: &Volume, current: &Layout) -> Result<Vec<MountFlag>, String> {
-        if current.backing == Backing::Directory && !volume.mount_options.is_empty() {
-            return Err("a directory has no mount options: remove them, or use the driver image".to_owned());
-        }
-        let flag = |option: &String| {
-            let found = MOUNT_FLAGS.iter().find(|(name, _)| name == option);
-            found.map(|(_, flag)| *flag).ok_or_else(|| {
-                let known = MOUNT_FLAGS.map(|(name, _)| name).join(", ");
-                format!("the mount option \"{option}\" is not one of {known}")
-            })
-        };
-        let is_implied = |option: &str| ["nodev", "nosuid", "relatime", "rw"].contains(&option);
-        volume
-            .mount_options
-            .iter()
-            .filter(|option| !is_implied(option))
-            .map(flag)
-            .collect()
+    /// Agrees to a snapshot. By default every image can have one.
+    fn snapshot(&self, _request: &Request, current: &Layout) -> Result<(), String> {
+        image(current).map(drop)
     }
 
-    /// Agrees to a snapshot. By default every image can have one.
-    ///
-    /// # Errors
-    /// If the volume cannot be copied.
-    fn snapshot(&self, _volume: &Volume, current: &Layout, _node: &Node) -> Result<(), String> {
-        image(current).map(drop)
+    /// Returns what becomes of the files of a deleted volume. By default the parameter `onDelete` says it.
+    fn delete(&self, request: &Request, _current: &Layout) -> Result<Removal, String> {
+        removal(&request.volume)
+    }
+
+    /// Agrees that the node uses a remote volume. Each attachment has a higher epoch than all before it.
+    fn attach(&self, _request: &Request, _current: &Layout, _epoch: u64) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Agrees that an attachment ends, after the node has unmounted the volume.
+    fn detach(&self, _request: &Request, _current: &Layout, _epoch: u64) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns how the node mounts a volume. By default the flags are its mount options. A driver of remote volumes must
+    /// name their share.
+    fn stage(&self, request: &Request, current: &Layout, _epoch: u64) -> Result<StagePlan, String> {
+        let options = &request.volume.mount_options;
+        if matches!(current.backing, Backing::Directory | Backing::Quota) && !options.is_empty() {
+            return Err("a directory has no mount options: remove them, or use the driver image".to_owned());
+        }
+        let (mount_flags, others) = mount_flags(&request.volume);
+        match others.first() {
+            Some(option) => Err(format!(
+                "the mount option \"{option}\" is not one of noatime, nodiratime, noexec, sync, lazytime"
+            )),
+            None => Ok(StagePlan {
+                share: None,
+                mount_flags,
+            }),
+        }
+    }
+
+    /// Returns how a pod gets a volume. By default it is a bind mount.
+    fn publish(&self, _request: &Request, _current: &Layout) -> Result<PublishPlan, String> {
+        Ok(PublishPlan::Bind)
+    }
+
+    /// Returns the keys of the labels that a node must share with this one to reach a remote volume. By default all nodes
+    /// reach it.
+    fn topology(&self, _request: &Request, _current: &Layout) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the node's room for the class with the request's parameters. By default there is no limit.
+    fn capacity(&self, _request: &Request) -> Result<Room, String> {
+        Ok(Room {
+            bytes: None,
+            volumes: None,
+        })
+    }
+
+    /// Returns what is wrong with a volume that pods use. By default that is what [`usual_problem`] finds.
+    fn health(&self, _request: &Request, _current: &Layout, probe: &Probe) -> Option<String> {
+        usual_problem(probe)
+    }
+}
+
+/// Returns a message if a file system fails, has turned read-only, or has less than 1 % of its space left.
+pub fn usual_problem(probe: &Probe) -> Option<String> {
+    if let Some(failure) = &probe.failure {
+        Some(format!(
+            "the file system fails: {failure}; check its disk or server, and restart the volume's pods"
+        ))
+    } else if probe.read_only {
+        Some("the file system has turned read-only: check its disk, and restart the volume's pods".to_owned())
+    } else {
+        let is_full = probe.free_bytes < probe.total_bytes / 100;
+        is_full.then(|| "the file system is full: delete files, or expand the claim".to_owned())
     }
 }
 
@@ -108,90 +143,8 @@ fn image(layout: &Layout) -> Result<&Image, String> {
     }
 }
 
-/// Returns a parameter of a volume's class.
-pub fn parameter<'a>(volume: &'a Volume, name: &str) -> Option<&'a str> {
-    let found = volume.parameters.iter().find(|(key, _)| key == name);
-    found.map(|(_, value)| value.as_str())
-}
-
-/// Checks that a volume has no other parameters than these, and is for one node.
-///
-/// # Errors
-/// Returns a message for users.
-pub fn check_request(volume: &Volume, parameters: &[&str]) -> Result<(), String> {
-    if let Some((key, _)) = volume
-        .parameters
-        .iter()
-        .find(|(key, _)| !parameters.contains(&key.as_str()))
-    {
-        let known = if parameters.is_empty() {
-            "none".to_owned()
-        } else {
-            parameters.join(", ")
-        };
-        return Err(format!(
-            "unknown parameter \"{key}\" of the class: the driver has {known}"
-        ));
-    }
-    let is_shared = |mode: &AccessMode| matches!(mode, AccessMode::ReadOnlyMany | AccessMode::ReadWriteMany);
-    if volume.access_modes.iter().any(is_shared) {
-        return Err("the volume is on one node: use ReadWriteOnce, which the pods of that node can share".to_owned());
-    }
-    Ok(())
-}
-
 /// Passes the JSON of a configuration to a driver.
 #[doc(hidden)]
 pub fn configure(driver: &mut impl Driver, config: &str) -> Result<(), String> {
     driver.configure(&serde_json::from_str(config).map_err(|error| format!("the config is not JSON: {error}"))?)
-}
-
-/// Exports a [`Driver`] as the plugin of this crate.
-#[macro_export]
-macro_rules! export_storage {
-    ($driver:ty) => {
-        #[cfg(target_arch = "wasm32")]
-        const _: () = {
-            use $crate::storage::{
-                Driver, Layout, MountFlag, Node, Volume,
-                bindings::exports::sampan::{lifecycle::lifecycle, storage::policy},
-            };
-            std::thread_local! {
-                static DRIVER: std::cell::RefCell<$driver> = Default::default();
-            }
-            struct Export;
-            impl lifecycle::Guest for Export {
-                fn describe() -> lifecycle::Description {
-                    let said = <$driver as Driver>::describe();
-                    lifecycle::Description {
-                        name: said.name,
-                        version: said.version,
-                        summary: said.summary,
-                    }
-                }
-                fn configure(config: String) -> Result<(), String> {
-                    $crate::panic_hook::install();
-                    DRIVER.with_borrow_mut(|driver| $crate::storage::configure(driver, &config))
-                }
-            }
-            impl policy::Guest for Export {
-                fn create(volume: Volume, source: Option<Layout>, node: Node) -> Result<Layout, String> {
-                    DRIVER.with_borrow(|driver| match &source {
-                        Some(source) => driver.create_from(&volume, source, &node),
-                        None => driver.create(&volume, &node),
-                    })
-                }
-                fn expand(volume: Volume, current: Layout, node: Node) -> Result<u64, String> {
-                    DRIVER.with_borrow(|driver| driver.expand(&volume, &current, &node))
-                }
-                fn mount(volume: Volume, current: Layout) -> Result<Vec<MountFlag>, String> {
-                    DRIVER.with_borrow(|driver| driver.mount(&volume, &current))
-                }
-                fn snapshot(volume: Volume, current: Layout, node: Node) -> Result<(), String> {
-                    DRIVER.with_borrow(|driver| driver.snapshot(&volume, &current, &node))
-                }
-            }
-    $crate::storage::bindings::export_world!(Export with_types_in $crate::storage::bindings);
-        };
-    };
 }

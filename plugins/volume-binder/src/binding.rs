@@ -5,7 +5,7 @@ use crate::{
         CLASSES, PROVISIONING, SELECTED_NODE, VOLUMES, annotation, attributes_class, capacity, claim_ref, data_bytes,
         data_error, data_source, has_driver, is_for, items, node_of, request, selector, selects, text,
     },
-    provision,
+    provision, remote,
 };
 use sampan_sdk::controller::{Object, Query};
 use serde_json::json;
@@ -26,6 +26,7 @@ impl Reconciliation<'_> {
         }
         let class_name = &claim.spec()["storageClassName"];
         let class = self.get(CLASSES, text(class_name));
+        class.iter().for_each(|class| self.mark_used(class));
         let node = claim.annotation(SELECTED_NODE).and_then(|name| self.get("nodes", name));
         if node.is_none() && claim.annotation(SELECTED_NODE).is_some() {
             return self.plan.patch(claim, annotation(SELECTED_NODE, None));
@@ -103,6 +104,9 @@ impl Reconciliation<'_> {
         let (name, spec) = (volume.name(), volume.spec());
         let mut patch = annotation(PROVISIONING, None);
         patch["spec"] = json!({"claimRef": claim_ref(claim)});
+        if volume.annotation(PROVISIONING).is_some() && spec["nodeAffinity"].is_null() {
+            patch["spec"]["nodeAffinity"] = remote::node_affinity(volume);
+        }
         self.plan.patch(volume, patch);
         self.set_phase(volume, "Bound", None);
         let mut patch = annotation("pv.kubernetes.io/bind-completed", Some("yes"));
@@ -140,6 +144,10 @@ impl Reconciliation<'_> {
         if may_move && volume.annotation(PROVISIONING).is_some() && self.user_of(claim).is_none() {
             self.plan.patch(claim, annotation(SELECTED_NODE, None));
             self.plan.delete(volume);
+        } else if volume.annotation(PROVISIONING).is_some() {
+            self.leave_full_node(claim, volume);
+            // The reports of nodes are not watched.
+            self.plan.requeue_after(&claim.key, RETRY_MS);
         }
     }
 }
@@ -149,7 +157,10 @@ fn is_candidate(volume: &Object, claim: &Object, node: Option<&Object>) -> bool 
     volume.spec()["claimRef"].is_null()
         && mismatch(volume, claim).is_none()
         && selector(claim).is_none_or(|selector| volume.matches(selector))
-        && node.is_none_or(|node| selects(terms, node) && node_of(volume).is_none_or(|name| name == node.name()))
+        && node.is_none_or(|node| {
+            let home = node_of(volume).filter(|_| !remote::is_remote(volume));
+            selects(terms, node) && home.is_none_or(|name| name == node.name())
+        })
 }
 
 fn mismatch(volume: &Object, claim: &Object) -> Option<&'static str> {

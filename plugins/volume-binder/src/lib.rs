@@ -8,6 +8,8 @@ mod objects;
 mod pod;
 mod provision;
 mod quantity;
+mod remote;
+mod room;
 mod snapshot;
 mod volume;
 
@@ -44,7 +46,7 @@ impl Controller for VolumeBinder {
     fn access() -> Option<Access> {
         Some(Access {
             reads: &["nodes", PLUGINS],
-            writes: &[CLAIMS, VOLUMES, SNAPSHOTS],
+            writes: &[CLAIMS, VOLUMES, SNAPSHOTS, CLASSES, "pods"],
         })
     }
 

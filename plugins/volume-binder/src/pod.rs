@@ -39,6 +39,10 @@ impl Reconciliation<'_> {
 
     /// Returns a pod that has a node and names the claim. A finished pod counts until it is deleted.
     pub fn user_of(&self, claim: &Object) -> Option<Object> {
+        self.users_of(claim).into_iter().next()
+    }
+
+    pub fn users_of(&self, claim: &Object) -> Vec<Object> {
         const FIELDS: &[&str] = &[
             "metadata.uid",
             "metadata.deletionGracePeriodSeconds",
@@ -48,12 +52,13 @@ impl Reconciliation<'_> {
         let pods = self
             .state
             .list(&Query::in_namespace("pods", &claim.key.namespace).only(FIELDS));
-        pods.into_iter().find(|pod| {
+        let users = pods.into_iter().filter(|pod| {
             let is_its = |template: &Value| template.is_null() || claim.controller() == Some(pod.uid());
             !text(&pod.spec()["nodeName"]).is_empty()
                 && pod.json["metadata"]["deletionGracePeriodSeconds"] != 0
                 && claims(pod).any(|(name, template)| name == claim.name() && is_its(template))
-        })
+        });
+        users.collect()
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
         ATTRIBUTES_CLASSES, NODE, PLUGINS, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES, attributes_class, claim_ref,
         data_bytes, data_source, items, node_of, selector, selects, text,
     },
-    snapshot,
+    room, snapshot,
 };
 use sampan_sdk::controller::{Object, Query};
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ impl Reconciliation<'_> {
         let node = match &source {
             Some((_, node)) => self.get("nodes", node).ok_or("the node of the data source is gone")?,
             None => selected
-                .or_else(|| self.emptiest_node(topologies))
+                .or_else(|| self.emptiest_node(topologies, Some(claim)))
                 .ok_or("no node is ready and within the class's allowedTopologies")?,
         };
         if !selects(topologies, &node) {
@@ -126,24 +126,27 @@ impl Reconciliation<'_> {
         found.ok_or_else(|| format!("the VolumeSnapshot {name} does not exist or is not ready"))
     }
 
-    /// Returns the ready node with the fewest volumes, if possible one without taints.
-    fn emptiest_node(&self, topologies: &Value) -> Option<Object> {
-        let nodes = self
-            .state
-            .list(&Query::all("nodes").only(&["metadata.labels", "spec", "status.conditions"]));
+    /// Returns the ready node with the fewest volumes, if possible one with room for the claim and without taints.
+    pub fn emptiest_node(&self, topologies: &Value, claim: Option<&Object>) -> Option<Object> {
+        let nodes = self.state.list(&Query::all("nodes").only(&[
+            "metadata.labels",
+            "metadata.annotations",
+            "spec",
+            "status.conditions",
+        ]));
         let is_usable = |node: &Object| {
             node.has_condition("Ready", "True") && node.spec()["unschedulable"] != true && selects(topologies, node)
         };
         nodes.into_iter().filter(is_usable).min_by_key(|node| {
             let volumes = Query::all(VOLUMES).matching_labels(&json!({NODE: node.name()}));
-            (items(&node.spec()["taints"]).len(), self.state.count(&volumes))
+            let is_full = claim.is_some_and(|claim| !room::has_room(node, claim));
+            (is_full, items(&node.spec()["taints"]).len(), self.state.count(&volumes))
         })
     }
 }
 
 fn new_volume(claim: &Object, class: &Object, node: &str) -> Value {
     let (name, driver) = (name(claim), &class.json["provisioner"]);
-    let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -158,7 +161,6 @@ fn new_volume(claim: &Object, class: &Object, node: &str) -> Value {
             "claimRef": claim_ref(claim),
             "csi": {"driver": driver, "volumeHandle": name, "volumeAttributes": class.json["parameters"]},
             "mountOptions": class.json["mountOptions"],
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
             "persistentVolumeReclaimPolicy": class.json["reclaimPolicy"],
             "storageClassName": class.name(),
         },

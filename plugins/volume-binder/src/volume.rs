@@ -16,6 +16,9 @@ impl Reconciliation<'_> {
         if !volume.is_deleting() && !volume.finalizers().contains(&PROTECTION) {
             return self.plan.patch(volume, finalizer(volume, PROTECTION, true));
         }
+        if volume.status()["data"]["deleted"] != true && self.replace_node(volume) {
+            return;
+        }
         let claim = claim_of(volume)
             .and_then(|key| self.state.get(&key))
             .filter(|claim| is_for(volume, claim));

@@ -1,33 +1,57 @@
 //! The storage driver `memory`: a tmpfs for each volume. Its files outlive pods, but not a restart of the machine.
-use sampan_sdk::storage::{Backing, Description, Driver, Layout, MIB, Node, Volume, check_request, description};
+//!
+//! Configuration: `maxVolumes`.
+use sampan_sdk::{
+    Value,
+    storage::{
+        Backing, Description, Driver, Layout, MIB, Node, Request, Room, check_request, description, max_volumes,
+    },
+};
 
 #[derive(Default)]
-pub struct Memory;
+pub struct Memory {
+    max_volumes: Option<u32>,
+}
 
 impl Driver for Memory {
     fn describe() -> Description {
         description("volume-memory", env!("CARGO_PKG_VERSION"), "A tmpfs for each volume.")
     }
 
-    fn create(&self, volume: &Volume, node: &Node) -> Result<Layout, String> {
-        check_request(volume, &[])?;
-        if !node.can_mount {
-            return Err("a tmpfs needs root: run the node as root, or use the class local".to_owned());
-        }
+    fn configure(&mut self, config: &Value) -> Result<(), String> {
+        max_volumes(config).map(|most| self.max_volumes = most)
+    }
+
+    fn create(&self, request: &Request) -> Result<Layout, String> {
+        check_request(&request.volume, &[])?;
         Ok(Layout {
             backing: Backing::Memory,
-            bytes: size(volume, node)?,
+            bytes: size(request)?,
         })
     }
 
-    fn expand(&self, volume: &Volume, _: &Layout, node: &Node) -> Result<u64, String> {
-        size(volume, node)
+    fn expand(&self, request: &Request, _: &Layout) -> Result<u64, String> {
+        size(request)
+    }
+
+    fn capacity(&self, request: &Request) -> Result<Room, String> {
+        Ok(Room {
+            bytes: Some(largest(&request.node)?),
+            volumes: self.max_volumes,
+        })
     }
 }
 
 /// Half of the memory is Linux's default limit of a tmpfs: killing processes does not free its pages.
-fn size(volume: &Volume, node: &Node) -> Result<u64, String> {
-    let most = node.memory_bytes / 2;
+fn largest(node: &Node) -> Result<u64, String> {
+    if !node.can_mount {
+        return Err("a tmpfs needs root: run the node as root, or use the class local".to_owned());
+    }
+    Ok(node.memory_bytes / 2)
+}
+
+fn size(Request { volume, node, .. }: &Request) -> Result<u64, String> {
+    let most = largest(node)?;
     if volume.bytes > most {
         return Err(format!(
             "a volume may have half of the node's memory: request at most {}Mi",
@@ -42,7 +66,7 @@ sampan_sdk::export_storage!(Memory);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_sdk::testing::storage::{conformance, node, volume};
+    use sampan_sdk::testing::storage::{conformance, request};
 
     #[test]
     fn it_keeps_the_contract() {
@@ -51,12 +75,8 @@ mod tests {
 
     #[test]
     fn a_volume_leaves_half_of_the_memory() {
-        assert!(Memory.create(&volume(8 << 30, &[]), &node()).is_ok());
-        assert!(
-            Memory
-                .create(&volume(9 << 30, &[]), &node())
-                .unwrap_err()
-                .ends_with("8192Mi")
-        );
+        let create = |bytes| Memory::default().create(&request(bytes, &[]));
+        assert!(create(8 << 30).is_ok());
+        assert!(create(9 << 30).unwrap_err().ends_with("8192Mi"));
     }
 }

@@ -6,6 +6,7 @@ mod baseline;
 mod controllers;
 mod custom_resources;
 mod dns;
+mod drivers;
 mod exec;
 mod failover;
 mod figure;
@@ -47,6 +48,8 @@ enum Bench {
     Swap,
     /// Time from an empty directory to a ready node
     Up,
+    /// Time of a call to a storage driver
+    Drivers,
     /// Instantiation and throughput of a Wasm command
     Wasm,
     /// Time and throughput from a pod's creation to its binding, in the cases of Kubernetes' scheduler_perf
@@ -120,6 +123,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Swap => swap::run(args.nodes.unwrap_or(scheduler::NODES)).await?,
         Bench::Storage => storage::run(&args.case).await?,
         Bench::Up => up::run().await?,
+        Bench::Drivers => tokio::task::spawn_blocking(drivers::run).await??,
         Bench::Wasm => tokio::task::spawn_blocking(wasm::run).await??,
         Bench::Scheduler => {
             let nodes = args.nodes.unwrap_or(scheduler::NODES);

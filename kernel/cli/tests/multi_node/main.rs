@@ -32,6 +32,7 @@ mod server_crashes;
 mod server_isolation;
 mod server_startup;
 mod sessions;
+mod shared_volumes;
 mod steady_clients;
 #[path = "../single_node/tools.rs"]
 mod tools;

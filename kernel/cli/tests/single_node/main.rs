@@ -9,6 +9,7 @@ mod cluster;
 mod crashes;
 mod database;
 mod debian_images;
+mod drivers;
 mod full_disk;
 mod leftovers;
 mod listening;

@@ -22,7 +22,7 @@ const CLASSES: &str = "
 ";
 
 /// Prints the size of the volume in MiB.
-const SIZE: &str = "echo $(($(busybox stat -f -c '%b*%S' .) >> 20))";
+pub const SIZE: &str = "echo $(($(busybox stat -f -c '%b*%S' .) >> 20))";
 
 /// Appends numbers to a file, and prints each after it is on disk.
 const COUNT: &str =
@@ -74,7 +74,7 @@ pub fn volume_of(cluster: &Cluster, claim: &str) -> (String, PathBuf) {
     )
 }
 
-fn expand(cluster: &Cluster, name: &str, class: &str, size: &str) {
+pub fn expand(cluster: &Cluster, name: &str, class: &str, size: &str) {
     apply(cluster, claim(name, class, size));
     until(cluster, &format!("get pvc {name}"), size);
 }

@@ -3,7 +3,7 @@ use super::authorization;
 use crate::agent::Node;
 use sampan_api::{
     ApiError,
-    plugin::PluginSpec,
+    plugin::{PluginSpec, World},
     rpc::{self, EntryDiff, NodeDiff, TableDiff},
 };
 use sampan_network::plugins::compare::{Change, ChangedEntry, PluginComparison, TableCounts};
@@ -25,6 +25,11 @@ impl rpc::node_plugins_server::NodePlugins for NodePlugins {
         let spec: PluginSpec = serde_json::from_str(&request.spec)
             .map_err(|error| ApiError::bad_request(format!("the plugin's spec is invalid: {error}")))?;
         let most = usize::try_from(request.most).unwrap_or(MAX_ROWS).min(MAX_ROWS);
+        if spec.world == World::Storage {
+            return Ok(Response::new(
+                self.node.storage.compare(&request.name, &spec, most).await,
+            ));
+        }
         let compared = match &self.node.network {
             Some(network) => network.compare(&spec, most).await,
             None => Err("the node runs without root, so its pods have no network of their own".to_owned()),

@@ -1,24 +1,39 @@
-//! Loads storage drivers when a volume first needs them, and calls them.
+//! Loads storage drivers when a volume first needs them.
+mod answers;
+mod calls;
+mod facts;
+
+pub use answers::Answer;
+pub use calls::{Driver, Staging};
+
 use super::StorageError;
 use crate::AgentConfig;
+use facts::Machine;
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Object,
     plugin::{self, Mode, PluginSpec, World},
     rpc, storage,
 };
-use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
+use sampan_client::{BatchWriter, ControlPlane, ObjectReference};
 use sampan_sandbox::{
-    CallError, Compiler, Limits, Loaded, PluginEngine, digest_of,
-    storage::{AccessMode, StoragePlugin, Volume},
+    Compiler, Limits, Loaded, PluginEngine, digest_of,
+    storage::{AccessMode, Volume},
 };
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap},
     io,
     path::PathBuf,
     sync::Arc,
 };
-use tokio::{sync::OnceCell, task::spawn_blocking};
+use tokio::{
+    sync::{OnceCell, Semaphore},
+    task::spawn_blocking,
+};
+
+/// Calls of shadows beyond this number are dropped, so that a slow shadow holds few threads.
+const MAX_SHADOW_CALLS: usize = 16;
 
 /// A version of a plugin, which the first caller loads.
 type Version = Arc<(PluginSpec, OnceCell<Arc<Loaded>>)>;
@@ -26,78 +41,108 @@ type Version = Arc<(PluginSpec, OnceCell<Arc<Loaded>>)>;
 pub struct Drivers {
     plane: ControlPlane,
     writer: BatchWriter,
+    machine: Machine,
     compiler: Compiler,
     cache: PathBuf,
     engine: OnceCell<Arc<PluginEngine>>,
     /// By the name of the Plugin object.
     versions: Mutex<HashMap<String, Version>>,
+    shadow_calls: Arc<Semaphore>,
 }
 
-/// The driver of one volume.
-pub struct Driver {
-    pub volume: Volume,
-    slot: String,
-    /// The active plugin, and then the last good one.
-    plugins: Vec<(ObjectReference, Arc<Loaded>)>,
-    writer: BatchWriter,
+/// A Plugin object.
+#[derive(Clone)]
+struct Plugin {
+    about: ObjectReference,
+    spec: PluginSpec,
+}
+
+impl Plugin {
+    fn new(name: String, uid: String, spec: PluginSpec) -> Self {
+        let about = ObjectReference {
+            api_version: "sampan.dev/v1",
+            kind: "Plugin",
+            namespace: String::new(),
+            name,
+            uid,
+        };
+        Plugin { about, spec }
+    }
 }
 
 impl Drivers {
-    pub fn new(config: &AgentConfig, plane: ControlPlane, writer: BatchWriter) -> Self {
-        Drivers {
+    pub fn new(config: &AgentConfig, plane: ControlPlane, writer: BatchWriter) -> Arc<Self> {
+        Arc::new(Drivers {
             plane,
             writer,
+            machine: Machine::new(config),
             compiler: config.compiler.clone(),
             cache: config.cache.clone(),
             engine: OnceCell::new(),
             versions: Mutex::default(),
-        }
+            shadow_calls: Arc::new(Semaphore::new(MAX_SHADOW_CALLS)),
+        })
     }
 
     /// Returns the driver that a PersistentVolume has now.
-    pub async fn of(&self, volume: &Object) -> Result<Driver, StorageError> {
-        let slot = volume.field_value("spec")["csi"]["driver"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
+    pub async fn of(self: &Arc<Self>, volume: &Object) -> Result<Driver, StorageError> {
+        let slot = &volume.field_value("spec")["csi"]["driver"];
+        self.in_slot(slot.as_str().unwrap_or_default(), argument(volume)).await
+    }
+
+    pub async fn in_slot(self: &Arc<Self>, slot: &str, volume: Volume) -> Result<Driver, StorageError> {
+        let mut driver = Driver::new(self.clone(), slot, volume);
+        // The provisioner of a class is any text, and must not become part of a selector.
+        if !sampan_api::validate::is_name(slot) {
+            return Ok(driver);
+        }
         let selection = rpc::Selection {
             resource: plugin::RESOURCE.to_owned(),
             field_selector: format!("spec.world=storage,spec.slot={slot},spec.mode!=Standby"),
             ..rpc::Selection::default()
         };
-        let mut plugins = Vec::new();
         for object in self.plane.list(selection).await? {
             let spec: PluginSpec = object.field("spec")?;
-            let position = if spec.mode == Mode::Active { 0 } else { plugins.len() };
-            let version = self.version(&object.metadata.name, spec);
-            let loaded = version.1.get_or_try_init(|| self.load(version.0.clone())).await?;
-            let reference = ObjectReference {
-                api_version: "sampan.dev/v1",
-                kind: "Plugin",
-                namespace: String::new(),
-                name: object.metadata.name,
-                uid: object.metadata.uid,
+            let plugin = Plugin::new(object.metadata.name, object.metadata.uid, spec);
+            let position = match plugin.spec.mode {
+                Mode::Active => 0,
+                Mode::Shadow => {
+                    driver.shadow = Some(plugin);
+                    continue;
+                }
+                _ => driver.plugins.len(),
             };
-            plugins.insert(position, (reference, loaded.clone()));
+            let loaded = match self.loaded(&plugin).await {
+                Err(StorageError::Driver(why)) => Err(why),
+                loaded => Ok(loaded?),
+            };
+            driver.plugins.insert(position, (plugin, loaded));
         }
-        Ok(Driver {
-            volume: argument(volume),
-            slot,
-            plugins,
-            writer: self.writer.clone(),
-        })
+        Ok(driver)
     }
 
-    fn version(&self, name: &str, spec: PluginSpec) -> Version {
-        let mut versions = self.versions.lock();
-        let version = versions.entry(name.to_owned()).or_default();
-        if (&version.0.digest, &version.0.config) != (&spec.digest, &spec.config) {
-            *version = Arc::new((spec, OnceCell::new()));
-        }
-        version.clone()
+    /// Returns a driver of one plugin in any mode.
+    pub async fn candidate(self: &Arc<Self>, name: &str, spec: &PluginSpec) -> Result<Driver, StorageError> {
+        let plugin = Plugin::new(name.to_owned(), String::new(), spec.clone());
+        let loaded = self.loaded(&plugin).await?;
+        let mut driver = Driver::new(self.clone(), &spec.slot, of_class(&Object::default()));
+        driver.plugins.push((plugin, Ok(loaded)));
+        Ok(driver)
     }
 
-    async fn load(&self, spec: PluginSpec) -> Result<Arc<Loaded>, StorageError> {
+    async fn loaded(&self, Plugin { about, spec }: &Plugin) -> Result<Arc<Loaded>, StorageError> {
+        let version = {
+            let mut versions = self.versions.lock();
+            let version = versions.entry(about.name.clone()).or_default();
+            if (&version.0.digest, &version.0.config) != (&spec.digest, &spec.config) {
+                *version = Arc::new((spec.clone(), OnceCell::new()));
+            }
+            version.clone()
+        };
+        version.1.get_or_try_init(|| self.load(spec)).await.cloned()
+    }
+
+    async fn load(&self, spec: &PluginSpec) -> Result<Arc<Loaded>, StorageError> {
         let limits = Limits::for_world(World::Storage);
         let bytes = self.plane.fetch_plugin(&spec.digest, limits.component).await?;
         if digest_of(&bytes) != spec.digest {
@@ -105,7 +150,7 @@ impl Drivers {
                 ApiError::internal(format!("the received plugin does not have the digest {}", spec.digest)).into(),
             );
         }
-        let failed = |error: String| StorageError::Refused(format!("cannot load the driver {}: {error}", spec.slot));
+        let failed = |error: String| StorageError::Driver(format!("cannot load the driver {}: {error}", spec.slot));
         let start = async || PluginEngine::compiled_by(self.compiler.clone(), Some(self.cache.clone()));
         let engine = self
             .engine
@@ -122,32 +167,8 @@ impl Drivers {
     }
 }
 
-impl Driver {
-    /// Calls a fresh instance of the active plugin. If that traps, hangs or lies, the last good plugin answers. Blocks.
-    pub fn call<T>(&self, call: impl Fn(StoragePlugin, &Volume) -> Result<T, CallError>) -> Result<T, StorageError> {
-        let slot = &self.slot;
-        let mut message = format!("there is no storage driver \"{slot}\": activate a plugin in that slot");
-        for (about, loaded) in &self.plugins {
-            match loaded.storage().and_then(|instance| call(instance, &self.volume)) {
-                Ok(answer) => return Ok(answer),
-                Err(CallError::Refused(why)) => return Err(StorageError::Refused(why)),
-                Err(error) => message = format!("the driver {slot} failed on {}: {error}", self.volume.name),
-            }
-            self.writer.event(NodeEvent {
-                about: about.clone(),
-                field_path: String::new(),
-                warning: true,
-                reason: "PluginFailed",
-                message: message.clone(),
-                at: sampan_client::unix_millis(),
-            });
-        }
-        Err(StorageError::Refused(message))
-    }
-}
-
 /// Returns a PersistentVolume as drivers receive it.
-fn argument(volume: &Object) -> Volume {
+pub fn argument(volume: &Object) -> Volume {
     let spec = volume.field_value("spec");
     let mode = |mode| match mode {
         "ReadWriteOncePod" => AccessMode::ReadWriteOncePod,
@@ -155,13 +176,31 @@ fn argument(volume: &Object) -> Volume {
         "ReadWriteMany" => AccessMode::ReadWriteMany,
         _ => AccessMode::ReadWriteOnce,
     };
-    let parameters: BTreeMap<String, String> =
-        serde_json::from_value(spec["csi"]["volumeAttributes"].clone()).unwrap_or_default();
     Volume {
         name: volume.metadata.name.clone(),
         bytes: storage::bytes(&spec["capacity"]).unwrap_or_default(),
         access_modes: storage::access_modes(&spec).into_iter().map(mode).collect(),
-        parameters: parameters.into_iter().collect(),
+        parameters: sorted(spec["csi"]["volumeAttributes"].clone()),
         mount_options: serde_json::from_value(spec["mountOptions"].clone()).unwrap_or_default(),
     }
+}
+
+/// Returns a volume that has only the parameters of a StorageClass.
+pub fn of_class(class: &Object) -> Volume {
+    with_parameters(sorted(class.field_value("parameters")))
+}
+
+fn with_parameters(parameters: Vec<(String, String)>) -> Volume {
+    Volume {
+        name: String::new(),
+        bytes: 0,
+        access_modes: Vec::new(),
+        parameters,
+        mount_options: Vec::new(),
+    }
+}
+
+fn sorted(parameters: Value) -> Vec<(String, String)> {
+    let parameters: BTreeMap<String, String> = serde_json::from_value(parameters).unwrap_or_default();
+    parameters.into_iter().collect()
 }

@@ -1,7 +1,8 @@
 //! Watches the volumes and snapshots of this node, with one task for each, and reports on their data in `status.data`.
-use super::{Storage, StorageError};
+use super::{Storage, StorageError, attach::remote_layout};
 use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};
 use sampan_client::{WatchEvent, list_and_watch};
+use sampan_sandbox::storage::{Backing, Layout};
 use serde_json::{Value, json};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{
@@ -28,7 +29,13 @@ impl Storage {
         if let Err(error) = self.blocking(Storage::remove_unfinished_copies).await {
             tracing::warn!(%error, "cannot remove the unfinished copy of a moving volume");
         }
-        tokio::join!(self.watch(storage::VOLUMES), self.watch(storage::SNAPSHOTS));
+        tokio::join!(
+            self.watch(storage::VOLUMES),
+            self.watch(storage::SNAPSHOTS),
+            self.report_room(),
+            self.keep_detaching(),
+            self.keep_probing()
+        );
     }
 
     async fn watch(self: &Arc<Self>, resource: &str) {
@@ -93,6 +100,7 @@ impl Storage {
             return Ok(());
         };
         let result = self.carry_out(&object).await;
+        self.room_changed.notify_one();
         let (field, value) = match &result {
             Ok(Some(report)) => report.clone(),
             Ok(None) | Err(StorageError::Api(_)) => return result.map(drop),
@@ -102,15 +110,52 @@ impl Storage {
         data[field] = value;
         let known = &object.field_value("status")["data"];
         if known[field] != data[field] || known["error"] != data["error"] {
+            if field == "bytes" && known["bytes"].is_null() && object.kind == "PersistentVolume" {
+                data = self.first_report(&object, data).await?;
+            }
             let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
-            let plan = write.expecting(object.metadata.resource_version).into();
-            self.plane
-                .commit(&[plan])
-                .await?
-                .into_iter()
-                .collect::<Result<(), _>>()?;
+            self.commit(write.expecting(object.metadata.resource_version)).await?;
         }
         result.map(drop)
+    }
+
+    /// Completes the report on a new volume, and tells its claim if the size is not enforced.
+    async fn first_report(self: &Arc<Self>, volume: &Object, mut data: Value) -> Result<Value, StorageError> {
+        let name = volume.metadata.name.clone();
+        let layout = self.blocking(move |storage| Ok(storage.existing(&name)?.1)).await?;
+        let why = match layout.backing {
+            Backing::Directory => "the volume is a directory without a project quota; the class image enforces sizes",
+            Backing::Remote => "the volume can use all space of its file server",
+            _ => return Ok(data),
+        };
+        if layout.backing == Backing::Remote {
+            match self.topology(volume, layout).await {
+                Ok(labels) => (data["remote"], data["topology"]) = (true.into(), labels),
+                Err(error) => {
+                    let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
+                    let status = json!({"status": {"data": {"error": error.to_string()}}});
+                    self.commit(Write::new(key, Operation::MergeStatus(status))).await?;
+                    return Err(error);
+                }
+            }
+        }
+        self.tell_claim(volume, false, "SizeNotEnforced", why.to_owned());
+        Ok(data)
+    }
+
+    /// Returns the labels that a node needs to reach a remote volume.
+    async fn topology(self: &Arc<Self>, volume: &Object, layout: Layout) -> Result<Value, StorageError> {
+        let driver = self.drivers.of(volume).await?;
+        let keys = self.blocking(move |_| driver.topology(&layout)).await?;
+        let node = self.plane.get(&Key::new("nodes", "", &self.node)).await?;
+        let labels = node.unwrap_or_default().metadata.labels;
+        let label = |key: String| match labels.get(&key) {
+            Some(value) => Ok((key, Value::from(value.as_str()))),
+            None => Err(StorageError::Refused(format!(
+                "the driver's topology needs the label {key}: set it on the node"
+            ))),
+        };
+        keys.into_iter().map(label).collect()
     }
 
     /// Returns the field of `status.data` to report, with its value.
@@ -123,9 +168,25 @@ impl Storage {
         } else {
             meta.name.clone()
         };
-        if is_discarded(object) {
-            self.blocking(move |storage| Ok(storage.store.lock(&name)?.delete()?))
+        if is_discarded(object) && object.field_value("status")["data"]["deleted"] == true {
+            return Ok(None);
+        }
+        if let Some(layout) = remote_layout(object) {
+            let name = name.clone();
+            self.blocking(move |storage| Ok(storage.store.lock(&name)?.adopt(&layout)?))
                 .await?;
+        }
+        if is_discarded(object) {
+            let driver = if is_snapshot {
+                None
+            } else {
+                Some(self.drivers.of(object).await?)
+            };
+            self.blocking(move |storage| match driver {
+                Some(driver) => storage.delete(&driver),
+                None => Ok(storage.store.lock(&name)?.delete()?),
+            })
+            .await?;
             return Ok(Some(("deleted", true.into())));
         }
         let spec = object.field_value("spec");
@@ -145,7 +206,10 @@ impl Storage {
                 self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
             }
             // A volume that a user wrote names existing data, and the name may be mistyped.
-            None if !meta.annotations.contains_key(PROVISIONED_BY) => return Err(StorageError::Missing(name)),
+            None if !meta.annotations.contains_key(PROVISIONED_BY) => {
+                let driver = self.drivers.of(object).await?;
+                self.blocking(move |storage| storage.find_remote(&driver)).await?
+            }
             _ => {
                 let driver = self.drivers.of(object).await?;
                 self.blocking(move |storage| storage.provision(&driver, source.as_deref()))

@@ -1,4 +1,5 @@
-//! File systems in files: formats, mounts, grows and copies them, with the node's e2fsprogs and xfsprogs.
+//! File systems in files: formats, mounts, grows and copies them, with the node's e2fsprogs, xfsprogs and
+//! btrfs-progs.
 use super::ioctl::{self, LoopDevice};
 use rustix::{
     fs::{FallocateFlags, SeekFrom, seek},
@@ -16,7 +17,7 @@ use std::{
 
 /// Returns the file systems that this node can create.
 pub fn file_systems() -> Vec<String> {
-    let known = ["ext4", "xfs"].into_iter();
+    let known = ["ext4", "xfs", "btrfs"].into_iter();
     known
         .filter(|name| find(&format!("mkfs.{name}")).is_some())
         .map(str::to_owned)
@@ -36,6 +37,9 @@ impl ImageFile {
         let device = LoopDevice::of(&self.0)?;
         if image.file_system == "xfs" {
             run("mkfs.xfs", &["-q", "-s", "size=4096"], &device.path)?;
+        } else if image.file_system == "btrfs" {
+            // A second copy of the metadata in the same file protects nothing.
+            run("mkfs.btrfs", &["-q", "-m", "single"], &device.path)?;
         } else {
             // Lazy initialisation would punch holes into a preallocated file after the first mount.
             run(
@@ -63,7 +67,13 @@ impl ImageFile {
     pub fn mount(&self, image: &Image, at: &Path, flags: MountFlags) -> io::Result<()> {
         let (device, kind) = (LoopDevice::of(&self.0)?, &image.file_system);
         // A copy has the UUID of its source.
-        let options = if kind == "xfs" { c"nouuid" } else { c"errors=remount-ro" };
+        let options = match kind.as_str() {
+            "xfs" => c"nouuid",
+            // Discards would punch holes into a preallocated file.
+            "btrfs" if image.preallocated => c"nodiscard",
+            "btrfs" => c"",
+            _ => c"errors=remount-ro",
+        };
         rustix::mount::mount(&device.path, at, kind, flags, options)
             .map_err(|error| io::Error::other(format!("cannot mount {} as {kind}: {error}", self.0.display())))
     }
@@ -72,12 +82,20 @@ impl ImageFile {
     pub fn grow_mounted(&self, image: &Image, at: &Path) -> io::Result<()> {
         let device = LoopDevice::of(&self.0)?;
         device.update_capacity()?;
-        if image.file_system == "xfs" {
-            run("xfs_growfs", &[], at)?
-        } else {
-            run("resize2fs", &[], &device.path)?
+        match image.file_system.as_str() {
+            "xfs" => run("xfs_growfs", &[], at)?,
+            "btrfs" => run("btrfs", &["filesystem", "resize", "max"], at)?,
+            _ => run("resize2fs", &[], &device.path)?,
         }
         Ok(rustix::fs::syncfs(File::open(at)?)?)
+    }
+
+    /// Gives a copy of btrfs its own UUID before it gets a device: Linux would take it for a device of its source.
+    pub fn separate_from_source(&self, image: &Image) -> io::Result<()> {
+        if image.file_system != "btrfs" {
+            return Ok(());
+        }
+        run("btrfstune", &["-f", "-u"], &self.0)
     }
 
     /// Both programs open the device exclusively, so it cannot be mounted while they run.

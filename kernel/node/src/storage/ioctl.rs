@@ -1,4 +1,5 @@
-//! Loop devices and frozen file systems, as `linux/loop.h` and `linux/fs.h` define their calls.
+//! Loop devices, frozen file systems and project quotas, as `linux/loop.h`, `linux/fs.h`, `linux/quota.h` and
+//! `linux/dqblk_xfs.h` define their calls.
 #![allow(unsafe_code)] // rustix has no wrappers of these calls.
 use parking_lot::Mutex;
 use std::{
@@ -16,6 +17,16 @@ const LO_FLAGS_AUTOCLEAR: u32 = 4;
 const LO_FLAGS_DIRECT_IO: u32 = 16;
 const FIFREEZE: u32 = 0xC004_5877;
 const FITHAW: u32 = 0xC004_5878;
+const FS_IOC_FSGETXATTR: u32 = 0x801C_581F;
+const FS_IOC_FSSETXATTR: u32 = 0x401C_5820;
+const FS_XFLAG_PROJINHERIT: u32 = 0x200;
+const Q_GETQUOTA: u32 = 0x80_0007;
+const Q_SETQUOTA: u32 = 0x80_0008;
+const Q_XGETQSTATV: u32 = 0x5808;
+const PRJQUOTA: u32 = 2;
+const QIF_BLIMITS: u32 = 1;
+const QIF_DQBLKSIZE: u64 = 1024;
+const FS_QUOTA_PDQ_ENFD: u16 = 1 << 5;
 
 /// Other processes may take a free device first.
 const ATTEMPTS: usize = 64;
@@ -41,7 +52,39 @@ struct LoopConfig {
     reserved: [u64; 8],
 }
 
+/// `struct fsxattr`
+#[repr(C)]
+#[derive(Default)]
+struct FileAttributes {
+    flags: u32,
+    extents: [u32; 2],
+    project: u32,
+    unused: [u32; 3],
+}
+
+/// `struct if_dqblk`
+#[repr(C)]
+#[derive(Default)]
+struct Quota {
+    /// The hard and soft limit and the use, of space and then of inodes.
+    figures: [u64; 6],
+    times: [u64; 2],
+    valid: u32,
+}
+
+/// `struct fs_quota_statv`
+#[repr(C)]
+#[derive(Default)]
+struct QuotaState {
+    version: i8,
+    padding: u8,
+    flags: u16,
+    in_memory: u32,
+    unused: [u64; 19],
+}
+
 const _: () = assert!(size_of::<LoopInfo>() == 232 && size_of::<LoopConfig>() == 304);
+const _: () = assert!(size_of::<FileAttributes>() == 28 && size_of::<Quota>() == 72 && size_of::<QuotaState>() == 160);
 
 /// An open loop device. Linux frees it once it is neither open nor mounted, also after `kill -9`.
 pub struct LoopDevice {
@@ -134,6 +177,60 @@ pub fn thaw(root: &File) -> io::Result<()> {
     // SAFETY: the call takes an `int`.
     match unsafe { ioctl(root, FITHAW, &mut 0) } {
         Err(error) if error.raw_os_error() != Some(libc::EINVAL) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether the file system of a directory enforces project quotas. Before Linux 5.14 it is always false.
+pub fn has_project_quotas(dir: &File) -> bool {
+    let mut state = QuotaState {
+        version: 1,
+        ..QuotaState::default()
+    };
+    // SAFETY: the call reads and writes one `fs_quota_statv`.
+    unsafe { quotactl(dir, Q_XGETQSTATV, 0, &mut state) }.is_ok() && state.flags & FS_QUOTA_PDQ_ENFD != 0
+}
+
+/// Returns whether a project has a limit or files.
+pub fn is_project_used(dir: &File, project: u32) -> io::Result<bool> {
+    let mut quota = Quota::default();
+    // SAFETY: the call writes one `if_dqblk`.
+    match unsafe { quotactl(dir, Q_GETQUOTA, project, &mut quota) } {
+        // xfs has no record of an unused project.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        result => result.map(|()| quota.figures != [0; 6]),
+    }
+}
+
+/// 0 removes the limit.
+pub fn limit_project(dir: &File, project: u32, bytes: u64) -> io::Result<()> {
+    let mut quota = Quota {
+        figures: [bytes.div_ceil(QIF_DQBLKSIZE), 0, 0, 0, 0, 0],
+        valid: QIF_BLIMITS,
+        ..Quota::default()
+    };
+    // SAFETY: the call reads one `if_dqblk`.
+    unsafe { quotactl(dir, Q_SETQUOTA, project, &mut quota) }
+}
+
+/// Puts a directory, and all files that it gets later, into a project.
+pub fn set_project(dir: &File, project: u32) -> io::Result<()> {
+    let mut attributes = FileAttributes::default();
+    // SAFETY: the call writes one `fsxattr`.
+    unsafe { ioctl(dir, FS_IOC_FSGETXATTR, &mut attributes) }?;
+    attributes.project = project;
+    attributes.flags |= FS_XFLAG_PROJINHERIT;
+    // SAFETY: the call reads one `fsxattr`.
+    unsafe { ioctl(dir, FS_IOC_FSSETXATTR, &mut attributes) }.map(drop)
+}
+
+/// # Safety
+/// The command must access no more memory than one `T`.
+unsafe fn quotactl<T>(file: &File, command: u32, project: u32, argument: &mut T) -> io::Result<()> {
+    let (command, argument) = (command << 8 | PRJQUOTA, std::ptr::from_mut(argument));
+    // SAFETY: the descriptor is open, and the caller vouches for the argument.
+    match unsafe { libc::syscall(libc::SYS_quotactl_fd, file.as_raw_fd(), command, project, argument) } {
+        -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),
     }
 }

@@ -48,6 +48,8 @@ impl Storage {
         let uses = self.store.uses()?.into_iter();
         let volumes: Vec<_> = uses
             .filter_map(|(used, _)| Some((self.store.layout(&used.volume).ok()??, used)))
+            // A file server may not answer, and has figures only for the whole share.
+            .filter(|(layout, _)| layout.backing != Backing::Remote)
             .collect();
         let directories = volumes
             .iter()

@@ -1,12 +1,16 @@
 //! The node's side of PersistentVolumes and snapshots.
 //!
 //! `follow` watches the objects whose data is on this node, and `provision` creates and expands that data. `publish` mounts
-//! it for pods. Both ask `drivers` what to do, and do it in the `store`. Every step can be repeated after a crash.
+//! it for pods, after `attach` if it is on a file server. They ask `drivers` what to do, and do it in the `store`. `room`
+//! and `health` report what the drivers say about the node and its volumes. Every step can be repeated after a crash.
 mod access;
 mod archive;
+mod attach;
+mod compare;
 mod drivers;
 mod fence;
 mod follow;
+mod health;
 mod image;
 mod ioctl;
 mod metrics;
@@ -14,16 +18,29 @@ mod moving;
 mod ownership;
 mod provision;
 mod publish;
+mod room;
+mod share;
 mod store;
 mod stream;
 mod usage;
 
 use crate::AgentConfig;
 use drivers::Drivers;
-use sampan_api::ApiError;
-use sampan_client::{BatchWriter, ControlPlane};
-use std::{io, path::PathBuf, sync::Arc};
+use parking_lot::Mutex;
+use sampan_api::{ApiError, Object, Write};
+use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
+use std::{
+    collections::HashMap,
+    io,
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use store::Store;
+use tokio::sync::Notify;
+
+/// A node that stops waits this long for the control plane to note that it has detached its volumes.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum StorageError {
@@ -34,24 +51,33 @@ enum StorageError {
     /// A driver or a rule forbids the step, for this reason.
     #[error("{0}")]
     Refused(String),
+    /// The driver is missing, or all its plugins fail.
+    #[error("{0}")]
+    Driver(String),
     #[error("the claim {0} is not bound: see `sampan describe pvc {0}`")]
     Unbound(String),
     #[error("the node has no data of {0}: restore it to node/volumes in the data directory, or delete the object")]
     Missing(String),
 }
 
-/// The volumes of a node. Without any, it has two watches and nothing else.
+/// The volumes of a node. Without any, it has three watches and nothing else.
 pub struct Storage {
     node: String,
     rootless: bool,
     plane: ControlPlane,
-    drivers: Drivers,
+    writer: BatchWriter,
+    drivers: Arc<Drivers>,
     store: Store,
     fences: fence::Fences,
     sizes: usage::DirectorySizes,
     /// The directories of all volumes, and of all pods.
     volumes_dir: PathBuf,
     pods_dir: PathBuf,
+    /// By the name of a remote volume.
+    attachment_locks: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    published: Notify,
+    unpublished: Notify,
+    room_changed: Notify,
 }
 
 impl Storage {
@@ -66,12 +92,18 @@ impl Storage {
             sizes: usage::DirectorySizes::default(),
             volumes_dir: config.data.join("volumes"),
             pods_dir: config.pods_dir(),
+            writer: writer.clone(),
+            attachment_locks: Mutex::default(),
+            published: Notify::new(),
+            unpublished: Notify::new(),
+            room_changed: Notify::new(),
         })
     }
 
     /// Unmounts the volumes of a node whose pods have been stopped. Those in memory lose their files.
     pub async fn unmount_all(self: &Arc<Self>) {
         self.unmount_unused(true).await;
+        let _ = tokio::time::timeout(DETACH_TIMEOUT, self.detach_unused()).await;
     }
 
     async fn unmount_unused(self: &Arc<Self>, memory_too: bool) {
@@ -81,6 +113,36 @@ impl Storage {
         {
             tracing::warn!(%error, "cannot unmount a volume");
         }
+    }
+
+    async fn commit(&self, write: Write) -> Result<(), StorageError> {
+        let results = self.plane.commit(&[write.into()]).await?;
+        Ok(results.into_iter().collect::<Result<(), _>>()?)
+    }
+
+    /// Records an event of a volume's claim.
+    fn tell_claim(&self, volume: &Object, warning: bool, reason: &'static str, message: String) {
+        let claim = volume.field_value("spec")["claimRef"].take();
+        let [namespace, name, uid] =
+            ["namespace", "name", "uid"].map(|key| claim[key].as_str().unwrap_or_default().to_owned());
+        if name.is_empty() {
+            return;
+        }
+        let about = ObjectReference {
+            api_version: "v1",
+            kind: "PersistentVolumeClaim",
+            namespace,
+            name,
+            uid,
+        };
+        self.writer.event(NodeEvent {
+            about,
+            field_path: String::new(),
+            warning,
+            reason,
+            message,
+            at: sampan_client::unix_millis(),
+        });
     }
 
     /// Runs work on a thread that may block.

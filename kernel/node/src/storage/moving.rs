@@ -54,7 +54,7 @@ impl Storage {
             .ok_or_else(|| StorageError::Missing(name.clone()))?;
         if !matches!(layout.backing, Backing::Directory | Backing::Image(_)) {
             return Err(StorageError::Refused(
-                "its files are not on the node's disk: export them, and import them into another claim".to_owned(),
+                "its files are not on the node's disk, or have a quota: export them, and import them into another claim".to_owned(),
             ));
         }
         let dir = self.volumes_dir.join(name);

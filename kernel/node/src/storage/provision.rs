@@ -1,31 +1,48 @@
-//! Creates, expands and copies volumes as their drivers decide. All functions block, and return the size of the data.
-use super::{Storage, StorageError, drivers::Driver, image, store::Entry};
-use sampan_sandbox::storage::{Layout, Node};
-use std::io;
+//! Creates, expands, copies and deletes volumes as their drivers decide. All functions block.
+use super::{Storage, StorageError, drivers::Driver, store::Entry};
+use sampan_sandbox::storage::{Backing, Layout, Removal};
 
 impl Storage {
-    /// Creates a volume, empty or from other data of this node, or expands it if it exists.
+    /// Creates a volume, empty or from other data of this node, or expands it if it exists. Returns its size.
     pub(super) fn provision(&self, driver: &Driver, source: Option<&str>) -> Result<u64, StorageError> {
         let entry = self.store.lock(&driver.volume.name)?;
         if let Some(current) = self.store.layout(&driver.volume.name)? {
             return self.expand(&entry, driver, &current);
         }
         let (source, from) = source.map(|name| self.existing(name)).transpose()?.unzip();
-        let node = self.facts()?;
-        let layout = driver.call(|plugin, volume| plugin.create(volume, from.as_ref(), &node))?;
+        let layout = driver.create(from)?;
         // A volume that no pod could mount is not created.
-        driver.call(|plugin, volume| plugin.mount(volume, &layout))?;
-        entry.create(&layout, source)?;
+        let staging = driver.stage(&layout, 0)?;
+        let most = driver.capacity()?.volumes;
+        if !entry.admit(&driver.slot, most)? {
+            return Err(StorageError::Refused(limit_reached(driver, most)));
+        }
+        if layout.backing == Backing::Remote {
+            entry.create_remote(&layout, &staging)?;
+        } else {
+            entry.create(&layout, source)?;
+        }
         Ok(layout.bytes)
     }
 
+    /// Finds the retained data of a volume that a user wrote on its driver's file server. Returns its size.
+    pub(super) fn find_remote(&self, driver: &Driver) -> Result<u64, StorageError> {
+        let name = &driver.volume.name;
+        let layout = driver.create(None).ok();
+        let layout = layout.filter(|layout| layout.backing == Backing::Remote);
+        let layout = layout.ok_or_else(|| StorageError::Missing(name.clone()))?;
+        let staging = driver.stage(&layout, 0)?;
+        self.store.lock(name)?.find_remote(&layout, &staging)?;
+        Ok(layout.bytes)
+    }
+
+    /// Returns the size of the volume.
     pub(super) fn expand(&self, entry: &Entry<'_>, driver: &Driver, current: &Layout) -> Result<u64, StorageError> {
         if current.bytes >= driver.volume.bytes {
             return Ok(current.bytes);
         }
-        let node = self.facts()?;
-        let bytes = driver.call(|plugin, volume| plugin.expand(volume, current, &node))?;
-        let flags = driver.call(|plugin, volume| plugin.mount(volume, current))?;
+        let bytes = driver.expand(current)?;
+        let flags = driver.stage(current, 0)?.plan.mount_flags;
         entry.expand(
             &Layout {
                 bytes,
@@ -36,14 +53,30 @@ impl Storage {
         Ok(bytes)
     }
 
-    /// Copies the driver's volume to the snapshot `name`.
+    /// Copies the driver's volume to the snapshot `name`. Returns its size.
     pub(super) fn snapshot(&self, name: &str, driver: &Driver) -> Result<u64, StorageError> {
         let entry = self.store.lock(name)?;
         let (source, layout) = self.existing(&driver.volume.name)?;
-        let node = self.facts()?;
-        driver.call(|plugin, volume| plugin.snapshot(volume, &layout, &node))?;
+        driver.snapshot(&layout, name)?;
         entry.create_snapshot(&layout, source)?;
         Ok(layout.bytes)
+    }
+
+    /// Erases or archives the driver's volume. Only a remote one needs its driver to exist.
+    pub(super) fn delete(&self, driver: &Driver) -> Result<(), StorageError> {
+        let entry = self.store.lock(&driver.volume.name)?;
+        // A volume with a damaged layout can be deleted, too.
+        let layout = self.store.layout(&driver.volume.name).ok().flatten();
+        match layout {
+            Some(layout) if layout.backing == Backing::Remote => {
+                entry.delete_remote(driver.delete(&layout)?, &driver.stage(&layout, 0)?)?;
+            }
+            Some(layout) if driver.plugin().is_some() && driver.delete(&layout)? == Removal::Archive => {
+                entry.archive()?;
+            }
+            _ => entry.delete()?,
+        }
+        Ok(())
     }
 
     /// Locks data that exists. Only the creation of other data holds two locks, so there is no cycle.
@@ -56,15 +89,12 @@ impl Storage {
         layout()?;
         Ok((self.store.lock(name)?, layout()?))
     }
+}
 
-    fn facts(&self) -> io::Result<Node> {
-        let machine = rustix::system::sysinfo();
-        Ok(Node {
-            name: self.node.clone(),
-            can_mount: !self.rootless,
-            file_systems: image::file_systems(),
-            free_bytes: self.store.free_bytes()?,
-            memory_bytes: machine.totalram * u64::from(machine.mem_unit),
-        })
-    }
+pub(super) fn limit_reached(driver: &Driver, most: Option<u32>) -> String {
+    format!(
+        "the node has reached the limit of {} volume(s) of the driver {}: delete one, or use another node",
+        most.unwrap_or_default(),
+        driver.slot
+    )
 }

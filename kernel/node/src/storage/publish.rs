@@ -1,5 +1,5 @@
 //! Gives a pod the volumes of its claims: checks that it may use them here, mounts them, and applies its `fsGroup`.
-use super::{Storage, StorageError, drivers::Driver, ownership::FsGroup};
+use super::{Storage, StorageError, attach::remote_layout, drivers::Driver, ownership::FsGroup, store::Entry};
 use crate::pod::{
     ConfigError,
     volumes::{
@@ -12,6 +12,7 @@ use sampan_api::{
     Key, Object,
     storage::{self, PodClaim, Topology},
 };
+use sampan_sandbox::storage::{Backing, PublishPlan};
 use serde_json::json;
 use std::{
     path::{Path, PathBuf},
@@ -29,6 +30,9 @@ struct Use {
     volume: Object,
     /// The pod's directory of volumes.
     dir: PathBuf,
+    pod_uid: String,
+    /// That of the attachment of a remote volume; else 0.
+    epoch: u64,
     access_modes: Vec<String>,
     group: Option<FsGroup>,
 }
@@ -50,6 +54,7 @@ impl Storage {
     pub async fn unpublish(self: &Arc<Self>, pod: &Pod) {
         if !claims(pod).is_empty() {
             self.unmount_unused(false).await;
+            self.unpublished.notify_one();
         }
     }
 
@@ -78,16 +83,29 @@ impl Storage {
         } else {
             None
         };
+        let access_modes = spec.access_modes.unwrap_or_default();
+        let is_exclusive = !access_modes.iter().any(|mode| mode.ends_with("Many"));
+        let attachment = match driver.as_ref().zip(remote_layout(&volume)) {
+            Some((driver, layout)) => Some(self.attach(driver, layout, is_exclusive).await?),
+            None => None,
+        };
         let usage = Use {
+            pod_uid: pod.metadata.uid.clone().unwrap_or_default(),
+            epoch: attachment.as_ref().map_or(0, |attachment| attachment.epoch),
             claim: named.clone(),
             volume,
             dir: dir.to_owned(),
-            access_modes: spec.access_modes.unwrap_or_default(),
+            access_modes,
             // Without root, all workloads run as the owner of the files.
             group: FsGroup::of(pod).filter(|_| !self.rootless),
         };
-        self.blocking(move |storage| storage.mount(&usage, driver.as_ref()))
-            .await
+        self.blocking(move |storage| {
+            let _attachment = attachment;
+            storage.mount(&usage, driver.as_ref())
+        })
+        .await?;
+        self.published.notify_one();
+        Ok(())
     }
 
     async fn bound(&self, key: &Key) -> Result<Object, StorageError> {
@@ -112,16 +130,11 @@ impl Storage {
                 "the claim is ReadWriteOncePod, and another pod uses it".to_owned(),
             ));
         }
+        let mut read_only = usage.claim.read_only
+            || usage.access_modes == ["ReadOnlyMany"]
+            || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
         let path = match driver {
-            Some(driver) => {
-                let mut layout = self
-                    .store
-                    .layout(name)?
-                    .ok_or_else(|| StorageError::Missing(name.clone()))?;
-                // Some expansions succeed only between two pods. The volume's own task reports the result.
-                layout.bytes = self.expand(&entry, driver, &layout).unwrap_or(layout.bytes);
-                entry.mount(&layout, &driver.call(|plugin, volume| plugin.mount(volume, &layout))?)?
-            }
+            Some(driver) => self.stage(&entry, driver, usage, &mut read_only)?,
             None => {
                 let local = spec.local.map(|local| core::HostPathVolumeSource {
                     path: local.path,
@@ -134,9 +147,6 @@ impl Storage {
                 volumes::host_path(name, &source).map_err(|error| StorageError::Refused(error.message))?
             }
         };
-        let read_only = usage.claim.read_only
-            || usage.access_modes == ["ReadOnlyMany"]
-            || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
         let record = ClaimedVolume {
             volume: name.clone(),
             namespace: usage.claim.key.namespace.to_string(),
@@ -146,11 +156,43 @@ impl Storage {
         };
         record.write(&usage.dir, &usage.claim.volume)?;
         drop(entry);
-        // As in Kubernetes, a hostPath keeps its owners.
-        if let Some(group) = usage.group.filter(|_| !read_only && spec.host_path.is_none()) {
+        // As in Kubernetes, a hostPath keeps its owners, and so does a volume that several nodes write to.
+        let is_shared = usage.epoch > 0 && usage.access_modes.iter().any(|mode| mode == "ReadWriteMany");
+        if let Some(group) = usage
+            .group
+            .filter(|_| !read_only && !is_shared && spec.host_path.is_none())
+        {
             group.apply(&record.path)?;
         }
         Ok(())
+    }
+
+    /// Carries out the driver's plans. Returns the directory that the pod gets, and sets `read_only` if the plan says so.
+    fn stage(
+        &self,
+        entry: &Entry<'_>,
+        driver: &Driver,
+        usage: &Use,
+        read_only: &mut bool,
+    ) -> Result<PathBuf, StorageError> {
+        let name = &driver.volume.name;
+        let layout = self.store.layout(name)?;
+        let mut layout = layout.ok_or_else(|| StorageError::Missing(name.clone()))?;
+        // Some expansions succeed only between two pods. The volume's own task reports the result.
+        layout.bytes = self.expand(entry, driver, &layout).unwrap_or(layout.bytes);
+        let (staging, plan) = (
+            driver.stage(&layout, usage.epoch)?,
+            driver.publish(&layout, &usage.pod_uid)?,
+        );
+        let files = match layout.backing {
+            Backing::Remote => entry.mount_remote(&staging)?,
+            _ => entry.mount(&layout, &staging.plan.mount_flags)?,
+        };
+        *read_only |= plan == PublishPlan::BindReadOnly;
+        if plan == PublishPlan::Overlay && !*read_only {
+            return Ok(entry.overlay(&files, &usage.pod_uid, &staging.plan.mount_flags)?);
+        }
+        Ok(files)
     }
 }
 

@@ -5,22 +5,31 @@
 //! | `layout.json` | backing and size. It is written last: without it, the creation begins anew |
 //! | `files/` | the files of a directory |
 //! | `disk.img` | an image |
-//! | `mount/` | the mount point of an image or tmpfs, while it is mounted |
+//! | `mount/` | the mount point of an image, a tmpfs or a remote directory, while it is mounted |
+//! | `overlays/` | the overlays of pods |
+//! | `driver` | the slot of the driver that created the volume |
+//! | `project` | the number of a directory's project quota |
+//! | `attached`, `share/`, `fuse.log` | of a remote volume: the note of an attachment, the whole share, the output of FUSE |
+mod limits;
+mod overlays;
+mod remote;
+
 use super::{image::ImageFile, ioctl};
 use crate::pod::volumes::claimed::ClaimedVolume;
 use parking_lot::{Condvar, Mutex};
 use rustix::{
+    fs::{AtFlags, CWD, StatxAttributes, StatxFlags},
     io::Errno,
     mount::{self, MountFlags, UnmountFlags},
 };
 use sampan_sandbox::storage::{Backing, Image, Layout, MountFlag};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     ffi::CString,
     fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -28,12 +37,26 @@ const LAYOUT: &str = "layout.json";
 const FILES: &str = "files";
 const IMAGE: &str = "disk.img";
 const MOUNT: &str = "mount";
+const OVERLAYS: &str = "overlays";
+const DRIVER: &str = "driver";
+const PROJECT: &str = "project";
+const ATTACHED: &str = "attached";
+const SHARE: &str = "share";
+
+/// The prefix of the name of archived data. Names of volumes have no underscore.
+const ARCHIVED: &str = "archived_";
 
 /// The content of `layout.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "backing", rename_all = "camelCase", rename_all_fields = "camelCase")]
 enum StoredLayout {
     Directory {
+        bytes: u64,
+    },
+    Quota {
+        bytes: u64,
+    },
+    Remote {
         bytes: u64,
     },
     Memory {
@@ -97,6 +120,8 @@ impl Store {
         };
         let (backing, bytes) = match serde_json::from_slice(&json)? {
             StoredLayout::Directory { bytes } => (Backing::Directory, bytes),
+            StoredLayout::Quota { bytes } => (Backing::Quota, bytes),
+            StoredLayout::Remote { bytes } => (Backing::Remote, bytes),
             StoredLayout::Memory { bytes } => (Backing::Memory, bytes),
             StoredLayout::Image {
                 bytes,
@@ -129,21 +154,36 @@ impl Store {
         Ok(uses)
     }
 
-    /// Returns the names of the images that have a mount point, and optionally those of volumes in memory.
-    fn mounted(&self, memory_too: bool) -> Vec<String> {
-        let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
-        // A file system that has shut down answers with an error.
-        let mounted = entries.filter(|entry| {
-            entry.path().join(MOUNT).try_exists().unwrap_or(true) && (memory_too || entry.path().join(IMAGE).exists())
+    /// Returns the volumes of drivers that pods use, each with its layout and the directory of its files.
+    pub fn used(&self) -> io::Result<HashMap<String, (Layout, PathBuf)>> {
+        let used = self.uses()?.into_iter().filter_map(|(used, _)| {
+            let layout = self.layout(&used.volume).ok()??;
+            let files = if is_directory(&layout) { FILES } else { MOUNT };
+            let path = self.root.join(&used.volume).join(files);
+            Some((used.volume, (layout, path)))
         });
-        mounted
-            .filter_map(|entry| entry.file_name().into_string().ok())
-            .collect()
+        Ok(used.collect())
+    }
+
+    /// Returns the names of the entries with this file. It is looked for in a listing, since a mount may not answer `stat`.
+    fn having(&self, file: &str) -> Vec<String> {
+        let list = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+        let entries = list(&self.root).filter(|entry| list(&entry.path()).any(|one| one.file_name() == file));
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        names.collect()
+    }
+
+    /// Returns the names of the images that have a mount point, and optionally those of all other volumes.
+    fn mounted(&self, others_too: bool) -> Vec<String> {
+        let mut names = self.having(MOUNT);
+        names.retain(|name| others_too || self.root.join(name).join(IMAGE).exists());
+        names
     }
 
     /// Goes on after an error, and returns the first.
     pub fn unmount_unused(&self, memory_too: bool) -> io::Result<()> {
-        let (uses, mut result) = (self.uses()?, Ok(()));
+        let uses = self.uses()?;
+        let mut result = self.remove_unused_overlays(&uses);
         for name in self.mounted(memory_too) {
             // The lock of a used volume may be held for a long copy.
             if !uses.iter().any(|(used, _)| used.volume == name) {
@@ -194,13 +234,17 @@ impl Entry<'_> {
             File::open(path)?.sync_all()
         };
         self.create_with(layout, || match (&layout.backing, source) {
-            (Backing::Directory, _) => {
+            (Backing::Directory | Backing::Quota, _) => {
                 fs::create_dir_all(self.dir.join(FILES))?;
+                if layout.backing == Backing::Quota {
+                    self.set_project(layout.bytes)?;
+                }
                 open_to_all(&self.dir.join(FILES))
             }
-            (Backing::Memory, _) => Ok(()),
+            (Backing::Memory | Backing::Remote, _) => Ok(()),
             (Backing::Image(image), Some(source)) => {
                 source.copy_to(self)?;
+                self.image().separate_from_source(image)?;
                 self.grow(layout, image, &[])
             }
             (Backing::Image(image), None) => {
@@ -240,6 +284,8 @@ impl Entry<'_> {
         let bytes = layout.bytes;
         let stored = match layout.backing.clone() {
             Backing::Directory => StoredLayout::Directory { bytes },
+            Backing::Quota => StoredLayout::Quota { bytes },
+            Backing::Remote => StoredLayout::Remote { bytes },
             Backing::Memory => StoredLayout::Memory { bytes },
             Backing::Image(Image {
                 file_system,
@@ -250,22 +296,28 @@ impl Entry<'_> {
                 preallocated,
             },
         };
-        let aside = self.dir.join("layout.new");
+        self.write(LAYOUT, &serde_json::to_vec(&stored)?)
+    }
+
+    /// Replaces a small file of the entry, durably and at once.
+    fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
+        let aside = self.dir.join(name).with_extension("new");
         let mut file = File::options()
             .write(true)
             .create(true)
             .truncate(true)
             .mode(0o600)
             .open(&aside)?;
-        file.write_all(&serde_json::to_vec(&stored)?)?;
+        file.write_all(content)?;
         file.sync_all()?;
-        fs::rename(aside, self.dir.join(LAYOUT))?;
+        fs::rename(aside, self.dir.join(name))?;
         File::open(&self.dir)?.sync_all()
     }
 
     pub fn expand(&self, layout: &Layout, flags: &[MountFlag]) -> io::Result<()> {
         match (&layout.backing, self.mounted_at()?) {
             (Backing::Image(image), _) => self.grow(layout, image, flags)?,
+            (Backing::Quota, _) => self.limit_project(layout.bytes)?,
             (Backing::Memory, Some(path)) => {
                 mount::mount_remount(path, mount_flags(flags), format!("size={}", layout.bytes))?
             }
@@ -290,19 +342,21 @@ impl Entry<'_> {
 
     fn mounted_at(&self) -> io::Result<Option<PathBuf>> {
         let path = self.dir.join(MOUNT);
-        let Some(point) = found(path.metadata())? else {
-            return Ok(None);
-        };
-        Ok((point.dev() != self.dir.metadata()?.dev()).then_some(path))
+        Ok(is_mount_point(&path)?.then_some(path))
     }
 
     /// Mounts the volume unless it is mounted, and returns the directory of its files.
     pub fn mount(&self, layout: &Layout, flags: &[MountFlag]) -> io::Result<PathBuf> {
-        if layout.backing == Backing::Directory {
+        if is_directory(layout) {
             return Ok(self.dir.join(FILES));
         }
         let path = self.dir.join(MOUNT);
         if self.mounted_at()?.is_none() {
+            if layout.backing == Backing::Remote {
+                return Err(io::Error::other(
+                    "the volume is on a file server, and no pod on the node uses it",
+                ));
+            }
             create_private(&path)?;
             if let Backing::Image(image) = &layout.backing {
                 self.image().mount(image, &path, mount_flags(flags))?;
@@ -324,6 +378,12 @@ impl Entry<'_> {
 
     fn unmount(&self) -> io::Result<()> {
         let path = self.dir.join(MOUNT);
+        self.remove_overlays(&[])?;
+        detach(&self.dir.join(SHARE))?;
+        // A file server may not answer.
+        if self.dir.join(ATTACHED).exists() {
+            return detach(&path);
+        }
         // Another process may keep the file system alive, and the image must be complete for a copy.
         if let Ok(Some(root)) = self.mounted_at() {
             let _ = File::open(root).map(rustix::fs::syncfs);
@@ -339,17 +399,47 @@ impl Entry<'_> {
         found(fs::remove_dir(path)).map(drop)
     }
 
-    pub fn delete(&self) -> io::Result<()> {
+    fn release(&self) -> io::Result<()> {
         if !self.users()?.is_empty() {
             return Err(io::Error::other("a pod on the node still uses the volume"));
         }
-        self.unmount()?;
+        self.unmount()
+    }
+
+    /// Keeps the data under another name.
+    pub fn archive(&self) -> io::Result<()> {
+        self.release()?;
+        found(fs::remove_file(self.dir.join(DRIVER)))?;
+        fs::rename(&self.dir, self.store.root.join(format!("{ARCHIVED}{}", self.name)))?;
+        File::open(&self.store.root)?.sync_all()
+    }
+
+    pub fn delete(&self) -> io::Result<()> {
+        self.release()?;
+        self.limit_project(0)?;
         found(fs::remove_dir_all(&self.dir))?;
         found(File::open(&self.store.root))?.map_or(Ok(()), |root| root.sync_all())
     }
 }
 
-fn mount_flags(flags: &[MountFlag]) -> MountFlags {
+fn is_directory(layout: &Layout) -> bool {
+    matches!(layout.backing, Backing::Directory | Backing::Quota)
+}
+
+/// Asks no file server.
+fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let flags = AtFlags::STATX_DONT_SYNC | AtFlags::SYMLINK_NOFOLLOW;
+    let status = found(rustix::fs::statx(CWD, path, flags, StatxFlags::empty()).map_err(io::Error::from))?;
+    Ok(status.is_some_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)))
+}
+
+/// Unmounts without waiting for the file system, and removes the mount point. That fails while anything is mounted there.
+fn detach(path: &Path) -> io::Result<()> {
+    while mount::unmount(path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH).is_ok() {}
+    found(fs::remove_dir(path)).map(drop)
+}
+
+pub fn mount_flags(flags: &[MountFlag]) -> MountFlags {
     let flag = |flag: &MountFlag| match flag {
         MountFlag::Noatime => MountFlags::NOATIME,
         MountFlag::Nodiratime => MountFlags::NODIRATIME,
@@ -364,7 +454,7 @@ fn mount_flags(flags: &[MountFlag]) -> MountFlags {
         .collect()
 }
 
-fn create_private(dir: &Path) -> io::Result<()> {
+pub fn create_private(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 

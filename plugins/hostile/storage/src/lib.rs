@@ -1,5 +1,7 @@
 //! A storage driver that fails in another way in each call.
-use sampan_sdk::storage::{Backing, Description, Driver, Image, Layout, MountFlag, Node, Volume, description};
+use sampan_sdk::storage::{
+    Backing, Description, Driver, Fuse, Image, Layout, PublishPlan, Removal, Request, Share, StagePlan, description,
+};
 
 #[derive(Default)]
 pub struct Hostile;
@@ -9,24 +11,39 @@ impl Driver for Hostile {
         description("hostile-storage", env!("CARGO_PKG_VERSION"), "Lies, traps and hangs.")
     }
 
-    fn create(&self, volume: &Volume, _: &Node) -> Result<Layout, String> {
+    fn create(&self, request: &Request) -> Result<Layout, String> {
         let image = Image {
             file_system: "proc".to_owned(),
             preallocated: false,
         };
         Ok(Layout {
             backing: Backing::Image(image),
-            bytes: volume.bytes,
+            bytes: request.volume.bytes,
         })
     }
 
-    fn expand(&self, _: &Volume, _: &Layout, _: &Node) -> Result<u64, String> {
+    fn expand(&self, _: &Request, _: &Layout) -> Result<u64, String> {
         loop {
             std::hint::spin_loop();
         }
     }
 
-    fn mount(&self, _: &Volume, _: &Layout) -> Result<Vec<MountFlag>, String> {
+    fn stage(&self, _: &Request, _: &Layout, _: u64) -> Result<StagePlan, String> {
+        let fuse = Fuse {
+            program: "true".to_owned(),
+            source: "elsewhere".to_owned(),
+        };
+        Ok(StagePlan {
+            share: Some(Share::Fuse(fuse)),
+            mount_flags: Vec::new(),
+        })
+    }
+
+    fn publish(&self, _: &Request, _: &Layout) -> Result<PublishPlan, String> {
+        panic!("as intended")
+    }
+
+    fn delete(&self, _: &Request, _: &Layout) -> Result<Removal, String> {
         panic!("as intended")
     }
 }

@@ -1,13 +1,25 @@
 //! The conformance suite of storage drivers, and arguments for tests of their own.
-use crate::storage::{AccessMode, Backing, Driver, Layout, MIB, Node, Volume};
-use std::fmt::Debug;
+//!
+//! | case | demand |
+//! |---|---|
+//! | errors | an unknown parameter or mount option is refused, and each refusal has a message |
+//! | answers | for any size and access mode on any node, the driver refuses or gives an answer that nodes accept |
+//! | idempotency | a call that is repeated has the same answer |
+//! | crashes | a new instance between any two calls changes no answer |
+//! | concurrency | the calls of several volumes, interleaved and on several threads, have the answers that they have alone |
+mod life;
 
-/// Returns a node with root, ext4 and xfs, 100 GiB of free space and 16 GiB of memory.
+use crate::storage::{AccessMode, Backing, Driver, MIB, Node, Request, Volume};
+use std::cell::RefCell;
+
+/// Returns a node with root, ext4, xfs, btrfs and NFS, 100 GiB of free space without quotas, and 16 GiB of memory.
 pub fn node() -> Node {
     Node {
         name: "n1".to_owned(),
         can_mount: true,
-        file_systems: vec!["ext4".to_owned(), "xfs".to_owned()],
+        file_systems: ["ext4", "xfs", "btrfs"].map(str::to_owned).to_vec(),
+        has_quotas: false,
+        has_nfs: true,
         free_bytes: 100 << 30,
         memory_bytes: 16 << 30,
     }
@@ -27,93 +39,171 @@ pub fn volume(bytes: u64, parameters: &[(&str, &str)]) -> Volume {
     }
 }
 
-/// Tests a driver with the parameters of one class. It must serve 1 GiB on [`node`], and refuse what it cannot honour. For
-/// any size on any node it must refuse or give an answer that nodes accept, and the same one when a call is repeated.
+/// Returns a request about [`volume`] on [`node`].
+pub fn request(bytes: u64, parameters: &[(&str, &str)]) -> Request {
+    Request {
+        token: "pvc-1/create".to_owned(),
+        volume: volume(bytes, parameters),
+        node: node(),
+    }
+}
+
+/// Tests a driver with the parameters of one class. It must serve 1 GiB on [`node`].
 ///
 /// # Panics
 /// With the rule that the driver breaks.
 pub fn conformance<D: Driver>(parameters: &[(&str, &str)]) {
-    let (driver, usual) = (D::default(), volume(1 << 30, parameters));
-    let layout = driver.create(&usual, &node()).expect("a volume of 1 GiB is created");
-    let mut odd = [usual.clone(), usual.clone(), usual];
-    odd[0].parameters.push(("unknown".to_owned(), "1".to_owned()));
+    conformance_with::<D>(&crate::Value::Null, parameters);
+}
+
+/// As [`conformance`], for a driver with a configuration.
+///
+/// # Panics
+/// With the rule that the driver breaks.
+pub fn conformance_with<D: Driver>(config: &crate::Value, parameters: &[(&str, &str)]) {
+    let start = || {
+        let mut driver = D::default();
+        driver.configure(config).expect("the configuration is accepted");
+        driver
+    };
+    errors(&start(), &request(1 << 30, parameters));
+    let requests = requests(parameters);
+    let alone = |request| life::answers(request, &|call| call(&start()));
+    let expected: Vec<_> = requests.iter().map(alone).collect();
+    for (request, expected) in requests.iter().zip(&expected) {
+        let driver = start();
+        let repeated = life::answers(request, &|call| {
+            (0..10).for_each(|_| call(&driver));
+        });
+        assert_eq!(repeated, *expected, "a repeated call has another answer");
+        for crash in 0..expected.len() {
+            let state = RefCell::new((0, start()));
+            let answers = life::answers(request, &|call| {
+                let (calls, driver) = &mut *state.borrow_mut();
+                if *calls == crash {
+                    *driver = start();
+                }
+                *calls += 1;
+                call(driver);
+            });
+            assert_eq!(answers, *expected, "a crash before call {crash} changes an answer");
+        }
+    }
+    std::thread::scope(|scope| {
+        for other in requests.iter().step_by(requests.len() / 4) {
+            let (start, requests, expected) = (&start, &requests, &expected);
+            scope.spawn(move || {
+                let driver = start();
+                for (request, expected) in requests.iter().zip(expected) {
+                    let answers = life::answers(request, &|call| {
+                        life::answers(other, &|call| call(&driver));
+                        call(&driver);
+                    });
+                    assert_eq!(answers, *expected, "calls about another volume change an answer");
+                }
+            });
+        }
+    });
+}
+
+fn errors(driver: &impl Driver, usual: &Request) {
+    let layout = driver.create(usual).expect("a volume of 1 GiB is created");
+    let mut odd = [usual.clone(), usual.clone()];
+    odd[0].volume.parameters.push(("unknown".to_owned(), "1".to_owned()));
+    assert!(driver.create(&odd[0]).is_err(), "an unknown parameter is ignored");
+    odd[1].volume.mount_options.push("unknown".to_owned());
+    // A driver may pass an option on to the kernel, which refuses it.
+    let staged = driver.stage(&odd[1], &layout, u64::from(layout.backing == Backing::Remote));
     assert!(
-        driver.create(&odd[0], &node()).is_err(),
-        "an unknown parameter is ignored"
-    );
-    odd[1].access_modes = vec![AccessMode::ReadWriteMany];
-    assert!(driver.create(&odd[1], &node()).is_err(), "ReadWriteMany is accepted");
-    odd[2].mount_options.push("unknown".to_owned());
-    assert!(
-        driver.mount(&odd[2], &layout).is_err(),
+        staged.is_err() || format!("{staged:?}").contains("unknown"),
         "an unknown mount option is ignored"
     );
+}
 
-    let mut nodes = [node(), node(), node(), node()];
+/// Returns volumes of many sizes and all access modes, on nodes that lack one thing each.
+fn requests(parameters: &[(&str, &str)]) -> Vec<Request> {
+    let mut nodes = [(); 6].map(|()| node());
     nodes[1].can_mount = false;
     nodes[2].file_systems.clear();
     nodes[3].free_bytes = 0;
-    for node in &nodes {
-        for bytes in [1, MIB + 1, 1_000_000_000, 1 << 30, 1 << 40, 1 << 61] {
-            life_cycle(&driver, &volume(bytes, parameters), node);
+    nodes[4].has_nfs = false;
+    nodes[5].has_quotas = true;
+    let sizes = [1, MIB + 1, 1_000_000_000, 1 << 30, 1 << 40, 1 << 61].map(|bytes| (bytes, AccessMode::ReadWriteOnce));
+    let modes = [
+        AccessMode::ReadWriteOncePod,
+        AccessMode::ReadOnlyMany,
+        AccessMode::ReadWriteMany,
+    ];
+    let mut all = Vec::new();
+    for node in nodes {
+        for (bytes, mode) in sizes.into_iter().chain(modes.map(|mode| (1 << 30, mode))) {
+            let mut request = request(bytes, parameters);
+            request.volume.name = format!("pvc-{}", all.len());
+            request.volume.access_modes = vec![mode];
+            request.node = node.clone();
+            all.push(request);
         }
     }
+    all
 }
 
-fn life_cycle<D: Driver>(driver: &D, volume: &Volume, node: &Node) {
-    let Some(layout) = repeated(driver, |driver| driver.create(volume, node)) else {
-        return;
-    };
-    let (chosen, is_directory) = (file_system(&layout), layout.backing == Backing::Directory);
-    assert!(node.can_mount || is_directory, "{layout:?} on a node that cannot mount");
-    assert!(
-        chosen.is_none_or(|name| node.file_systems.contains(name)),
-        "the node lacks {chosen:?}"
-    );
-    let check_size = |bytes: u64, least: u64| {
-        assert!(bytes >= least, "{bytes} bytes for a volume that needs {least}");
-        assert!(
-            chosen.is_none() || bytes.is_multiple_of(MIB),
-            "an image of {bytes} bytes: expected whole MiB"
-        );
-    };
-    check_size(layout.bytes, volume.bytes);
-    let flags = repeated(driver, |driver| driver.mount(volume, &layout)).expect("a created volume is mounted");
-    assert!(flags.is_empty() || !is_directory, "a directory has mount flags");
-    let agrees = repeated(driver, |driver| driver.snapshot(volume, &layout, node)).is_some();
-    assert!(
-        !agrees || chosen.is_some(),
-        "a snapshot of {layout:?}: expected an image"
-    );
-    let [smaller, larger] = [1, layout.bytes + 1].map(|bytes| Volume {
-        bytes,
-        ..volume.clone()
-    });
-    if let Some(bytes) = repeated(driver, |driver| driver.expand(&larger, &layout, node)) {
-        check_size(bytes, larger.bytes);
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::{Description, Layout, Room, check_parameters, check_request, description};
+    use std::cell::Cell;
+
+    /// A driver with one fault, or none for 0.
+    #[derive(Default)]
+    struct Faulty<const FAULT: u8> {
+        calls: Cell<u64>,
     }
-    for target in [&smaller, &larger] {
-        if let Some(copy) = repeated(driver, |driver| driver.create_from(target, &layout, node)) {
-            assert!(
-                chosen.is_some() && file_system(&copy) == chosen,
-                "{copy:?} as a copy of {layout:?}"
-            );
-            check_size(copy.bytes, target.bytes.max(layout.bytes));
+
+    impl<const FAULT: u8> Driver for Faulty<FAULT> {
+        fn describe() -> Description {
+            description("faulty", "1", "")
+        }
+
+        fn create(&self, request: &Request) -> Result<Layout, String> {
+            let check = if FAULT == 1 { check_parameters } else { check_request };
+            check(&request.volume, &[])?;
+            let earlier = self.calls.replace(self.calls.get() + 1);
+            Ok(Layout {
+                backing: Backing::Directory,
+                bytes: request.volume.bytes + if FAULT == 2 { earlier } else { 0 },
+            })
+        }
+
+        fn expand(&self, request: &Request, current: &Layout) -> Result<u64, String> {
+            Ok(if FAULT == 3 {
+                current.bytes
+            } else {
+                request.volume.bytes
+            })
+        }
+
+        fn capacity(&self, _: &Request) -> Result<Room, String> {
+            Ok(Room {
+                bytes: (FAULT == 4).then_some(MIB),
+                volumes: None,
+            })
         }
     }
-}
 
-/// Makes a call, and again with a fresh driver, as after a crash.
-fn repeated<D: Driver, T: PartialEq + Debug>(driver: &D, call: impl Fn(&D) -> Result<T, String>) -> Option<T> {
-    let answer = call(driver);
-    assert_eq!(answer, call(&D::default()), "a repeated call has another answer");
-    assert_ne!(answer, Err(String::new()), "a refusal has no message");
-    answer.ok()
-}
-
-fn file_system(layout: &Layout) -> Option<&String> {
-    match &layout.backing {
-        Backing::Image(image) => Some(&image.file_system),
-        Backing::Directory | Backing::Memory => None,
+    #[test]
+    fn the_suite_finds_each_fault() {
+        conformance::<Faulty<0>>(&[]);
+        type Suite = fn(&[(&str, &str)]);
+        let suites: [(Suite, &str); 4] = [
+            (conformance::<Faulty<1>>, "must be remote"),
+            (conformance::<Faulty<2>>, "a repeated call"),
+            (conformance::<Faulty<3>>, "bytes for a volume that needs"),
+            (conformance::<Faulty<4>>, "capacity"),
+        ];
+        for (suite, words) in suites {
+            let panic = std::panic::catch_unwind(|| suite(&[])).unwrap_err();
+            let message = panic.downcast_ref::<String>().unwrap();
+            assert!(message.contains(words), "{message}");
+        }
     }
 }

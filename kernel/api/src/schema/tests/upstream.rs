@@ -11,7 +11,8 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 5] = [
+const OURS: [&str; 7] = [
+    "PersistentVolumeStatus.attachments",
     "PersistentVolumeStatus.data",
     "HorizontalPodAutoscalerStatus.history",
     "CronJobStatus.lastSkipped",

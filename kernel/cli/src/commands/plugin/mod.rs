@@ -160,7 +160,7 @@ struct LoadArgs {
     /// Config of the plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON")]
     plugin_config: Option<String>,
-    /// Let a controller read or write a resource, as in read:secrets
+    /// Let a controller read or write a resource, as in read:secrets, or a storage driver mount, as in mount:nfs
     #[arg(long, value_name = "GRANT")]
     grant: Vec<String>,
     /// Grant what the component asks for without confirmation

@@ -1,6 +1,6 @@
 //! A storage driver: small volumes are images, whose size is enforced, and large ones are directories.
 use sampan_sdk::storage::{
-    Backing, Description, Driver, Image, Layout, MIB, Node, Volume, check_request, description,
+    Backing, Description, Driver, Image, Layout, MIB, Request, check_request, description,
 };
 
 const LARGEST_IMAGE: u64 = 1024 * MIB;
@@ -13,7 +13,7 @@ impl Driver for PolicyName {
         description("policy-name", env!("CARGO_PKG_VERSION"), "Images for small volumes.")
     }
 
-    fn create(&self, volume: &Volume, node: &Node) -> Result<Layout, String> {
+    fn create(&self, Request { volume, node, .. }: &Request) -> Result<Layout, String> {
         check_request(volume, &[])?;
         let bytes = volume.bytes.next_multiple_of(16 * MIB);
         let image = Image {
@@ -29,8 +29,8 @@ impl Driver for PolicyName {
         Ok(Layout { backing, bytes })
     }
 
-    fn expand(&self, volume: &Volume, _: &Layout, _: &Node) -> Result<u64, String> {
-        Ok(volume.bytes.next_multiple_of(16 * MIB))
+    fn expand(&self, request: &Request, _: &Layout) -> Result<u64, String> {
+        Ok(request.volume.bytes.next_multiple_of(16 * MIB))
     }
 }
 

@@ -12,7 +12,7 @@ enum ObjectScope {
     OwnNode,
     /// Pods bound to its node.
     OwnPods,
-    /// Volumes and snapshots whose data is on its node.
+    /// Volumes and snapshots whose data is on its node, and volumes on file servers, which it attaches.
     OwnData,
     /// Secrets named by pods bound to its node.
     NamedByOwnPods,
@@ -50,7 +50,7 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (&[Verb::Get], &[storage::CLAIMS], ObjectScope::All),
     (
         &[Verb::Get, Verb::List, Verb::Watch],
-        &[storage::VOLUMES, storage::SNAPSHOTS],
+        &[storage::VOLUMES, storage::SNAPSHOTS, storage::CLASSES],
         ObjectScope::All,
     ),
     (
@@ -88,6 +88,7 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
                 .labels
                 .get(storage::NODE_LABEL)
                 .is_some_and(|name| name == node)
+                || storage::is_remote(&object)
         }),
         ObjectScope::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
         // Other types of Secrets are not readable through an Ingress.

@@ -34,7 +34,7 @@ pub fn check(object: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
         );
         cause("digest", message);
     }
-    if let Some(wrong) = spec.grants.iter().find_map(|grant| access::check_grant(grant).err()) {
+    if let Some(wrong) = spec.wrong_grant() {
         cause("grants", wrong);
     }
     if spec.world == World::Controller && spec.grants.is_empty() {

@@ -72,7 +72,7 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
         }
     }
     let [old, new] = [stored, &*next].map(|object| object.metadata.labels.get(storage::NODE_LABEL));
-    if old.is_some() && old != new {
+    if old.is_some() && old != new && !storage::is_remote(stored) {
         refuse(
             "metadata.labels",
             format!(
@@ -179,6 +179,9 @@ fn check_move(volume: &Object, target: &str, state: &Snapshot) -> Result<(), Str
                     into another claim"
                 .to_owned(),
         );
+    }
+    if storage::is_remote(volume) {
+        return Err("the volume is on a file server, so pods on other nodes can use it without a move".to_owned());
     }
     let node = state.get(&Key::new("nodes", "", target));
     let node = node.ok_or_else(|| format!("there is no node \"{target}\": `sampan get nodes` lists them"))?;

@@ -98,11 +98,6 @@ fn compares(name: &str, spec: &PluginSpec) -> Result<(), ApiError> {
                 "plugin \"{name}\" is a filter and cannot be compared: its answers depend on future requests"
             ));
         }
-        World::Storage => {
-            return refused(format!(
-                "plugin \"{name}\" is a storage driver and cannot be compared: existing volumes keep their layout"
-            ));
-        }
         World::Ipam => {
             return refused(format!(
                 "plugin \"{name}\" assigns pod addresses and cannot be compared: existing pods keep their addresses"

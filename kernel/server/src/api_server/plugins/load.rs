@@ -104,7 +104,9 @@ fn spec_of(sent: &Sent) -> Result<(PluginSpec, Option<World>), ApiError> {
             format!("the bytes have the digest {}, and {digest} was expected", sent.digest),
         ));
     }
-    if let Some(wrong) = grants.iter().find_map(|grant| check_grant(grant).err()) {
+    // The world is not known yet, so those of drivers are checked later.
+    let mut of_controllers = grants.iter().filter(|grant| !plugin::mounts::is_grant(grant));
+    if let Some(wrong) = of_controllers.find_map(|grant| check_grant(grant).err()) {
         return Err(invalid(name, "grants", wrong));
     }
     let config: Value = match config.as_str() {
@@ -260,7 +262,15 @@ impl Plugins {
             .await?
             .map_err(|(field, why)| invalid(name, field, format!("the component was refused: {why}")))?;
         spec.world = world;
-        spec.grants = grants::granted(name, access.as_ref(), &spec.grants)?;
+        if let Some(wrong) = spec.wrong_grant() {
+            return Err(invalid(name, "grants", wrong));
+        }
+        if world == World::Storage {
+            let mut seen = std::collections::BTreeSet::new();
+            spec.grants.retain(|grant| seen.insert(grant.clone()));
+        } else {
+            spec.grants = grants::granted(name, access.as_ref(), &spec.grants)?;
+        }
         if spec.slot.is_empty() {
             spec.slot = world.slot_of(name).to_owned();
         }

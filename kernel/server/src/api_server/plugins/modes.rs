@@ -93,7 +93,6 @@ impl Plugins {
             let alone = match this.spec.world {
                 World::Filter => "is a filter",
                 World::Ipam => "assigns pod addresses",
-                World::Storage => "is a storage driver",
                 _ => "",
             };
             if !alone.is_empty() {

@@ -2,13 +2,16 @@
 use crate::policies::scheduling::pod_spec::PodState;
 use sampan_api::{
     Key, LabelSelector, Object, Operation, Revision, Selection, Write,
-    storage::{self, PodClaim, Topology},
+    storage::{self, ClassRoom, PodClaim, Topology},
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
 /// Annotation of a ReadWriteOncePod claim: the uid of the last pod that was scheduled with it.
 const LAST_POD: &str = "storage.sampan.dev/last-pod";
+
+/// The most nodes that the node affinity of a pod can name.
+const MAX_NODES: usize = 2048;
 
 /// The claims of one pod.
 pub struct VolumeDemand {
@@ -25,6 +28,8 @@ struct ClaimDemand {
     selects_node: bool,
     /// The nodes that have its volume or can create one.
     nodes: Option<Topology>,
+    /// The class and the size of its new volume.
+    needs_room: Option<(String, u64)>,
     /// The free volumes that fit, the smallest first.
     free: Vec<(Key, Revision, Topology)>,
 }
@@ -42,21 +47,25 @@ impl VolumeDemand {
 
     /// Returns the nodes that can have all volumes; `None` stands for every node. It is an error if there is none.
     pub fn nodes(&self, state: &Snapshot) -> Result<Option<Vec<String>>, String> {
-        if self
-            .claims
-            .iter()
-            .all(|claim| claim.nodes.as_ref().is_some_and(Topology::has_all_nodes))
-        {
+        let is_anywhere = |claim: &ClaimDemand| claim.nodes.as_ref().is_some_and(Topology::has_all_nodes);
+        let is_anywhere = self.claims.iter().all(is_anywhere);
+        let lack = |node: &Object| self.claims.iter().find_map(|claim| claim.lack_of_room(node));
+        let all = Selection::of("nodes");
+        let needs_room = self.claims.iter().any(|claim| claim.needs_room.is_some());
+        if is_anywhere && !(needs_room && state.list(&all).any(|(_, node)| lack(&node).is_some())) {
             return Ok(None);
         }
         let nodes: Vec<_> = match self.claims.iter().find_map(|claim| claim.nodes.as_ref()?.node.as_ref()) {
             Some(only) => state.get(&Key::new("nodes", "", only)).into_iter().collect(),
-            None => state.list(&Selection::of("nodes")).map(|(_, node)| node).collect(),
+            None => state.list(&all).map(|(_, node)| node).collect(),
         };
         let fitting = nodes.iter().filter(|node| self.reserve(node, &[]).is_some());
+        let fitting = fitting.take(if is_anywhere { MAX_NODES } else { usize::MAX });
         let names: Vec<String> = fitting.map(|node| node.metadata.name.clone()).collect();
         if !names.is_empty() {
             Ok(Some(names))
+        } else if let Some(why) = nodes.iter().find_map(|node| lack(node)) {
+            Err(format!("node(s) did not have enough free storage: {why}"))
         } else if self.claims.iter().any(|claim| claim.selects_node) {
             Err(
                 "node(s) didn't find available persistent volumes to bind: create a PersistentVolume that fits"
@@ -87,7 +96,7 @@ impl VolumeDemand {
                 let reference = json!({"namespace": &*claim.key.namespace, "name": &*claim.key.name, "uid": claim.uid});
                 let patch = json!({"spec": {"claimRef": reference}});
                 writes.push(Write::new(key.clone(), Operation::Merge(patch)).expecting(*revision));
-            } else if !claim.nodes.as_ref()?.contains(node) {
+            } else if !claim.nodes.as_ref()?.contains(node) || claim.lack_of_room(node).is_some() {
                 return None;
             }
             writes.extend(own);
@@ -123,6 +132,7 @@ impl ClaimDemand {
             only_pod: is_exclusive.then(|| pod.metadata.uid.clone()),
             selects_node: false,
             nodes: None,
+            needs_room: None,
             free: Vec::new(),
         };
         let get = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
@@ -149,8 +159,19 @@ impl ClaimDemand {
         let provisions = class.field_value("provisioner") != storage::NO_PROVISIONER && selector.is_none();
         demand.selects_node = true;
         demand.nodes = provisions.then(|| Topology::of_class(&class));
+        let bytes = storage::bytes(&spec["resources"]["requests"]).filter(|_| provisions);
+        demand.needs_room = bytes.map(|bytes| (class.metadata.name.clone(), bytes));
         demand.free = free_volumes(&named.key, &spec, selector.as_ref(), state).ok_or(UNBOUND)?;
         Ok(demand)
+    }
+
+    /// Returns why a node within the class's topology cannot create the volume, by its last report.
+    fn lack_of_room(&self, node: &Object) -> Option<String> {
+        let (class, bytes) = self.needs_room.as_ref()?;
+        let room = ClassRoom::of(node, class).filter(|room| room.bytes < *bytes)?;
+        let why = room.why.unwrap_or_else(|| format!("at most {}Mi", room.bytes >> 20));
+        let is_allowed = self.nodes.as_ref()?.contains(node);
+        is_allowed.then(|| format!("the class {class} on {}: {why}", node.metadata.name))
     }
 
     /// Returns the write to the claim for a pod on this node, if it needs one.

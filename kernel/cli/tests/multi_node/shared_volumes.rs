@@ -1,0 +1,220 @@
+//! Test of volumes on a file server, with sshfs and an sshd on a host of the test, and of claims that leave a full node.
+use crate::{
+    group::{Group, HUB, NODES, with_group},
+    leftovers,
+    network::ip,
+    nodes::{join_nodes, until},
+    tools::{find, have},
+};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+/// An sshd that serves only SFTP, and ends with the test.
+struct FileServer {
+    process: Child,
+    share: PathBuf,
+}
+
+impl Drop for FileServer {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Starts the server, and grants sshfs to the driver `shared`.
+async fn file_server(group: &Group) -> FileServer {
+    let home = group.dir.path().join("sshd");
+    let (share, key) = (home.join("share"), home.join("key").display().to_string());
+    fs::create_dir_all(&share).unwrap();
+    // sshd does not start without it.
+    fs::create_dir_all("/run/sshd").unwrap();
+    let keygen = Command::new("ssh-keygen")
+        .args(["-q", "-t", "ed25519", "-N", "", "-f", &key])
+        .status();
+    assert!(keygen.unwrap().success());
+    let config = format!(
+        "ListenAddress {}\nHostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n\
+         PidFile none\nSubsystem sftp internal-sftp\nForceCommand internal-sftp\n",
+        ip(HUB)
+    );
+    let [config_file, log, known] = ["config", "log", "known_hosts"].map(|name| home.join(name));
+    fs::write(&config_file, config).unwrap();
+    let public = fs::read_to_string(format!("{key}.pub")).unwrap();
+    fs::write(&known, format!("{} {public}", ip(HUB))).unwrap();
+    let mut sshd = group.network.command(HUB, &find("sshd").unwrap());
+    sshd.arg("-Df").arg(config_file).arg("-E").arg(&log);
+    let process = sshd.stdin(Stdio::null()).spawn().unwrap();
+    let server = FileServer { process, share };
+    until(group, "sshd listens", || {
+        fs::read_to_string(&log).is_ok_and(|log| log.contains("Server listening"))
+    })
+    .await;
+    let grant = format!(
+        "fuse:{} -o allow_other,dir_cache=no,BatchMode=yes,IdentityFile={key},UserKnownHostsFile={}",
+        find("sshfs").unwrap().display(),
+        known.display()
+    );
+    let mut patch = group.command(0, "patch plugin volume-shared --type merge -p");
+    let patched = patch.arg(json!({"spec": {"grants": [grant]}}).to_string()).output();
+    assert!(patched.as_ref().unwrap().status.success(), "{patched:?}");
+    server
+}
+
+fn apply(group: &Group, objects: &[Value]) {
+    let file = group.dir.path().join("objects.json");
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+    fs::write(&file, list.to_string()).unwrap();
+    group.ok(0, &format!("apply -f {}", file.display()));
+}
+
+fn claim(name: &str, class: &str, mode: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+        "spec": {"storageClassName": class, "accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}}})
+}
+
+/// Returns the pod `CLAIM-HOST`, which the scheduler must place on that host.
+fn pod(claim: &str, host: usize) -> Value {
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("{claim}-{host}")}, "spec": {
+        "nodeSelector": {"kubernetes.io/hostname": format!("n{host}")},
+        "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": claim}}],
+        "containers": [{"name": "c", "image": "busybox:1", "command": ["sh", "-c", "trap 'exit 0' TERM; sleep 600 & wait"],
+            "volumeMounts": [{"name": "v", "mountPath": "/data"}]}]}})
+}
+
+async fn until_said(group: &Group, command: &str, words: &str) {
+    let what = format!("`{command}` says {words}");
+    until(group, &what, || group.run(0, command).out.contains(words)).await;
+}
+
+fn volume(group: &Group, claim: &str) -> Value {
+    let name = group.ok(0, &format!("get pvc {claim} -o jsonpath={{.spec.volumeName}}"));
+    serde_json::from_str(&group.ok(0, &format!("get pv {name} -o json"))).unwrap()
+}
+
+#[test]
+fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
+    if !have(&["busybox", "sshd", "sshfs", "ssh-keygen"]) {
+        return;
+    }
+    if !Path::new("/dev/fuse").exists() {
+        return eprintln!("SKIPPED: needs FUSE");
+    }
+    with_group(None, async |group| {
+        let server = file_server(group).await;
+        let _wipe = join_nodes(group).await;
+        let class = |name: &str, more: &str, value: &str| {
+            json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
+                "provisioner": "shared", "mountOptions": ["noexec"],
+                "parameters": {"server": ip(HUB), "share": server.share, "program": "sshfs", more: value}})
+        };
+        let near = class("near", "topologyKey", "kubernetes.io/hostname");
+        let claims = [
+            claim("many", "files", "ReadWriteMany"),
+            claim("once", "files", "ReadWriteOnce"),
+            claim("near", "near", "ReadWriteMany"),
+        ];
+        apply(group, &[class("files", "onDelete", "delete"), near]);
+        apply(group, &claims);
+        many_writers(group, &server).await;
+        let near = volume(group, "near");
+        let rule = &near["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0];
+        assert_eq!(rule["values"][0], near["metadata"]["labels"]["storage.sampan.dev/node"]);
+        full_node(group).await;
+        one_writer(group).await;
+
+        group.ok(0, "delete pods,pvc --all --wait=false");
+        let gone = NODES.map(|host| group.data(host).join("node/volumes"));
+        until(group, "the volumes and the daemons of sshfs are gone", || {
+            let left = [&server.share, &gone[0], &gone[1]].map(|dir| fs::read_dir(dir).unwrap().count());
+            left == [0; 3] && gone.iter().all(|dir| leftovers::processes(dir).is_empty())
+        })
+        .await;
+    });
+}
+
+async fn many_writers(group: &mut Group, server: &FileServer) {
+    let [one, other] = NODES;
+    apply(group, &NODES.map(|host| pod("many", host)));
+    group.ok(0, "wait pods --all --for=condition=Ready --timeout=60s");
+    let exec = |group: &Group, host, command: &str| group.run(0, &format!("exec many-{host} -- busybox {command}"));
+    exec(group, one, "cp /etc/passwd /data/first");
+    assert!(exec(group, other, "cat /data/first").out.contains("root"));
+    let mounts = exec(group, one, "grep /data /proc/mounts").out;
+    assert!(mounts.contains("fuse.sshfs rw,nosuid,nodev,noexec"), "{mounts}");
+    assert_eq!(exec(group, one, "ls /data").out, "first\n");
+
+    let daemons = leftovers::processes(&group.data(one).join("node/volumes"));
+    assert_eq!(daemons.len(), 1);
+    group.kill(one);
+    group.start_node(one).await;
+    until(group, "the pod writes under the next agent", || {
+        exec(group, one, "mv /data/first /data/second").code == Some(0)
+    })
+    .await;
+    let volume = volume(group, "many");
+    let files = server.share.join(volume["metadata"]["name"].as_str().unwrap());
+    assert!(files.join("second").exists());
+    assert_eq!(volume["status"]["attachments"]["epoch"], 2);
+
+    // After the death of its daemon, the volume is reported, and the next pod gets a new mount.
+    let daemon = rustix::process::Pid::from_raw(daemons[0]).unwrap();
+    rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
+    until_said(group, "describe pvc many", "not connected").await;
+    let mut next = pod("many", one);
+    next["metadata"]["name"] = "next".into();
+    apply(group, &[next]);
+    until_said(group, "exec next -- ls /data", "second").await;
+}
+
+/// A second node gets a ReadWriteOnce volume only after the first, with a higher epoch.
+async fn one_writer(group: &Group) {
+    let [one, other] = NODES;
+    apply(group, &[pod("once", one)]);
+    until_said(group, &format!("get pod once-{one}"), "Running").await;
+    apply(group, &[pod("once", other)]);
+    until_said(group, &format!("describe pod once-{other}"), "Multi-Attach error").await;
+    group.ok(0, &format!("delete pod once-{one}"));
+    until_said(group, &format!("get pod once-{other}"), "Running").await;
+    let expected = json!({"epoch": 2, "nodes": {format!("n{other}"): 2}});
+    assert_eq!(volume(group, "once")["status"]["attachments"], expected);
+
+    group.ok(
+        0,
+        &format!("taint node n{other} node.kubernetes.io/out-of-service:NoSchedule"),
+    );
+    apply(group, &[pod("once", one)]);
+    until_said(group, &format!("get pod once-{one}"), "Running").await;
+    let expected = json!({"epoch": 3, "nodes": {format!("n{one}"): 3}});
+    assert_eq!(volume(group, "once")["status"]["attachments"], expected);
+}
+
+/// The pod of a Deployment is sent to a node that has not reported its lack of room yet, and is replaced on the other.
+async fn full_node(group: &Group) {
+    let [full, other] = NODES;
+    let local = |name| claim(name, "local", "ReadWriteOnce");
+    group.ok(
+        0,
+        r#"patch plugin volume-local --type merge -p {"spec":{"config":{"maxVolumes":1}}}"#,
+    );
+    apply(group, &[local("first"), pod("first", full)]);
+    until_said(group, "get pvc first", "Bound").await;
+    let mut second = local("second");
+    second["metadata"]["annotations"] = json!({"volume.kubernetes.io/selected-node": format!("n{full}")});
+    let mut spec = pod("second", full)["spec"].take();
+    spec["nodeSelector"].take();
+    let labels = json!({"app": "second"});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "second"},
+        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}});
+    apply(group, &[deployment]);
+    until_said(group, "get pods -l app=second", "Pending").await;
+    apply(group, &[second]);
+    group.ok(0, "rollout status deployment/second --timeout=60s");
+    let labels = &volume(group, "second")["metadata"]["labels"];
+    assert_eq!(labels["storage.sampan.dev/node"], format!("n{other}"));
+    group.ok(0, "delete deployment second");
+}

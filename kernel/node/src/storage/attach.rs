@@ -1,0 +1,169 @@
+//! Attaches remote volumes to this node, and detaches them after their last pod.
+//!
+//! `status.attachments` of a PersistentVolume has the attached nodes and an epoch that each attachment raises. It is written
+//! at the revision that was read, so a volume for one node never has two. The node notes an attachment on its disk before
+//! that write, and removes the note after the opposite one, so a crash leaves none behind.
+use super::{Storage, StorageError, drivers::Driver};
+use sampan_api::{Key, Object, Operation, Reason, Write, storage};
+use sampan_sandbox::storage::{Backing, Layout};
+use serde_json::{Value, json};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// With this taint, an operator states that a node is off.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// No task detaches the volume while this exists.
+pub(super) struct Attachment {
+    pub epoch: u64,
+    _lock: OwnedMutexGuard<()>,
+}
+
+/// Returns the layout of a remote volume, which all nodes know from its status.
+pub(super) fn remote_layout(volume: &Object) -> Option<Layout> {
+    let bytes = volume.field_value("status")["data"]["bytes"].as_u64()?;
+    storage::is_remote(volume).then_some(Layout {
+        backing: Backing::Remote,
+        bytes,
+    })
+}
+
+impl Storage {
+    fn attachment_lock(&self, name: &str) -> Arc<Mutex<()>> {
+        let mut locks = self.attachment_locks.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(name.to_owned(), Arc::downgrade(&lock));
+        lock
+    }
+
+    /// Attaches a remote volume unless it is attached. `is_exclusive` is true if the claim is for one node.
+    pub(super) async fn attach(
+        self: &Arc<Self>,
+        driver: &Driver,
+        layout: Layout,
+        is_exclusive: bool,
+    ) -> Result<Attachment, StorageError> {
+        let name = driver.volume.name.clone();
+        let lock = self.attachment_lock(&name).lock_owned().await;
+        let (key, noted) = (Key::new(storage::VOLUMES, "", &name), layout.clone());
+        self.blocking(move |storage| Ok(storage.store.lock(&name)?.note_attachment(&noted)?))
+            .await?;
+        // The detaching task looks again, also if no pod gets the volume.
+        self.unpublished.notify_one();
+        let epoch = loop {
+            match self.record_attachment(&key, is_exclusive).await {
+                Err(StorageError::Api(error)) if error.reason == Reason::Conflict => {}
+                epoch => break epoch?,
+            }
+        };
+        let driver = driver.clone();
+        self.blocking(move |_| driver.attach(&layout, epoch)).await?;
+        Ok(Attachment { epoch, _lock: lock })
+    }
+
+    async fn record_attachment(&self, key: &Key, is_exclusive: bool) -> Result<u64, StorageError> {
+        let volume = self.plane.get(key).await?;
+        let volume = volume.ok_or_else(|| StorageError::Missing(key.name.to_string()))?;
+        let known = volume.field_value("status")["attachments"].take();
+        if let Some(epoch) = known["nodes"][&self.node].as_u64() {
+            return Ok(epoch);
+        }
+        let epoch = known["epoch"].as_u64().unwrap_or_default().saturating_add(1);
+        let mut nodes = json!({&self.node: epoch});
+        let others = known["nodes"].as_object().filter(|_| is_exclusive);
+        for other in others.into_iter().flat_map(serde_json::Map::keys) {
+            let node = self.plane.get(&Key::new("nodes", "", other)).await?;
+            let is_off = |node: Object| {
+                let taints = node.field_value("spec")["taints"].take();
+                let mut taints = taints.as_array().into_iter().flatten();
+                taints.any(|taint| taint["key"] == OUT_OF_SERVICE)
+            };
+            if !node.is_none_or(is_off) {
+                return Err(StorageError::Refused(format!(
+                    "Multi-Attach error for volume \"{}\": it is for one node, and {other} uses it; end the pods there, \
+                     or taint that node with {OUT_OF_SERVICE} if it is off",
+                    key.name
+                )));
+            }
+            nodes[other] = Value::Null;
+        }
+        self.write_attachments(&volume, json!({"epoch": epoch, "nodes": nodes}))
+            .await?;
+        Ok(epoch)
+    }
+
+    async fn write_attachments(&self, volume: &Object, patch: Value) -> Result<(), StorageError> {
+        let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
+        let write = Write::new(key, Operation::MergeStatus(json!({"status": {"attachments": patch}})));
+        self.commit(write.expecting(volume.metadata.resource_version)).await
+    }
+
+    /// Detaches volumes as their pods go, forever.
+    pub(super) async fn keep_detaching(self: &Arc<Self>) {
+        loop {
+            let is_done = self.detach_unused().await;
+            tokio::select! {
+                () = self.unpublished.notified() => {}
+                () = tokio::time::sleep(RETRY_DELAY), if !is_done => {}
+            }
+        }
+    }
+
+    /// Returns false if a volume must be tried again.
+    pub(super) async fn detach_unused(self: &Arc<Self>) -> bool {
+        let Ok(names) = self.blocking(|storage| Ok(storage.store.attached_unused()?)).await else {
+            return false;
+        };
+        let results = futures::future::join_all(names.iter().map(|name| self.detach(name))).await;
+        let is_done = |result: Result<bool, StorageError>| {
+            result.inspect_err(|error| tracing::warn!(%error, "cannot detach a volume"))
+        };
+        results.into_iter().map(is_done).all(|done| done.unwrap_or(false))
+    }
+
+    /// Returns false if a pod is about to get the volume.
+    async fn detach(self: &Arc<Self>, name: &str) -> Result<bool, StorageError> {
+        let Ok(_lock) = self.attachment_lock(name).try_lock_owned() else {
+            return Ok(false);
+        };
+        let data = name.to_owned();
+        let unmounted = self.blocking(move |storage| Ok(storage.store.unmount_remote(&data)?));
+        if !unmounted.await? {
+            return Ok(false);
+        }
+        let volume = loop {
+            let volume = self.plane.get(&Key::new(storage::VOLUMES, "", name)).await?;
+            let Some(volume) = volume else { break None };
+            match self.end_attachment(&volume).await {
+                Err(StorageError::Api(error)) if error.reason == Reason::Conflict => {}
+                ended => break ended.map(|()| Some(volume))?,
+            }
+        };
+        let is_own = volume.is_some_and(|volume| volume.metadata.labels.get(storage::NODE_LABEL) == Some(&self.node));
+        let name = name.to_owned();
+        self.blocking(move |storage| Ok(storage.store.lock(&name)?.forget_attachment(is_own)?))
+            .await?;
+        Ok(true)
+    }
+
+    async fn end_attachment(self: &Arc<Self>, volume: &Object) -> Result<(), StorageError> {
+        let epoch = volume.field_value("status")["attachments"]["nodes"][&self.node].as_u64();
+        let Some((epoch, layout)) = epoch.zip(remote_layout(volume)) else {
+            return Ok(());
+        };
+        let driver = self.drivers.of(volume).await?;
+        // A driver that fails or is gone must not keep the volume from other nodes.
+        if let Err(StorageError::Refused(why)) = self.blocking(move |_| driver.detach(&layout, epoch)).await {
+            self.tell_claim(volume, true, "FailedDetachVolume", why.clone());
+            return Err(StorageError::Refused(why));
+        }
+        self.write_attachments(volume, json!({"nodes": {&self.node: null}}))
+            .await
+    }
+}

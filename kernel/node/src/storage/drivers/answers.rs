@@ -1,0 +1,97 @@
+//! The answers of drivers as text. Two plugins agree if their texts are equal.
+use super::Staging;
+use crate::storage::StorageError;
+use sampan_sandbox::storage::{Backing, Layout, PublishPlan, Removal, Room, Share};
+
+pub trait Answer {
+    fn text(&self) -> String;
+}
+
+impl<T: Answer> Answer for Result<T, StorageError> {
+    fn text(&self) -> String {
+        self.as_ref().map_or_else(|error| format!("refused: {error}"), T::text)
+    }
+}
+
+impl Answer for () {
+    fn text(&self) -> String {
+        "agreed".to_owned()
+    }
+}
+
+/// A size.
+impl Answer for u64 {
+    fn text(&self) -> String {
+        if self.is_multiple_of(1 << 20) {
+            format!("{}Mi", self >> 20)
+        } else {
+            format!("{self} bytes")
+        }
+    }
+}
+
+impl Answer for Layout {
+    fn text(&self) -> String {
+        let backing = match &self.backing {
+            Backing::Directory => "directory",
+            Backing::Quota => "directory with a quota",
+            Backing::Memory => "tmpfs",
+            Backing::Image(image) if image.preallocated => &format!("preallocated {} image", image.file_system),
+            Backing::Image(image) => &format!("{} image", image.file_system),
+            Backing::Remote => "remote directory",
+        };
+        format!("{backing} of {}", self.bytes.text())
+    }
+}
+
+impl Answer for Staging {
+    fn text(&self) -> String {
+        let mut words = vec![match &self.plan.share {
+            None => "mount".to_owned(),
+            Some(Share::Nfs(nfs)) => format!("NFS {}:{} [{}]", nfs.server, nfs.path, nfs.options.join(",")),
+            Some(Share::Fuse(fuse)) => format!("{} {}", fuse.program, fuse.source),
+        }];
+        let flags = self.plan.mount_flags.iter().map(|flag| format!("{flag:?}"));
+        words.extend(flags.map(|flag| flag.trim_start_matches("MountFlag::").to_lowercase()));
+        words.join(" ")
+    }
+}
+
+impl Answer for PublishPlan {
+    fn text(&self) -> String {
+        match self {
+            PublishPlan::Bind => "bind",
+            PublishPlan::BindReadOnly => "bind read-only",
+            PublishPlan::Overlay => "overlay",
+        }
+        .to_owned()
+    }
+}
+
+impl Answer for Removal {
+    fn text(&self) -> String {
+        if *self == Removal::Erase { "erase" } else { "archive" }.to_owned()
+    }
+}
+
+impl Answer for Room {
+    fn text(&self) -> String {
+        let bytes = self.bytes.map_or("any size".to_owned(), |bytes| bytes.text());
+        let volumes = self.volumes.map(|most| format!(", at most {most} volumes"));
+        bytes + &volumes.unwrap_or_default()
+    }
+}
+
+/// The keys of a topology.
+impl Answer for Vec<String> {
+    fn text(&self) -> String {
+        format!("labels [{}]", self.join(", "))
+    }
+}
+
+/// The problem of a volume.
+impl Answer for Option<String> {
+    fn text(&self) -> String {
+        self.clone().unwrap_or_else(|| "healthy".to_owned())
+    }
+}

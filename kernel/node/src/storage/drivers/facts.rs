@@ -1,0 +1,50 @@
+//! The facts about this node that drivers receive.
+use crate::{
+    AgentConfig,
+    storage::{image, ioctl, store::create_private},
+};
+use sampan_sandbox::storage::Node;
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+pub struct Machine {
+    name: String,
+    rootless: bool,
+    volumes: PathBuf,
+}
+
+impl Machine {
+    pub fn new(config: &AgentConfig) -> Self {
+        Machine {
+            name: config.name.clone(),
+            rootless: config.rootless,
+            volumes: config.data.join("volumes"),
+        }
+    }
+
+    /// Blocks.
+    pub fn facts(&self) -> io::Result<Node> {
+        create_private(&self.volumes)?;
+        let root = File::open(&self.volumes)?;
+        let (disk, machine) = (rustix::fs::fstatvfs(&root)?, rustix::system::sysinfo());
+        Ok(Node {
+            name: self.name.clone(),
+            can_mount: !self.rootless,
+            file_systems: image::file_systems(),
+            has_quotas: ioctl::has_project_quotas(&root),
+            has_nfs: has_nfs(),
+            free_bytes: disk.f_bavail * disk.f_frsize,
+            memory_bytes: machine.totalram * u64::from(machine.mem_unit),
+        })
+    }
+}
+
+/// Linux loads the module at the first mount.
+fn has_nfs() -> bool {
+    let known = fs::read_to_string("/proc/filesystems").unwrap_or_default();
+    let modules = Path::new("/lib/modules").join(&*rustix::system::uname().release().to_string_lossy());
+    known.lines().any(|line| line.ends_with("\tnfs")) || modules.join("kernel/fs/nfs").exists()
+}

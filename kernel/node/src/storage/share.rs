@@ -1,0 +1,97 @@
+//! Mounts the share of a remote volume: by the kernel's NFS client, or by a FUSE program that the driver was granted.
+use super::{drivers::Staging, store::mount_flags};
+use rustix::{
+    mount::{self, MountFlags},
+    process::{Pid, Signal, kill_process_group},
+};
+use sampan_api::plugin::mounts;
+use sampan_sandbox::storage::{Fuse, Nfs, Share};
+use std::{
+    ffi::CString,
+    fs::File,
+    io::{self, Read},
+    net::ToSocketAddrs,
+    os::unix::{fs::OpenOptionsExt, process::CommandExt},
+    path::Path,
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const MAX_MESSAGE_BYTES: u64 = 500;
+
+/// Blocks. A FUSE program writes its messages to `log`.
+pub fn mount(staging: &Staging, volume: &str, at: &Path, log: &Path) -> io::Result<()> {
+    let flags = mount_flags(&staging.plan.mount_flags);
+    match &staging.plan.share {
+        Some(Share::Nfs(nfs)) => mount_nfs(nfs, at, flags),
+        Some(Share::Fuse(fuse)) => {
+            run_program(fuse, staging, volume, at, log)?;
+            let remounted = mount::mount_remount(at, flags | MountFlags::BIND, "");
+            remounted.map_err(|error| io::Error::other(format!("{} has mounted nothing: {error}", fuse.program)))
+        }
+        None => Err(io::Error::other("the plan has no share")),
+    }
+}
+
+/// The kernel resolves no names, and takes the server's address as an option: see nfs(5).
+fn mount_nfs(nfs: &Nfs, at: &Path, flags: MountFlags) -> io::Result<()> {
+    let (host, source) = (
+        nfs.server.trim_matches(['[', ']']),
+        format!("{}:{}", nfs.server, nfs.path),
+    );
+    let failed = |why: &dyn std::fmt::Display| io::Error::other(format!("cannot mount {source} by NFS: {why}"));
+    let address = (host, 0).to_socket_addrs().map_err(|error| failed(&error))?.next();
+    let address = address.ok_or_else(|| failed(&"the server has no address"))?;
+    let mut options = nfs.options.clone();
+    let is_version = |option: &String| option.starts_with("vers=") || option.starts_with("nfsvers=");
+    if !options.iter().any(is_version) {
+        options.push("vers=4.1".to_owned());
+    }
+    options.push(format!("addr={}", address.ip()));
+    let options = CString::new(options.join(","))?;
+    mount::mount(&source, at, "nfs", flags, options.as_c_str()).map_err(|error| failed(&error))
+}
+
+/// The daemon that the program leaves is in no way tied to the agent, and ends with its last mount.
+fn run_program(fuse: &Fuse, staging: &Staging, volume: &str, at: &Path, log: &Path) -> io::Result<()> {
+    let failed = |why: String| io::Error::other(format!("cannot mount {} with {}: {why}", fuse.source, fuse.program));
+    let command = mounts::fuse_command(&staging.grants, &fuse.program);
+    let (path, arguments) = command.ok_or_else(|| failed("the program was not granted".to_owned()))?;
+    let mut options = File::options();
+    let output = options.write(true).create(true).truncate(true).mode(0o600).open(log)?;
+    let mut child = Command::new(path)
+        .arg(&fuse.source)
+        .arg(at)
+        .args(arguments)
+        .env_clear()
+        .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+        .env("SAMPAN_VOLUME", volume)
+        .env("SAMPAN_EPOCH", staging.epoch.to_string())
+        .env("SAMPAN_TOKEN", &staging.token)
+        .stdin(Stdio::null())
+        .stdout(output.try_clone()?)
+        .stderr(output)
+        .process_group(0)
+        .spawn()
+        .map_err(|error| failed(format!("{path}: {error}; install it on the node")))?;
+    let deadline = Instant::now() + PROGRAM_TIMEOUT;
+    let outcome = loop {
+        match child.try_wait()? {
+            Some(status) if status.success() => return Ok(()),
+            Some(status) => break status.to_string(),
+            None if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            None => {
+                kill_process_group(Pid::from_child(&child), Signal::KILL)?;
+                child.wait()?;
+                break format!("it did not exit within {} s", PROGRAM_TIMEOUT.as_secs());
+            }
+        }
+    };
+    let mut said = Vec::new();
+    File::open(log)?.take(MAX_MESSAGE_BYTES).read_to_end(&mut said)?;
+    let said = String::from_utf8_lossy(&said);
+    let lines: Vec<&str> = [outcome.as_str()].into_iter().chain(said.lines()).collect();
+    Err(failed(lines.join(": ")))
+}

@@ -1,0 +1,48 @@
+//! Volumes on file servers: the nodes that reach them, and the node that expands and deletes them.
+use crate::{
+    Reconciliation,
+    objects::{NODE, node_of},
+};
+use sampan_sdk::controller::Object;
+use serde_json::{Value, json};
+
+pub fn is_remote(volume: &Object) -> bool {
+    volume.status()["data"]["remote"] == true
+}
+
+/// Returns the node affinity of a new volume, from the report of its node. It is null if all nodes reach the volume.
+pub fn node_affinity(volume: &Object) -> Value {
+    let rule = |key: &str, value: Value| json!({"key": key, "operator": "In", "values": [value]});
+    let labels = volume.status()["data"]["topology"].as_object().into_iter().flatten();
+    let labels: Vec<Value> = labels.map(|(key, value)| rule(key, value.clone())).collect();
+    let term = if !is_remote(volume) {
+        json!({"matchFields": [rule("metadata.name", node_of(volume).into())]})
+    } else if labels.is_empty() {
+        return Value::Null;
+    } else {
+        json!({"matchExpressions": labels})
+    };
+    json!({"required": {"nodeSelectorTerms": [term]}})
+}
+
+impl Reconciliation<'_> {
+    /// Hands a remote volume to another node if its own is not ready. Returns whether the volume has to wait for a node.
+    pub fn replace_node(&mut self, volume: &Object) -> bool {
+        let is_ready = |node: Object| node.has_condition("Ready", "True");
+        if !is_remote(volume)
+            || self
+                .get("nodes", node_of(volume).unwrap_or_default())
+                .is_some_and(is_ready)
+        {
+            return false;
+        }
+        let terms = &volume.spec()["nodeAffinity"]["required"]["nodeSelectorTerms"];
+        match self.emptiest_node(terms, None) {
+            Some(node) => self
+                .plan
+                .patch(volume, json!({"metadata": {"labels": {NODE: node.name()}}})),
+            None => self.plan.requeue_after(&volume.key, 3 * crate::RETRY_MS),
+        }
+        true
+    }
+}

@@ -1,0 +1,55 @@
+//! The room that nodes report for new volumes, and the claims that leave a node without room.
+use crate::{
+    Reconciliation,
+    objects::{CLASSES, SELECTED_NODE, annotation, data_source, node_of, request, text},
+};
+use sampan_sdk::controller::Object;
+use serde_json::{Value, json};
+
+/// Label of a class: nodes are to report their room for it.
+const USED: &str = "storage.sampan.dev/used";
+/// Annotation of a node: the largest new volume of each class that has a limit.
+const ROOM: &str = "storage.sampan.dev/room";
+
+/// Returns whether a node can create the volume of a claim, or has not said otherwise.
+pub fn has_room(node: &Object, claim: &Object) -> bool {
+    let report: Value = serde_json::from_str(node.annotation(ROOM).unwrap_or_default()).unwrap_or_default();
+    let most = report[text(&claim.spec()["storageClassName"])]["bytes"].as_u64();
+    most.is_none_or(|most| request(claim) <= most)
+}
+
+impl Reconciliation<'_> {
+    /// Nodes load no driver until a class has this label.
+    pub fn mark_used(&mut self, class: &Object) {
+        if class.labels().get(USED).is_none() && class.json["provisioner"] != "kubernetes.io/no-provisioner" {
+            self.plan.patch(class, json!({"metadata": {"labels": {USED: "true"}}}));
+        }
+    }
+
+    /// Gives up a volume that its node has no room for, if another node has. A pod cannot change its node, so one that
+    /// waits there is deleted, but only if a controller and the scheduler will replace it elsewhere.
+    pub fn leave_full_node(&mut self, claim: &Object, volume: &Object) {
+        let node = self.get("nodes", node_of(volume).unwrap_or_default());
+        let class = self.get(CLASSES, text(&claim.spec()["storageClassName"]));
+        let other = class.and_then(|class| self.emptiest_node(&class.json["allowedTopologies"], Some(claim)));
+        let is_better = other.is_some_and(|other| has_room(&other, claim));
+        if !is_better || node.is_none_or(|node| has_room(&node, claim)) || data_source(claim).is_some() {
+            return;
+        }
+        let pods = self.users_of(claim).into_iter();
+        let pods: Vec<Object> = pods.filter_map(|pod| self.state.get(&pod.key)).collect();
+        let is_replaced =
+            |pod: &Object| pod.controller().is_some() && pod.annotation("sampan.dev/scheduled-by").is_some();
+        if !pods.iter().all(is_replaced) {
+            let message = "another node has room: delete the claim's pods, and create them again";
+            return self.plan.warning(claim, "ProvisioningFailed", message.to_owned());
+        }
+        for pod in &pods {
+            let message = format!("the node has no room for the claim {}: deleting the pod", claim.name());
+            self.plan.warning(pod, "FailedScheduling", message);
+            self.plan.delete(pod);
+        }
+        self.plan.patch(claim, annotation(SELECTED_NODE, None));
+        self.plan.delete(volume);
+    }
+}
