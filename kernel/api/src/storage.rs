@@ -33,6 +33,9 @@ pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Annotation of the class of claims that name none, with the value `true`.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
+/// Annotation of a volume: JSON with another VolumeAttributesClass and all parameters that the volume is to get.
+pub const MODIFY_TO: &str = "storage.sampan.dev/modify-to";
+
 /// Label of a class that a claim has used. Nodes report their room only for these.
 pub const USED_CLASS: &str = "storage.sampan.dev/used";
 

@@ -56,6 +56,16 @@ impl StoragePlugin {
         check::size(&current.backing, bytes, request.volume.bytes.max(current.bytes)).map(|()| bytes)
     }
 
+    pub fn modify(
+        mut self,
+        request: &Request,
+        current: &Layout,
+        before: &[(String, String)],
+    ) -> Result<Layout, CallError> {
+        let layout = call!(self.call_modify(request, current, before)).map_err(CallError::refused)?;
+        check::modified(&layout, current).map(|()| layout)
+    }
+
     pub fn snapshot(mut self, request: &Request, current: &Layout) -> Result<(), CallError> {
         call!(self.call_snapshot(request, current)).map_err(CallError::refused)?;
         require(

@@ -15,7 +15,9 @@ pub use bindings::sampan::storage::types::{
     AccessMode, Backing, Fuse, Image, Layout, MountFlag, Nfs, Node, Probe, PublishPlan, Removal, Request, Room, Share,
     StagePlan, Volume,
 };
-pub use requests::{check_parameters, check_request, max_volumes, mount_flags, parameter, removal, switch};
+pub use requests::{
+    check_changes, check_parameters, check_request, max_volumes, mount_flags, parameter, removal, switch,
+};
 
 use crate::Value;
 
@@ -56,6 +58,12 @@ pub trait Driver: Default + 'static {
             ));
         }
         Ok(layout)
+    }
+
+    /// Agrees to other parameters than those `before`, and returns the layout, in which only `preallocated` may change. By
+    /// default none can change; see [`check_changes`].
+    fn modify(&self, request: &Request, current: &Layout, before: &[(String, String)]) -> Result<Layout, String> {
+        check_changes(&request.volume, before, &[]).map(|()| current.clone())
     }
 
     /// Agrees to a snapshot. By default every image can have one.

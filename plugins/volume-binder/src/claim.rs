@@ -23,7 +23,9 @@ impl Reconciliation<'_> {
         let name = text(&claim.spec()["volumeName"]);
         match self.get(VOLUMES, name) {
             Some(volume) if volume.spec()["claimRef"]["uid"] == claim.uid() && claim.phase() == "Bound" => {
-                self.resize(claim, &volume)
+                if !self.modify(claim, &volume) {
+                    self.resize(claim, &volume);
+                }
             }
             Some(volume) if is_for(&volume, claim) || volume.spec()["claimRef"].is_null() => self.bind(claim, &volume),
             _ if claim.phase() == "Lost" => {}

@@ -4,6 +4,7 @@
 //! that a label names does the work, and reports in `status.data`. Both sides of a binding are written by one plan.
 mod binding;
 mod claim;
+mod modify;
 mod objects;
 mod pod;
 mod provision;

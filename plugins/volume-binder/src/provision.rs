@@ -82,7 +82,7 @@ impl Reconciliation<'_> {
     }
 
     /// Returns the claim's VolumeAttributesClass, if it names one.
-    fn attributes(&self, claim: &Object, driver: &str) -> Result<Option<Object>, String> {
+    pub fn attributes(&self, claim: &Object, driver: &str) -> Result<Option<Object>, String> {
         let name = attributes_class(claim);
         match self.get(ATTRIBUTES_CLASSES, name) {
             None if name.is_empty() => Ok(None),

@@ -5,8 +5,8 @@
 use sampan_sdk::{
     Value,
     storage::{
-        Backing, Description, Driver, Image, Layout, MIB, Node, Probe, PublishPlan, Request, Room, check_request,
-        description, max_volumes, parameter, switch, usual_problem,
+        Backing, Description, Driver, Image, Layout, MIB, Node, Probe, PublishPlan, Request, Room, check_changes,
+        check_request, description, max_volumes, parameter, switch, usual_problem,
     },
 };
 
@@ -44,6 +44,15 @@ impl Driver for Images {
 
     fn expand(&self, request: &Request, current: &Layout) -> Result<u64, String> {
         size(request.volume.bytes, current.bytes, &request.node)
+    }
+
+    fn modify(&self, request: &Request, current: &Layout, before: &[(String, String)]) -> Result<Layout, String> {
+        check_changes(&request.volume, before, &["preallocate", "onDelete"])?;
+        let mut layout = current.clone();
+        if let Backing::Image(image) = &mut layout.backing {
+            image.preallocated = switch(&request.volume, "preallocate")?;
+        }
+        Ok(layout)
     }
 
     fn publish(&self, request: &Request, _: &Layout) -> Result<PublishPlan, String> {

@@ -4,7 +4,9 @@
 //! Parameter of a class: `onDelete`. Configuration: `maxVolumes`.
 use sampan_sdk::{
     Value,
-    storage::{Backing, Description, Driver, Layout, Request, Room, check_request, description, max_volumes},
+    storage::{
+        Backing, Description, Driver, Layout, Request, Room, check_changes, check_request, description, max_volumes,
+    },
 };
 
 #[derive(Default)]
@@ -36,6 +38,10 @@ impl Driver for Local {
 
     fn expand(&self, request: &Request, _: &Layout) -> Result<u64, String> {
         Ok(request.volume.bytes)
+    }
+
+    fn modify(&self, request: &Request, current: &Layout, before: &[(String, String)]) -> Result<Layout, String> {
+        check_changes(&request.volume, before, &["onDelete"]).map(|()| current.clone())
     }
 
     /// A directory reserves no space, so a request may exceed what is free.

@@ -8,8 +8,8 @@
 //! | `topologyKey` | a label: only nodes with the value of the creating node reach a volume |
 //! | `onDelete` | `delete` or `archive` |
 use sampan_sdk::storage::{
-    Backing, Description, Driver, Fuse, Layout, MountFlag, Nfs, Request, Room, Share, StagePlan, check_parameters,
-    description, mount_flags, parameter,
+    Backing, Description, Driver, Fuse, Layout, MountFlag, Nfs, Request, Room, Share, StagePlan, check_changes,
+    check_parameters, description, mount_flags, parameter,
 };
 
 const PARAMETERS: [&str; 6] = [
@@ -42,6 +42,10 @@ impl Driver for Shared {
 
     fn expand(&self, request: &Request, _: &Layout) -> Result<u64, String> {
         Ok(request.volume.bytes)
+    }
+
+    fn modify(&self, request: &Request, current: &Layout, before: &[(String, String)]) -> Result<Layout, String> {
+        check_changes(&request.volume, before, &["onDelete"]).map(|()| current.clone())
     }
 
     fn stage(&self, request: &Request, _: &Layout, _epoch: u64) -> Result<StagePlan, String> {

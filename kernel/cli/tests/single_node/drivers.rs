@@ -6,7 +6,7 @@ use crate::{
     volumes::{SIZE, apply, claim, expand, output, pod, until, volume_of},
 };
 use serde_json::{Value, json};
-use std::{fs, path::Path, process::Command};
+use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command};
 
 fn class(cluster: &Cluster, name: &str, driver: &str, parameters: Value) {
     let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
@@ -46,7 +46,7 @@ fn each_answer_of_a_driver_has_its_effect() {
         return;
     };
     std::thread::scope(|scope| {
-        for case in [btrfs, overlays, archive, health, room, modes, grants] {
+        for case in [btrfs, attributes, overlays, archive, health, room, modes, grants] {
             let cluster = &cluster;
             scope.spawn(move || case(cluster));
         }
@@ -74,6 +74,38 @@ fn btrfs(cluster: &Cluster) {
     let mut neighbour = pod("tree", &script);
     neighbour["metadata"]["name"] = "beside".into();
     assert_eq!(output(cluster, &neighbour), "one\n600");
+}
+
+/// A bound volume gets the parameters that its driver agrees to, and no others.
+fn attributes(cluster: &Cluster) {
+    class(cluster, "thin", "image", json!({}));
+    let mut wanted = claim("tuned", "thin", "64Mi");
+    apply(cluster, &wanted);
+    until(cluster, "get pvc tuned", "Bound");
+    let (volume, dir) = volume_of(cluster, "tuned");
+    for (name, parameters, words) in [
+        (
+            "other",
+            json!({"fsType": "xfs"}),
+            "fsType of an existing volume cannot change",
+        ),
+        ("thick", json!({"preallocate": "true"}), "VolumeModifySuccessful"),
+    ] {
+        assert!(dir.join("disk.img").metadata().unwrap().blocks() * 512 < 64 << 20);
+        let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttributesClass", "metadata": {"name": name},
+            "driverName": "image", "parameters": parameters});
+        apply(cluster, class);
+        wanted["spec"]["volumeAttributesClassName"] = name.into();
+        apply(cluster, &wanted);
+        until(cluster, "describe pvc tuned", words);
+    }
+    assert!(dir.join("disk.img").metadata().unwrap().blocks() * 512 >= 64 << 20);
+    let parameters = &cluster.list(&format!("pv {volume}"))[0]["spec"]["csi"]["volumeAttributes"];
+    assert_eq!(*parameters, json!({"preallocate": "true"}));
+    assert_eq!(
+        cluster.list("pvc tuned")[0]["status"]["currentVolumeAttributesClassName"],
+        "thick"
+    );
 }
 
 fn overlays(cluster: &Cluster) {
@@ -126,11 +158,11 @@ fn room(cluster: &Cluster) {
     for (name, size) in [("huge", "1Pi"), ("first", "1Mi"), ("second", "1Mi"), ("forced", "1Mi")] {
         apply(cluster, claim(name, "few", size));
     }
-    until(cluster, "get node n1 -o yaml", "\"few\":");
+    until(cluster, "get node n1 -o jsonpath={.metadata.annotations}", "few");
     apply(cluster, pod("huge", "true"));
     until(cluster, "describe pod huge", "did not have enough free storage");
     output(cluster, &pod("first", "true"));
-    until(cluster, "get node n1 -o yaml", "limit of 1 volume");
+    until(cluster, "get node n1 -o json", "limit of 1 volume");
     apply(cluster, pod("second", "true"));
     until(
         cluster,

@@ -293,8 +293,8 @@ fn attributes(cluster: &Cluster) {
         .find(|item| item["claim"] == "reserved")
         .unwrap();
     assert!(reserved["diskBytes"].as_u64().unwrap() >= 16 << 20, "{reserved}");
-    let changed = cluster.feed("apply -f -", &with("reserved", "fast").to_string());
-    assert!(changed.err.contains("clone the claim"), "{changed:?}");
+    let changed = cluster.feed("apply -f -", &with("reserved", "").to_string());
+    assert!(changed.err.contains("name another class"), "{changed:?}");
 }
 
 /// A set's claims grow with their template, and a new template reaches its pods.

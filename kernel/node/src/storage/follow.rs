@@ -17,8 +17,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Annotation of the volumes that were requested for a claim.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
-/// An object's generation, and whether its data is to be deleted. Other changes need no work.
-type Request = (i64, bool);
+/// An object's generation, whether its data is to be deleted, and the parameters that it is to get. Other changes need no work.
+type Request = (i64, bool, Option<String>);
 
 impl Storage {
     pub async fn follow(self: Arc<Self>) {
@@ -53,16 +53,17 @@ impl Storage {
                 match change {
                     WatchEvent::Applied(object) => {
                         let meta = &object.metadata;
-                        let request = (meta.generation, is_discarded(&object));
+                        let target = meta.annotations.get(storage::MODIFY_TO).cloned();
+                        let request = (meta.generation, is_discarded(&object), target);
                         let sender = requests.entry(meta.uid.clone()).or_insert_with(|| {
-                            let (sender, receiver) = watch::channel(request);
+                            let (sender, receiver) = watch::channel(request.clone());
                             tasks.spawn(
                                 self.clone()
                                     .keep(Key::new(resource, &meta.namespace, &meta.name), receiver),
                             );
                             sender
                         });
-                        sender.send_if_modified(|known| std::mem::replace(known, request) != request);
+                        sender.send_if_modified(|known| std::mem::replace(known, request.clone()) != request);
                     }
                     WatchEvent::Deleted(object) => drop(requests.remove(&object.metadata.uid)),
                     WatchEvent::Synced(uids) => requests.retain(|uid, _| uids.contains(uid)),
@@ -115,6 +116,9 @@ impl Storage {
             }
             let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
             self.commit(write.expecting(object.metadata.resource_version)).await?;
+        }
+        if field == "bytes" {
+            self.modify(key.clone(), &object).await?;
         }
         result.map(drop)
     }

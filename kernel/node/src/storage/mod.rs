@@ -14,6 +14,7 @@ mod health;
 mod image;
 mod ioctl;
 mod metrics;
+mod modify;
 mod moving;
 mod ownership;
 mod provision;

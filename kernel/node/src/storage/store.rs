@@ -29,7 +29,7 @@ use std::{
     ffi::CString,
     fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -322,6 +322,20 @@ impl Entry<'_> {
                 mount::mount_remount(path, mount_flags(flags), format!("size={}", layout.bytes))?
             }
             _ => {}
+        }
+        self.save(layout)
+    }
+
+    pub fn modify(&self, layout: &Layout) -> io::Result<()> {
+        if let Backing::Image(image) = &layout.backing {
+            // A failed attempt would keep what it has got, and so fill the disk.
+            let missing = layout.bytes.saturating_sub(self.image().0.metadata()?.blocks() * 512);
+            if image.preallocated && missing > self.store.free_bytes()? {
+                return Err(io::Error::other(
+                    "the node does not have enough free storage to preallocate the image",
+                ));
+            }
+            self.image().extend(image, layout.bytes)?;
         }
         self.save(layout)
     }

@@ -90,7 +90,13 @@ impl Storage {
     }
 
     fn usage_of(&self, volume: String) -> Option<rpc::VolumeUsage> {
-        let is_directory = self.store.layout(&volume).ok()??.backing == Backing::Directory;
+        // A file server may not answer.
+        let layout = self
+            .store
+            .layout(&volume)
+            .ok()?
+            .filter(|layout| layout.backing != Backing::Remote)?;
+        let is_directory = matches!(layout.backing, Backing::Directory | Backing::Quota);
         let dir = self.volumes_dir.join(&volume);
         let disk_bytes = disk_usage(&dir).bytes;
         Some(rpc::VolumeUsage {

@@ -37,6 +37,15 @@ pub fn size(backing: &Backing, bytes: u64, least: u64) -> Result<(), CallError> 
     require(is_aligned, "the size of an image must be a multiple of 1 MiB")
 }
 
+pub fn modified(layout: &Layout, current: &Layout) -> Result<(), CallError> {
+    let chosen = file_system(&layout.backing);
+    let is_same = layout.backing == current.backing || (chosen.is_some() && chosen == file_system(&current.backing));
+    require(
+        is_same && layout.bytes == current.bytes,
+        "a volume keeps its backing and its size",
+    )
+}
+
 pub fn stage(plan: &StagePlan, current: &Layout, node: &Node, grants: &[String]) -> Result<(), CallError> {
     require(
         plan.mount_flags.is_empty() || !matches!(current.backing, Backing::Directory | Backing::Quota),

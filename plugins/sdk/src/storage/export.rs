@@ -38,6 +38,9 @@ macro_rules! export_storage {
                 fn expand(request: Request, current: Layout) -> Result<u64, String> {
                     DRIVER.with_borrow(|driver| driver.expand(&request, &current))
                 }
+                fn modify(request: Request, current: Layout, before: Vec<(String, String)>) -> Result<Layout, String> {
+                    DRIVER.with_borrow(|driver| driver.modify(&request, &current, &before))
+                }
                 fn snapshot(request: Request, current: Layout) -> Result<(), String> {
                     DRIVER.with_borrow(|driver| driver.snapshot(&request, &current))
                 }

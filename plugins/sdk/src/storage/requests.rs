@@ -48,6 +48,17 @@ pub fn check_request(volume: &Volume, parameters: &[&str]) -> Result<(), String>
     Ok(())
 }
 
+/// Checks that no parameter differs from those `before`, except for the `mutable` ones.
+pub fn check_changes(volume: &Volume, before: &[(String, String)], mutable: &[&str]) -> Result<(), String> {
+    let mut changed = volume.parameters.iter().filter(|one| !before.contains(one));
+    match changed.find(|(key, _)| !mutable.contains(&key.as_str())) {
+        Some((key, _)) => Err(format!(
+            "the parameter {key} of an existing volume cannot change: copy the data to a new claim"
+        )),
+        None => removal(volume).map(drop),
+    }
+}
+
 /// Returns the flags among a volume's mount options, and the other options. Those that always hold are left out.
 pub fn mount_flags(volume: &Volume) -> (Vec<MountFlag>, Vec<String>) {
     let (mut flags, mut others) = (Vec::new(), Vec::new());

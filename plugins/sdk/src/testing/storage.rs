@@ -111,6 +111,8 @@ fn errors(driver: &impl Driver, usual: &Request) {
     let mut odd = [usual.clone(), usual.clone()];
     odd[0].volume.parameters.push(("unknown".to_owned(), "1".to_owned()));
     assert!(driver.create(&odd[0]).is_err(), "an unknown parameter is ignored");
+    let modified = driver.modify(&odd[0], &layout, &usual.volume.parameters);
+    assert!(modified.is_err(), "an unknown parameter is accepted as a change");
     odd[1].volume.mount_options.push("unknown".to_owned());
     // A driver may pass an option on to the kernel, which refuses it.
     let staged = driver.stage(&odd[1], &layout, u64::from(layout.backing == Backing::Remote));

@@ -14,6 +14,7 @@ use std::{cell::RefCell, collections::BTreeSet};
 const OURS: [&str; 7] = [
     "PersistentVolumeStatus.attachments",
     "PersistentVolumeStatus.data",
+    "PersistentVolumeStatus.modification",
     "HorizontalPodAutoscalerStatus.history",
     "CronJobStatus.lastSkipped",
     "NodeDaemonEndpoints.overlayEndpoint",

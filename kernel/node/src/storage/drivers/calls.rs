@@ -73,6 +73,13 @@ impl Driver {
         self.call(&step, move |plugin, request, _| plugin.expand(request, &current))
     }
 
+    pub fn modify(&self, current: &Layout, before: Vec<(String, String)>, class: &str) -> Result<Layout, StorageError> {
+        let (step, current) = (format!("modify/{class}"), current.clone());
+        self.call(&step, move |plugin, request, _| {
+            plugin.modify(request, &current, &before)
+        })
+    }
+
     pub fn snapshot(&self, current: &Layout, name: &str) -> Result<(), StorageError> {
         let (step, current) = (format!("snapshot/{name}"), current.clone());
         self.call(&step, move |plugin, request, _| plugin.snapshot(request, &current))

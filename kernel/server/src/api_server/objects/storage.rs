@@ -6,12 +6,10 @@ use sampan_api::{
     validate,
 };
 use sampan_state::Snapshot;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const IMMUTABLE: &str = "field is immutable: delete the object and create it again";
 const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
-const ATTRIBUTES_STAY: &str =
-    "a driver takes these parameters when it creates the volume: clone the claim, and give the clone the other class";
 
 /// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used. A manifest may be an
 /// export of another object, so the controller's requests to nodes are removed.
@@ -25,6 +23,7 @@ pub fn as_new(object: &mut Object) {
         }
         "PersistentVolume" => {
             object.metadata.annotations.remove(storage::MOVE_TO);
+            object.metadata.annotations.remove(storage::MODIFY_TO);
             object.metadata.annotations.remove(storage::DELETE_DATA);
             "kubernetes.io/pv-protection"
         }
@@ -60,19 +59,14 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
         let [old, new] = [&before, &after].map(|object| field.split('.').fold(object, |value, name| &value[name]));
         let was_unset = old.is_null() || (*field == "spec.volumeName" && old == "");
         if old != new && !(was_unset && once.contains(field)) {
-            refuse(
-                field,
-                if *field == ATTRIBUTES_CLASS {
-                    ATTRIBUTES_STAY
-                } else {
-                    IMMUTABLE
-                }
-                .to_owned(),
-            );
+            refuse(field, IMMUTABLE.to_owned());
         }
     }
+    if let Err(message) = check_attributes(&before, &after, state) {
+        refuse(ATTRIBUTES_CLASS, message.to_owned());
+    }
     let [old, new] = [stored, &*next].map(|object| object.metadata.labels.get(storage::NODE_LABEL));
-    if old.is_some() && old != new && !storage::is_remote(stored) {
+    if old.is_some() && old != new {
         refuse(
             "metadata.labels",
             format!(
@@ -110,7 +104,6 @@ fn immutable_fields(kind: &str) -> Option<(&'static [&'static str], &'static [&'
                 "spec.selector",
                 "spec.dataSource",
                 "spec.dataSourceRef",
-                ATTRIBUTES_CLASS,
             ],
             &["spec.storageClassName", "spec.volumeName"],
         ),
@@ -168,6 +161,31 @@ pub fn check_pod(pod: &Object, state: &Snapshot) -> Result<(), ApiError> {
         features::require(state, Feature::ImageVolumes)?;
     }
     Ok(())
+}
+
+/// Checks a change of a claim's VolumeAttributesClass.
+fn check_attributes(before: &Value, after: &Value, state: &Snapshot) -> Result<(), &'static str> {
+    let [old, new] =
+        [before, after].map(|claim| claim["spec"]["volumeAttributesClassName"].as_str().unwrap_or_default());
+    if old == new || before["kind"] != "PersistentVolumeClaim" {
+        return Ok(());
+    }
+    let name = before["spec"]["volumeName"].as_str().unwrap_or_default();
+    let volume = state.get(&Key::new(storage::VOLUMES, "", name));
+    let spec = volume.map(|volume| volume.field_value("spec")).unwrap_or_default();
+    if before["status"]["phase"] != "Bound" || spec["csi"].is_null() {
+        Err("can change only while the claim is bound to the volume of a driver")
+    } else if new.is_empty()
+        && spec["volumeAttributesClassName"]
+            .as_str()
+            .is_some_and(|name| !name.is_empty())
+    {
+        Err("a volume keeps its parameters: name another class")
+    } else if !features::enabled(state, Feature::VolumeAttributes) {
+        Err("can change only after all servers have been upgraded")
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks the request to move an object's data to the node `target`.

@@ -23,6 +23,12 @@ pub fn answers<D: Driver>(request: &Request, instances: Instances<'_, D>) -> Vec
     if let Some(layout) = life.create() {
         life.mount(&layout);
         life.copy(&layout);
+        let same = |driver: &D, request: &Request| driver.modify(request, &layout, &request.volume.parameters);
+        let modified = life.call("modify", same);
+        assert!(
+            modified.is_none_or(|new| new == layout),
+            "the same parameters give another layout"
+        );
         life.probe(&layout);
         let removal = life.call("delete", |driver, request| driver.delete(request, &layout));
         let is_possible = removal != Some(Removal::Archive) || layout.backing != Backing::Memory;
