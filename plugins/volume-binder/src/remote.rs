@@ -41,7 +41,12 @@ impl Reconciliation<'_> {
             Some(node) => self
                 .plan
                 .patch(volume, json!({"metadata": {"labels": {NODE: node.name()}}})),
-            None => self.plan.requeue_after(&volume.key, 3 * crate::RETRY_MS),
+            None if volume.spec()["persistentVolumeReclaimPolicy"] != "Delete" => return false,
+            None => {
+                let message = "no ready node reaches its file server: start one, or set the reclaim policy Retain";
+                self.plan.warning(volume, "VolumeWithoutNode", message.to_owned());
+                self.plan.requeue_after(&volume.key, 3 * crate::RETRY_MS);
+            }
         }
         true
     }

@@ -120,18 +120,31 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
         ];
         apply(group, &[class("files", "onDelete", "delete"), near]);
         apply(group, &claims);
+        one_writer(group).await;
         many_writers(group, &server).await;
         let near = volume(group, "near");
         let rule = &near["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0];
         assert_eq!(rule["values"][0], near["metadata"]["labels"]["storage.sampan.dev/node"]);
         full_node(group).await;
-        one_writer(group).await;
+        dead_daemon(group).await;
+        fenced_writer(group).await;
+        retained(group, &server).await;
 
-        group.ok(0, "delete pods,pvc --all --wait=false");
-        let gone = NODES.map(|host| group.data(host).join("node/volumes"));
+        let [one, other] = NODES;
+        group.ok(0, "delete pods --all");
+        group.ok(0, "delete pvc many once near first second --wait=false");
+        until(group, "one volume is left", || {
+            group.ok(0, "get pv -o name") == "persistentvolume/found"
+        })
+        .await;
+        // Another node deletes the data of a node that has left.
+        group.stop(other).await;
+        group.ok(0, &format!("delete node/n{other} pvc/found"));
         until(group, "the volumes and the daemons of sshfs are gone", || {
-            let left = [&server.share, &gone[0], &gone[1]].map(|dir| fs::read_dir(dir).unwrap().count());
-            left == [0; 3] && gone.iter().all(|dir| leftovers::processes(dir).is_empty())
+            let dirs = NODES.map(|host| group.data(host).join("node/volumes"));
+            let left =
+                [&server.share, &group.data(one).join("node/volumes")].map(|dir| fs::read_dir(dir).unwrap().count());
+            left == [0; 2] && dirs.iter().all(|dir| leftovers::processes(dir).is_empty())
         })
         .await;
     });
@@ -140,7 +153,10 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
 async fn many_writers(group: &mut Group, server: &FileServer) {
     let [one, other] = NODES;
     apply(group, &NODES.map(|host| pod("many", host)));
-    group.ok(0, "wait pods --all --for=condition=Ready --timeout=60s");
+    group.ok(
+        0,
+        &format!("wait pod/many-{one} pod/many-{other} --for=condition=Ready --timeout=60s"),
+    );
     let exec = |group: &Group, host, command: &str| group.run(0, &format!("exec many-{host} -- busybox {command}"));
     exec(group, one, "cp /etc/passwd /data/first");
     assert!(exec(group, other, "cat /data/first").out.contains("root"));
@@ -148,7 +164,9 @@ async fn many_writers(group: &mut Group, server: &FileServer) {
     assert!(mounts.contains("fuse.sshfs rw,nosuid,nodev,noexec"), "{mounts}");
     assert_eq!(exec(group, one, "ls /data").out, "first\n");
 
-    let daemons = leftovers::processes(&group.data(one).join("node/volumes"));
+    let volume = volume(group, "many");
+    let name = volume["metadata"]["name"].as_str().unwrap();
+    let daemons = leftovers::processes(&group.data(one).join("node/volumes").join(name));
     assert_eq!(daemons.len(), 1);
     group.kill(one);
     group.start_node(one).await;
@@ -156,22 +174,22 @@ async fn many_writers(group: &mut Group, server: &FileServer) {
         exec(group, one, "mv /data/first /data/second").code == Some(0)
     })
     .await;
-    let volume = volume(group, "many");
-    let files = server.share.join(volume["metadata"]["name"].as_str().unwrap());
-    assert!(files.join("second").exists());
+    assert!(server.share.join(name).join("second").exists());
     assert_eq!(volume["status"]["attachments"]["epoch"], 2);
-
-    // After the death of its daemon, the volume is reported, and the next pod gets a new mount.
     let daemon = rustix::process::Pid::from_raw(daemons[0]).unwrap();
     rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
+}
+
+/// After the death of its daemon, a volume is reported, and the next pod gets a new mount.
+async fn dead_daemon(group: &Group) {
     until_said(group, "describe pvc many", "not connected").await;
-    let mut next = pod("many", one);
+    let mut next = pod("many", NODES[0]);
     next["metadata"]["name"] = "next".into();
     apply(group, &[next]);
     until_said(group, "exec next -- ls /data", "second").await;
 }
 
-/// A second node gets a ReadWriteOnce volume only after the first, with a higher epoch.
+/// A second node gets a ReadWriteOnce volume only after the first.
 async fn one_writer(group: &Group) {
     let [one, other] = NODES;
     apply(group, &[pod("once", one)]);
@@ -179,6 +197,11 @@ async fn one_writer(group: &Group) {
     apply(group, &[pod("once", other)]);
     until_said(group, &format!("describe pod once-{other}"), "Multi-Attach error").await;
     group.ok(0, &format!("delete pod once-{one}"));
+}
+
+/// Each writer has a higher epoch, and the taint takes a volume from its node.
+async fn fenced_writer(group: &Group) {
+    let [one, other] = NODES;
     until_said(group, &format!("get pod once-{other}"), "Running").await;
     let expected = json!({"epoch": 2, "nodes": {format!("n{other}"): 2}});
     assert_eq!(volume(group, "once")["status"]["attachments"], expected);
@@ -191,6 +214,33 @@ async fn one_writer(group: &Group) {
     until_said(group, &format!("get pod once-{one}"), "Running").await;
     let expected = json!({"epoch": 3, "nodes": {format!("n{one}"): 3}});
     assert_eq!(volume(group, "once")["status"]["attachments"], expected);
+}
+
+/// A PersistentVolume finds its directory in the share, and no link in its place.
+async fn retained(group: &Group, server: &FileServer) {
+    fs::create_dir(server.share.join("found")).unwrap();
+    fs::write(server.share.join("found/file"), "still here").unwrap();
+    std::os::unix::fs::symlink("found", server.share.join("link")).unwrap();
+    let written = |name: &str| {
+        let attributes = json!({"server": ip(HUB), "share": server.share, "program": "sshfs"});
+        json!({"apiVersion": "v1", "kind": "PersistentVolume",
+            "metadata": {"name": name, "labels": {"storage.sampan.dev/node": format!("n{}", NODES[1])}},
+            "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteMany"], "storageClassName": name,
+                "persistentVolumeReclaimPolicy": "Delete",
+                "csi": {"driver": "shared", "volumeHandle": name, "volumeAttributes": attributes}}})
+    };
+    apply(
+        group,
+        &[
+            written("found"),
+            written("link"),
+            claim("found", "found", "ReadWriteMany"),
+        ],
+    );
+    until_said(group, "volume browse found /file", "still here").await;
+    until_said(group, "get pv link -o json", "no directory link").await;
+    fs::remove_file(server.share.join("link")).unwrap();
+    group.ok(0, "delete pv link");
 }
 
 /// The pod of a Deployment is sent to a node that has not reported its lack of room yet, and is replaced on the other.

@@ -74,6 +74,15 @@ impl Storage {
         if health.judged.as_ref().is_some_and(is_known) {
             return Ok(());
         }
+        // Its last pod may have gone during the probe.
+        if probe.failure.is_some()
+            && !self
+                .blocking(|storage| Ok(storage.store.used()?))
+                .await?
+                .contains_key(name)
+        {
+            return Ok(());
+        }
         let Some(volume) = self.plane.get(&Key::new(storage::VOLUMES, "", name)).await? else {
             return Ok(());
         };

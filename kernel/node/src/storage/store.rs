@@ -11,22 +11,20 @@
 //! | `project` | the number of a directory's project quota |
 //! | `attached`, `share/`, `fuse.log` | of a remote volume: the note of an attachment, the whole share, the output of FUSE |
 mod limits;
+mod mounts;
 mod overlays;
 mod remote;
 
-use super::{image::ImageFile, ioctl};
+pub use mounts::mount_flags;
+
+use super::image::ImageFile;
 use crate::pod::volumes::claimed::ClaimedVolume;
+use mounts::{detach, is_mount_point};
 use parking_lot::{Condvar, Mutex};
-use rustix::{
-    fs::{AtFlags, CWD, StatxAttributes, StatxFlags},
-    io::Errno,
-    mount::{self, MountFlags, UnmountFlags},
-};
 use sampan_sandbox::storage::{Backing, Image, Layout, MountFlag};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{HashMap, HashSet},
-    ffi::CString,
     fs::{self, File},
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
@@ -160,7 +158,9 @@ impl Store {
             let layout = self.layout(&used.volume).ok()??;
             let files = if is_directory(&layout) { FILES } else { MOUNT };
             let path = self.root.join(&used.volume).join(files);
-            Some((used.volume, (layout, path)))
+            // After a reboot, the records of pods are there before their mounts.
+            let is_there = is_directory(&layout) || is_mount_point(&path).unwrap_or(true);
+            is_there.then_some((used.volume, (layout, path)))
         });
         Ok(used.collect())
     }
@@ -171,38 +171,6 @@ impl Store {
         let entries = list(&self.root).filter(|entry| list(&entry.path()).any(|one| one.file_name() == file));
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         names.collect()
-    }
-
-    /// Returns the names of the images that have a mount point, and optionally those of all other volumes.
-    fn mounted(&self, others_too: bool) -> Vec<String> {
-        let mut names = self.having(MOUNT);
-        names.retain(|name| others_too || self.root.join(name).join(IMAGE).exists());
-        names
-    }
-
-    /// Goes on after an error, and returns the first.
-    pub fn unmount_unused(&self, memory_too: bool) -> io::Result<()> {
-        let uses = self.uses()?;
-        let mut result = self.remove_unused_overlays(&uses);
-        for name in self.mounted(memory_too) {
-            // The lock of a used volume may be held for a long copy.
-            if !uses.iter().any(|(used, _)| used.volume == name) {
-                result = result.and(self.lock(&name).and_then(|entry| entry.unmount_if_unused()));
-            }
-        }
-        result
-    }
-
-    /// Thaws the images that a killed agent was copying. Goes on after an error, and returns the first.
-    pub fn thaw_all(&self) -> io::Result<()> {
-        let thaw = |name: &String| {
-            let entry = self.lock(name)?;
-            entry
-                .mounted_at()?
-                .map_or(Ok(()), |path| ioctl::thaw(&File::open(path)?))
-        };
-        let results: Vec<_> = self.mounted(false).iter().map(thaw).collect();
-        results.into_iter().collect()
     }
 }
 
@@ -319,7 +287,7 @@ impl Entry<'_> {
             (Backing::Image(image), _) => self.grow(layout, image, flags)?,
             (Backing::Quota, _) => self.limit_project(layout.bytes)?,
             (Backing::Memory, Some(path)) => {
-                mount::mount_remount(path, mount_flags(flags), format!("size={}", layout.bytes))?
+                rustix::mount::mount_remount(path, mount_flags(flags), format!("size={}", layout.bytes))?
             }
             _ => {}
         }
@@ -354,65 +322,6 @@ impl Entry<'_> {
         }
     }
 
-    fn mounted_at(&self) -> io::Result<Option<PathBuf>> {
-        let path = self.dir.join(MOUNT);
-        Ok(is_mount_point(&path)?.then_some(path))
-    }
-
-    /// Mounts the volume unless it is mounted, and returns the directory of its files.
-    pub fn mount(&self, layout: &Layout, flags: &[MountFlag]) -> io::Result<PathBuf> {
-        if is_directory(layout) {
-            return Ok(self.dir.join(FILES));
-        }
-        let path = self.dir.join(MOUNT);
-        if self.mounted_at()?.is_none() {
-            if layout.backing == Backing::Remote {
-                return Err(io::Error::other(
-                    "the volume is on a file server, and no pod on the node uses it",
-                ));
-            }
-            create_private(&path)?;
-            if let Backing::Image(image) = &layout.backing {
-                self.image().mount(image, &path, mount_flags(flags))?;
-            } else {
-                let options = CString::new(format!("mode=777,size={}", layout.bytes))?;
-                mount::mount("tmpfs", &path, "tmpfs", mount_flags(flags), options.as_c_str())?;
-            }
-        }
-        Ok(path)
-    }
-
-    fn unmount_if_unused(&self) -> io::Result<()> {
-        if self.users()?.is_empty() {
-            self.unmount()
-        } else {
-            Ok(())
-        }
-    }
-
-    fn unmount(&self) -> io::Result<()> {
-        let path = self.dir.join(MOUNT);
-        self.remove_overlays(&[])?;
-        detach(&self.dir.join(SHARE))?;
-        // A file server may not answer.
-        if self.dir.join(ATTACHED).exists() {
-            return detach(&path);
-        }
-        // Another process may keep the file system alive, and the image must be complete for a copy.
-        if let Ok(Some(root)) = self.mounted_at() {
-            let _ = File::open(root).map(rustix::fs::syncfs);
-        }
-        // A file system that has shut down fails `stat`, so it is not asked whether it is mounted.
-        match mount::unmount(&path, UnmountFlags::NOFOLLOW) {
-            Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
-            // A child process has a copy of a descriptor until it calls exec.
-            Err(Errno::BUSY) => mount::unmount(&path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH)?,
-            Err(error) => return Err(error.into()),
-        }
-        // The shims of other pods have copies of the mount. Linux detaches those when the mount point is removed.
-        found(fs::remove_dir(path)).map(drop)
-    }
-
     fn release(&self) -> io::Result<()> {
         if !self.users()?.is_empty() {
             return Err(io::Error::other("a pod on the node still uses the volume"));
@@ -438,34 +347,6 @@ impl Entry<'_> {
 
 fn is_directory(layout: &Layout) -> bool {
     matches!(layout.backing, Backing::Directory | Backing::Quota)
-}
-
-/// Asks no file server.
-fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let flags = AtFlags::STATX_DONT_SYNC | AtFlags::SYMLINK_NOFOLLOW;
-    let status = found(rustix::fs::statx(CWD, path, flags, StatxFlags::empty()).map_err(io::Error::from))?;
-    Ok(status.is_some_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)))
-}
-
-/// Unmounts without waiting for the file system, and removes the mount point. That fails while anything is mounted there.
-fn detach(path: &Path) -> io::Result<()> {
-    while mount::unmount(path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH).is_ok() {}
-    found(fs::remove_dir(path)).map(drop)
-}
-
-pub fn mount_flags(flags: &[MountFlag]) -> MountFlags {
-    let flag = |flag: &MountFlag| match flag {
-        MountFlag::Noatime => MountFlags::NOATIME,
-        MountFlag::Nodiratime => MountFlags::NODIRATIME,
-        MountFlag::Noexec => MountFlags::NOEXEC,
-        MountFlag::Sync => MountFlags::SYNCHRONOUS,
-        MountFlag::Lazytime => MountFlags::LAZYTIME,
-    };
-    flags
-        .iter()
-        .map(flag)
-        .chain([MountFlags::NODEV, MountFlags::NOSUID])
-        .collect()
 }
 
 pub fn create_private(dir: &Path) -> io::Result<()> {

@@ -1,0 +1,138 @@
+//! Mounts and unmounts the volumes of the store.
+use super::{ATTACHED, Entry, FILES, IMAGE, MOUNT, SHARE, Store, create_private, found, is_directory};
+use crate::storage::ioctl;
+use rustix::{
+    fs::{AtFlags, CWD, StatxAttributes, StatxFlags},
+    io::Errno,
+    mount::{self, MountFlags, UnmountFlags},
+};
+use sampan_sandbox::storage::{Backing, Layout, MountFlag};
+use std::{
+    ffi::CString,
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+impl Store {
+    /// Returns the names of the images that have a mount point, and optionally those of all other volumes.
+    fn mounted(&self, others_too: bool) -> Vec<String> {
+        let mut names = self.having(MOUNT);
+        names.retain(|name| others_too || self.root.join(name).join(IMAGE).exists());
+        names
+    }
+
+    /// Goes on after an error, and returns the first.
+    pub fn unmount_unused(&self, memory_too: bool) -> io::Result<()> {
+        let uses = self.uses()?;
+        let mut result = self.remove_unused_overlays(&uses);
+        for name in self.mounted(memory_too) {
+            // The lock of a used volume may be held for a long copy.
+            if !uses.iter().any(|(used, _)| used.volume == name) {
+                result = result.and(self.lock(&name).and_then(|entry| entry.unmount_if_unused()));
+            }
+        }
+        result
+    }
+
+    /// Thaws the images that a killed agent was copying. Goes on after an error, and returns the first.
+    pub fn thaw_all(&self) -> io::Result<()> {
+        let thaw = |name: &String| {
+            let entry = self.lock(name)?;
+            entry
+                .mounted_at()?
+                .map_or(Ok(()), |path| ioctl::thaw(&File::open(path)?))
+        };
+        let results: Vec<_> = self.mounted(false).iter().map(thaw).collect();
+        results.into_iter().collect()
+    }
+}
+
+impl Entry<'_> {
+    pub(super) fn mounted_at(&self) -> io::Result<Option<PathBuf>> {
+        let path = self.dir.join(MOUNT);
+        Ok(is_mount_point(&path)?.then_some(path))
+    }
+
+    /// Mounts the volume unless it is mounted, and returns the directory of its files.
+    pub fn mount(&self, layout: &Layout, flags: &[MountFlag]) -> io::Result<PathBuf> {
+        if is_directory(layout) {
+            return Ok(self.dir.join(FILES));
+        }
+        let path = self.dir.join(MOUNT);
+        if self.mounted_at()?.is_none() {
+            if layout.backing == Backing::Remote {
+                return Err(io::Error::other(
+                    "the volume is on a file server, and no pod on the node uses it",
+                ));
+            }
+            create_private(&path)?;
+            if let Backing::Image(image) = &layout.backing {
+                self.image().mount(image, &path, mount_flags(flags))?;
+            } else {
+                let options = CString::new(format!("mode=777,size={}", layout.bytes))?;
+                mount::mount("tmpfs", &path, "tmpfs", mount_flags(flags), options.as_c_str())?;
+            }
+        }
+        Ok(path)
+    }
+
+    pub(super) fn unmount_if_unused(&self) -> io::Result<()> {
+        if self.users()?.is_empty() {
+            self.unmount()
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn unmount(&self) -> io::Result<()> {
+        let path = self.dir.join(MOUNT);
+        self.remove_overlays(&[])?;
+        detach(&self.dir.join(SHARE))?;
+        // A file server may not answer.
+        if self.dir.join(ATTACHED).exists() {
+            return detach(&path);
+        }
+        // Another process may keep the file system alive, and the image must be complete for a copy.
+        if let Ok(Some(root)) = self.mounted_at() {
+            let _ = File::open(root).map(rustix::fs::syncfs);
+        }
+        // A file system that has shut down fails `stat`, so it is not asked whether it is mounted.
+        match mount::unmount(&path, UnmountFlags::NOFOLLOW) {
+            Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
+            // A child process has a copy of a descriptor until it calls exec.
+            Err(Errno::BUSY) => mount::unmount(&path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH)?,
+            Err(error) => return Err(error.into()),
+        }
+        // The shims of other pods have copies of the mount. Linux detaches those when the mount point is removed.
+        found(fs::remove_dir(path)).map(drop)
+    }
+}
+
+/// Asks no file server.
+pub fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let flags = AtFlags::STATX_DONT_SYNC | AtFlags::SYMLINK_NOFOLLOW;
+    let status = found(rustix::fs::statx(CWD, path, flags, StatxFlags::empty()).map_err(io::Error::from))?;
+    Ok(status.is_some_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)))
+}
+
+/// Unmounts without waiting for the file system, and removes the mount point. That fails while anything is mounted there.
+pub fn detach(path: &Path) -> io::Result<()> {
+    while mount::unmount(path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH).is_ok() {}
+    found(fs::remove_dir(path)).map(drop)
+}
+
+pub fn mount_flags(flags: &[MountFlag]) -> MountFlags {
+    let flag = |flag: &MountFlag| match flag {
+        MountFlag::Noatime => MountFlags::NOATIME,
+        MountFlag::Nodiratime => MountFlags::NODIRATIME,
+        MountFlag::Noexec => MountFlags::NOEXEC,
+        MountFlag::Sync => MountFlags::SYNCHRONOUS,
+        MountFlag::Lazytime => MountFlags::LAZYTIME,
+    };
+    flags
+        .iter()
+        .map(flag)
+        .chain([MountFlags::NODEV, MountFlags::NOSUID])
+        .collect()
+}
