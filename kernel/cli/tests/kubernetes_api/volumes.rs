@@ -32,7 +32,7 @@ fn kubectl_binds_a_claim_by_its_attributes() {
         (r#"patch vac gold -p {"parameters":{"a":"b"}}"#, "immutable"),
         (
             r#"patch pvc data -p {"spec":{"volumeAttributesClassName":"tin"}}"#,
-            "clone the claim",
+            "bound to the volume of a driver",
         ),
         (
             "annotate pv golden storage.sampan.dev/move-to=n2",
