@@ -1,5 +1,5 @@
 //! Grants of controllers, such as `read:pods` and `write:configmaps`. `*` does not include Secrets, nor writing roles and
-//! bindings: these must be named.
+//! bindings or the configuration of admission: these must be named.
 use crate::{definition, kinds, rbac};
 use std::{collections::BTreeSet, fmt};
 
@@ -56,7 +56,9 @@ pub fn needs_consent(grant: &str) -> bool {
 }
 
 fn must_be_named(verb: AccessVerb, resource: &str) -> bool {
-    resource == SECRETS || (verb == AccessVerb::Write && rbac::is_resource(resource))
+    // A webhook sees every Secret that is written, and can change every binding.
+    let grants_rights = rbac::is_resource(resource) || resource.ends_with(".admissionregistration.k8s.io");
+    resource == SECRETS || (verb == AccessVerb::Write && grants_rights)
 }
 
 /// Returns the grants of a controller that does not say what it needs: everything but Secrets.
@@ -196,6 +198,12 @@ mod tests {
         let request = AccessRequest::new(&[], Some((Vec::new(), texts(&[rbac::ROLE_BINDINGS]))), true);
         assert_eq!(request.granted(&[]), Err(vec![grant.clone()]));
         assert!(Access::of(&request.granted(&[grant]).unwrap()).allows(Write, rbac::ROLE_BINDINGS));
+    }
+
+    #[test]
+    fn writing_webhooks_must_be_named() {
+        let webhooks = "mutatingwebhookconfigurations.admissionregistration.k8s.io";
+        assert!(!Access::of(&all_grants()).allows(Write, webhooks) && needs_consent(&format!("write:{webhooks}")));
     }
 
     #[test]
