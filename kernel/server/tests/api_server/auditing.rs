@@ -82,3 +82,18 @@ async fn the_log_keeps_two_files_of_its_size() {
     assert!(newest.len() <= 4096 && older.len() <= 4096 && !older.contains("map-0"));
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn the_log_has_the_annotations_of_admission() {
+    let bench = start(1 << 20).await;
+    let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/audit": "restricted"}}});
+    let mut objects = bench.objects();
+    objects
+        .patch("namespaces", "default", sampan_api::rpc::PatchType::Merge, labels)
+        .await
+        .unwrap();
+    objects.create(crate::test_server::pod("p", "")).await.unwrap();
+    let annotation = "\"pod-security.kubernetes.io/audit-violations\":\"would violate PodSecurity";
+    text_with(&bench.dir.path().join("audit.log"), annotation).await;
+    bench.stop().await;
+}

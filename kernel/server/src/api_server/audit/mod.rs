@@ -8,7 +8,7 @@ use super::authentication::random_id;
 use crate::pki::Identity;
 use sampan_api::rbac::Action;
 use serde_json::{Value, json};
-use std::{cell::RefCell, future::Future, net::IpAddr};
+use std::{cell::RefCell, collections::BTreeMap, future::Future, net::IpAddr};
 use tonic::Code;
 
 /// Texts that the caller chooses are cut at this length in bytes.
@@ -26,6 +26,8 @@ struct Check {
     target: Value,
     allowed: bool,
     reason: String,
+    /// The annotations of admission.
+    annotations: BTreeMap<String, String>,
 }
 
 /// The facts of a call that all its lines share.
@@ -65,6 +67,7 @@ pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce(
             target,
             allowed,
             reason: reason(),
+            annotations: BTreeMap::new(),
         };
         // A change is checked again at each attempt.
         let mut checks = checks.borrow_mut();
@@ -72,6 +75,16 @@ pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce(
             checks.push(check);
         }
     });
+}
+
+/// Adds an annotation to the line of the current call's latest action. Returns false if there is no such line.
+pub fn annotate(key: &str, value: &str) -> bool {
+    let annotated = CHECKS.try_with(|checks| {
+        let mut checks = checks.borrow_mut();
+        let check = checks.last_mut()?;
+        Some(check.annotations.insert(key.to_owned(), value.to_owned()))
+    });
+    matches!(annotated, Ok(Some(_)))
 }
 
 /// Writes the lines of a call when it is dropped, so that a client cannot avoid them by cancelling its call.
@@ -131,6 +144,9 @@ impl<'a> Recording<'a> {
             let decision = if check.allowed { "allow" } else { "forbid" };
             event["annotations"] =
                 json!({"authorization.k8s.io/decision": decision, "authorization.k8s.io/reason": check.reason});
+            for (key, value) in &check.annotations {
+                event["annotations"][key] = value.as_str().into();
+            }
         }
         event
     }

@@ -1,6 +1,6 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
 use super::{Chain, Operation, Request, kinds};
-use crate::api_server::{ApiServer, objects::admission};
+use crate::api_server::{ApiServer, audit, objects::admission};
 use sampan_api::{ApiError, Key, Object, schema};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -190,9 +190,12 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// Logs an audit annotation.
+    /// Writes an annotation to the audit log, or to the server's log if the request has no line there.
     pub fn audit(&self, annotation: &str, value: &str) {
         let (request, value) = (self.request, value.chars().take(MAX_ANNOTATION).collect::<String>());
+        if audit::annotate(annotation, &value) {
+            return;
+        }
         let (user, operation, object) = (
             &request.who.user,
             request.operation.as_str(),
