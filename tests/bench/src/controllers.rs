@@ -2,10 +2,12 @@
 mod idle;
 mod kubernetes;
 
-use crate::figure::{Figure, perhaps_beside};
+use crate::{
+    baseline::kubernetes::Kubernetes,
+    figure::{Figure, perhaps_beside},
+};
 use anyhow::{Context, Result};
 use cluster::ControlPlane;
-use kubernetes::Kubernetes;
 use sampan_api::{Key, Object, Operation, Selection, Write, kinds};
 use serde_json::json;
 use std::{path::Path, time::Instant};

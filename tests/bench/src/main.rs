@@ -11,6 +11,7 @@ mod exec;
 mod failover;
 mod figure;
 mod footprint;
+mod kube_api;
 mod overlay;
 mod placement;
 mod probes;
@@ -69,6 +70,8 @@ enum Bench {
     Autoscale,
     /// Durable puts, linearizable reads and lists, compared with etcd
     Store,
+    /// Requests, lists and watches of the Kubernetes API, compared with kube-apiserver on etcd
+    KubeApi,
     /// Ten thousand watchers of one change, compared with etcd
     Watch,
     /// Time from the leader's death to the next write, compared with etcd
@@ -139,6 +142,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::ScaleFromZero => tokio::task::spawn_blocking(autoscaling::from_zero).await??,
         Bench::Autoscale => tokio::task::spawn_blocking(autoscaling::under_load).await??,
         Bench::Store => store::run(&args.case).await?,
+        Bench::KubeApi => kube_api::run(args.pods.unwrap_or(kube_api::PODS)).await?,
         Bench::Watch => watch::run().await?,
         Bench::Failover => failover::run().await?,
         Bench::Restart => restart::run().await?,

@@ -109,6 +109,11 @@ pub struct Etcd {
 pub struct Connection(Channel);
 
 impl Etcd {
+    /// Returns the processor time and the memory of the first member.
+    pub fn usage(&self) -> Result<(f64, f64)> {
+        self.processes[0].usage()
+    }
+
     fn server(&self, member: usize) -> Result<Process> {
         let home = self.home.path().join(format!("e{member}"));
         std::fs::create_dir_all(&home)?;

@@ -1,6 +1,7 @@
 //! A common interface to `sampan` and Debian's etcd, which run as processes. Sampan's clients use mutual TLS, as its
 //! users do; etcd's use none, which favours etcd.
 pub mod etcd;
+pub mod kubernetes;
 pub mod sampan;
 
 use anyhow::{Context, Result, ensure};
@@ -111,6 +112,11 @@ impl Process {
 }
 
 impl Process {
+    /// Returns the processor time in seconds and the memory in bytes.
+    pub fn usage(&self) -> Result<(f64, f64)> {
+        Ok((self.cpu()?, self.memory()?))
+    }
+
     /// Returns whether the process has no children.
     pub fn is_childless(&self) -> Result<bool> {
         let own = self.0.id().to_string();

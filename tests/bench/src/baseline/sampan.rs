@@ -4,10 +4,12 @@ use anyhow::{Result, bail, ensure};
 use sampan_api::rpc::{self, objects_client::ObjectsClient};
 use sampan_cli::{
     contexts::{Access, Contexts},
-    session::{PAGE, Session, Writer},
+    session::{PAGE, Session, Writer, credentials},
 };
+use sampan_tls::Tcp;
 use std::{path::PathBuf, process::Command, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
+use tonic::transport::{Channel, Endpoint};
 
 /// A group of Sampan servers.
 pub struct Sampan {
@@ -78,6 +80,23 @@ impl Sampan {
         let session = self.session(member)?;
         let answer = session.cluster().status(rpc::StatusRequest { here: true }).await?;
         Ok(answer.into_inner())
+    }
+
+    /// Returns the processor time and the memory of the first member.
+    pub fn usage(&self) -> Result<(f64, f64)> {
+        self.processes[0].usage()
+    }
+
+    /// Returns an HTTP/2 connection to the Kubernetes API of the first member.
+    pub async fn kube_api(&self) -> Result<Channel> {
+        let served = self
+            .session(0)?
+            .objects()
+            .discover(rpc::DiscoverRequest::default())
+            .await?;
+        let dialer = credentials(&self.access)?.dialer(Tcp(served.into_inner().kube_api), "localhost")?;
+        let endpoint = Endpoint::from_static("http://localhost").http2_adaptive_window(true);
+        Ok(endpoint.connect_with_connector_lazy(dialer))
     }
 
     /// Opens a session with a member, as `sampan` commands do.
