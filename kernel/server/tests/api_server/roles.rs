@@ -165,6 +165,25 @@ async fn rules_name_objects_and_subresources() {
 }
 
 #[tokio::test]
+async fn a_role_opens_no_side_path() {
+    let bench = TestServer::start().await;
+    let rules = json!([rule(&["create"], "", &["pods"]), rule(&["delete"], "", &["secrets"])]);
+    grant(&bench, "RoleBinding", "bob", rules).await;
+    let mut bob = client(&bench, "bob");
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": {"a": "c2VjcmV0"}});
+    bench.objects().apply(secret).await.unwrap();
+    let deleted = written(&bob.delete("secrets", "s").await.unwrap()).to_string();
+    assert!(deleted.contains("uid") && !deleted.contains("c2VjcmV0"), "{deleted}");
+
+    let mut pod = pod("p", "");
+    pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+    pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v", "subPath": "../.."}]);
+    let created = commit(&mut bob, "pods", "p", Operation::Create(pod.to_string().into())).await;
+    assert_eq!(created.unwrap_err().reason, Reason::Invalid);
+    bench.stop().await;
+}
+
+#[tokio::test]
 async fn logs_and_sessions_are_subresources_of_pods() {
     let bench = TestServer::start().await;
     let rules = json!([

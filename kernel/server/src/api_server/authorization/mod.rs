@@ -183,6 +183,11 @@ pub fn is_admin(who: &Identity, state: &Snapshot) -> bool {
     who.is_in(MASTERS) || granted(who, &ADMINISTER, "", state).is_allowed()
 }
 
+/// Returns whether a user may read an object. The audit log does not record the question.
+pub fn may_get(who: &Identity, key: &Key, state: &Snapshot) -> bool {
+    decide(who, &Action::Resource(ResourceAction::on("get", key)), state).is_allowed()
+}
+
 /// Checks an action.
 ///
 /// # Errors

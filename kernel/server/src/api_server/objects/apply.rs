@@ -6,7 +6,7 @@ use super::{
         merge::{Lists, three_way},
     },
     ATTEMPTS, ApiServer, admission,
-    write::Change,
+    change::Change,
 };
 use crate::pki::Identity;
 use sampan_api::{ApiError, Key, Object, Reason, rpc};

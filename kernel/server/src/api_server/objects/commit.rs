@@ -6,7 +6,7 @@ use super::{
     planned::PlanAdmission,
 };
 use crate::{pki::Identity, replica::MAX_KEY_BYTES};
-use sampan_api::{ApiError, Plan, Reason, rpc};
+use sampan_api::{ApiError, Operation, Plan, Reason, rpc, validate};
 use sampan_state::{Committed, Snapshot, digest_of};
 
 const MAX_PLANS: usize = 20_000;
@@ -84,6 +84,13 @@ fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan
     for (write, message) in admitted.writes.iter_mut().zip(&plan.writes) {
         authorization::check(who, Verb::of_write(write), &write.key, state)?;
         admission.write(write, Some(json_of(message)))?;
+        // Plans are spared some rules of pods. A user with a role must not get around them in this way.
+        if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok())
+            && who.node().is_none()
+            && !authorization::is_admin(who, state)
+        {
+            validate::manifest(json_of(message))?;
+        }
         authorization::check_planned(who, write, state)?;
     }
     Ok(admitted)

@@ -2,6 +2,7 @@
 mod admission;
 mod apply;
 pub mod chain;
+mod change;
 mod commit;
 mod custom;
 mod discovery;

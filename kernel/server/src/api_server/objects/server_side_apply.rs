@@ -1,5 +1,5 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
-use super::{ATTEMPTS, ApiServer, admission, apply, custom, subresources::Subresource, write::Change};
+use super::{ATTEMPTS, ApiServer, admission, apply, change::Change, custom, subresources::Subresource};
 use crate::{
     api_server::{
         authorization::{self, Verb},

@@ -1,9 +1,10 @@
 //! Subresources: parts of an object that are read and written on their own, under rights of their own.
 use super::{
     ApiServer, admission,
+    change::Change,
     custom::{set_value_at, value_at},
     key_of,
-    write::{Change, response},
+    write::response,
 };
 use crate::{
     api_server::{

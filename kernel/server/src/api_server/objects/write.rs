@@ -7,17 +7,18 @@ use super::{
     },
     ATTEMPTS, ApiServer, admission,
     chain::Request,
+    change::Change,
     custom, scheduling, services,
-    subresources::{Subresource, manager_or},
+    subresources::manager_or,
 };
 use crate::{custom::KindVersion, pki::Identity};
 use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Revision, Write,
+    ApiError, Key, Object, Operation, Plan, Reason, Write,
     plan::Deletion,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
-use sampan_state::{Committed, Snapshot, would_admit};
+use sampan_state::{Committed, would_admit};
 use std::sync::Arc;
 
 /// Returns the response to a write, with the resulting object.
@@ -248,7 +249,13 @@ impl ApiServer {
         request: &rpc::DeleteRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
-        let response = self.delete_object(who, key, request).await?;
+        let mut response = self.delete_object(who, key.clone(), request).await?;
+        if key.resource == "secrets" && !authorization::may_get(who, &key, &self.replica.snapshot()) {
+            response.object = response
+                .object
+                .map(|object| without_content(&key, &object))
+                .transpose()?;
+        }
         // The object is deleted even if it cannot be converted.
         let viewed = self.view_response(custom.as_ref(), response.clone()).await;
         Ok(viewed.unwrap_or(response))
@@ -302,6 +309,14 @@ impl ApiServer {
     }
 }
 
+/// Returns an object with nothing but its identity. Annotations can repeat the content.
+fn without_content(key: &Key, message: &rpc::Object) -> Result<rpc::Object, ApiError> {
+    let mut object = message.object()?;
+    object.fields = Default::default();
+    object.metadata.annotations.clear();
+    Ok(rpc::Object::new(key, &object))
+}
+
 /// Returns the response to a committed change of a stored object.
 fn changed(key: &Key, stored: &Object, committed: &Committed, warnings: Vec<String>) -> rpc::WriteResponse {
     let object = written(committed).and_then(|(_, object)| object);
@@ -318,81 +333,5 @@ pub fn deleted(key: &Key, stored: &Object, left: Option<&Arc<Object>>) -> rpc::W
     match left {
         Some(object) => response(key, Some(object), Outcome::Deleting, Vec::new()),
         None => response(key, Some(stored), Outcome::Deleted, Vec::new()),
-    }
-}
-
-/// A change of an existing object.
-pub struct Change<'a> {
-    pub key: Key,
-    /// The version in which the request sees a custom object.
-    pub custom: Option<KindVersion>,
-    pub verb: Verb,
-    pub subresource: Option<Subresource>,
-    /// The manager that takes over the changed fields. A server-side apply has none here: it records its own.
-    pub manager: Option<&'a str>,
-    /// The expected revision; 0 is any.
-    pub expect: Revision,
-    pub dry_run: bool,
-    /// The treatment of unknown fields in the changed object. Unspecified, they are not looked for.
-    pub unknown: rpc::FieldValidation,
-    pub warnings: Vec<String>,
-}
-
-impl Change<'_> {
-    pub fn new(key: Key, verb: Verb) -> Self {
-        Change {
-            key,
-            verb,
-            custom: None,
-            subresource: None,
-            manager: None,
-            expect: 0,
-            dry_run: false,
-            unknown: rpc::FieldValidation::Unspecified,
-            warnings: Vec::new(),
-        }
-    }
-
-    fn authorize(&self, who: &Identity, state: &Snapshot) -> Result<(), ApiError> {
-        match self.subresource {
-            Some(part) => authorization::check_subresource(who, self.verb, &self.key, part.name(), state),
-            None => authorization::check(who, self.verb, &self.key, state),
-        }
-    }
-
-    fn is_of_status(&self) -> bool {
-        self.verb == Verb::UpdateStatus || self.subresource == Some(Subresource::Status)
-    }
-
-    /// Returns the name of the subresource that is changed.
-    fn part(&self) -> &'static str {
-        let status = self.is_of_status().then_some(Subresource::Status);
-        self.subresource.or(status).map_or("", Subresource::name)
-    }
-
-    fn warnings_about(&self, next: &Object) -> Result<Vec<String>, ApiError> {
-        let mut warnings = self.warnings.clone();
-        if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
-            warnings.extend(custom::unknown_in(self.custom.as_ref(), next, self.unknown)?);
-        }
-        Ok(warnings)
-    }
-
-    /// Returns the plan that writes the changed object, unless the stored one has changed meanwhile.
-    fn plan(&self, stored: &Object, next: Object) -> Plan {
-        let is_status = self.subresource == Some(Subresource::Status);
-        let (before, after) = (&stored.metadata, &next.metadata);
-        let same_metadata = before.annotations == after.annotations && before.managed_fields == after.managed_fields;
-        let operations = if is_status && !same_metadata {
-            vec![Operation::Replace(next.clone()), Operation::ReplaceStatus(next)]
-        } else if self.is_of_status() {
-            vec![Operation::ReplaceStatus(next)]
-        } else {
-            vec![Operation::Replace(next)]
-        };
-        let write = |operation| Write::new(self.key.clone(), operation).expecting(before.resource_version);
-        Plan {
-            writes: operations.into_iter().map(write).collect(),
-        }
     }
 }

@@ -1,0 +1,85 @@
+//! The description of an update: its object, its verb and subresource, and the plan that writes it.
+use super::{custom, subresources::Subresource};
+use crate::{
+    api_server::authorization::{self, Verb},
+    custom::KindVersion,
+    pki::Identity,
+};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Revision, Write, rpc};
+use sampan_state::Snapshot;
+
+/// A change of an existing object.
+pub struct Change<'a> {
+    pub key: Key,
+    /// The version in which the request sees a custom object.
+    pub custom: Option<KindVersion>,
+    pub verb: Verb,
+    pub subresource: Option<Subresource>,
+    /// The manager that takes over the changed fields. A server-side apply has none here: it records its own.
+    pub manager: Option<&'a str>,
+    /// The expected revision; 0 is any.
+    pub expect: Revision,
+    pub dry_run: bool,
+    /// The treatment of unknown fields in the changed object. Unspecified, they are not looked for.
+    pub unknown: rpc::FieldValidation,
+    pub warnings: Vec<String>,
+}
+
+impl Change<'_> {
+    pub fn new(key: Key, verb: Verb) -> Self {
+        Change {
+            key,
+            verb,
+            custom: None,
+            subresource: None,
+            manager: None,
+            expect: 0,
+            dry_run: false,
+            unknown: rpc::FieldValidation::Unspecified,
+            warnings: Vec::new(),
+        }
+    }
+
+    pub fn authorize(&self, who: &Identity, state: &Snapshot) -> Result<(), ApiError> {
+        match self.subresource {
+            Some(part) => authorization::check_subresource(who, self.verb, &self.key, part.name(), state),
+            None => authorization::check(who, self.verb, &self.key, state),
+        }
+    }
+
+    pub fn is_of_status(&self) -> bool {
+        self.verb == Verb::UpdateStatus || self.subresource == Some(Subresource::Status)
+    }
+
+    /// Returns the name of the subresource that is changed.
+    pub fn part(&self) -> &'static str {
+        let status = self.is_of_status().then_some(Subresource::Status);
+        self.subresource.or(status).map_or("", Subresource::name)
+    }
+
+    pub fn warnings_about(&self, next: &Object) -> Result<Vec<String>, ApiError> {
+        let mut warnings = self.warnings.clone();
+        if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
+            warnings.extend(custom::unknown_in(self.custom.as_ref(), next, self.unknown)?);
+        }
+        Ok(warnings)
+    }
+
+    /// Returns the plan that writes the changed object, unless the stored one has changed meanwhile.
+    pub fn plan(&self, stored: &Object, next: Object) -> Plan {
+        let is_status = self.subresource == Some(Subresource::Status);
+        let (before, after) = (&stored.metadata, &next.metadata);
+        let same_metadata = before.annotations == after.annotations && before.managed_fields == after.managed_fields;
+        let operations = if is_status && !same_metadata {
+            vec![Operation::Replace(next.clone()), Operation::ReplaceStatus(next)]
+        } else if self.is_of_status() {
+            vec![Operation::ReplaceStatus(next)]
+        } else {
+            vec![Operation::Replace(next)]
+        };
+        let write = |operation| Write::new(self.key.clone(), operation).expecting(before.resource_version);
+        Plan {
+            writes: operations.into_iter().map(write).collect(),
+        }
+    }
+}
