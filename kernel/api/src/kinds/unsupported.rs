@@ -34,7 +34,7 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "RuntimeClass" [] "leave it out, and runtimeClassName in the pods, too";
     "PodSecurityPolicy" ["psp", "podsecuritypolicies"] "label the namespace with pod-security.kubernetes.io/enforce";
     "CertificateSigningRequest" ["csr"] "`sampan certificate` lists and renews the cluster's certificates";
-    "APIService" [] "leave it out: there is no Kubernetes API that it could extend";
+    "APIService" [] "use a CustomResourceDefinition: requests are not passed on to other API servers, and metrics.k8s.io is built in";
     "Gateway" ["gtw"] INGRESS;
     "GatewayClass" ["gc"] INGRESS;
     "HTTPRoute" [] INGRESS;
