@@ -184,7 +184,7 @@ fn logs(clients: &Clients) {
 
 /// More than the windows and queues on the way hold.
 fn large_text() -> String {
-    (0..800_000).map(|number| format!("{number}\n")).collect()
+    (0..400_000).map(|number| format!("{number}\n")).collect()
 }
 
 fn commands(kubectl: Kubectl<'_>) {

@@ -36,6 +36,8 @@ pub struct Process {
     requests: mpsc::Sender<rpc::ExecRequest>,
     responses: Streaming<rpc::ExecResponse>,
     has_stdin: bool,
+    /// Kubernetes tells an attached client no exit code, and `kubectl run` takes one for a failure to attach.
+    is_attached: bool,
     /// The version of Kubernetes' protocol, from 1 to 5.
     version: u8,
 }
@@ -43,6 +45,7 @@ pub struct Process {
 impl Process {
     pub async fn start(api: &Backend, start: rpc::ExecStart, version: u8) -> Result<Self, ApiError> {
         let has_stdin = start.stdin;
+        let is_attached = matches!(start.process, Some(rpc::exec_start::Process::Attach(_)));
         let (requests, queued) = mpsc::channel(QUEUE_LENGTH);
         // The queue is empty, and its receiver is here.
         let _ = requests.try_send(rpc::ExecRequest::from(exec_request::Input::Start(start)));
@@ -51,6 +54,7 @@ impl Process {
             requests,
             responses,
             has_stdin,
+            is_attached,
             version,
         })
     }
@@ -90,6 +94,9 @@ impl Process {
                         let unacknowledged = rpc::STDIN_WINDOW - window.available_permits();
                         window.add_permits(unacknowledged.min(count as usize));
                         continue;
+                    }
+                    Ok(Some(Some(exec_response::Output::ExitCode(_)))) if self.is_attached => {
+                        status(Ok(0), self.version)
                     }
                     Ok(Some(Some(exec_response::Output::ExitCode(code)))) => status(Ok(code), self.version),
                     Ok(Some(Some(exec_response::Output::Detached(_)))) => status(Ok(0), self.version),
