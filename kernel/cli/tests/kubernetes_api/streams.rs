@@ -302,12 +302,10 @@ fn new_containers(kubectl: Kubectl<'_>) {
     );
     assert_eq!((done.code, &*done.out), (3, "piped\n"), "{done:?}");
     assert!(kubectl.clients.refused("get pod once", "").contains("NotFound"));
-    let done = kubectl.script(
-        &format!("debug -qi web {IMAGE} --target=web --profile=baseline"),
-        "read line; ps",
-        "\n",
-    );
-    assert!(done.code == 0 && done.out.contains("nc -ll"), "{done:?}");
+    let mut debugger =
+        Running::start(kubectl.command(&format!("debug -qi web {IMAGE} --target=web --profile=baseline")));
+    debugger.send("ps");
+    debugger.after("nc -ll");
 }
 
 fn proxying(clients: &Clients) {
