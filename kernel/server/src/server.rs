@@ -154,15 +154,9 @@ impl Server {
         let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
-        let reviewer = crate::policies::Reviewer::default();
-        let policies = Arc::new(Policies::start_reviewed(
-            replica.clone(),
-            engine.clone(),
-            &events,
-            reviewer.clone(),
-        ));
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
+            policies: Arc::new(Policies::start(replica.clone(), engine.clone(), &events)),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes: NodeClients::new(credentials.clone()),
@@ -183,10 +177,9 @@ impl Server {
             data: config.data.clone(),
             build: config.build.clone(),
             replica: replica.clone(),
-            policies,
             engine,
         });
-        reviewer.get_or_init(|| (Arc::downgrade(&api), tokio::runtime::Handle::current()));
+        api.policies.review_by(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let running = match serve(api.clone(), listener).await {
             Ok(running) => running,

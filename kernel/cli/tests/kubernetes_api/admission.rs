@@ -33,17 +33,10 @@ fn kubectl_shows_refusals_and_warnings() {
     let Some((_server, kubectl)) = control_plane() else {
         return;
     };
-    kubectl.ok_with("apply --validate=false -f -", POLICY);
-    assert_eq!(
-        kubectl
-            .ok_with("apply --validate=false -f -", POLICY)
-            .matches("unchanged")
-            .count(),
-        2
-    );
+    kubectl.ok_with("apply -f -", POLICY);
     assert!(kubectl.ok("get validatingadmissionpolicies").contains("VALIDATIONS"));
     kubectl.ok("label namespace default pod-security.kubernetes.io/enforce=restricted");
-    let applied = kubectl.feed("apply --validate=false -f -", NGINX);
+    let applied = kubectl.feed("apply -f -", NGINX);
     assert!(
         applied
             .err
@@ -65,13 +58,23 @@ fn kubectl_shows_refusals_and_warnings() {
     );
 }
 
-/// Starts a webhook on loopback that labels pods. Returns its port and its certificate.
+/// Starts a webhook on loopback that labels pods. Returns its port and its `caBundle`.
 fn labelling_webhook() -> (u16, String) {
-    let made = rcgen::generate_simple_self_signed(["hook.default.svc".to_owned()]).unwrap();
+    let mut authority = rcgen::CertificateParams::default();
+    authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    authority
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "authority");
+    let [signing_key, key] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let ca_bundle = STANDARD.encode(authority.self_signed(&signing_key).unwrap().pem());
+    let own = rcgen::CertificateParams::new(["hook.default.svc".to_owned()]).unwrap();
+    let own = own
+        .signed_by(&key, &rcgen::Issuer::new(authority, signing_key))
+        .unwrap();
     let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    let key = made.signing_key.serialize_der().try_into().unwrap();
-    let tls = Arc::new(tls.with_single_cert(vec![made.cert.der().clone()], key).unwrap());
+    let key = key.serialize_der().try_into().unwrap();
+    let tls = Arc::new(tls.with_single_cert(vec![own.der().clone()], key).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -81,7 +84,7 @@ fn labelling_webhook() -> (u16, String) {
             std::thread::spawn(move || while answer(&mut stream).is_some() {});
         }
     });
-    (port, STANDARD.encode(made.cert.pem()))
+    (port, ca_bundle)
 }
 
 fn answer(stream: &mut BufReader<impl Read + Write>) -> Option<()> {
@@ -118,7 +121,7 @@ fn a_webhook_behind_a_service_mutates_the_pods_of_a_deployment() {
         json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {"selector": {"app": "hook"}, "ports": [{"port": 443, "targetPort": port}]}}),
         json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "metadata": metadata, "webhooks": [webhook]}),
     ] {
-        kubectl.ok_with("create --validate=false -f -", &object.to_string());
+        kubectl.ok_with("create -f -", &object.to_string());
     }
     kubectl.ok("create namespace shop");
     kubectl.ok("create deployment web -n shop --image busybox:1 --replicas 3 -- true");

@@ -16,18 +16,18 @@ mod tests;
 
 pub(crate) use admission::{AdmissionCall, AdmissionSlot, AdmissionSlots};
 pub use comparison::{DifferingDecision, MAX_DIFFERENCES as MAX_DIFFERING, Report as ComparisonReport, Side};
-pub(crate) use controllers::Reviewer;
 pub use controllers::restart_controller;
 pub use events::EventRecorder;
 pub use registry::modes;
 pub use scheduling::Recorded;
 
 use crate::{
+    api_server::ApiServer,
     pod_metrics::SampleStore,
     replica::{Batch, ReplicaHandle},
 };
 use admission::AdmissionPlugins;
-use controllers::ControllerLoop;
+use controllers::{ControllerLoop, Reviewer};
 use policy_loop::{PolicyHandler, PolicyLoop};
 use queries::QueryRouter;
 use registry::{LoadFailure, PluginRegistry};
@@ -56,6 +56,7 @@ pub struct Policies {
     /// The metrics that controllers can read.
     pub(crate) samples: Arc<SampleStore>,
     pub(crate) admission: Arc<AdmissionPlugins>,
+    reviewer: Option<Reviewer>,
     registry: Arc<PluginRegistry>,
     queries: Arc<QueryRouter>,
     stop: CancellationToken,
@@ -68,18 +69,14 @@ impl Policies {
     /// and controllers, wait.
     pub fn start(replica: ReplicaHandle, engine: Arc<PluginEngine>, events: &EventRecorder) -> Self {
         let leadership = replica.leadership();
-        Self::start_led(replica, leadership, engine, events, None)
+        Self::start_led(replica, leadership, engine, events, Some(Reviewer::default()))
     }
 
-    /// As [`Policies::start`]; the plans of controllers pass the admission chain of `reviewer`.
-    pub(crate) fn start_reviewed(
-        replica: ReplicaHandle,
-        engine: Arc<PluginEngine>,
-        events: &EventRecorder,
-        reviewer: Reviewer,
-    ) -> Self {
-        let leadership = replica.leadership();
-        Self::start_led(replica, leadership, engine, events, Some(reviewer))
+    /// Passes the plans of controllers through the admission chain of a server. They wait for this call.
+    pub(crate) fn review_by(&self, api: &Arc<ApiServer>) {
+        if let Some(reviewer) = &self.reviewer {
+            reviewer.get_or_init(|| (Arc::downgrade(api), tokio::runtime::Handle::current()));
+        }
     }
 
     fn start_led(
@@ -100,7 +97,7 @@ impl Policies {
         ));
         let mut supervisor = PluginSupervisor {
             admission: admission.clone(),
-            reviewer,
+            reviewer: reviewer.clone(),
             samples: samples.clone(),
             queries: queries.clone(),
             replica,
@@ -119,6 +116,7 @@ impl Policies {
         Policies {
             samples,
             admission,
+            reviewer,
             registry,
             queries,
             stop,

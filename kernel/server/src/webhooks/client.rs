@@ -147,12 +147,8 @@ impl ApiServer {
 
     async fn connect(&self, config: &ClientConfig, target: &Target) -> Result<Connection, WebhookError> {
         let config = config.clone();
-        let roots = tokio::task::spawn_blocking(move || config.roots()).await;
-        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(failed)?
-            .with_root_certificates(roots.map_err(failed)?.map_err(WebhookError::Config)?)
-            .with_no_client_auth();
+        let tls = tokio::task::spawn_blocking(move || config.tls()).await;
+        let tls = tls.map_err(failed)?.map_err(WebhookError::Config)?;
         match &target.route {
             Route::Host(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await;

@@ -1,7 +1,4 @@
 //! The field `clientConfig`: the address of a webhook, and the authorities of its certificate.
-use base64::{Engine, engine::general_purpose::STANDARD};
-use rustls::RootCertStore;
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use sampan_api::Cause;
 use serde::Deserialize;
 use url::Url;
@@ -73,21 +70,6 @@ impl ClientConfig {
             }
             _ => cause("", "exactly one of url or service is required"),
         }
-    }
-
-    /// Returns the trusted authorities. Reads files if there is no `caBundle`.
-    pub(super) fn roots(&self) -> Result<RootCertStore, String> {
-        let mut roots = RootCertStore::empty();
-        let Some(bundle) = self.ca_bundle.as_deref().filter(|bundle| !bundle.is_empty()) else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            return Ok(roots);
-        };
-        let pem = STANDARD.decode(bundle.replace(['\r', '\n'], "")).unwrap_or_default();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));
-        if roots.is_empty() {
-            return Err("caBundle has no certificate in PEM".to_owned());
-        }
-        Ok(roots)
     }
 }
 

@@ -2,6 +2,7 @@
 mod client;
 mod config;
 mod target;
+mod trust;
 
 pub use client::{WebhookConnections, WebhookError};
 pub use config::{ClientConfig, ServiceReference};

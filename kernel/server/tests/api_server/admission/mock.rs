@@ -28,17 +28,20 @@ pub struct Mock {
 impl Mock {
     pub async fn start() -> Self {
         let names = ["127.0.0.1", "hook.default.svc"].map(str::to_owned);
-        let made = rcgen::generate_simple_self_signed(names).unwrap();
-        let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
+        // Self-signed and marked as an authority, as `openssl req -x509` makes it.
+        let mut params = rcgen::CertificateParams::new(names).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let signing_key = rcgen::KeyPair::generate().unwrap();
+        let cert = params.self_signed(&signing_key).unwrap();
+        let key = PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap();
         let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let tls = tokio_rustls::TlsAcceptor::from(Arc::new(
-            tls.with_single_cert(vec![made.cert.der().clone()], key).unwrap(),
-        ));
+        let tls =
+            tokio_rustls::TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![cert.der().clone()], key).unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mock = Mock {
             port: listener.local_addr().unwrap().port(),
-            ca_bundle: STANDARD.encode(made.cert.pem()),
+            ca_bundle: STANDARD.encode(cert.pem()),
             seen: Arc::default(),
         };
         let seen = mock.seen.clone();

@@ -14,7 +14,7 @@ fn pod_with(spec: Value, context: Value) -> Value {
 }
 
 #[tokio::test]
-async fn levels_refuse_pods_and_warn_of_templates() {
+async fn baseline_refuses_access_to_the_host() {
     let server = TestServer::start().await;
     let mut client = server.objects();
     assert_refused(
@@ -26,10 +26,6 @@ async fn levels_refuse_pods_and_warn_of_templates() {
             "base",
             with(label("enforce", "baseline"), label("warn", "restricted")),
         ))
-        .await
-        .unwrap();
-    client
-        .create(namespace("strict", label("enforce", "restricted")))
         .await
         .unwrap();
     for (spec, context, words) in [
@@ -70,6 +66,17 @@ async fn levels_refuse_pods_and_warn_of_templates() {
         warnings[0].starts_with("would violate PodSecurity \"restricted:latest\": allowPrivilegeEscalation != false"),
         "{warnings:?}"
     );
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn restricted_refuses_pods_and_warns_of_templates() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    client
+        .create(namespace("strict", label("enforce", "restricted")))
+        .await
+        .unwrap();
     assert_eq!(
         client
             .create(within("strict", deployment("d", 1, "i")))

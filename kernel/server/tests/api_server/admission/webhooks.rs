@@ -77,11 +77,6 @@ async fn a_webhook_reviews_every_way_to_write() {
     )
     .await
     .unwrap();
-    let generated = with(config_map("", "good"), json!({"metadata": {"generateName": "c-"}}));
-    assert_eq!(
-        written(&client.create(generated).await.unwrap())["metadata"]["name"],
-        mock.last()["name"]
-    );
     assert_eq!(*mock.seen.connections.lock(), 1);
     client.delete("validatingwebhookconfigurations", "hooks").await.unwrap();
     client.delete("configmaps", "a").await.unwrap();
@@ -129,6 +124,18 @@ async fn mutations_have_an_order_and_their_result_is_checked() {
         assert_refused(client.replace(config_map("a", "v")).await, words);
         assert_refused(commit(&mut client, "c", vec![creation("c", "v")]).await, words);
     }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_validation_sees_the_generated_name() {
+    let (server, mock) = (TestServer::start().await, Mock::start().await);
+    let mut client = server.objects();
+    let webhook = mock.webhook("deny", json!({"rules": rules(&["CREATE"], &["configmaps"])}));
+    client.create(configuration("Validating", &[webhook])).await.unwrap();
+    let generated = with(config_map("", "v"), json!({"metadata": {"generateName": "c-"}}));
+    let created = written(&client.create(generated).await.unwrap());
+    assert_eq!(created["metadata"]["name"], mock.last()["name"]);
     server.stop().await;
 }
 
@@ -189,7 +196,9 @@ async fn a_failure_follows_the_policy_and_leaves_the_cluster_working() {
     let service =
         json!({"url": null, "service": {"namespace": "default", "name": "hook", "port": mock.port, "path": "/deny"}});
     let untrusted = json!({"url": format!("https://127.0.0.1:{}", other.port)});
+    let misnamed = json!({"url": format!("https://localhost:{}", mock.port)});
     for (path, more, words) in [
+        ("name", json!({"clientConfig": misnamed}), "not valid for name"),
         ("hang", json!({"timeoutSeconds": 1}), "context deadline exceeded"),
         ("other-uid", json!({}), "expected response.uid"),
         ("sidecar", json!({}), "may not return response.patch"),

@@ -142,11 +142,9 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &Object, state: &Snapshot
         MUTATING_POLICIES => drop(Policy::<Mutations>::compile(next, &mut causes)),
         VALIDATING_POLICIES => drop(Policy::<Validations>::compile(next, &mut causes)),
         MUTATING_BINDINGS | VALIDATING_BINDINGS => drop(Binding::compile(next, &mut causes)),
-        "namespaces" => {
-            // An older server would not enforce the level.
-            if super::pod_security::check_labels(stored, next, &mut causes) {
-                features::require(state, Feature::Admission)?;
-            }
+        // An older server would not enforce the level.
+        "namespaces" if super::pod_security::check_labels(stored, next, &mut causes) => {
+            features::require(state, Feature::Admission)?;
         }
         _ => {}
     }

@@ -57,7 +57,12 @@ impl ApiServer {
         next: &mut Object,
         warnings: &mut Vec<String>,
     ) -> Result<Key, ApiError> {
-        let state = self.replica.snapshot();
+        let (mut state, namespace) = (self.replica.snapshot(), &request.key.namespace);
+        // Another server may have created it a moment ago, with labels that select policies.
+        if !namespace.is_empty() && state.get(&Key::new("namespaces", "", namespace)).is_none() {
+            self.replica.barrier().await?;
+            state = self.replica.snapshot();
+        }
         let check = |object: &mut Object| admission::check(request.key, None, object, &state);
         add_new(warnings, self.chain(&state).admit(&request, next, check).await?);
         Ok(request.key.sibling(&next.metadata.name))

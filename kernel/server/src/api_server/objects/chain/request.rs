@@ -122,6 +122,6 @@ impl<'a> Request<'a> {
 
     /// Returns a refusal in Kubernetes' words: `pods "web" is forbidden: …`.
     pub(super) fn forbidden(&self, reason: Reason, name: &str, why: &str) -> ApiError {
-        ApiError::new(reason, format!("{} is forbidden: {why}", self.key.sibling(name)))
+        ApiError::new(reason, format!("{} {name:?} is forbidden: {why}", self.key.resource))
     }
 }
