@@ -216,7 +216,10 @@ fn run(command: Command, global: &Global) -> Result<ExitCode> {
         demo::enter_own_network(args);
     }
     let server = matches!(command, Command::Up(_) | Command::Join(_) | Command::Demo(_));
-    crate::custom_kinds::use_cluster(global);
+    // A completion takes the cluster from the line that it completes.
+    if !matches!(command, Command::Complete(_)) {
+        crate::custom_kinds::use_cluster(global);
+    }
     let mut builder = if server {
         tokio::runtime::Builder::new_multi_thread()
     } else {

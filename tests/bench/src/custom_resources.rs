@@ -4,7 +4,7 @@ use crate::{
     figure::{Figure, percentile},
 };
 use anyhow::{Context, Result, ensure};
-use sampan_cli::session::WriteOptions;
+use sampan_api::rpc;
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
 
@@ -18,10 +18,15 @@ pub async fn run() -> Result<Vec<Figure>> {
     let mut store = Sampan::start(1).await?;
     let session = store.session(0)?;
     let create = async |manifest: Value| -> Result<(Value, f64)> {
+        let request = rpc::CreateRequest {
+            json: manifest.to_string().into(),
+            ..Default::default()
+        };
         let started = Instant::now();
-        let written = session.create(&manifest, WriteOptions::default()).await?;
+        let written = session.objects().create(request).await?.into_inner();
         let elapsed = started.elapsed().as_secs_f64() * 1000.0;
-        Ok((written.object.context("the response has no object")?.value, elapsed))
+        let object = written.object.context("the response has no object")?;
+        Ok((serde_json::from_slice(&object.json)?, elapsed))
     };
     // The first definition and its object also load the code for them.
     create(definition(0)).await?;

@@ -117,6 +117,7 @@ struct Flags {
 async fn values(line: &Line) -> Result<Vec<String>> {
     let flags = std::iter::once("sampan").chain([TIMEOUT]);
     let global = Flags::try_parse_from(flags.chain(line.flags.iter().map(String::as_str)))?.global;
+    crate::custom_kinds::use_cluster(&global);
     Ok(match &line.wanted {
         Wanted::Types => kinds::all().iter().map(|kind| kind.plural.to_owned()).collect(),
         Wanted::Contexts => {

@@ -64,6 +64,7 @@ fn the_commands_know_custom_kinds() {
             "VERSION:    v1beta1\n\nFIELD: size <integer>",
         ),
         ("scale xs/a --replicas 4 --current-replicas 3 -o yaml", "size: 4"),
+        ("__complete sampan get xs/", "xs/a\n"),
         ("label xs a tier=web", "labeled"),
     ] {
         let out = server.ok(command);

@@ -3,6 +3,7 @@ use crate::{
     custom_resources::{WIDGETS, any, definition, widget},
     test_server::{TestServer, written},
 };
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sampan_api::{
     Reason,
     rpc::{self, PatchType::Merge},
@@ -239,6 +240,57 @@ async fn small_objects_cannot_cause_large_results() {
             .await
             .unwrap_err();
         assert_eq!(error.reason, reason, "{error}");
+    }
+    server.stop().await;
+}
+
+/// Returns a text of up to six pieces that paths and formats consist of.
+fn scrambled(random: &mut StdRng) -> String {
+    let pieces = [
+        ".",
+        "x",
+        "['",
+        "']",
+        "-",
+        ":",
+        "/",
+        "T",
+        "Z",
+        "0",
+        "12",
+        "2026-03-01",
+        "ä",
+        "µs",
+        " ",
+        "@",
+        "rgb(",
+        ")",
+    ];
+    let count = random.random_range(0..7);
+    (0..count).map(|_| *pieces.choose(random).unwrap()).collect()
+}
+
+#[tokio::test]
+async fn any_text_as_a_field_path_or_in_a_format_is_accepted_or_invalid() {
+    let server = TestServer::start().await;
+    let mut objects = server.objects();
+    let formats = "date date-time duration uuid5 isbn creditcard ssn mac cidr email hostname rgbcolor hexcolor uri";
+    let schema = |format: &str| (format.to_owned(), json!({"type": "string", "format": format}));
+    let properties: Value = formats.split(' ').map(schema).collect();
+    let spec = json!({"type": "object", "properties": properties});
+    objects.create(definition("Widget", spec)).await.unwrap();
+    for seed in 0..100 {
+        let random = &mut StdRng::seed_from_u64(seed);
+        let values: Value = formats.split(' ').map(|name| (name, scrambled(random))).collect();
+        let rule = json!({"rule": "true", "fieldPath": scrambled(random)});
+        let ruled = definition(&format!("Gadget{seed}"), with_rule(with_x(&any()), rule));
+        for manifest in [widget(&format!("w{seed}"), values), ruled] {
+            let error = objects.create(manifest).await.err();
+            assert!(
+                error.as_ref().is_none_or(|error| error.reason == Reason::Invalid),
+                "seed {seed}: {error:?}"
+            );
+        }
     }
     server.stop().await;
 }

@@ -1,10 +1,11 @@
 //! Checks that the schema of a definition is structural: each field has a type, and `allOf`, `anyOf`, `oneOf` and `not` only
 //! restrict values. Pruning, defaults and server-side apply rely on that.
+mod list_types;
+
 use super::{
     Node, RESOURCE_FIELDS, TYPES,
     report::{Path, Report},
     rules::{self, KEY as RULES, Place},
-    texts,
     validate::type_of,
 };
 use sampan_api::MAX_OBJECT_BYTES;
@@ -241,7 +242,7 @@ impl<'a> Checker<'a> {
             let detail = "additionalProperties and properties are mutual exclusive";
             self.report.forbidden(path.field("additionalProperties"), detail);
         }
-        self.list_type(schema, path);
+        list_types::check(schema, path, self.report);
         self.alternatives(schema, path, schema[INT_OR_STRING] == true);
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
             self.node(
@@ -278,48 +279,6 @@ impl<'a> Checker<'a> {
         self.resource(schema, path);
     }
 
-    fn list_type(&mut self, schema: &Value, path: Path<'_>) {
-        let report = &mut *self.report;
-        report.one_of(path.field(LIST_TYPE), &schema[LIST_TYPE], &["atomic", "set", "map"]);
-        report.one_of(path.field(MAP_TYPE), &schema[MAP_TYPE], &["atomic", "granular"]);
-        for (key, of) in [(LIST_TYPE, "array"), (MAP_TYPE, "object")] {
-            if !schema[key].is_null() && schema["type"] != of {
-                report.invalid(
-                    path.field("type"),
-                    &schema["type"],
-                    format_args!("must be {of} if {key} is specified"),
-                );
-            }
-        }
-        let (of, items, keys) = (&schema[LIST_TYPE], &schema["items"], texts(&schema[LIST_KEYS]));
-        if !keys.is_empty() && *of != "map" {
-            report.invalid(
-                path.field(LIST_TYPE),
-                of,
-                format_args!("must be map if {LIST_KEYS} is non-empty"),
-            );
-        }
-        if (*of == "set" || *of == "map") && items["nullable"] == true {
-            let detail = format_args!(
-                "cannot be nullable when {LIST_TYPE} is {}",
-                of.as_str().unwrap_or_default()
-            );
-            report.forbidden(path.field("items.nullable"), detail);
-        }
-        for (key, is_divided) in [
-            (MAP_TYPE, items["type"] == "object" && items[MAP_TYPE] != "atomic"),
-            (LIST_TYPE, is_set(&items[LIST_TYPE]) && items[LIST_TYPE] != "atomic"),
-        ] {
-            if *of == "set" && is_divided {
-                let detail = format_args!("must be atomic as item of a list with {LIST_TYPE}=set");
-                report.invalid(format_args!("{path}.items.{key}"), &items[key], detail);
-            }
-        }
-        if *of == "map" {
-            list_keys(&keys, items, path, report);
-        }
-    }
-
     /// Checks the `allOf`, `anyOf`, `oneOf` and `not` of a schema.
     fn alternatives(&mut self, schema: &'a Value, path: Path<'_>, may_be_int_or_string: bool) {
         let is_int_or_string =
@@ -350,49 +309,6 @@ impl<'a> Checker<'a> {
         }
         if schema["items"].is_object() {
             self.alternative(&schema["items"], path.field("items"), false);
-        }
-    }
-}
-
-/// Checks the keys of a list of the type `map`.
-fn list_keys(keys: &[String], items: &Value, path: Path<'_>, report: &mut Report) {
-    if keys.is_empty() {
-        report.required(
-            path.field(LIST_KEYS),
-            &format!("must not be empty if {LIST_TYPE} is map"),
-        );
-    }
-    if items["type"] != "object" {
-        let detail = format_args!("must be object if parent array's {LIST_TYPE} is map");
-        return report.invalid(path.field("items.type"), &items["type"], detail);
-    }
-    let (required, mut seen) = (texts(&items["required"]), HashSet::new());
-    for key in keys {
-        let (property, at) = (&items["properties"][key], format!("{path}.items.properties[{key}]"));
-        if property.is_null() {
-            report.invalid(
-                path.field(LIST_KEYS),
-                &json!(keys),
-                "entries must all be names of item properties",
-            );
-        } else if !seen.insert(key) {
-            report.invalid(
-                path.field(LIST_KEYS),
-                &json!(keys),
-                "must not contain duplicate entries",
-            );
-        } else if property["type"] == "array" || property["type"] == "object" {
-            let detail = format_args!("must be a scalar type if parent array's {LIST_TYPE} is map");
-            report.invalid(format_args!("{at}.type"), &property["type"], detail);
-        } else if property["nullable"] == true {
-            report.forbidden(
-                format_args!("{at}.nullable"),
-                format_args!("this property is in {LIST_KEYS}, so it cannot be nullable"),
-            );
-        } else if !required.contains(key) && property["default"].is_null() {
-            let detail =
-                format!("this property is in {LIST_KEYS}, so it must have a default or be a required property");
-            report.required(format_args!("{at}.default"), &detail);
         }
     }
 }
