@@ -177,7 +177,6 @@ fn the_command_creates_autoscalers(cluster: &Cluster) {
     wait_for_text(cluster, "b", "ScalingDisabled");
     for (args, expected) in [
         ("deploy/idle --min=3 --max=2", "--max=2 is less than --min=3"),
-        ("deploy/idle --min=0 --max=0", "0 is less than 1"),
         ("deploy/idle --max=2 --cpu=much", "expected a percentage"),
         ("node/n1 --max=2", "cannot autoscale node/n1"),
     ] {

@@ -17,7 +17,7 @@ fn pods_are_resized_and_measured() {
     if !have(&["busybox"]) || !is_root() {
         return;
     }
-    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     cluster.load_busybox(IMAGE);
     thread::scope(|scope| {
         scope.spawn(|| a_container_changes_in_place(&cluster));
@@ -25,6 +25,11 @@ fn pods_are_resized_and_measured() {
         scope.spawn(|| a_wasm_workload_needs_a_restart_for_memory(&cluster));
         a_busy_pod_is_measured(&cluster);
     });
+    // A new agent knows the sizes: it restarts no container, and changes one in place.
+    cluster.kill();
+    cluster.again();
+    resize(&cluster, "restarts", "resources", &size("300m", "48Mi"));
+    has_size(&cluster, "restarts", &size("300m", "48Mi"), 2);
     cluster.finish();
 }
 
@@ -150,6 +155,12 @@ fn a_busy_pod_is_measured(cluster: &Cluster) {
     );
     let memory = cluster.ok("get nodemetrics n1 -o jsonpath={.usage.memory}");
     assert!(number(&memory, "Ki") > Some(1024), "{memory}");
+    let row = cluster.ok("get podmetrics busy --no-headers");
+    let cells = Vec::from_iter(row.split_whitespace());
+    assert!(
+        number(cells[1], "m") > Some(0) && number(cells[2], "Mi").is_some(),
+        "{row}"
+    );
     let row = cluster.until("top pod busy -o wide --no-headers", |row| row.contains(" 3Mi "));
     let traffic = row.split_whitespace().skip(3).take(2);
     assert_eq!(traffic.filter_map(|rate| number(rate, "Ki")).count(), 2, "{row}");

@@ -68,6 +68,7 @@ fn play() {
     let seen = cluster.ok(&format!("exec client -- wget -qO- http://{CLUSTER_IP}/cgi-bin/peer"));
     assert_eq!(seen.trim(), client, "the server sees the client's own address");
 
+    a_policy_applies_to_a_held_connection(&cluster);
     too_many_connections_are_refused(&cluster);
 
     // An autoscaler that keeps a replica is paused by a workload without one.
@@ -166,6 +167,21 @@ fn a_steady_client_outlasts_the_last_pod(cluster: &Cluster) {
     cluster.until("describe hpa web", |page| {
         page.contains("New size: 1; reason: a connection waits for a pod")
     });
+}
+
+fn a_policy_applies_to_a_held_connection(cluster: &Cluster) {
+    let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "closed"},
+        "spec": {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"]}});
+    assert_eq!(cluster.feed("apply -f -", &policy.to_string()).code, 0);
+    sleep(cluster);
+    let done = cluster.run(&format!(
+        "exec client -- timeout 2 wget -qO- http://{CLUSTER_IP}/metrics"
+    ));
+    assert!(done.code != 0 && done.out.is_empty(), "{done:?}");
+    cluster.until("get deploy web -o jsonpath={.status.readyReplicas}", |ready| {
+        ready == "1"
+    });
+    cluster.ok("delete networkpolicy closed");
 }
 
 fn is_refused() -> bool {

@@ -1,7 +1,7 @@
-//! Columns of HorizontalPodAutoscalers.
+//! Columns of HorizontalPodAutoscalers, and of the metrics of pods and nodes.
 use super::{AGE, Column, NAME, or_none, plainly};
 use crate::json::{at, list, number, plain, text};
-use sampan_api::validate::autoscaling::metric_source;
+use sampan_api::{quantity, validate::autoscaling::metric_source};
 use serde_json::Value;
 
 /// Number of metrics in a row.
@@ -16,6 +16,22 @@ pub static AUTOSCALERS: &[Column] = &[
     plainly("REPLICAS", |o, _| number(o, "/status/currentReplicas").to_string()),
     AGE,
 ];
+
+pub static METRICS: &[Column] = &[
+    NAME,
+    plainly("CPU", |o, _| format!("{}m", usage(o, "/usage/cpu"))),
+    plainly("MEMORY", |o, _| {
+        format!("{}Mi", (usage(o, "/usage/memory") / 1000) >> 20)
+    }),
+    plainly("WINDOW", |o, _| text(o, "/window").to_owned()),
+];
+
+/// Returns the amount of a node, or the sum over a pod's containers, in thousandths.
+fn usage(metrics: &Value, pointer: &str) -> i64 {
+    let parts = list(metrics, "/containers").iter().chain([metrics]);
+    let amounts = parts.filter_map(|part| quantity::millis(text(part, pointer)).ok());
+    amounts.fold(0, i64::saturating_add)
+}
 
 /// A metric of an autoscaler with its latest value.
 pub struct Metric<'a> {

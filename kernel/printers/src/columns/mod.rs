@@ -199,6 +199,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "VolumeAttributesClass" => storage::ATTRIBUTES_CLASSES,
         "VolumeSnapshot" => storage::SNAPSHOTS,
         "HorizontalPodAutoscaler" => autoscaling::AUTOSCALERS,
+        "PodMetrics" | "NodeMetrics" => autoscaling::METRICS,
         "PodGroup" => scheduling::POD_GROUPS,
         "PodDisruptionBudget" => scheduling::DISRUPTION_BUDGETS,
         "CustomResourceDefinition" => DEFINITIONS,
