@@ -212,7 +212,7 @@ mod tests {
         assert!(error.message.contains("did you mean \"Deployment\""), "{error}");
         let error = of_manifest("extensions/v1beta1", "Deployment").unwrap_err();
         assert!(error.message.contains("apps/v1"), "{error}");
-        for other in ["Zebra", "Rule", "Model"] {
+        for other in ["Zebra", "Widget", "Model"] {
             assert!(
                 !of_manifest("v1", other).unwrap_err().message.contains("mean"),
                 "{other}"

@@ -2,6 +2,8 @@
 use crate::{
     clients::{Clients, control_plane, program, send},
     cluster::{Cluster, SLEEP, is_root},
+    network::{Network, possible},
+    test_server::TestServer,
     tools::have,
 };
 use serde_json::{Value, json};
@@ -61,7 +63,10 @@ fn kubectl_grants_roles_and_acts_as_others() {
             assert_eq!(theirs[field], ours[field], "{line}");
         }
     }
+    tokens_work_until_their_account_is_deleted(&server, &clients);
+}
 
+fn tokens_work_until_their_account_is_deleted(server: &TestServer, clients: &Clients) {
     let get = |path: &str, token: &str| {
         send(
             clients.anonymous_curl(path),
@@ -109,9 +114,17 @@ fn pod(name: &str, mut spec: Value) -> String {
 
 #[test]
 fn kubectl_in_a_pod_is_its_service_account() {
-    if !have(&["busybox"]) || !is_root() {
+    if !have(&["busybox"]) || !is_root() || !possible() {
         return;
     }
+    // Other clusters on this machine have the same address of the Service, so this one runs in a network namespace. A thread
+    // stays in that for good.
+    let result = std::thread::spawn(run_pods).join();
+    result.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
+}
+
+fn run_pods() {
+    let _network = Network::new(0);
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     let Some(clients) = Clients::of(&cluster) else { return };
     cluster.load_busybox("busybox:1");

@@ -14,6 +14,9 @@ mod kubectl_verbs;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/leftovers.rs"]
 mod leftovers;
+#[allow(dead_code)] // These tests need only a part of it.
+#[path = "../multi_node/network.rs"]
+mod network;
 mod operators;
 mod reads;
 mod streams;

@@ -21,10 +21,10 @@ fn has_room(container: &core::Container) -> bool {
     // Most images link /var/run to /run.
     let paths = [MOUNT_PATH, MOUNT_PATH.trim_start_matches("/var")].map(Path::new);
     !container.volume_mounts.iter().flatten().any(|mount| {
-        let is_above = |path: &&Path| mount.read_only == Some(true) && path.starts_with(&mount.mount_path);
+        let is_above = |path: &Path| mount.read_only == Some(true) && path.starts_with(&mount.mount_path);
         paths
             .iter()
-            .any(|path| is_above(&path) || Path::new(&mount.mount_path).starts_with(path))
+            .any(|path| is_above(path) || Path::new(&mount.mount_path).starts_with(path))
     })
 }
 

@@ -112,7 +112,8 @@ async fn who_is_in_no_group_may_do_nothing() {
     );
     let channel = bench.channel(Some(&pair));
     // Methods that only nodes serve do not exist here.
-    let served = methods().into_iter().filter(|path| !path.contains(".NodePlugins/"));
+    let is_of_nodes = |path: &String| path.contains(".NodePlugins/") || path.contains(".VolumeMoves/");
+    let served = methods().into_iter().filter(|path| !is_of_nodes(path));
     // Every user may discover the kinds.
     let served = served.filter(|path| !path.ends_with("/Discover"));
     for path in served {
