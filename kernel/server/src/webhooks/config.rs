@@ -32,6 +32,18 @@ impl ServiceReference {
 }
 
 impl ClientConfig {
+    /// Returns the URL of the webhook, for messages.
+    pub fn address(&self) -> String {
+        let Some(service) = &self.service else {
+            return self.url.clone().unwrap_or_default();
+        };
+        let (port, path) = (
+            service.port().unwrap_or_default(),
+            service.path.as_deref().unwrap_or_default(),
+        );
+        format!("https://{}.{}.svc:{port}{path}", service.name, service.namespace)
+    }
+
     /// Adds what is wrong with the config at the field `path`. As in Kubernetes, `caBundle` is not read before a call: charts
     /// install a placeholder and replace it later.
     pub fn check(&self, path: &str, causes: &mut Vec<Cause>) {

@@ -199,7 +199,11 @@ async fn a_failure_follows_the_policy_and_leaves_the_cluster_working() {
     let misnamed = json!({"url": format!("https://localhost:{}", mock.port)});
     for (path, more, words) in [
         ("name", json!({"clientConfig": misnamed}), "not valid for name"),
-        ("hang", json!({"timeoutSeconds": 1}), "context deadline exceeded"),
+        (
+            "hang",
+            json!({"timeoutSeconds": 1}),
+            "/hang?timeout=1s\": context deadline",
+        ),
         ("other-uid", json!({}), "expected response.uid"),
         ("sidecar", json!({}), "may not return response.patch"),
         ("huge", json!({"timeoutSeconds": 30}), "length limit exceeded"),

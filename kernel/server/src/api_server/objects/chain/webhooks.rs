@@ -208,7 +208,10 @@ impl Chain<'_> {
         body["request"]["object"] = view.object.clone();
         body["request"]["oldObject"] = view.old.clone();
         let answer = self.api.call_webhook(&webhook.client, &body, webhook.timeout).await;
-        let answer = answer.map_err(|error| format!("failed to call webhook: {error}"))?;
+        let answer = answer.map_err(|error| {
+            let (url, seconds) = (webhook.client.address(), webhook.timeout.as_secs());
+            format!("failed to call webhook: Post \"{url}?timeout={seconds}s\": {error}")
+        })?;
         let response = webhook.response_in(answer, &uid, may_patch);
         response
             .map(Some)
