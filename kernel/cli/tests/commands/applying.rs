@@ -7,8 +7,8 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: counts}
 ---
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
+apiVersion: node.k8s.io/v1
+kind: RuntimeClass
 metadata: {name: counts}
 ---
 apiVersion: policy/v1beta1
@@ -34,7 +34,7 @@ fn objects_of_unknown_kinds_do_not_hold_back_the_others() {
     let lines: Vec<&str> = applied.err.lines().collect();
     assert_eq!(lines.len(), 2, "{applied:?}");
     assert!(
-        lines[0].starts_with("error: STDIN:6:7: Role is not supported: "),
+        lines[0].starts_with("error: STDIN:6:7: RuntimeClass is not supported: "),
         "{applied:?}"
     );
     assert!(
@@ -84,7 +84,10 @@ fn empty_namespaces_and_selectors_do_not_select_everything() {
     let deleted = stage.run_with(&["delete", "cm", "--all", "-n", ""], "", &[]);
     assert_eq!(
         (deleted.code, deleted.out.as_str()),
-        (0, "configmap \"ours\" deleted\n"),
+        (
+            0,
+            "configmap \"kube-root-ca.crt\" deleted\nconfigmap \"ours\" deleted\n"
+        ),
         "{deleted:?}"
     );
     for (args, expected) in [
@@ -311,10 +314,10 @@ fn completion_offers_types_names_and_namespaces() {
         stage.run_with(&words, "", &[]).out
     };
     assert_eq!(values(&["get", "confi"]), "configmaps\n");
-    assert_eq!(values(&["get", "cm", ""]), "settings\n");
+    assert_eq!(values(&["get", "cm", ""]), "kube-root-ca.crt\nsettings\n");
     assert_eq!(values(&["delete", "cm/s"]), "cm/settings\n");
     assert_eq!(values(&["get", "pods", "-n", "te"]), "team\n");
-    assert_eq!(values(&["get", "cm", "-n", "team", ""]), "");
+    assert_eq!(values(&["get", "cm", "-n", "team", "s"]), "");
     assert_eq!(values(&["apply", "-f", ""]), "");
 }
 

@@ -16,7 +16,7 @@ fn the_addresses_of_servers_and_cluster_services_are_listed() {
     assert!(stage.ok("cluster-info").contains("\nmetrics is running at 10."));
     let versions = stage.ok("api-versions");
     assert!(
-        versions.starts_with("apps/v1\n") && versions.ends_with("\nv1\n"),
+        versions.contains("\napps/v1\n") && versions.ends_with("\nv1\n"),
         "{versions}"
     );
 }

@@ -73,6 +73,7 @@ fn get_watch_prints_changes() {
     stage.ok("create configmap first --from-literal=a=1");
     let mut child = sampan(stage.dir.path())
         .args(["get", "cm", "-w", "--output-watch-events"])
+        .arg("--field-selector=metadata.name!=kube-root-ca.crt")
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();

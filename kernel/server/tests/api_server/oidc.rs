@@ -63,9 +63,10 @@ async fn provider(authority: &Authority, key: Arc<Mutex<Value>>) -> String {
                 "/realm/.well-known/openid-configuration" => discovery.to_string(),
                 _ => json!({"keys": [*key.lock()]}).to_string(),
             };
-            let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            // The response has no length, and the connection ends without TLS' `close_notify`.
+            let response = format!("HTTP/1.0 200 OK\r\n\r\n{body}");
             stream.write_all(response.as_bytes()).await.unwrap();
-            let _ = stream.shutdown().await;
+            stream.flush().await.unwrap();
         }
     });
     url

@@ -138,8 +138,15 @@ async fn get(tls: &TlsConnector, url: &str) -> Result<Value, FetchError> {
     if !response.status().is_success() {
         return Err(format!("{url} answered with {}", response.status()).into());
     }
-    let body = Limited::new(response.into_body(), MAX_DOCUMENT_BYTES).collect().await?;
-    Ok(serde_json::from_slice(&body.to_bytes())?)
+    let (mut body, mut json) = (Limited::new(response.into_body(), MAX_DOCUMENT_BYTES), Vec::new());
+    while let Some(frame) = body.frame().await {
+        match frame {
+            Ok(frame) => json.extend_from_slice(&frame.into_data().unwrap_or_default()),
+            // Some servers end a response by closing the connection without TLS' `close_notify`. JSON shows if it is whole.
+            Err(error) => return serde_json::from_slice(&json).map_err(|_| error),
+        }
+    }
+    Ok(serde_json::from_slice(&json)?)
 }
 
 /// Returns `Some` if a JSON Web Key has made a token's signature.
