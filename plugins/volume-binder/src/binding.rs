@@ -37,7 +37,7 @@ impl Reconciliation<'_> {
             .as_ref()
             .is_some_and(|class| class.json["volumeBindingMode"] == "WaitForFirstConsumer");
         let waits = is_late && node.is_none() && !is_copy;
-        let volumes = self.state.list(&Query::all(VOLUMES));
+        let volumes = self.volumes_open_to(claim);
         let reserved = volumes
             .iter()
             .find(|volume| is_for(volume, claim) && capacity(volume) >= request(claim));
@@ -67,6 +67,15 @@ impl Reconciliation<'_> {
             self.plan.warning(claim, "ProvisioningFailed", message);
             self.plan.requeue_after(&claim.key, 3 * RETRY_MS);
         }
+    }
+
+    /// Returns the volumes that are free or name this claim. Most are neither, and are not read in full.
+    fn volumes_open_to(&self, claim: &Object) -> Vec<Object> {
+        let all = self.state.list(&Query::all(VOLUMES).only(&["spec.claimRef"]));
+        all.iter()
+            .filter(|volume| volume.spec()["claimRef"].is_null() || is_for(volume, claim))
+            .filter_map(|volume| self.state.get(&volume.key))
+            .collect()
     }
 
     fn default_class(&self) -> Option<Object> {

@@ -144,6 +144,8 @@ fn postgres_keeps_every_committed_row() {
         kill_container,
         delete_pod,
         kill_shim,
+        // A new pod is started again without a delay after its first failure.
+        delete_pod,
         kill_agent_and_server,
         expand,
         restart_node,

@@ -111,7 +111,12 @@ fn archives(cluster: &Cluster) {
     refused(cluster, "volume browse one outside", "No such file");
     refused(cluster, "volume browse two ../layout.json", "No such file");
     refused(cluster, "volume browse none", "not found");
+    replacing(cluster, &home);
+}
 
+/// Imports into the volumes that [`archives`] has filled. A refused one changes nothing.
+fn replacing(cluster: &Cluster, home: &Path) {
+    let path = |name: &str| home.join(name).display().to_string();
     run("tar", &["-C", &path("site"), "-Pcf", &path("up.tar"), "../secret"]);
     fs::write(path("cut.tar"), &fs::read(path("one.tar")).unwrap()[..1 << 20]).unwrap();
     fs::write(path("large"), vec![1; 20 << 20]).unwrap();
