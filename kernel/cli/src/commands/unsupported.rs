@@ -7,8 +7,7 @@ use clap::{
 };
 use sampan_api::kinds;
 
-const ROLES: &str =
-    "there are no roles: members of the group system:masters may do everything, all other users nothing";
+const ROLES: &str = "write the roles and bindings in a manifest, and `sampan apply -f` it";
 
 const CONTEXTS: &str = "edit the config file: `sampan config view` prints it";
 
