@@ -102,7 +102,10 @@ fn missing_commands_name_what_to_use_instead() {
     let stage = TestServer::new();
     for (command, instead) in [
         ("proxy -p 8001", "sampan port-forward"),
-        ("auth reconcile -f roles.yaml", "write the roles and bindings in a manifest"),
+        (
+            "auth reconcile -f roles.yaml",
+            "write the roles and bindings in a manifest",
+        ),
         ("certificate approve csr", "sampan token create"),
     ] {
         let refused = stage.refused(command);

@@ -119,11 +119,12 @@ fn helm_takes_a_chart_through_its_life() {
     assert_eq!(served(), "one\none\none");
     assert!(helm("test shop --logs --timeout 60s").contains("checked one"));
     assert!(helm("history shop").contains("Rollback to 1"));
+    assert_eq!(kubectl.ok("-n shop delete jobs --all").lines().count(), 2);
     helm("uninstall shop --wait --timeout 60s");
     assert_eq!(
         kubectl.ok("-n shop get deploy,sts,pdb,shelves,rolebindings,secrets -o name"),
         ""
     );
-    assert_eq!(kubectl.ok("-n shop get jobs -o name").lines().count(), 3);
+    assert_eq!(kubectl.ok("-n shop get jobs -o name"), "job.batch/migrate-1\n");
     cluster.finish();
 }

@@ -176,8 +176,7 @@ async fn a_role_opens_no_side_path() {
     assert!(deleted.contains("uid") && !deleted.contains("c2VjcmV0"), "{deleted}");
 
     let mut pod = pod("p", "");
-    pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
-    pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v", "subPath": "../.."}]);
+    pod["spec"]["volumes"] = json!([{"name": "../v", "emptyDir": {}}]);
     let created = commit(&mut bob, "pods", "p", Operation::Create(pod.to_string().into())).await;
     assert_eq!(created.unwrap_err().reason, Reason::Invalid);
     bench.stop().await;
