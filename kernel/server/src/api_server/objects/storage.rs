@@ -58,7 +58,8 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
     for field in fixed.iter().chain(once) {
         let [old, new] = [&before, &after].map(|object| field.split('.').fold(object, |value, name| &value[name]));
         let was_unset = old.is_null() || (*field == "spec.volumeName" && old == "");
-        if old != new && !(was_unset && once.contains(field)) {
+        let is_modified = || ["spec.csi", ATTRIBUTES_CLASS].contains(field) && is_agreed(&before, &after);
+        if old != new && !(was_unset && once.contains(field)) && !is_modified() {
             refuse(field, IMMUTABLE.to_owned());
         }
     }
@@ -66,7 +67,7 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
         refuse(ATTRIBUTES_CLASS, message.to_owned());
     }
     let [old, new] = [stored, &*next].map(|object| object.metadata.labels.get(storage::NODE_LABEL));
-    if old.is_some() && old != new {
+    if old.is_some() && old != new && !(new.is_some() && storage::is_remote(stored)) {
         refuse(
             "metadata.labels",
             format!(
@@ -161,6 +162,18 @@ pub fn check_pod(pod: &Object, state: &Snapshot) -> Result<(), ApiError> {
         features::require(state, Feature::ImageVolumes)?;
     }
     Ok(())
+}
+
+/// Returns whether a volume gets exactly the class and the parameters that its node has agreed to.
+fn is_agreed(before: &Value, after: &Value) -> bool {
+    let target = before["metadata"]["annotations"][storage::MODIFY_TO].as_str();
+    let target: Value = serde_json::from_str(target.unwrap_or_default()).unwrap_or_default();
+    let (report, mut csi) = (&before["status"]["modification"], before["spec"]["csi"].clone());
+    if !target["class"].is_string() || report["class"] != target["class"] || !report["error"].is_null() {
+        return false;
+    }
+    csi["volumeAttributes"] = target["parameters"].clone();
+    after["spec"]["csi"] == csi && after["spec"]["volumeAttributesClassName"] == target["class"]
 }
 
 /// Checks a change of a claim's VolumeAttributesClass.
