@@ -298,8 +298,27 @@ pub fn volumes(level: usize, volumes: &[Value], page: &mut Page) {
                 page.field(level, "SecretName", text(source, "/secretName"));
                 page.field(level, "Optional", at(source, "/optional") == &Value::Bool(true));
             }
+            Some(("projected", source)) => projected(level, source, page),
             Some((field, _)) => page.field(level, "Type", field),
             None => page.field(level, "Type", "<unknown>"),
+        }
+    }
+}
+
+fn projected(level: usize, source: &Value, page: &mut Page) {
+    page.field(
+        level,
+        "Type",
+        "Projected (a volume that contains injected data from multiple sources)",
+    );
+    for part in source["sources"].as_array().into_iter().flatten() {
+        if let Some(seconds) = part["serviceAccountToken"]["expirationSeconds"].as_i64() {
+            page.field(level, "TokenExpirationSeconds", seconds);
+        }
+        page.field_if(level, "ConfigMapName", text(part, "/configMap/name"));
+        page.field_if(level, "SecretName", text(part, "/secret/name"));
+        if part["downwardAPI"].is_object() {
+            page.field(level, "DownwardAPI", true);
         }
     }
 }
