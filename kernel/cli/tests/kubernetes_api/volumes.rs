@@ -1,7 +1,7 @@
 //! Claims, volumes and their classes through kubectl.
 use crate::clients::control_plane;
 
-const MANIFEST: &str = "
+const MANIFEST: &str = "---
 {apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: gold}, driverName: image,
   parameters: {preallocate: 'true'}}
 ---
