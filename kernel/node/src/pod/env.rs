@@ -108,6 +108,7 @@ mod tests {
                 "spec": {"clusterIP": "10.96.0.9", "ports": [{"port": 6379}]}}))
                 .unwrap(),
             ],
+            ..Sources::default()
         }
     }
 

@@ -18,7 +18,7 @@ fn sources_with(data: Value) -> Sources {
         namespace: "default".into(),
         config_maps: [("conf".to_owned(), map)].into(),
         secrets: [("tls".to_owned(), secret)].into(),
-        services: Vec::new(),
+        ..Sources::default()
     }
 }
 
