@@ -99,6 +99,11 @@ impl Fixture {
                     attempt,
                     succeeded: true,
                 },
+                Action::Resize { index, attempt, .. } => Report::Resized {
+                    index,
+                    attempt,
+                    result: ResizeResult::Done,
+                },
                 Action::UpdateVolumes => Report::VolumesUpdated,
                 Action::MeasureStorage => Report::StorageMeasured { excess: None },
                 Action::Kill { index } => self.exit_report(index, 137, 9),
