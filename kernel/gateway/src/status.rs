@@ -106,6 +106,14 @@ impl From<ApiError> for Failure {
                 let cause = json!({"reason": "ResourceVersionTooLarge", "message": "Too large resource version"});
                 failure.details = json!({"causes": [cause], "retryAfterSeconds": 1});
             }
+            // With details, kubectl prints the causes of this reason in place of the message.
+            Reason::Invalid if error.causes.is_empty() && subject.is_some() => {
+                let why = error
+                    .message
+                    .split_once(" is forbidden: ")
+                    .map_or(&*error.message, |(_, why)| why);
+                failure.details["causes"] = json!([{"message": why}]);
+            }
             _ if error.causes.is_empty() => {}
             reason => add_causes(&mut failure, reason, &error.causes),
         }
