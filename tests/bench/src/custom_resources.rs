@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 const BENCH: &str = "custom-resources";
 const DEFINITIONS: usize = 1000;
 
-/// Time in which the server returns the memory of requests.
+/// Times in which the server returns the memory of its start, and that of requests.
+const START: Duration = Duration::from_secs(10);
 const SETTLE: Duration = Duration::from_secs(3);
 
 pub async fn run() -> Result<Vec<Figure>> {
@@ -31,9 +32,10 @@ pub async fn run() -> Result<Vec<Figure>> {
     // The first definition and its object also load the code for them.
     create(definition(0)).await?;
     create(object(0)).await?;
+    tokio::time::sleep(START).await;
     let mut memory = async || {
         tokio::time::sleep(SETTLE).await;
-        store.process(0).memory()
+        store.process(0).anonymous_memory()
     };
     let before = memory().await?;
     let (mut established, mut first) = (Vec::new(), Vec::new());

@@ -91,9 +91,25 @@ impl Process {
 
     /// Returns the process's proportional set size (PSS) in bytes.
     pub fn memory(&self) -> Result<f64> {
+        self.mapped("Pss:")
+    }
+
+    /// Returns the bytes of its heap and stacks, which do not depend on other processes of the same binary.
+    pub fn anonymous_memory(&self) -> Result<f64> {
+        self.mapped("Anonymous:")
+    }
+
+    fn mapped(&self, field: &str) -> Result<f64> {
         let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", self.0.id()))?;
-        let line = text.lines().find(|line| line.starts_with("Pss:")).context("no Pss")?;
-        let kilobytes: f64 = line.split_whitespace().nth(1).context("no Pss")?.parse()?;
+        let line = text
+            .lines()
+            .find(|line| line.starts_with(field))
+            .context("smaps_rollup lacks a field")?;
+        let kilobytes: f64 = line
+            .split_whitespace()
+            .nth(1)
+            .context("smaps_rollup lacks a size")?
+            .parse()?;
         Ok(kilobytes * 1024.0)
     }
 
