@@ -95,7 +95,7 @@ fn a_container_changes_in_place(cluster: &Cluster) {
         assert_eq!(exec(cluster, "live", LIMITS), limits);
     }
     // A limit below the usage waits until the memory is free.
-    exec(cluster, "live", "head -c 20000000 /dev/zero >/ram/file");
+    exec(cluster, "live", "busybox head -c 20000000 /dev/zero >/ram/file");
     resize(cluster, "live", "resources", &size("200m", "16Mi"));
     has_condition(cluster, "live", "PodResizeInProgress", "Error");
     assert_eq!(
@@ -146,7 +146,7 @@ fn a_busy_pod_is_measured(cluster: &Cluster) {
     run(
         cluster,
         "busy",
-        shell("trap 'exit 0' TERM; head -c 3500000 /dev/zero >/file; while true; do :; done"),
+        shell("trap 'exit 0' TERM; busybox head -c 3500000 /dev/zero >/file; while true; do :; done"),
     );
     let number = |text: &str, unit: &str| text.strip_suffix(unit).and_then(|text| text.parse::<u64>().ok());
     cluster.until(

@@ -175,9 +175,9 @@ fn a_policy_applies_to_a_held_connection(cluster: &Cluster) {
     assert_eq!(cluster.feed("apply -f -", &policy.to_string()).code, 0);
     sleep(cluster);
     let done = cluster.run(&format!(
-        "exec client -- timeout 2 wget -qO- http://{CLUSTER_IP}/metrics"
+        "exec client -- busybox timeout 2 wget -qO- http://{CLUSTER_IP}/metrics"
     ));
-    assert!(done.code != 0 && done.out.is_empty(), "{done:?}");
+    assert_eq!((done.code, done.out.as_str()), (143, ""), "{done:?}");
     cluster.until("get deploy web -o jsonpath={.status.readyReplicas}", |ready| {
         ready == "1"
     });
