@@ -42,12 +42,8 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("config set-credentials", CONTEXTS),
     ("config unset", CONTEXTS),
     (
-        "create token",
-        "service accounts have no tokens; `sampan token create` makes one for a machine that joins",
-    ),
-    (
         "krew",
-        "kubectl's plugins do not work here; to add a command, write a script that calls `sampan`",
+        "run kubectl's plugins with kubectl, after `sampan config kubeconfig`",
     ),
     ("kuberc", "define aliases in your shell"),
     (
@@ -57,7 +53,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("options", "`sampan --help` lists the options of all commands"),
     (
         "proxy",
-        "the servers speak gRPC, not HTTP; `sampan port-forward` connects to pods and services",
+        "run `kubectl proxy`, after `sampan config kubeconfig`; `sampan port-forward` connects to pods and services",
     ),
     ("set subject", ROLES),
 ];
@@ -154,7 +150,7 @@ mod tests {
                 "get pods --kubeconfig /x",
                 "`sampan get` has no --kubeconfig: `--config FILE`",
             ),
-            ("--as=joe get pods", "`sampan` has no --as: "),
+            ("--user=joe get pods", "`sampan` has no --user: "),
             (
                 "create -n team cm m --save-config",
                 "`sampan create configmap` has no --save-config: ",

@@ -127,16 +127,7 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
         &["api-resources"],
         "`-o wide` has these columns, for `grep` and `sort`",
     ),
-    (
-        "--list --no-headers",
-        &["auth can-i"],
-        "`sampan auth can-i '*' '*'` says whether everything is allowed",
-    ),
-    (
-        "--subresource",
-        &["auth can-i"],
-        "leave it out, and ask about the object as a whole",
-    ),
+    ("--no-headers", &["auth can-i"], "leave it out, and drop the first line"),
     (
         "--subresource",
         &["apply", "edit", "get", "replace"],
@@ -162,9 +153,9 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
     ),
     ("--cluster --user", &[], "`--context NAME` selects a cluster and a user"),
     (
-        "--as --as-group --as-uid --as-user-extra",
+        "--as-user-extra",
         &[],
-        "nobody can act as another user; `--context NAME` selects a context with another certificate",
+        "`--as`, `--as-group` and `--as-uid` name the user to act as",
     ),
     (
         "--password --token --username",
