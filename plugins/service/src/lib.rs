@@ -10,6 +10,7 @@ use sampan_sdk::network::{
     description, range,
 };
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// The label of Services that another proxy handles.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
@@ -127,7 +128,11 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
 
 /// Returns the backends that receive connections under a traffic policy.
 fn pool(endpoints: &Endpoints, policy: TrafficPolicy) -> Pool {
-    let backends = endpoints.chosen(policy).map(|endpoint| Backend {
+    // A pod with `hostNetwork` on a node at 127.0.0.1 has that address. The node would refuse the whole plan for it.
+    let reachable = endpoints
+        .chosen(policy)
+        .filter(|endpoint| !IpAddr::from(endpoint.address).is_loopback());
+    let backends = reachable.map(|endpoint| Backend {
         address: endpoint.address,
         port: endpoint.port,
         weight: 1,

@@ -105,6 +105,14 @@ fn of(spec: Value, endpoints: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
+fn an_endpoint_at_a_loopback_address_is_left_out() {
+    let on_host = merged(endpoint(1, "here", "ready"), &json!({"addresses": ["127.0.0.1"]}));
+    let endpoints = slice("web-1", "web", &[on_host, endpoint(2, "here", "ready")]);
+    let frontends = told(&datapath(&[service("web", &json!({})), endpoints]));
+    assert_eq!(frontends, ["10.96.0.10 Tcp Cluster 80: 2 / same"]);
+}
+
+#[test]
 fn a_cluster_address_goes_to_what_is_ready() {
     let endpoints = [
         ("here", "ready"),
