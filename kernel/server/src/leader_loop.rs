@@ -1,11 +1,14 @@
 //! Runs a function of the state on the leader after each relevant change, and commits the plans that it returns.
 use crate::replica::{ReplicaHandle, leads};
-use sampan_api::{ApiError, Plan};
+use sampan_api::{ApiError, Plan, Reason};
 use sampan_state::{Event, Snapshot};
 use std::{convert::Infallible, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Longest delay before a plan that was forbidden is tried again.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Plans in one entry of the log.
 const MAX_BATCH: usize = 500;
@@ -45,6 +48,7 @@ impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
     async fn lead(&self, replica: &ReplicaHandle, term: u64) -> Result<Infallible, ApiError> {
         let resources = self.resources.iter().map(ToString::to_string).collect();
         let mut changes = replica.watch_only(replica.snapshot().revision(), resources)?;
+        let mut delay = RETRY_DELAY;
         loop {
             let plans = (self.plans)(&replica.snapshot())?;
             let mut results = Vec::new();
@@ -52,13 +56,32 @@ impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 results.extend(replica.commit_in(term, batch.to_vec()).await?);
             }
             drop(plans);
-            results.into_iter().try_for_each(|result| result.map(drop))?;
-            let missed = || ApiError::unavailable("changes of the state were missed");
-            loop {
-                let batch = changes.next().await.ok_or_else(missed)?;
-                if batch.events.iter().any(|event| (self.is_relevant)(event)) {
-                    break;
+            let mut is_forbidden = false;
+            for error in results.into_iter().filter_map(Result::err) {
+                if error.reason != Reason::Forbidden {
+                    return Err(error);
                 }
+                tracing::debug!(name = self.name, %error, "a plan of the leader is forbidden");
+                is_forbidden = true;
+            }
+            let changed = async {
+                while let Some(batch) = changes.next().await {
+                    if batch.events.iter().any(|event| (self.is_relevant)(event)) {
+                        return Ok(());
+                    }
+                }
+                Err(ApiError::unavailable("changes of the state were missed"))
+            };
+            if is_forbidden {
+                // A quota may forbid a plan for ever, and each attempt is an entry of the log.
+                if let Ok(result) = tokio::time::timeout(delay, changed).await {
+                    result?;
+                } else {
+                    delay = MAX_RETRY_DELAY.min(delay * 2);
+                }
+            } else {
+                delay = RETRY_DELAY;
+                changed.await?;
             }
             tokio::time::sleep(self.debounce).await;
         }

@@ -68,3 +68,25 @@ async fn new_pods_get_the_pull_secrets_of_their_account() {
     }
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn one_that_a_quota_forbids_comes_back_after_the_quota() {
+    const AUTHORITY: &str = "kube-root-ca.crt";
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    client.until("configmaps", AUTHORITY, |_| true).await;
+    let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "none"},
+        "spec": {"hard": {"count/configmaps": "0"}}});
+    client.create(quota).await.unwrap();
+    client.delete("configmaps", AUTHORITY).await.unwrap();
+    // The plan that serves this namespace comes with the forbidden one.
+    let shop = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
+    client.create(shop).await.unwrap();
+    let key = Key::new("configmaps", "shop", AUTHORITY);
+    let is_served = || server.server().replica().snapshot().get(&key).is_some();
+    client.until("namespaces", "shop", |_| is_served()).await;
+    client.get("configmaps", AUTHORITY).await.unwrap_err();
+    client.delete("resourcequotas", "none").await.unwrap();
+    client.until("configmaps", AUTHORITY, |_| true).await;
+    server.stop().await;
+}
