@@ -139,6 +139,18 @@ async fn a_name_that_is_taken_is_accepted_once_it_is_free() {
 }
 
 #[tokio::test]
+async fn a_definition_without_objects_does_not_wait_for_their_deletion() {
+    let server = TestServer::start().await;
+    let mut objects = server.objects();
+    let mut defined = definition("Widget", any());
+    defined["metadata"]["finalizers"] = json!([sampan_api::definition::FINALIZER]);
+    objects.create(defined).await.unwrap();
+    let deleted = objects.delete(DEFINITIONS, WIDGETS).await.unwrap();
+    assert_eq!(deleted.outcome(), Outcome::Deleted);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_definition_goes_after_its_objects() {
     let server = TestServer::start().await;
     let mut objects = server.objects();

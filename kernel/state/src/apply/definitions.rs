@@ -127,10 +127,13 @@ impl Draft<'_> {
                 .is_some_and(|kind| has_version(kind))
     }
 
-    /// Adds the finalizer to a definition that is deleted while it has objects.
+    /// Adds the finalizer to a definition that is deleted while it has objects. One without objects loses it: a manifest may
+    /// have brought it along, and no removal of an object would end it.
     pub(super) fn hold_definition(&self, key: &Key, object: &mut Object) {
         let finalizers = &mut object.metadata.finalizers;
-        if self.objects_of(&key.name).next().is_some() && !finalizers.iter().any(|name| name == FINALIZER) {
+        if self.objects_of(&key.name).next().is_none() {
+            finalizers.retain(|name| name != FINALIZER);
+        } else if !finalizers.iter().any(|name| name == FINALIZER) {
             finalizers.push(FINALIZER.to_owned());
         }
     }
