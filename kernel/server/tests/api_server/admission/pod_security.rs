@@ -141,3 +141,25 @@ async fn pods_from_before_a_level_stay_and_keep_their_images() {
     );
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_pod_that_is_not_bound_cannot_be_made_privileged() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    let labelled = json!({"metadata": {"labels": label("enforce", "baseline")}});
+    client
+        .patch("namespaces", "default", PatchType::Merge, labelled)
+        .await
+        .unwrap();
+    client.create(pod("p", "")).await.unwrap();
+    let privileged = json!({"containers": [{"name": "a", "securityContext": {"privileged": true}}]});
+    for spec in [privileged, json!({"hostPID": true})] {
+        assert_refused(
+            client
+                .patch("pods", "p", PatchType::Strategic, json!({"spec": spec}))
+                .await,
+            "violates PodSecurity",
+        );
+    }
+    server.stop().await;
+}

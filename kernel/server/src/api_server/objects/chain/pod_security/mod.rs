@@ -14,6 +14,15 @@ const PREFIX: &str = "pod-security.kubernetes.io/";
 /// Number of existing pods that are checked when a namespace gets a stricter level, as in Kubernetes.
 const MAX_EXISTING_PODS: usize = 3000;
 
+/// The fields of a spec that Kubernetes lets change before a pod is bound. No level has a rule about them.
+const SCHEDULING_FIELDS: [&str; 5] = [
+    "activeDeadlineSeconds",
+    "affinity",
+    "nodeSelector",
+    "schedulingGates",
+    "tolerations",
+];
+
 /// Resources with a pod or a template, and the pointer to it.
 const TEMPLATES: [(&str, &str); 9] = [
     ("pods", ""),
@@ -104,7 +113,7 @@ pub fn validate(review: &mut Review<'_>) -> Result<(), ApiError> {
     let [enforced, warned, audited] = ["enforce", "warn", "audit"].map(|mode| standard_of(&namespace, mode));
     let is_pod = pointer.is_empty();
     if enforced.or(warned).or(audited).is_none()
-        || (is_pod && request.old.is_some_and(|old| images(old) == images(object)))
+        || (is_pod && request.old.is_some_and(|old| runs_the_same(old, object)))
     {
         return Ok(());
     }
@@ -132,10 +141,21 @@ pub fn validate(review: &mut Review<'_>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns the images of a pod's containers. An update that keeps them, such as of finalizers, is not checked again.
-fn images(pod: &Object) -> Vec<Value> {
-    let spec = pod.field_value("spec");
-    standards::containers(&spec)
+/// Returns whether an update of a pod, such as of its finalizers, needs no new check. Until a pod is bound, nearly all of its
+/// spec can change.
+fn runs_the_same(old: &Object, next: &Object) -> bool {
+    let [mut before, mut after] = [old, next].map(|pod| pod.field_value("spec"));
+    if !before["nodeName"].as_str().unwrap_or_default().is_empty() {
+        return images(&before) == images(&after);
+    }
+    for spec in [&mut before, &mut after].into_iter().filter_map(Value::as_object_mut) {
+        spec.retain(|field, _| !SCHEDULING_FIELDS.contains(&field.as_str()));
+    }
+    before == after
+}
+
+fn images(spec: &Value) -> Vec<Value> {
+    standards::containers(spec)
         .map(|container| container["image"].clone())
         .collect()
 }
