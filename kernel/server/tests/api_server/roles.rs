@@ -483,3 +483,41 @@ async fn wrong_roles_and_bindings_are_refused() {
     }
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn two_patches_of_a_plan_grant_no_more_than_one() {
+    let bench = TestServer::start().await;
+    let rules = json!([rule(&["get"], "", &["secrets"])]);
+    bench
+        .objects()
+        .create(role("ClusterRole", "high", rules.clone()))
+        .await
+        .unwrap();
+    grant(
+        &bench,
+        "ClusterRoleBinding",
+        "bob",
+        json!([rule(&["patch"], rbac::GROUP, &["clusterroles"])]),
+    )
+    .await;
+    let labels = json!({"rbac.authorization.k8s.io/aggregate-to-view": "true"});
+    let patches = [
+        json!({"metadata": {"labels": labels}, "rules": []}),
+        json!({"rules": rules}),
+    ];
+    let writes = Vec::from(patches.map(|patch| rpc::Write {
+        key: Some(rpc::Key {
+            namespace: String::new(),
+            ..key(rbac::CLUSTER_ROLES, "high")
+        }),
+        operation: Some(Operation::Merge(patch.to_string().into())),
+        expect: 0,
+    }));
+    let mut results = client(&bench, "bob")
+        .commit(vec![rpc::Plan { writes }], "")
+        .await
+        .unwrap();
+    let error = results.remove(0).unwrap_err();
+    assert!(error.message.contains("make them one write"), "{error}");
+    bench.stop().await;
+}

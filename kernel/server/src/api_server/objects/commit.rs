@@ -6,8 +6,9 @@ use super::{
     planned::PlanAdmission,
 };
 use crate::{pki::Identity, replica::MAX_KEY_BYTES};
-use sampan_api::{ApiError, Operation, Plan, Reason, rpc, validate};
+use sampan_api::{ApiError, Operation, Plan, Reason, rbac, rpc, validate};
 use sampan_state::{Committed, Snapshot, digest_of};
+use std::collections::HashSet;
 
 const MAX_PLANS: usize = 20_000;
 const MAX_KEY: usize = 128;
@@ -81,8 +82,21 @@ fn key_of_user(user: &str, key: &str) -> String {
 fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan, ApiError> {
     let mut admitted = Plan::try_from(plan)?;
     let mut admission = PlanAdmission::new(&admitted.writes, state);
+    let mut roles = HashSet::new();
     for (write, message) in admitted.writes.iter_mut().zip(&plan.writes) {
         authorization::check(who, Verb::of_write(write), &write.key, state)?;
+        // The patch would be checked against the stored role, but applied to what the earlier write leaves.
+        if rbac::is_resource(&write.key.resource)
+            && !roles.insert(write.key.clone())
+            && matches!(write.operation, Operation::Merge(_))
+            && !authorization::is_admin(who, state)
+        {
+            let message = format!(
+                "{} is patched after another write of the plan: make them one write",
+                write.key
+            );
+            return Err(ApiError::bad_request(message));
+        }
         admission.write(write, Some(json_of(message)))?;
         // Plans are spared some rules of pods. A user with a role must not get around them in this way.
         if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok())
