@@ -521,3 +521,31 @@ async fn two_patches_of_a_plan_grant_no_more_than_one() {
     assert!(error.message.contains("make them one write"), "{error}");
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn a_later_plan_does_not_change_a_new_object_unchecked() {
+    let bench = TestServer::start().await;
+    grant(
+        &bench,
+        "RoleBinding",
+        "bob",
+        json!([rule(&["create", "patch"], "", &["pods"])]),
+    )
+    .await;
+    let patch = json!({"spec": {"volumes": [{"name": "../v", "emptyDir": {}}]}});
+    let operations = [
+        Operation::Create(pod("p", "").to_string().into()),
+        Operation::Merge(patch.to_string().into()),
+    ];
+    let plans = Vec::from(operations.map(|operation| rpc::Plan {
+        writes: vec![rpc::Write {
+            key: Some(key("pods", "p")),
+            operation: Some(operation),
+            expect: 0,
+        }],
+    }));
+    let mut results = client(&bench, "bob").commit(plans, "").await.unwrap();
+    assert_eq!(results.remove(1).unwrap_err().reason, Reason::NotFound);
+    results.remove(0).unwrap();
+    bench.stop().await;
+}

@@ -82,6 +82,7 @@ fn key_of_user(user: &str, key: &str) -> String {
 fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan, ApiError> {
     let mut admitted = Plan::try_from(plan)?;
     let mut admission = PlanAdmission::new(&admitted.writes, state);
+    let has_only_roles = || who.node().is_none() && !authorization::is_admin(who, state);
     let mut roles = HashSet::new();
     for (write, message) in admitted.writes.iter_mut().zip(&plan.writes) {
         authorization::check(who, Verb::of_write(write), &write.key, state)?;
@@ -97,12 +98,16 @@ fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan
             );
             return Err(ApiError::bad_request(message));
         }
+        // An earlier plan of the request could create the object, and this write would change it without all checks.
+        if matches!(write.operation, Operation::Replace(_) | Operation::Merge(_))
+            && has_only_roles()
+            && admission.stored(&write.key).is_none()
+        {
+            return Err(ApiError::not_found(&write.key));
+        }
         admission.write(write, Some(json_of(message)))?;
         // Plans are spared some rules of pods. A user with a role must not get around them in this way.
-        if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok())
-            && who.node().is_none()
-            && !authorization::is_admin(who, state)
-        {
+        if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok()) && has_only_roles() {
             validate::manifest(json_of(message))?;
         }
         authorization::check_planned(who, write, state)?;

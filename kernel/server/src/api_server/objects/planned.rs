@@ -118,7 +118,7 @@ impl<'a> PlanAdmission<'a> {
     }
 
     /// Returns an object as the plan's earlier writes leave it.
-    fn stored(&self, key: &Key) -> Option<Arc<Object>> {
+    pub fn stored(&self, key: &Key) -> Option<Arc<Object>> {
         let written = self.repeated.get(key).cloned().flatten();
         written.or_else(|| self.state.get(key))
     }
