@@ -549,3 +549,27 @@ async fn a_later_plan_does_not_change_a_new_object_unchecked() {
     results.remove(0).unwrap();
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn the_right_to_every_status_shows_no_secret() {
+    let bench = TestServer::start().await;
+    grant(
+        &bench,
+        "RoleBinding",
+        "bob",
+        json!([rule(&["patch"], "", &["*/status"])]),
+    )
+    .await;
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": {"a": "c2VjcmV0"}});
+    bench.objects().create(secret).await.unwrap();
+    let request = rpc::PatchRequest {
+        key: Some(key("secrets", "s")),
+        r#type: rpc::PatchType::Merge.into(),
+        patch: json!({}).to_string().into(),
+        status: true,
+        ..Default::default()
+    };
+    let refused = client(&bench, "bob").0.patch(request).await.unwrap_err();
+    assert_eq!(refused.code(), Code::PermissionDenied);
+    bench.stop().await;
+}

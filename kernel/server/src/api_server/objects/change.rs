@@ -5,7 +5,7 @@ use crate::{
     custom::KindVersion,
     pki::Identity,
 };
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Revision, Write, rpc};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Revision, Write, kinds, rpc};
 use sampan_state::Snapshot;
 
 /// A change of an existing object.
@@ -41,6 +41,12 @@ impl Change<'_> {
     }
 
     pub fn authorize(&self, who: &Identity, state: &Snapshot) -> Result<(), ApiError> {
+        // The response has the whole object. A rule for `*/status` must not show kinds without a status, such as Secrets.
+        if self.verb == Verb::UpdateStatus
+            && kinds::of_resource(&self.key.resource).is_some_and(|kind| !kind.subresources().contains(&"status"))
+        {
+            authorization::check(who, Verb::Get, &self.key, state)?;
+        }
         match self.subresource {
             Some(part) => authorization::check_subresource(who, self.verb, &self.key, part.name(), state),
             None => authorization::check(who, self.verb, &self.key, state),
