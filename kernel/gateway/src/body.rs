@@ -30,7 +30,7 @@ pub fn content_type(headers: &HeaderMap) -> &str {
         .trim()
 }
 
-pub async fn read(api: &Backend, body: Incoming) -> Result<Bytes, Failure> {
+pub async fn read(api: &Backend, content_type: &str, body: Incoming) -> Result<Bytes, Failure> {
     let too_large = || {
         ApiError::new(
             Reason::TooLarge,
@@ -41,7 +41,10 @@ pub async fn read(api: &Backend, body: Incoming) -> Result<Bytes, Failure> {
     if size.lower() > MAX_BYTES as u64 {
         return Err(too_large().into());
     }
-    if !api.has_certificate() && size.upper().is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES) {
+    // Aliases expand a few hundred bytes of YAML to a million values.
+    let is_costly =
+        content_type.ends_with("yaml") || size.upper().is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES);
+    if !api.has_certificate() && is_costly {
         // The cheapest call. Only its authentication counts.
         if let Err(error) = api.discover("v1", "pods").await
             && error.reason == Reason::Unauthorized

@@ -144,7 +144,7 @@ async fn resource(api: Backend, target: Target, request: Request<Incoming>) -> R
         "watch" => return watch::watch(call).await,
         _ => {}
     }
-    let body = body::read(&call.api, incoming).await?;
+    let body = body::read(&call.api, &call.content_type, incoming).await?;
     match verb {
         "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,
         "create" => write::create(&call, body).await,

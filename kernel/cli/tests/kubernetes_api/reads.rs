@@ -34,6 +34,9 @@ fn only_health_and_version_need_no_credentials() {
         assert_eq!(anonymous(path, &claims).message(401), "Unauthorized", "{path}");
         assert_eq!(anonymous(path, &["Authorization: Bearer a.b.c"]).code, 401, "{path}");
     }
+    // A parser would refuse this body with 400.
+    let headers = ["Authorization: Bearer a.b.c", "Content-Type: application/yaml"];
+    assert_eq!(send(api.anonymous_curl(MAPS), "POST", &headers, b"a: [").code, 401);
     assert!(api.get("/metrics").body.contains("sampan_revision"));
 }
 
