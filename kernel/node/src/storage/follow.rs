@@ -117,7 +117,8 @@ impl Storage {
             let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
             self.commit(write.expecting(object.metadata.resource_version)).await?;
         }
-        if field == "bytes" {
+        // The annotations and the name of a snapshot are its user's, and may be those of any volume.
+        if field == "bytes" && object.kind == "PersistentVolume" {
             self.modify(key.clone(), &object).await?;
         }
         result.map(drop)
@@ -206,7 +207,9 @@ impl Storage {
             _ if is_snapshot => {
                 let source = source.unwrap_or_default();
                 let volume = self.plane.get(&Key::new(storage::VOLUMES, "", &source)).await?;
-                let driver = self.drivers.of(&volume.ok_or(StorageError::Missing(source))?).await?;
+                let volume = volume.ok_or(StorageError::Missing(source))?;
+                check_source(object, &volume)?;
+                let driver = self.drivers.of(&volume).await?;
                 self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
             }
             // A volume that a user wrote names existing data, and the name may be mistyped.
@@ -226,4 +229,40 @@ impl Storage {
 
 fn is_discarded(object: &Object) -> bool {
     object.metadata.deletion_timestamp.is_some() && object.metadata.annotations.contains_key(storage::DELETE_DATA)
+}
+
+/// Checks that a volume is that of a snapshot's claim. The annotation that names it is no proof: users can write it.
+fn check_source(snapshot: &Object, volume: &Object) -> Result<(), StorageError> {
+    let claim = volume.field_value("spec")["claimRef"].take();
+    let wanted = snapshot.field_value("spec")["source"]["persistentVolumeClaimName"].take();
+    if claim["namespace"] == snapshot.metadata.namespace && claim["name"] == wanted {
+        return Ok(());
+    }
+    Err(StorageError::Refused(format!(
+        "the volume {} does not belong to the snapshot's claim: delete the snapshot and create it again",
+        volume.metadata.name
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_copies_only_the_volume_of_its_claim() {
+        let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+            "metadata": {"name": "s", "namespace": "mine"}, "spec": {"source": {"persistentVolumeClaimName": "data"}}});
+        let snapshot = Object::from_value(&snapshot).unwrap();
+        for (claim, is_allowed) in [
+            (json!({"namespace": "mine", "name": "data"}), true),
+            (json!({"namespace": "theirs", "name": "data"}), false),
+            (json!({"namespace": "mine", "name": "other"}), false),
+            (Value::Null, false),
+        ] {
+            let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v"},
+                "spec": {"claimRef": claim}});
+            let volume = Object::from_value(&volume).unwrap();
+            assert_eq!(check_source(&snapshot, &volume).is_ok(), is_allowed, "{claim}");
+        }
+    }
 }
