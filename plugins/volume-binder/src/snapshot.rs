@@ -2,7 +2,8 @@
 use crate::{
     RETRY_MS, Reconciliation,
     objects::{
-        CLAIMS, MOVE_TO, NODE, SNAPSHOTS, SOURCE, VOLUMES, data_bytes, data_error, finalizer, has_driver, node_of, text,
+        CLAIMS, MOVE_TO, NODE, SNAPSHOTS, SOURCE, VOLUMES, data_bytes, data_error, finalizer, has_driver, is_for,
+        node_of, text,
     },
     quantity,
 };
@@ -64,7 +65,9 @@ impl Reconciliation<'_> {
             .filter(|claim| claim.phase() == "Bound" && !claim.is_deleting());
         let claim =
             claim.ok_or_else(|| format!("the claim {name} does not exist, is not bound, or is being deleted"))?;
-        let volume = self.get(VOLUMES, text(&claim.spec()["volumeName"])).filter(has_driver);
+        let volume = self
+            .get(VOLUMES, text(&claim.spec()["volumeName"]))
+            .filter(|volume| has_driver(volume) && is_for(volume, &claim));
         if volume
             .as_ref()
             .is_some_and(|volume| volume.annotation(MOVE_TO).is_some())

@@ -184,6 +184,10 @@ impl<'a> PlanAdmission<'a> {
         let has_managers = !stored.metadata.managed_fields.is_empty();
         if patched::names_only_metadata(patch) && !has_managers && &*key.resource != "namespaces" {
             patched::check_metadata(&stored, &merged)?;
+            // The metadata of a snapshot says which volume it copies.
+            if stored.kind == "VolumeSnapshot" {
+                super::storage::check(&mut merged.clone(), Some(&*stored), self.state)?;
+            }
             self.remember(key, &merged);
             return Ok(());
         }

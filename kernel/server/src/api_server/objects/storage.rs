@@ -76,6 +76,11 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
             ),
         );
     }
+    if next.kind == "VolumeSnapshot" && data_source(stored) != data_source(next) && !names_own_volume(next, state) {
+        let message =
+            "only the volume of the snapshot's claim, on its node, can be the source: leave this to the cluster";
+        refuse(&format!("metadata.annotations.{}", storage::SOURCE), message.to_owned());
+    }
     let [old, new] = [&before, &after].map(|claim| storage::bytes(&claim["spec"]["resources"]["requests"]));
     if old != new
         && let Err(message) = check_resize(stored, new, state)
@@ -94,6 +99,27 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
     } else {
         Err(validate::invalid(stored, causes))
     }
+}
+
+/// Returns the volume that a snapshot copies, and its node.
+fn data_source(snapshot: &Object) -> [Option<&String>; 2] {
+    let meta = &snapshot.metadata;
+    [
+        meta.annotations.get(storage::SOURCE),
+        meta.labels.get(storage::NODE_LABEL),
+    ]
+}
+
+/// Returns whether a snapshot names the volume of its claim, and that volume's node.
+fn names_own_volume(snapshot: &Object, state: &Snapshot) -> bool {
+    let [name, node] = data_source(snapshot);
+    let volume = name.and_then(|name| state.get(&Key::new(storage::VOLUMES, "", name)));
+    volume.is_some_and(|volume| {
+        let claim = volume.field_value("spec")["claimRef"].take();
+        claim["namespace"] == snapshot.metadata.namespace
+            && claim["name"] == snapshot.field_value("spec")["source"]["persistentVolumeClaimName"]
+            && node == volume.metadata.labels.get(storage::NODE_LABEL)
+    })
 }
 
 /// Returns the fields of a kind that never change, and those that can be set once.
@@ -284,5 +310,20 @@ mod tests {
         let mut snapshot = Object::from_value(&json).unwrap();
         as_new(&mut snapshot);
         assert!(snapshot.metadata.labels.is_empty() && snapshot.metadata.annotations.is_empty());
+    }
+
+    #[test]
+    fn a_snapshot_cannot_be_given_another_source() {
+        let json = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+            "metadata": {"name": "s", "namespace": "mine"}, "spec": {"source": {"persistentVolumeClaimName": "data"}}});
+        let (stored, state) = (Object::from_value(&json).unwrap(), Snapshot::default());
+        let mut next = stored.clone();
+        next.metadata.annotations.insert("note".to_owned(), "any".to_owned());
+        check(&mut next, Some(&stored), &state).unwrap();
+        next.metadata
+            .annotations
+            .insert(storage::SOURCE.to_owned(), "pvc-1".to_owned());
+        let error = check(&mut next, Some(&stored), &state).unwrap_err();
+        assert!(error.causes[0].field.ends_with(storage::SOURCE), "{error:?}");
     }
 }
