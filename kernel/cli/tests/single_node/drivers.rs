@@ -133,6 +133,17 @@ fn archive(cluster: &Cluster) {
     let archived = dir.with_file_name(format!("archived_{volume}"));
     assert_eq!(fs::read_to_string(archived.join("files/file")).unwrap(), "kept\n");
     fs::remove_dir_all(archived).unwrap();
+
+    // The driver cannot be asked about a volume with a damaged layout.
+    apply(cluster, claim("torn", "archived", "1Gi"));
+    output(cluster, &pod("torn", "echo kept > file"));
+    let (volume, dir) = volume_of(cluster, "torn");
+    fs::write(dir.join("layout.json"), "{").unwrap();
+    cluster.ok("delete pvc torn");
+    cluster.until("get pv", |all| !all.contains(&volume));
+    let archived = dir.with_file_name(format!("archived_{volume}"));
+    assert_eq!(fs::read_to_string(archived.join("files/file")).unwrap(), "kept\n");
+    fs::remove_dir_all(archived).unwrap();
 }
 
 fn health(cluster: &Cluster) {

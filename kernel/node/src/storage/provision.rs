@@ -65,15 +65,18 @@ impl Storage {
     /// Erases or archives the driver's volume. Only a remote one needs its driver to exist.
     pub(super) fn delete(&self, driver: &Driver) -> Result<(), StorageError> {
         let entry = self.store.lock(&driver.volume.name)?;
-        // A volume with a damaged layout can be deleted, too.
-        let layout = self.store.layout(&driver.volume.name).ok().flatten();
-        match layout {
-            Some(layout) if layout.backing == Backing::Remote => {
+        let mut parameters = driver.volume.parameters.iter();
+        let is_archived = parameters.any(|(name, value)| name == "onDelete" && value == "archive");
+        match self.store.layout(&driver.volume.name) {
+            Ok(Some(layout)) if layout.backing == Backing::Remote => {
                 entry.delete_remote(driver.delete(&layout)?, &driver.stage(&layout, 0)?)?;
             }
-            Some(layout) if driver.plugin().is_some() && driver.delete(&layout)? == Removal::Archive => {
-                entry.archive()?;
-            }
+            Ok(Some(layout)) if driver.plugin().is_some() => match driver.delete(&layout)? {
+                Removal::Archive => entry.archive()?,
+                Removal::Erase => entry.delete()?,
+            },
+            // No driver can be asked: the slot is empty, or the layout is damaged. The class's wish still holds.
+            Ok(Some(_)) | Err(_) if is_archived => entry.archive()?,
             _ => entry.delete()?,
         }
         Ok(())
