@@ -194,6 +194,7 @@ async fn one_writer(group: &Group) {
     let [one, other] = NODES;
     apply(group, &[pod("once", one)]);
     until_said(group, &format!("get pod once-{one}"), "Running").await;
+    group.ok(0, "volume browse once /");
     apply(group, &[pod("once", other)]);
     until_said(group, &format!("describe pod once-{other}"), "Multi-Attach error").await;
     group.ok(0, &format!("delete pod once-{one}"));
@@ -203,6 +204,8 @@ async fn one_writer(group: &Group) {
 async fn fenced_writer(group: &Group) {
     let [one, other] = NODES;
     until_said(group, &format!("get pod once-{other}"), "Running").await;
+    // Here or in `one_writer`, the pod is not on the node in the volume's label.
+    group.ok(0, "volume browse once /");
     let expected = json!({"epoch": 2, "nodes": {format!("n{other}"): 2}});
     assert_eq!(volume(group, "once")["status"]["attachments"], expected);
 

@@ -3,7 +3,10 @@ mod mover;
 
 pub use mover::move_volumes;
 
-use super::{ApiServer, ResponseStream, authorization, caller, node_clients::Node};
+use super::{
+    ApiServer, ResponseStream, authorization, caller,
+    node_clients::{Node, is_ready},
+};
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
     ApiError, Key, Selection,
@@ -143,8 +146,20 @@ impl Volumes {
             ))
         };
         let volume = volume.ok_or_else(unbound)?;
+        // A remote volume for one node can only be mounted where it is attached.
+        let status = volume.field_value("status");
+        let mut attached = status["attachments"]["nodes"]
+            .as_object()
+            .into_iter()
+            .flat_map(serde_json::Map::keys);
+        let attached = attached.find(|name| {
+            state
+                .get(&Key::new("nodes", "", name))
+                .is_some_and(|node| is_ready(&node))
+        });
         let chosen = Some(&named.node)
             .filter(|name| !name.is_empty())
+            .or(attached)
             .or(volume.metadata.labels.get(storage::NODE_LABEL));
         let (topology, nodes) = (Topology::of_volume(&volume), Selection::of("nodes"));
         let mut reaching = state
