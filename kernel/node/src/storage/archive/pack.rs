@@ -38,8 +38,8 @@ pub fn pack(root: &File, dialect: Dialect, out: impl Write) -> io::Result<()> {
 struct Packer<W> {
     out: W,
     dialect: Dialect,
-    /// Of the files with several names, by inode.
-    first_names: HashMap<u64, PathBuf>,
+    /// Of the files with several names, by device and inode. Each subvolume of btrfs numbers its inodes anew.
+    first_names: HashMap<(u64, u64), PathBuf>,
 }
 
 impl<W: Write> Packer<W> {
@@ -74,7 +74,8 @@ impl<W: Write> Packer<W> {
         let mut header = Header::new_gnu();
         let records = Attributes::of_file(file, status)?.store(&mut header);
         let mut target = Vec::new();
-        let first_name = self.first_names.get(&status.ino());
+        let identity = (status.dev(), status.ino());
+        let first_name = self.first_names.get(&identity);
         let kind = match (FileType::from_raw_mode(status.mode()), first_name) {
             (FileType::Socket | FileType::Unknown, _) => return Ok(()),
             (FileType::Directory, _) => EntryType::Directory,
@@ -92,7 +93,7 @@ impl<W: Write> Packer<W> {
             (FileType::BlockDevice, _) => EntryType::Block,
         };
         if status.nlink() > 1 && !status.is_dir() {
-            self.first_names.entry(status.ino()).or_insert_with(|| path.to_owned());
+            self.first_names.entry(identity).or_insert_with(|| path.to_owned());
         }
         header.set_entry_type(kind);
         header.set_device_major(fs::major(status.rdev()))?;
