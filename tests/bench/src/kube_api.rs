@@ -65,7 +65,7 @@ impl Api<'_> {
     }
 
     async fn apply(&self, name: &str, value: usize) -> Result<()> {
-        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": value.to_string()}});
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": format!("{value:01000}")}});
         let path = format!("{MAP_PATH}/{name}?fieldManager=bench");
         self.send(Method::PATCH, path, JSON, Some(map)).await
     }
@@ -128,11 +128,16 @@ impl Api<'_> {
                 .await?;
         }
         let path = format!("{MAP_PATH}?watch=true&fieldSelector=metadata.name%3Dm0");
-        let mut watches = try_join_all((0..WATCHES).map(|_| self.open(Method::GET, &path, JSON, None))).await?;
-        try_join_all(watches.iter_mut().map(next_event)).await?;
+        // The client's HTTP/2 library closes a connection on which many small frames wait unread.
+        let mut watches = Vec::new();
+        for _ in 0..WATCHES {
+            let mut watch = self.open(Method::GET, &path, JSON, None).await?;
+            next_event(&mut watch).await?;
+            watches.push(watch);
+        }
         let change = async |round| {
-            self.apply("m0", APPLIES + round).await?;
-            try_join_all(watches.iter_mut().map(next_event)).await.map(drop)
+            let events = try_join_all(watches.iter_mut().map(next_event));
+            tokio::try_join!(self.apply("m0", APPLIES + round), events).map(drop)
         };
         self.time(
             &format!("a change reaches {WATCHES} watches"),

@@ -5,7 +5,7 @@ use anyhow::Result;
 use sampan_tls::{Dialer, Tcp};
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf, process::Command};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 pub struct Kubernetes {
     server: Process,
@@ -50,7 +50,7 @@ impl Kubernetes {
             "--etcd-servers=http://{} --secure-port={port} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --cert-dir=. \
              --endpoint-reconciler-type=none --token-auth-file=tokens --service-account-key-file=key \
              --service-account-signing-key-file=key --service-account-issuer=bench --service-cluster-ip-range=10.43.0.0/16 \
-             --disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
+             --disable-admission-plugins=ServiceAccount,TaintNodesByCondition --http2-max-streams-per-connection=1000",
             etcd.endpoint(0)
         );
         let mut server = Command::new("kube-apiserver");
@@ -93,9 +93,8 @@ impl Kubernetes {
         // The file has the server's certificate, and then that of its authority.
         let certificates = fs::read_to_string(self.path("apiserver.crt"))?;
         let authority = &certificates[certificates.rfind("-----BEGIN").unwrap_or(0)..];
-        let dialer = Dialer::of_nobody(authority, Tcp(format!("127.0.0.1:{}", self.port)), "localhost")?;
-        let endpoint = Endpoint::from_static("http://localhost").http2_adaptive_window(true);
-        Ok(endpoint.connect_with_connector_lazy(dialer))
+        let dialer = Dialer::of_nobody(authority, Tcp(format!("127.0.0.1:{}", self.port)), "127.0.0.1")?;
+        Ok(super::rest_endpoint().connect_with_connector_lazy(dialer))
     }
 
     /// Returns the processor time in seconds and the memory in bytes, of both programs together.

@@ -183,6 +183,13 @@ pub fn have(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
 }
 
+/// Returns an HTTP/2 client with the windows of Go's, which Kubernetes' clients use.
+fn rest_endpoint() -> tonic::transport::Endpoint {
+    tonic::transport::Endpoint::from_static("http://localhost")
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(1 << 30)
+}
+
 /// Returns unused ports.
 pub fn ports(count: usize) -> Result<Vec<u16>> {
     let listeners: Vec<TcpListener> = (0..count)

@@ -9,7 +9,7 @@ use sampan_cli::{
 use sampan_tls::Tcp;
 use std::{path::PathBuf, process::Command, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// A group of Sampan servers.
 pub struct Sampan {
@@ -95,8 +95,7 @@ impl Sampan {
             .discover(rpc::DiscoverRequest::default())
             .await?;
         let dialer = credentials(&self.access)?.dialer(Tcp(served.into_inner().kube_api), "localhost")?;
-        let endpoint = Endpoint::from_static("http://localhost").http2_adaptive_window(true);
-        Ok(endpoint.connect_with_connector_lazy(dialer))
+        Ok(super::rest_endpoint().connect_with_connector_lazy(dialer))
     }
 
     /// Opens a session with a member, as `sampan` commands do.
