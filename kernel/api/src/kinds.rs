@@ -48,6 +48,7 @@ static KINDS: &[KindInfo] = kinds! {
     "v1" "ConfigMap" "configmaps" "configmaps" "configmap" ["cm"] true;
     "v1" "Secret" "secrets" "secrets" "secret" [] true;
     "v1" "ReplicationController" "replicationcontrollers" "replicationcontrollers" "replicationcontroller" ["rc"] true;
+    "v1" "PodTemplate" "podtemplates" "podtemplates" "podtemplate" [] true;
     "v1" "LimitRange" "limitranges" "limitranges" "limitrange" ["limits"] true;
     "v1" "ResourceQuota" "resourcequotas" "resourcequotas" "resourcequota" ["quota"] true;
     "v1" "ServiceAccount" "serviceaccounts" "serviceaccounts" "serviceaccount" ["sa"] true;
@@ -61,6 +62,8 @@ static KINDS: &[KindInfo] = kinds! {
     "networking.k8s.io/v1" "NetworkPolicy" "networkpolicies.networking.k8s.io" "networkpolicies" "networkpolicy" ["netpol"] true;
     "networking.k8s.io/v1" "Ingress" "ingresses.networking.k8s.io" "ingresses" "ingress" ["ing"] true;
     "networking.k8s.io/v1" "IngressClass" "ingressclasses.networking.k8s.io" "ingressclasses" "ingressclass" [] false;
+    "networking.k8s.io/v1" "ServiceCIDR" "servicecidrs.networking.k8s.io" "servicecidrs" "servicecidr" [] false;
+    "networking.k8s.io/v1" "IPAddress" "ipaddresses.networking.k8s.io" "ipaddresses" "ipaddress" ["ip"] false;
     "rbac.authorization.k8s.io/v1" "Role" "roles.rbac.authorization.k8s.io" "roles" "role" [] true;
     "rbac.authorization.k8s.io/v1" "RoleBinding" "rolebindings.rbac.authorization.k8s.io" "rolebindings" "rolebinding" [] true;
     "rbac.authorization.k8s.io/v1" "ClusterRole" "clusterroles.rbac.authorization.k8s.io" "clusterroles" "clusterrole" [] false;
@@ -71,9 +74,14 @@ static KINDS: &[KindInfo] = kinds! {
     "authorization.k8s.io/v1" "LocalSubjectAccessReview" "localsubjectaccessreviews.authorization.k8s.io" "localsubjectaccessreviews" "localsubjectaccessreview" [] true;
     "authorization.k8s.io/v1" "SelfSubjectAccessReview" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreviews" "selfsubjectaccessreview" [] false;
     "authorization.k8s.io/v1" "SelfSubjectRulesReview" "selfsubjectrulesreviews.authorization.k8s.io" "selfsubjectrulesreviews" "selfsubjectrulesreview" [] false;
+    "certificates.k8s.io/v1" "CertificateSigningRequest" "certificatesigningrequests.certificates.k8s.io" "certificatesigningrequests" "certificatesigningrequest" ["csr"] false;
     "batch/v1" "Job" "jobs.batch" "jobs" "job" [] true;
     "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true;
     "apiextensions.k8s.io/v1" "CustomResourceDefinition" "customresourcedefinitions.apiextensions.k8s.io" "customresourcedefinitions" "customresourcedefinition" ["crd", "crds"] false;
+    "apiregistration.k8s.io/v1" "APIService" "apiservices.apiregistration.k8s.io" "apiservices" "apiservice" [] false;
+    "flowcontrol.apiserver.k8s.io/v1" "FlowSchema" "flowschemas.flowcontrol.apiserver.k8s.io" "flowschemas" "flowschema" [] false;
+    "flowcontrol.apiserver.k8s.io/v1" "PriorityLevelConfiguration" "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io" "prioritylevelconfigurations" "prioritylevelconfiguration" [] false;
+    "node.k8s.io/v1" "RuntimeClass" "runtimeclasses.node.k8s.io" "runtimeclasses" "runtimeclass" [] false;
     "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false;
     "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
     "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true;
@@ -91,7 +99,15 @@ static KINDS: &[KindInfo] = kinds! {
     "v1" "PersistentVolumeClaim" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" ["pvc"] true;
     "storage.k8s.io/v1" "StorageClass" "storageclasses.storage.k8s.io" "storageclasses" "storageclass" ["sc"] false;
     "storage.k8s.io/v1" "VolumeAttributesClass" "volumeattributesclasses.storage.k8s.io" "volumeattributesclasses" "volumeattributesclass" ["vac"] false;
+    "storage.k8s.io/v1" "CSIDriver" "csidrivers.storage.k8s.io" "csidrivers" "csidriver" [] false;
+    "storage.k8s.io/v1" "CSINode" "csinodes.storage.k8s.io" "csinodes" "csinode" [] false;
+    "storage.k8s.io/v1" "CSIStorageCapacity" "csistoragecapacities.storage.k8s.io" "csistoragecapacities" "csistoragecapacity" [] true;
+    "storage.k8s.io/v1" "VolumeAttachment" "volumeattachments.storage.k8s.io" "volumeattachments" "volumeattachment" [] false;
     "snapshot.storage.k8s.io/v1" "VolumeSnapshot" "volumesnapshots.snapshot.storage.k8s.io" "volumesnapshots" "volumesnapshot" ["vs"] true;
+    "resource.k8s.io/v1" "DeviceClass" "deviceclasses.resource.k8s.io" "deviceclasses" "deviceclass" [] false;
+    "resource.k8s.io/v1" "ResourceClaim" "resourceclaims.resource.k8s.io" "resourceclaims" "resourceclaim" [] true;
+    "resource.k8s.io/v1" "ResourceClaimTemplate" "resourceclaimtemplates.resource.k8s.io" "resourceclaimtemplates" "resourceclaimtemplate" [] true;
+    "resource.k8s.io/v1" "ResourceSlice" "resourceslices.resource.k8s.io" "resourceslices" "resourceslice" [] false;
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false;
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false;
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false;
@@ -227,11 +243,9 @@ mod tests {
             error.message.starts_with("Gateway is not supported: use an Ingress"),
             "{error}"
         );
-        let error = of_name("podtemplates").unwrap_err();
+        let error = of_name("httproutes").unwrap_err();
         assert!(
-            error
-                .message
-                .starts_with("PodTemplate is not supported: use a Deployment"),
+            error.message.starts_with("HTTPRoute is not supported: use an Ingress"),
             "{error}"
         );
     }

@@ -29,6 +29,9 @@ use names::{MAX_LABEL_BYTES, bad_name, is_label_text};
 /// Kinds that controllers create with the labels of stored templates, which were not always checked.
 const LABELLED_BY_TEMPLATES: [&str; 2] = ["Pod", "ReplicaSet"];
 
+/// Kinds whose names, as those of roles, only have to be a segment of a path.
+const FREELY_NAMED: [&str; 3] = ["APIService", "CertificateSigningRequest", "IPAddress"];
+
 /// Parses and validates a manifest. Returns warnings about accepted but suspicious fields.
 ///
 /// # Errors
@@ -257,7 +260,9 @@ fn metadata(object: &Object, causes: &mut Vec<Cause>) {
     };
     match (meta.name.as_str(), meta.generate_name.as_str()) {
         ("", "") => cause("name", "required: name or generateName".to_owned()),
-        (name, prefix) if object.api_version.starts_with(crate::rbac::GROUP) => {
+        (name, prefix)
+            if object.api_version.starts_with(crate::rbac::GROUP) || FREELY_NAMED.contains(&&*object.kind) =>
+        {
             if let Some(message) = rbac::wrong_name(if name.is_empty() { prefix } else { name }) {
                 cause("name", message);
             }

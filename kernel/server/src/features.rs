@@ -29,7 +29,7 @@ const NAME: &str = sampan_state::claims::CLUSTER.1;
 const DEFAULTS: &str = "defaults";
 
 /// The level of this build.
-pub const LEVEL: u32 = 9;
+pub const LEVEL: u32 = 10;
 
 /// The level of builds without feature levels, and of a state that records none.
 const FIRST: u32 = 1;
@@ -129,6 +129,19 @@ pub enum Feature {
     /// Webhook configurations, admission policies, plugins of the world `admission`, and Pod Security levels. A server of level 8
     /// refuses such objects when it applies them, and admits writes without regard to them.
     Admission,
+    /// CertificateSigningRequests. A server of level 9 refuses them when it applies them.
+    SigningRequests,
+    /// APIServices. A server of level 9 refuses them when it applies them.
+    Aggregation,
+    /// FlowSchemas and PriorityLevelConfigurations. A server of level 9 refuses them when it applies them.
+    FlowControl,
+    /// RuntimeClasses, and pods that name one. A server of level 9 refuses such classes when it applies them.
+    RuntimeClasses,
+    /// ServiceCIDRs and IPAddresses. A server of level 9 refuses them when it applies them.
+    ServiceRanges,
+    /// PodTemplates, and the kinds of CSI and of dynamic resource allocation. A server of level 9 refuses them when it applies
+    /// them.
+    StoredKinds,
     /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
     EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
@@ -184,6 +197,8 @@ impl Feature {
             Feature::SystemObjects => 8,
             Feature::Storage => 8,
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
+            Feature::SigningRequests | Feature::Aggregation | Feature::FlowControl => 10,
+            Feature::RuntimeClasses | Feature::ServiceRanges | Feature::StoredKinds => 10,
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
@@ -250,6 +265,22 @@ pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
         sampan_api::definition::RESOURCE => require(state, Feature::CustomResources),
         _ if resource.ends_with(".admissionregistration.k8s.io") => require(state, Feature::Admission),
         _ if sampan_api::rbac::is_resource(resource) => require(state, Feature::Access),
+        "certificatesigningrequests.certificates.k8s.io" => require(state, Feature::SigningRequests),
+        "apiservices.apiregistration.k8s.io" => require(state, Feature::Aggregation),
+        "flowschemas.flowcontrol.apiserver.k8s.io" | "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io" => {
+            require(state, Feature::FlowControl)
+        }
+        "runtimeclasses.node.k8s.io" => require(state, Feature::RuntimeClasses),
+        "servicecidrs.networking.k8s.io" | "ipaddresses.networking.k8s.io" => require(state, Feature::ServiceRanges),
+        "podtemplates"
+        | "csidrivers.storage.k8s.io"
+        | "csinodes.storage.k8s.io"
+        | "csistoragecapacities.storage.k8s.io"
+        | "volumeattachments.storage.k8s.io"
+        | "deviceclasses.resource.k8s.io"
+        | "resourceclaims.resource.k8s.io"
+        | "resourceclaimtemplates.resource.k8s.io"
+        | "resourceslices.resource.k8s.io" => require(state, Feature::StoredKinds),
         "endpoints" => require(state, Feature::Endpoints),
         "statefulsets.apps"
         | "daemonsets.apps"

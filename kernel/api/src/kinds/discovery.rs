@@ -64,9 +64,13 @@ impl KindInfo {
             "ServiceAccount" => &["token"],
             "Node" | "Service" => &["proxy", "status"],
             "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController" => &["scale", "status"],
-            "CronJob"
+            "CertificateSigningRequest" => &["approval", "status"],
+            "APIService"
+            | "CSINode"
+            | "CronJob"
             | "CustomResourceDefinition"
             | "DaemonSet"
+            | "FlowSchema"
             | "HorizontalPodAutoscaler"
             | "Ingress"
             | "Job"
@@ -74,8 +78,12 @@ impl KindInfo {
             | "PersistentVolumeClaim"
             | "PodDisruptionBudget"
             | "PodGroup"
+            | "PriorityLevelConfiguration"
+            | "ResourceClaim"
             | "ResourceQuota"
+            | "ServiceCIDR"
             | "ValidatingAdmissionPolicy"
+            | "VolumeAttachment"
             | "VolumeSnapshot" => &["status"],
             _ => &[],
         }
@@ -83,7 +91,7 @@ impl KindInfo {
 
     fn categories(&self) -> &'static [&'static str] {
         match self.group() {
-            "admissionregistration.k8s.io" | "apiextensions.k8s.io" => &["api-extensions"],
+            "admissionregistration.k8s.io" | "apiextensions.k8s.io" | "apiregistration.k8s.io" => &["api-extensions"],
             _ if ALL.contains(&self.kind) => &["all"],
             _ => &[],
         }

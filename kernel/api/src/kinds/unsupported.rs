@@ -12,10 +12,7 @@ pub struct UnsupportedKind {
     pub instead: &'static str,
 }
 
-const VOLUMES: &str = "leave it out: drivers are plugins of the world storage, and a StorageClass has their parameters";
 const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API and a controller";
-const DEVICES: &str =
-    "leave it out, and resourceClaims in the pods, too: privileged containers have the devices in the node's /dev";
 
 macro_rules! unsupported {
     ($($kind:literal [$($name:literal),*] $instead:expr;)*) => {
@@ -24,25 +21,13 @@ macro_rules! unsupported {
 }
 
 static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
-    "PodTemplate" [] "use a Deployment";
     "VolumeSnapshotClass" ["vsclass"] "leave it out, and volumeSnapshotClassName, too: the volume's driver takes the snapshot";
     "VolumeSnapshotContent" ["vsc"] "use a VolumeSnapshot, which holds its data itself";
-    "VolumeAttachment" [] VOLUMES;
-    "CSIDriver" [] VOLUMES;
-    "CSINode" [] VOLUMES;
-    "CSIStorageCapacity" ["csistoragecapacities"] VOLUMES;
-    "RuntimeClass" [] "leave it out, and runtimeClassName in the pods, too";
     "PodSecurityPolicy" ["psp", "podsecuritypolicies"] "label the namespace with pod-security.kubernetes.io/enforce";
-    "CertificateSigningRequest" ["csr"] "`sampan certificate` lists and renews the cluster's certificates";
-    "APIService" [] "use a CustomResourceDefinition: requests are not passed on to other API servers, and metrics.k8s.io is built in";
     "Gateway" ["gtw"] INGRESS;
     "GatewayClass" ["gc"] INGRESS;
     "HTTPRoute" [] INGRESS;
     "GRPCRoute" [] INGRESS;
-    "ServiceCIDR" [] "`sampan up --service-cidr` sets the range of a new cluster";
-    "ResourceClaim" [] DEVICES;
-    "ResourceClaimTemplate" [] DEVICES;
-    "DeviceClass" [] DEVICES;
 };
 
 /// Returns the kind of a manifest.
@@ -77,7 +62,7 @@ mod tests {
         for name in ["gtw", "Gateway", "gateways", "gateways.gateway.networking.k8s.io"] {
             assert_eq!(of_name(name).unwrap().kind, "Gateway", "{name}");
         }
-        assert_eq!(of_name("deviceclasses").unwrap().kind, "DeviceClass");
+        assert_eq!(of_name("gatewayclasses").unwrap().kind, "GatewayClass");
         assert!(of_name("pods").is_none() && of_name("").is_none());
     }
 }

@@ -11,7 +11,9 @@ const TYPES: &[(&str, Rule)] = &[
     ("Container", pull_policy),
     ("DaemonSetUpdateStrategy", rolling_update),
     ("DeploymentStrategy", rolling_update),
+    ("DeviceSubRequest", device_count),
     ("EphemeralContainer", pull_policy),
+    ("ExactDeviceRequest", device_count),
     ("HorizontalPodAutoscalerBehavior", scaling_rules),
     ("ImageVolumeSource", volume_pull_policy),
     ("JobSpec", job),
@@ -87,6 +89,13 @@ fn rolling_update(strategy: &mut Map<String, Value>) -> Defaults {
             strategy.remove("rollingUpdate");
             Vec::new()
         }
+        _ => Vec::new(),
+    }
+}
+
+fn device_count(request: &mut Map<String, Value>) -> Defaults {
+    match text(request, "allocationMode") {
+        "" | "ExactCount" => vec![("count", 1.into())],
         _ => Vec::new(),
     }
 }

@@ -164,12 +164,12 @@ fn is_nothing(of: &FieldType, value: &Value) -> bool {
     }
 }
 
-/// Returns whether a field gets its default. To Kubernetes, an empty text is none, and so is a 0 in a probe.
+/// Returns whether a field gets its default. To Kubernetes, an empty text is none, and so is a 0 in some types.
 fn is_unset(of: &Type, value: Option<&Value>) -> bool {
     match value {
         None => true,
         Some(Value::String(text)) => text.is_empty(),
-        Some(value) => of.name == "Probe" && *value == 0,
+        Some(value) => *value == 0 && matches!(of.name, "Probe" | "FlowSchemaSpec" | "QueuingConfiguration"),
     }
 }
 

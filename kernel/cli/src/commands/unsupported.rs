@@ -180,8 +180,8 @@ mod tests {
             "{text}"
         );
         assert_eq!(said("create -n team pod web --image=web:1"), Some(text));
-        let text = said("create podtemplate web --image=web:1").unwrap();
-        assert!(text.starts_with("PodTemplate is not supported: "), "{text}");
+        let text = said("create httproute web --image=web:1").unwrap();
+        assert!(text.starts_with("HTTPRoute is not supported: "), "{text}");
         let text = said("create deploymnt web --image=web:1").unwrap();
         assert!(text.contains("did you mean \"deployment\""), "{text}");
     }

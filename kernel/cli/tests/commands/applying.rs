@@ -7,8 +7,8 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: counts}
 ---
-apiVersion: node.k8s.io/v1
-kind: RuntimeClass
+apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshotClass
 metadata: {name: counts}
 ---
 apiVersion: policy/v1beta1
@@ -34,7 +34,7 @@ fn objects_of_unknown_kinds_do_not_hold_back_the_others() {
     let lines: Vec<&str> = applied.err.lines().collect();
     assert_eq!(lines.len(), 2, "{applied:?}");
     assert!(
-        lines[0].starts_with("error: STDIN:6:7: RuntimeClass is not supported: "),
+        lines[0].starts_with("error: STDIN:6:7: VolumeSnapshotClass is not supported: "),
         "{applied:?}"
     );
     assert!(

@@ -55,6 +55,19 @@ pub fn differences() -> Vec<String> {
     );
     compare!(PersistentVolume in core, PersistentVolumeClaim in core, StorageClass in storage);
     compare!(VolumeAttributesClass in storage);
+    compare!(CSIDriver in storage, CSINode in storage, CSIStorageCapacity in storage, VolumeAttachment in storage);
+    compare!(PodTemplate in core, ServiceCIDR in networking, IPAddress in networking);
+    {
+        use k8s_openapi::api::{
+            certificates::v1 as pki, flowcontrol::v1 as flow, node::v1 as node, resource::v1 as dra,
+        };
+        use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1 as aggregation;
+        compare!(
+            CertificateSigningRequest in pki, FlowSchema in flow, PriorityLevelConfiguration in flow,
+            APIService in aggregation, RuntimeClass in node,
+            DeviceClass in dra, ResourceClaim in dra, ResourceClaimTemplate in dra, ResourceSlice in dra,
+        );
+    }
     compare::<k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler>("HorizontalPodAutoscaler", &found);
     found.into_inner().into_iter().collect()
 }

@@ -141,7 +141,10 @@ mod tests {
         assert_eq!(parse("apps/v1/Deployment").unwrap().plural, "deployments");
         let error = |entry: &str| parse(entry).unwrap_err().to_string();
         assert!(error("ConfigMap").contains("expected GROUP/VERSION/KIND"));
-        assert!(error("core/v1/PodTemplate").starts_with("--prune-allowlist: PodTemplate is not supported"));
+        assert!(
+            error("policy/v1beta1/PodSecurityPolicy")
+                .starts_with("--prune-allowlist: PodSecurityPolicy is not supported")
+        );
     }
 
     #[test]
