@@ -7,6 +7,7 @@ mod clients;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/cluster.rs"]
 mod cluster;
+mod conformance;
 mod custom_resources;
 mod formats;
 mod helm;
