@@ -64,6 +64,7 @@ const HOSTILE: &[&str] = &[
     "hostile-rubbish",
     "hostile-network",
     "hostile-admission",
+    "hostile-conversion",
     "hostile-ipam",
     "hostile-storage",
     "hostile-careless",
@@ -71,7 +72,7 @@ const HOSTILE: &[&str] = &[
 ];
 
 /// Plugins that a new cluster does not have.
-const OTHERS: &[&str] = &["hub-and-spoke", "guardrails"];
+const OTHERS: &[&str] = &["hub-and-spoke", "guardrails", "rename-fields"];
 
 /// The level x86-64-v3 of the x86-64 psABI, as Cranelift names its features.
 const X86_64_V3: [&str; 12] = [

@@ -92,6 +92,8 @@ pub enum World {
     Storage,
     /// Changes, accepts or refuses writes.
     Admission,
+    /// Converts custom objects between versions. Its slot is the name of their definition.
+    Conversion,
 }
 
 /// The mode of a plugin.
@@ -126,7 +128,7 @@ pub struct PluginStatus {
 }
 
 impl World {
-    pub const ALL: [World; 8] = [
+    pub const ALL: [World; 9] = [
         World::Scheduler,
         World::Controller,
         World::Network,
@@ -135,6 +137,7 @@ impl World {
         World::Ipam,
         World::Storage,
         World::Admission,
+        World::Conversion,
     ];
 
     /// Returns true if plugins of this world run on nodes instead of servers.
@@ -150,9 +153,13 @@ impl World {
         match self {
             World::Scheduler => DEFAULT_SCHEDULER,
             World::Ipam => IPAM,
-            World::Controller | World::Network | World::Ingress | World::Filter | World::Storage | World::Admission => {
-                name
-            }
+            World::Controller
+            | World::Network
+            | World::Ingress
+            | World::Filter
+            | World::Storage
+            | World::Admission
+            | World::Conversion => name,
         }
     }
 
@@ -166,6 +173,7 @@ impl World {
             World::Ipam => "ipam",
             World::Storage => "storage",
             World::Admission => "admission",
+            World::Conversion => "conversion",
         }
     }
 }

@@ -5,6 +5,7 @@ use crate::{
     cache::{Cache, digest_of},
     compiler::{CompileError, Purpose},
     controller::{ControllerLog, ControllerPlugin, ControllerWorld},
+    conversion::{ConversionPlugin, ConversionWorld},
     ingress::{IngressPlugin, IngressWorld},
     inspect::{self, Contract},
     instance::{self, Instance},
@@ -46,11 +47,11 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns the limits of a world. Schedulers, IPAM and admission plugins have less time: pods and clients wait for
-    /// them. Other plugins may receive many changes at once.
+    /// Returns the limits of a world. Schedulers, IPAM, admission and conversion plugins have less time: pods and clients
+    /// wait for them. Other plugins may receive many changes at once.
     pub fn for_world(world: World) -> Self {
         match world {
-            World::Scheduler | World::Ipam | World::Admission => Limits::default(),
+            World::Scheduler | World::Ipam | World::Admission | World::Conversion => Limits::default(),
             World::Controller | World::Network | World::Ingress | World::Filter | World::Storage => Limits {
                 deadline: Duration::from_secs(1),
                 ..Limits::default()
@@ -163,6 +164,7 @@ impl PluginEngine {
             World::Network => Pre::Network(instance::prepare::<NetworkWorld>(self, component)?),
             World::Ingress => Pre::Ingress(instance::prepare::<IngressWorld>(self, component)?),
             World::Admission => Pre::Admission(instance::prepare::<AdmissionWorld>(self, component)?),
+            World::Conversion => Pre::Conversion(instance::prepare::<ConversionWorld>(self, component)?),
             World::Ipam => Pre::Ipam(instance::prepare::<IpamWorld>(self, component)?),
             World::Storage => Pre::Storage(instance::prepare::<StorageWorld>(self, component)?),
             // Filters run on nodes, as workloads. Here it is enough that they compile and that their imports are
@@ -203,6 +205,7 @@ impl PluginEngine {
                 plugin.instance.describe()
             }),
             World::Ipam => loaded.ipam().and_then(|mut plugin| plugin.instance.describe()),
+            World::Conversion => loaded.conversion().and_then(|mut plugin| plugin.instance.describe()),
             World::Storage => loaded.storage().and_then(|mut plugin| plugin.instance.describe()),
             World::Filter => Ok(Description::default()),
         };
@@ -219,6 +222,7 @@ enum Pre {
     Network(<NetworkWorld as instance::World>::Pre),
     Ingress(<IngressWorld as instance::World>::Pre),
     Admission(<AdmissionWorld as instance::World>::Pre),
+    Conversion(<ConversionWorld as instance::World>::Pre),
     Ipam(<IpamWorld as instance::World>::Pre),
     Storage(<StorageWorld as instance::World>::Pre),
     Filter,
@@ -233,6 +237,7 @@ impl Pre {
             Pre::Network(_) => World::Network,
             Pre::Ingress(_) => World::Ingress,
             Pre::Admission(_) => World::Admission,
+            Pre::Conversion(_) => World::Conversion,
             Pre::Ipam(_) => World::Ipam,
             Pre::Storage(_) => World::Storage,
             Pre::Filter => World::Filter,
@@ -276,6 +281,17 @@ impl Loaded {
         match &self.pre {
             Pre::Admission(pre) => self.instance(pre).map(|instance| AdmissionPlugin { instance }),
             other => Err(other.is_not(World::Admission)),
+        }
+    }
+
+    /// Creates a configured instance.
+    ///
+    /// # Errors
+    /// If the instance does not start, or the plugin is not a conversion plugin.
+    pub fn conversion(&self) -> Result<ConversionPlugin, CallError> {
+        match &self.pre {
+            Pre::Conversion(pre) => self.instance(pre).map(|instance| ConversionPlugin { instance }),
+            other => Err(other.is_not(World::Conversion)),
         }
     }
 

@@ -54,7 +54,7 @@ pub struct Contract {
 }
 
 /// All known contracts; of a world, the newest version first.
-const CONTRACTS: [Contract; 9] = [
+const CONTRACTS: [Contract; 10] = [
     Contract {
         world: World::Scheduler,
         policy: "sampan:scheduler/policy@0.2.0",
@@ -85,6 +85,11 @@ const CONTRACTS: [Contract; 9] = [
         world: World::Admission,
         policy: "sampan:admission/policy@0.1.0",
         may_import: &["sampan:admission/types@0.1.0"],
+    },
+    Contract {
+        world: World::Conversion,
+        policy: "sampan:conversion/policy@0.1.0",
+        may_import: &[],
     },
     Contract {
         world: World::Ipam,

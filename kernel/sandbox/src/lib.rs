@@ -7,6 +7,7 @@ mod breaker;
 mod cache;
 mod compiler;
 pub mod controller;
+pub mod conversion;
 mod engine;
 mod error;
 mod figures;

@@ -126,6 +126,9 @@ pub enum Feature {
     ImageVolumes,
     /// CustomResourceDefinitions and their objects. A server of level 8 refuses them when it applies them.
     CustomResources,
+    /// Plugins of the world `conversion`, and the strategy `Plugin` of definitions. A server of level 9 cannot read such plugins,
+    /// and converts by the strategy `None`.
+    ConversionPlugins,
     /// Webhook configurations, admission policies, plugins of the world `admission`, and Pod Security levels. A server of level 8
     /// refuses such objects when it applies them, and admits writes without regard to them.
     Admission,
@@ -177,6 +180,7 @@ impl Feature {
             World::Network | World::Ingress => Some(Feature::Networking),
             World::Filter => Some(Feature::Filters),
             World::Admission => Some(Feature::Admission),
+            World::Conversion => Some(Feature::ConversionPlugins),
             World::Ipam => Some(Feature::Ipam),
             World::Storage => Some(Feature::Storage),
         }
@@ -194,6 +198,7 @@ impl Feature {
             Feature::Admission => 9,
             Feature::Ipam => 6,
             Feature::CustomResources => 9,
+            Feature::ConversionPlugins => 10,
             Feature::SystemObjects => 8,
             Feature::Storage => 8,
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,

@@ -25,6 +25,7 @@
 pub mod admission;
 mod config;
 pub mod controller;
+pub mod conversion;
 mod index;
 pub mod ingress;
 pub mod ipam;

@@ -31,6 +31,7 @@ fn a_project_of_each_world_builds_tests_and_loads() {
         "ipam",
         "storage",
         "admission",
+        "conversion",
     ] {
         let name = format!("my-{world}");
         let said = ok(sampan(&format!("plugin new {name} --world {world}")).current_dir(dir.path()));

@@ -45,7 +45,7 @@ use crate::{
 pub(crate) use authentication::{AccountTokens, caller, kept_objects};
 pub(crate) use authorization::roles;
 pub(crate) use join::spec_of;
-pub(crate) use objects::chain::Author;
+pub(crate) use objects::chain::{Author, computing};
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
 use sampan_sandbox::PluginEngine;

@@ -1,7 +1,8 @@
 //! Converts custom objects between the version of a request and the version in which they are stored.
-use super::{KindVersion, webhook};
+use super::{KindVersion, plugin, webhook};
 use crate::api_server::ApiServer;
-use sampan_api::{ApiError, Object};
+use sampan_api::{ApiError, Object, validate};
+use serde_json::Value;
 use std::sync::Arc;
 
 impl KindVersion {
@@ -43,35 +44,64 @@ impl KindVersion {
 
     /// Converts objects of other versions to this one.
     async fn convert(&self, api: &ApiServer, mut objects: Vec<&mut Object>) -> Result<(), ApiError> {
-        if self.has_webhook() {
-            Box::pin(webhook::convert(api, self, &mut objects)).await?;
-            return objects
-                .into_iter()
-                .try_for_each(|object| self.schema().prune(object).map(drop));
+        match self.strategy() {
+            "Webhook" => Box::pin(webhook::convert(api, self, &mut objects)).await?,
+            "Plugin" => Box::pin(plugin::convert(api, self, &mut objects)).await?,
+            _ => return objects.iter_mut().try_for_each(|object| self.convert_in_place(object)),
         }
-        objects.iter_mut().try_for_each(|object| self.convert_in_place(object))
+        objects
+            .into_iter()
+            .try_for_each(|object| self.schema().prune(object).map(drop))
     }
 
     /// Converts an object to this version by the strategy `None`.
     ///
     /// # Errors
-    /// `BadRequest` if that needs a webhook.
+    /// `BadRequest` if that needs a webhook or a plugin.
     pub fn convert_in_place(&self, object: &mut Object) -> Result<(), ApiError> {
         let wanted = self.api_version();
         if object.api_version == wanted {
             return Ok(());
         }
-        if self.has_webhook() {
+        if matches!(self.strategy(), "Webhook" | "Plugin") {
             return Err(ApiError::bad_request(format!(
-                "a plan cannot convert {} \"{}\" from {} to {wanted}, since that calls a webhook: use Create, Replace or Patch",
-                object.kind, object.metadata.name, object.api_version
+                "a plan cannot convert {} \"{}\" from {} to {wanted}, since that calls a {}: use Create, Replace or Patch",
+                object.kind,
+                object.metadata.name,
+                object.api_version,
+                self.strategy().to_lowercase()
             )));
         }
         object.api_version = wanted;
         self.schema().prune(object).map(drop)
     }
 
-    fn has_webhook(&self) -> bool {
-        self.definition().conversion.strategy == "Webhook"
+    fn strategy(&self) -> &str {
+        &self.definition().conversion.strategy
     }
+}
+
+/// Returns a converted object with the metadata of the original, of which a conversion may change labels and annotations.
+pub(super) fn accept(original: &Object, converted: &Value, wanted: &str) -> Result<Object, String> {
+    let json = converted.to_string();
+    crate::api_server::check_depth(json.as_bytes()).map_err(|error| error.message)?;
+    let mut object = Object::from_json(json.as_bytes()).map_err(|error| error.message)?;
+    let given = std::mem::replace(&mut object.metadata, original.metadata.clone());
+    for (field, found, expected) in [
+        ("apiVersion", &object.api_version, wanted),
+        ("kind", &object.kind, &original.kind),
+        ("name", &given.name, &original.metadata.name),
+        ("namespace", &given.namespace, &original.metadata.namespace),
+        ("uid", &given.uid, &original.metadata.uid),
+    ] {
+        if found != expected {
+            return Err(format!("it returned an object whose {field} is not \"{expected}\""));
+        }
+    }
+    let has_other_labels = given.labels != original.metadata.labels;
+    (object.metadata.labels, object.metadata.annotations) = (given.labels, given.annotations);
+    if has_other_labels {
+        validate::whole_metadata(&object).map_err(|error| error.to_string())?;
+    }
+    Ok(object)
 }

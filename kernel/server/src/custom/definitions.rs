@@ -7,13 +7,17 @@ use super::{
     },
     webhook::{REVIEW_VERSIONS, review_version},
 };
-use crate::webhooks::ClientConfig;
+use crate::{
+    features::{self, Feature},
+    webhooks::ClientConfig,
+};
 use sampan_api::{
     ApiError, Object,
     definition::{self, Conversion, Definition, Names, Version},
     kinds,
     validate::{self, is_name},
 };
+use sampan_state::Snapshot;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -30,8 +34,8 @@ const LABEL_RULE: &str = "a DNS-1035 label must consist of lower case alphanumer
 /// Completes a definition and validates it, with the stored one if it is an update.
 ///
 /// # Errors
-/// `Invalid`, with each wrong field.
-pub fn admit(stored: Option<&Object>, next: &mut Object) -> Result<(), ApiError> {
+/// `Invalid`, with each wrong field. `Conflict` for a strategy that some servers lack.
+pub fn admit(stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     let mut report = Report::default();
     let has_same_spec = |stored: &&Object| stored.fields.same(&next.fields, |name| name == "spec");
     let is_unchanged = stored.filter(has_same_spec).is_some();
@@ -45,6 +49,9 @@ pub fn admit(stored: Option<&Object>, next: &mut Object) -> Result<(), ApiError>
         report.required("spec", "");
         return Err(validate::invalid(next, report.causes));
     };
+    if spec.conversion.strategy == "Plugin" {
+        features::require(state, Feature::ConversionPlugins)?;
+    }
     if !is_unchanged {
         group(next, &spec, &mut report);
         names(&spec.names, &mut report);
@@ -286,7 +293,11 @@ fn selectable_fields(version: &Version, schema: &Value, path: Path<'_>, report: 
 fn conversion(spec: &Definition, report: &mut Report) {
     const PATH: &str = "spec.conversion.webhook";
     let Conversion { strategy, webhook } = &spec.conversion;
-    report.one_of("spec.conversion.strategy", &json!(strategy), &["None", "Webhook"]);
+    report.one_of(
+        "spec.conversion.strategy",
+        &json!(strategy),
+        &["None", "Plugin", "Webhook"],
+    );
     if strategy != "Webhook" {
         if !webhook.is_null() {
             report.forbidden(PATH, "should not be set when strategy is not set to Webhook");

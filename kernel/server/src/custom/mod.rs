@@ -3,6 +3,7 @@
 pub mod cleanup;
 pub mod conversion;
 pub mod definitions;
+mod plugin;
 pub mod schema;
 mod webhook;
 

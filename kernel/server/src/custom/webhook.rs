@@ -1,7 +1,7 @@
 //! Conversion by a webhook: sends a ConversionReview, and checks that the answer has the same objects.
-use super::KindVersion;
+use super::{KindVersion, conversion::accept};
 use crate::{api_server::ApiServer, webhooks::ClientConfig};
-use sampan_api::{ApiError, Object, validate};
+use sampan_api::{ApiError, Object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -88,29 +88,4 @@ async fn review(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Objec
         **object = converted;
     }
     Ok(())
-}
-
-/// Returns a converted object with the metadata of the original, of which a conversion may change labels and annotations.
-fn accept(original: &Object, converted: &Value, wanted: &str) -> Result<Object, String> {
-    let json = converted.to_string();
-    crate::api_server::check_depth(json.as_bytes()).map_err(|error| error.message)?;
-    let mut object = Object::from_json(json.as_bytes()).map_err(|error| error.message)?;
-    let given = std::mem::replace(&mut object.metadata, original.metadata.clone());
-    for (field, found, expected) in [
-        ("apiVersion", &object.api_version, wanted),
-        ("kind", &object.kind, &original.kind),
-        ("name", &given.name, &original.metadata.name),
-        ("namespace", &given.namespace, &original.metadata.namespace),
-        ("uid", &given.uid, &original.metadata.uid),
-    ] {
-        if found != expected {
-            return Err(format!("it returned an object whose {field} is not \"{expected}\""));
-        }
-    }
-    let has_other_labels = given.labels != original.metadata.labels;
-    (object.metadata.labels, object.metadata.annotations) = (given.labels, given.annotations);
-    if has_other_labels {
-        validate::whole_metadata(&object).map_err(|error| error.to_string())?;
-    }
-    Ok(object)
 }

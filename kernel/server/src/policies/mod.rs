@@ -4,7 +4,9 @@
 mod admission;
 mod comparison;
 mod controllers;
+mod conversion;
 mod events;
+mod on_request;
 mod policy_loop;
 mod queries;
 mod registry;
@@ -28,6 +30,7 @@ use crate::{
 };
 use admission::AdmissionPlugins;
 use controllers::{ControllerLoop, Reviewer};
+use conversion::ConversionPlugins;
 use policy_loop::{PolicyHandler, PolicyLoop};
 use queries::QueryRouter;
 use registry::{LoadFailure, PluginRegistry};
@@ -56,6 +59,7 @@ pub struct Policies {
     /// The metrics that controllers can read.
     pub(crate) samples: Arc<SampleStore>,
     pub(crate) admission: Arc<AdmissionPlugins>,
+    pub(crate) conversion: Arc<ConversionPlugins>,
     reviewer: Option<Reviewer>,
     registry: Arc<PluginRegistry>,
     queries: Arc<QueryRouter>,
@@ -95,8 +99,14 @@ impl Policies {
             registry.clone(),
             events.of("plugins"),
         ));
+        let conversion = Arc::new(ConversionPlugins::new(
+            replica.clone(),
+            registry.clone(),
+            events.of("plugins"),
+        ));
         let mut supervisor = PluginSupervisor {
             admission: admission.clone(),
+            conversion: conversion.clone(),
             reviewer: reviewer.clone(),
             samples: samples.clone(),
             queries: queries.clone(),
@@ -116,6 +126,7 @@ impl Policies {
         Policies {
             samples,
             admission,
+            conversion,
             reviewer,
             registry,
             queries,
@@ -209,6 +220,7 @@ fn join(thread: JoinHandle<()>) {
 /// Keeps the plugin registry in line with the Plugin objects, and starts a loop for each slot.
 struct PluginSupervisor {
     admission: Arc<AdmissionPlugins>,
+    conversion: Arc<ConversionPlugins>,
     reviewer: Option<Reviewer>,
     samples: Arc<SampleStore>,
     queries: Arc<QueryRouter>,
@@ -260,6 +272,7 @@ impl PluginSupervisor {
         }
         let unfit = self.registry.reconcile(self.term).into_iter();
         self.admission.adopt(self.term);
+        self.conversion.adopt(self.term);
         let (passing, unfit) = unfit.partition::<Vec<_>, _>(|unfit| unfit.passes);
         self.unfit = unfit;
         self.again = (!passing.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
@@ -285,7 +298,13 @@ impl PluginSupervisor {
                 );
                 spawn(slot, move || policy_loop.run(&mut controller))
             }
-            World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage | World::Admission => None,
+            World::Network
+            | World::Ingress
+            | World::Filter
+            | World::Ipam
+            | World::Storage
+            | World::Admission
+            | World::Conversion => None,
         }
     }
 }

@@ -7,6 +7,7 @@ mod applying;
 mod auditing;
 mod certificates;
 mod committing;
+mod conversion_plugins;
 mod custom_conversion;
 mod custom_resources;
 mod custom_schemas;

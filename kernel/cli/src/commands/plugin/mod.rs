@@ -155,7 +155,7 @@ struct LoadArgs {
     #[arg(long)]
     slot: Option<String>,
     /// World (contract) of the component [default: detected from its exports]
-    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "filter", "ipam", "storage", "admission"])]
+    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "filter", "ipam", "storage", "admission", "conversion"])]
     world: Option<String>,
     /// Config of the plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON")]

@@ -27,6 +27,8 @@ const NETWORK: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templa
 
 const ADMISSION: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/admission/src/lib.rs"))];
 
+const CONVERSION: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/conversion/src/lib.rs"))];
+
 const IPAM: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/ipam/src/lib.rs"))];
 
 const STORAGE: [(&str, &str); 1] = [("src/lib.rs", include_str!("../../../templates/storage/src/lib.rs"))];
@@ -55,6 +57,7 @@ const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
   sampan plugin new mine --world scheduler
   sampan plugin new tidy-up --world controller
   sampan plugin new my-rules --world admission
+  sampan plugin new my-versions --world conversion
   sampan plugin new my-routes --world network
   sampan plugin new my-hosts --world ingress
   sampan plugin new my-addresses --world ipam
@@ -63,7 +66,7 @@ pub struct NewArgs {
     /// Name of the plugin, and of the directory to create
     name: String,
     /// World (contract) that the plugin implements
-    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam", "storage", "admission"], default_value = "scheduler")]
+    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam", "storage", "admission", "conversion"], default_value = "scheduler")]
     world: String,
     /// Directory to create [default: the name]
     #[arg(long)]
@@ -120,6 +123,7 @@ fn files(name: &str, world: &str) -> Result<Vec<(String, String)>> {
         "network" => &NETWORK,
         "ingress" => &INGRESS,
         "admission" => &ADMISSION,
+        "conversion" => &CONVERSION,
         "ipam" => &IPAM,
         "storage" => &STORAGE,
         _ => &SCHEDULER,
@@ -127,6 +131,7 @@ fn files(name: &str, world: &str) -> Result<Vec<(String, String)>> {
     let loading = match world {
         "scheduler" => format!("{TESTING}{LOADING}"),
         "controller" | "admission" => LOADING.to_owned(),
+        "conversion" => LOADING.replace("--name policy-name", "--name policy-name --slot widgets.example.com"),
         "network" => LOADING_ON_NODES.replace("SLOT", "routes"),
         "storage" => LOADING_ON_NODES.replace("SLOT", name),
         slot => LOADING_ON_NODES.replace("SLOT", slot),
@@ -230,6 +235,7 @@ mod tests {
             "ipam",
             "storage",
             "admission",
+            "conversion",
         ] {
             let files = files("most-memory", world).unwrap();
             let text = |path: &str| {

@@ -85,9 +85,13 @@ impl PluginComparer {
         match spec.world {
             World::Network => self.compare_in::<NetworkPlugin>(spec, most).await,
             World::Ingress => self.compare_in::<IngressPlugin>(spec, most).await,
-            World::Scheduler | World::Controller | World::Filter | World::Ipam | World::Storage | World::Admission => {
-                Err(format!("nodes do not compare plugins of the world {}", spec.world))
-            }
+            World::Scheduler
+            | World::Controller
+            | World::Filter
+            | World::Ipam
+            | World::Storage
+            | World::Admission
+            | World::Conversion => Err(format!("nodes do not compare plugins of the world {}", spec.world)),
         }
     }
 

@@ -252,7 +252,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         services::complete(next, stored, state, &ServiceRanges::of(ranges::of(state).services))?;
     }
     if key.resource == sampan_api::definition::RESOURCE {
-        crate::custom::definitions::admit(stored, next)?;
+        crate::custom::definitions::admit(stored, next, state)?;
     }
     if &*key.resource == "nodes" {
         nodes::check(next, stored, state)?;

@@ -209,7 +209,7 @@ fn generated_name(prefix: &str) -> String {
 }
 
 /// Runs expressions or plugins, which may take long, without holding up the other tasks of this thread.
-fn computing<T>(work: impl FnOnce() -> T) -> T {
+pub fn computing<T>(work: impl FnOnce() -> T) -> T {
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
         _ => work(),

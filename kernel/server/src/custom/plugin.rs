@@ -1,0 +1,37 @@
+//! Conversion by a plugin of the world `conversion`, whose slot is the name of the definition.
+use super::{KindVersion, conversion::accept};
+use crate::api_server::{ApiServer, computing};
+use sampan_api::{ApiError, Object};
+
+/// Objects that are converted in one turn, so that a long list does not hold up other requests.
+const BATCH: usize = 64;
+
+/// Converts objects of other versions to `target`.
+///
+/// # Errors
+/// `Internal` if no plugin is active, or it fails, refuses, or answers with another object.
+pub async fn convert(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Object]) -> Result<(), ApiError> {
+    let (plugins, resource, wanted) = (&api.policies.conversion, target.resource(), target.api_version());
+    for batch in objects.chunks_mut(BATCH) {
+        let slot = plugins.serving(resource).await?.ok_or_else(|| {
+            ApiError::internal(format!(
+                "{resource} is converted by a plugin, but none is active: load one with `sampan plugin load FILE --slot \
+                 {resource}`, and activate it"
+            ))
+        })?;
+        let _turn = plugins.turn().await;
+        computing(|| {
+            for object in batch {
+                let converted = plugins.convert(&slot, resource, object, &wanted, accept);
+                **object = converted.map_err(|why| {
+                    let (plugin, from, kind) = (slot.name(), &object.api_version, &object.kind);
+                    ApiError::internal(format!(
+                        "conversion plugin {plugin:?} for {from}, Kind={kind} failed: {why}"
+                    ))
+                })?;
+            }
+            Ok::<(), ApiError>(())
+        })?;
+    }
+    Ok(())
+}
