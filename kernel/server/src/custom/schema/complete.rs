@@ -78,7 +78,7 @@ impl Node {
         }
         match (value, &self.items) {
             (Value::Object(fields), _) => {
-                for (name, property) in &self.properties {
+                for (name, property) in self.defaulted.iter().map(|at| &self.properties[*at]) {
                     if let Some((default, bytes)) = property.default.as_ref().filter(|_| !fields.contains_key(name)) {
                         *room = room.checked_sub(name.len() + bytes)?;
                         fields.insert(name.clone(), default.clone());

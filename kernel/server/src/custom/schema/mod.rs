@@ -36,6 +36,8 @@ pub struct Node {
     pub list: ListType,
     /// Sorted by name.
     properties: Vec<(String, Node)>,
+    /// The positions of the properties that have a default.
+    defaulted: Box<[usize]>,
     /// The schema of a map's values.
     values: Option<Box<Node>>,
     pub items: Option<Box<Node>>,
@@ -137,6 +139,9 @@ impl Node {
                 Some("map") => ListType::Map(texts(&schema["x-kubernetes-list-map-keys"])),
                 _ => ListType::Atomic,
             },
+            defaulted: (0..properties.len())
+                .filter(|at| properties[*at].1.default.is_some())
+                .collect(),
             properties,
             values,
             items,

@@ -10,6 +10,12 @@ const MAX_BYTES: usize = 6000;
 /// Limit of a message in characters.
 const MAX_MESSAGE: usize = 1500;
 
+/// Limit of the work of a validation. A step takes about as long as a lookup in a map.
+const MAX_STEPS: usize = 20_000_000;
+
+/// The steps that a cause takes, beside those for its length.
+const CAUSE_STEPS: usize = 20;
+
 /// Limit of a value in a message, in characters.
 const MAX_SHOWN: usize = 200;
 
@@ -48,29 +54,67 @@ impl fmt::Display for Path<'_> {
 #[derive(Default)]
 pub struct Report {
     pub causes: Vec<Cause>,
+    /// The work so far. A small schema and a small object can together take hours.
+    steps: usize,
 }
 
 impl Report {
     pub fn is_full(&self) -> bool {
-        self.causes
-            .iter()
-            .map(|cause| cause.field.len() + cause.message.len())
-            .sum::<usize>()
-            >= MAX_BYTES
+        let bytes = self.causes.iter().map(|cause| cause.field.len() + cause.message.len());
+        self.steps > MAX_STEPS || bytes.sum::<usize>() >= MAX_BYTES
+    }
+
+    /// Counts work that is about to be done. Returns false if it exceeds the limit, which is a cause of its own.
+    pub fn spend(&mut self, steps: usize) -> bool {
+        let was_within = self.steps <= MAX_STEPS;
+        self.steps = self.steps.saturating_add(steps);
+        if was_within && self.steps > MAX_STEPS {
+            self.causes.push(Cause {
+                field: "<nil>".to_owned(),
+                message: format!(
+                    "Forbidden: the validation takes more than {MAX_STEPS} steps; use smaller values, or simpler patterns and \
+                     alternatives in the schema"
+                ),
+            });
+        }
+        self.steps <= MAX_STEPS
+    }
+
+    /// Returns the causes of a check without adding them. Its work counts here.
+    pub fn aside(&mut self, check: impl FnOnce(&mut Report)) -> Vec<Cause> {
+        let mut own = Report {
+            causes: Vec::new(),
+            steps: self.steps,
+        };
+        check(&mut own);
+        self.spend(own.steps - self.steps);
+        own.causes
     }
 
     pub fn add(&mut self, field: impl fmt::Display, message: impl fmt::Display) {
-        if !self.is_full() {
-            let field = Some(cut(field.to_string(), MAX_MESSAGE)).filter(|field| !field.is_empty());
+        if self.is_full() {
+            return;
+        }
+        let (field, message) = (field.to_string(), message.to_string());
+        if self.spend(CAUSE_STEPS + (field.len() + message.len()) / 8) {
+            let field = Some(cut(field, MAX_MESSAGE)).filter(|field| !field.is_empty());
             self.causes.push(Cause {
                 field: field.unwrap_or_else(|| "<nil>".to_owned()),
-                message: cut(message.to_string(), MAX_MESSAGE),
+                message: cut(message, MAX_MESSAGE),
             });
         }
     }
 
+    /// As [`shown`], and counts the work.
+    fn show(&mut self, value: &Value) -> String {
+        let text = value.to_string();
+        self.spend(text.len() / 4);
+        cut(text, MAX_SHOWN)
+    }
+
     pub fn invalid(&mut self, field: impl fmt::Display, value: &Value, detail: impl fmt::Display) {
-        self.add(field, format_args!("Invalid value: {}: {detail}", shown(value)));
+        let value = self.show(value);
+        self.add(field, format_args!("Invalid value: {value}: {detail}"));
     }
 
     pub fn required(&mut self, field: impl fmt::Display, detail: &str) {
@@ -88,7 +132,7 @@ impl Report {
 
     pub fn unsupported(&mut self, field: impl fmt::Display, value: &Value, supported: &[impl AsRef<str>]) {
         let supported: Vec<String> = supported.iter().map(|one| format!("{:?}", one.as_ref())).collect();
-        let (value, supported) = (shown(value), supported.join(", "));
+        let (value, supported) = (self.show(value), supported.join(", "));
         self.add(
             field,
             format_args!("Unsupported value: {value}: supported values: {supported}"),

@@ -40,7 +40,7 @@ impl Node {
     }
 
     pub(super) fn check(&self, value: &Value, old: Option<&Value>, path: Path<'_>, report: &mut Report) {
-        if old == Some(value) || report.is_full() {
+        if old == Some(value) || report.is_full() || !report.spend(1) {
             return;
         }
         if value.is_null() && self.is_nullable {
@@ -82,6 +82,12 @@ impl Node {
 
     fn check_items(&self, items: &[Value], old: Option<&Value>, path: Path<'_>, report: &mut Report) {
         let Some(schema) = &self.items else { return };
+        if let ListType::Map(keys) = &self.list {
+            let count = items.len() + old.and_then(Value::as_array).map_or(0, Vec::len);
+            if !report.spend(count.saturating_mul(keys.len())) {
+                return;
+            }
+        }
         let earlier = self.items_by_key(old);
         let mut seen = HashSet::new();
         for (at, item) in items.iter().enumerate() {
@@ -155,7 +161,25 @@ fn check_embedded(fields: &Map<String, Value>, path: Path<'_>, report: &mut Repo
 }
 
 impl Constraint {
+    /// Returns the steps that the check of a value takes at most, without those of alternatives.
+    fn steps(&self, value: &Value) -> usize {
+        let bytes = value.as_str().map_or(0, str::len);
+        1 + match self {
+            Constraint::Pattern(pattern) => (bytes + 1).saturating_mul(pattern.states) / 8,
+            Constraint::Required(names) => names.len(),
+            Constraint::Enum(values) if value.is_object() || value.is_array() => {
+                values.iter().map(|one| one.to_string().len()).sum()
+            }
+            Constraint::Enum(values) => values.len(),
+            Constraint::Format(_) => bytes / 4,
+            _ => bytes / 64,
+        }
+    }
+
     fn check(&self, value: &Value, path: Path<'_>, report: &mut Report) {
+        if report.is_full() || !report.spend(self.steps(value)) {
+            return;
+        }
         let mut should = |what: String| report.invalid(path, value, format_args!("{path} in body {what}"));
         let or_equal = |is_exclusive: &bool| if *is_exclusive { "" } else { "or equal to " };
         match (self, value.as_f64(), value.as_str()) {
@@ -246,11 +270,7 @@ impl Constraint {
             Constraint::Not(node) => std::slice::from_ref(&**node),
             _ => return,
         };
-        let causes_of = |node: &Node| {
-            let mut own = Report::default();
-            node.check(value, None, path, &mut own);
-            own.causes
-        };
+        let causes_of = |node: &Node| report.aside(|own| node.check(value, None, path, own));
         let mut failures: Vec<_> = nodes
             .iter()
             .map(causes_of)
