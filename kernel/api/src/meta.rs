@@ -36,7 +36,7 @@ pub struct Meta {
     pub owner_references: Vec<OwnerReference>,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub finalizers: Vec<String>,
-    /// The owners of fields. Empty until the first server-side apply.
+    /// The owners of fields. Empty until a creation names a manager, or a server-side apply.
     #[serde(deserialize_with = "malformed_as_empty", skip_serializing_if = "Vec::is_empty")]
     pub managed_fields: Vec<ManagedFieldsEntry>,
 }

@@ -184,6 +184,7 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         "ConfigMap" => config::config_map(value, causes),
         "Secret" => config::secret(value, causes),
         "Lease" => config::lease(spec, causes),
+        "Namespace" => config::namespace(spec, causes),
         "Role" | "ClusterRole" => rbac::role(value, kind.namespaced, causes),
         "RoleBinding" | "ClusterRoleBinding" => rbac::binding(value, kind.namespaced, causes),
         "Service" => services::service(object, spec, causes),

@@ -7,14 +7,10 @@ use crate::{
     write,
 };
 use bytes::Bytes;
-use futures::{StreamExt, stream};
 use http::StatusCode;
 use sampan_api::rpc::{self, Propagation, write_response::Outcome};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
-
-/// Deletions of a collection that are under way at once, so that they share entries of the log.
-const MAX_CONCURRENT: usize = 64;
 
 /// The resources of `v1` for which a deletion returns the object instead of a Status. Storage kinds do so, too.
 const RETURNED: [&str; 8] = [
@@ -128,32 +124,12 @@ pub async fn delete(call: &Call, body: Bytes) -> Result<Response, Failure> {
 }
 
 pub async fn collection(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let template = request(call, read(call, body)?)?;
-    let listing = rpc::ListRequest {
+    let request = rpc::DeleteCollectionRequest {
         selection: Some(call.target.selection(&call.query)),
-        ..rpc::ListRequest::default()
+        options: Some(request(call, read(call, body)?)?),
     };
-    let list = call.api.objects().list(listing).await?.into_inner();
-    let keys: Vec<_> = list.objects.iter().map(|object| object.key.clone()).collect();
-    let api = call.api.clone();
-    let deletions = stream::iter(keys).map(move |key| {
-        let (mut objects, request) = (
-            api.objects(),
-            rpc::DeleteRequest {
-                key,
-                ..template.clone()
-            },
-        );
-        async move { objects.delete(request).await }
-    });
-    let mut deletions = deletions.buffer_unordered(MAX_CONCURRENT);
-    while let Some(deleted) = deletions.next().await {
-        match deleted {
-            Err(status) if status.code() != tonic::Code::NotFound => return Err(status.into()),
-            _ => {}
-        }
-    }
-    call.output.respond_with_list(list.objects, list.revision, "")
+    let deleted = call.api.objects().delete_collection(request).await?;
+    call.output.respond_with_list(deleted.into_inner())
 }
 
 pub async fn evict(call: &Call, body: Bytes) -> Result<Response, Failure> {

@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use sampan_api::{ApiError, Revision, rpc};
+use sampan_api::{ApiError, rpc};
 use sampan_printers::Moment;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
@@ -132,12 +132,7 @@ impl Output {
         self.encode(code, self.object(object.json, true)?)
     }
 
-    pub fn respond_with_list(
-        &self,
-        objects: Vec<rpc::Object>,
-        revision: Revision,
-        token: &str,
-    ) -> Result<Response, Failure> {
+    pub fn respond_with_list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
         let mut head = match &self.form {
             Form::Objects => json!({"kind": self.kind.list_kind, "apiVersion": self.kind.api_version}),
             Form::Metadata => json!({"kind": "PartialObjectMetadataList", "apiVersion": META}),
@@ -145,17 +140,20 @@ impl Output {
                 json!({"kind": "Table", "apiVersion": META, "columnDefinitions": columns.definitions()})
             }
         };
-        head["metadata"] = json!({"resourceVersion": revision.to_string()});
-        if !token.is_empty() {
-            head["metadata"]["continue"] = token.into();
+        head["metadata"] = json!({"resourceVersion": list.revision.to_string()});
+        if !list.continue_token.is_empty() {
+            head["metadata"]["continue"] = list.continue_token.into();
+        }
+        if list.remaining > 0 {
+            head["metadata"]["remainingItemCount"] = list.remaining.into();
         }
         let field = if matches!(self.form, Form::Table(..)) {
             "rows"
         } else {
             "items"
         };
-        let list = self.with_items(&head, field, objects.into_iter().map(|object| object.json))?;
-        self.encode(StatusCode::OK, list.into())
+        let text = self.with_items(&head, field, list.objects.into_iter().map(|object| object.json))?;
+        self.encode(StatusCode::OK, text.into())
     }
 
     /// Appends the items to the text of `head`, so that objects that need no conversion are not parsed.

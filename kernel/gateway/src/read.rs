@@ -1,7 +1,12 @@
 //! Gets and lists objects.
-use crate::{query::Query, response::Response, router::Call, status::Failure};
+use crate::{
+    query::Query,
+    response::{self, Response},
+    router::Call,
+    status::Failure,
+};
 use http::StatusCode;
-use sampan_api::rpc;
+use sampan_api::{ApiError, rpc};
 
 pub async fn get(call: &Call) -> Result<Response, Failure> {
     let request = rpc::GetRequest {
@@ -18,9 +23,20 @@ pub async fn list(call: &Call) -> Result<Response, Failure> {
         selection: Some(call.target.selection(&call.query)),
         ..list_options(&call.query)?
     };
-    let list = call.api.objects().list(request).await?.into_inner();
-    call.output
-        .respond_with_list(list.objects, list.revision, &list.continue_token)
+    match call.api.objects().list(request).await {
+        Ok(list) => call.output.respond_with_list(list.into_inner()),
+        Err(status) => refusal(status.into()),
+    }
+}
+
+/// Answers a list that has failed. The Status of an expired token carries a new one.
+fn refusal(mut error: ApiError) -> Result<Response, Failure> {
+    let Some(token) = error.causes.pop_if(|cause| cause.field == "continue") else {
+        return Err(error.into());
+    };
+    let mut status = Failure::from(error).status();
+    status["metadata"]["continue"] = token.message.into();
+    Ok(response::json(StatusCode::GONE, &status))
 }
 
 /// Reads which revision and page a list asks for.
@@ -76,5 +92,6 @@ fn list_options(query: &Query) -> Result<rpc::ListRequest, Failure> {
         stale: revision == Some(0),
         revision: revision.unwrap_or(0),
         exact,
+        count_remaining: true,
     })
 }

@@ -143,6 +143,7 @@ async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, F
         field_validation: call.query.field_validation("CreateOptions")?.into(),
         subresource: call.target.subresource.clone(),
         key: Some(call.target.key()),
+        field_manager: call.query.field_manager("CreateOptions", &call.user_agent)?,
     };
     Ok(call.api.objects().create(request).await?.into_inner())
 }

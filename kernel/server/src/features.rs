@@ -155,6 +155,8 @@ pub enum Feature {
     ManagedFields,
     /// Managers of the status in `metadata.managedFields`. A server of level 8 drops their subresource.
     StatusManagers,
+    /// Other finalizers than `kubernetes` in the spec of a namespace. The garbage collector of level 9 does not wait for them.
+    NamespaceFinalizers,
     /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
     Autoscaling,
     /// `minReplicas: 0`. A server of level 8 does not wake a workload.
@@ -208,6 +210,7 @@ impl Feature {
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::StatusManagers => 9,
+            Feature::NamespaceFinalizers => 10,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
             Feature::ScaleToZero => 9,

@@ -1,5 +1,5 @@
 //! Handles objects that are being deleted and wait for their dependents.
-use super::{MAX_BATCH, NAMESPACE_FINALIZER, RETRY_DELAY_MS, contents, delete, delete_all, dependents, owners::states};
+use super::{MAX_BATCH, NAMESPACE_FINALIZER, RETRY_DELAY_MS, delete, dependents, namespace, owners::states};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Snapshot},
@@ -13,7 +13,7 @@ pub const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
 /// Performs the next step before an object may be removed.
-pub fn reconcile(object: &Object, snapshot: &dyn Snapshot) -> Plan {
+pub fn reconcile(object: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
     let waits_for = |finalizer: &str| object.finalizers().contains(&finalizer);
     if waits_for(ORPHAN) {
         return orphan(object, snapshot);
@@ -22,7 +22,7 @@ pub fn reconcile(object: &Object, snapshot: &dyn Snapshot) -> Plan {
         return foreground(object, snapshot);
     }
     if object.key.resource == "namespaces" && waits_for(NAMESPACE_FINALIZER) {
-        return namespace(object, snapshot);
+        return namespace::reconcile(object, snapshot, now_ms);
     }
     Plan::default()
 }
@@ -72,17 +72,6 @@ fn blocks(dependent: &Object, owner: &Object) -> bool {
         .owners()
         .iter()
         .any(|o| o["uid"] == owner.uid() && o["blockOwnerDeletion"] == true)
-}
-
-fn namespace(namespace: &Object, snapshot: &dyn Snapshot) -> Plan {
-    let contents = contents(&namespace.key, snapshot);
-    let mut plan = delete_all(&namespace.key, &contents, snapshot);
-    if contents.is_empty() {
-        release(&mut plan, namespace, NAMESPACE_FINALIZER);
-    } else {
-        plan.patch_status(namespace, json!({"phase": "Terminating"}));
-    }
-    plan
 }
 
 /// Returns whether an object is being deleted after its dependents.

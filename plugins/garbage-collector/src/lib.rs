@@ -5,10 +5,12 @@
 //!   are; an object with an owner of another kind is left alone.
 //! - An object with the finalizer `foregroundDeletion` is removed after its dependents.
 //! - An object with the finalizer `orphan` is removed after the references to it were removed from its dependents.
-//! - A namespace has the finalizer `kubernetes`, and is removed after all objects in it.
+//! - A namespace has the finalizer `kubernetes`, and is removed after its pods, its other objects and the finalizers of its
+//!   spec.
 //!
 //! It ignores the objects of `sampan.dev/v1`, which controllers cannot write.
 mod deletion;
+mod namespace;
 mod owners;
 
 use sampan_sdk::{
@@ -43,7 +45,7 @@ impl Controller for GarbageCollector {
         vec![Watch::For("*"), Watch::Dependents("*")]
     }
 
-    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         if !is_collected(key) {
             return Ok(Plan::default());
         }
@@ -57,7 +59,7 @@ impl Controller for GarbageCollector {
             return Ok(delete_all(key, &left, snapshot));
         };
         if object.is_deleting() {
-            return Ok(deletion::reconcile(&object, snapshot));
+            return Ok(deletion::reconcile(&object, snapshot, now_ms));
         }
         if key.resource == "namespaces" && !object.finalizers().contains(&NAMESPACE_FINALIZER) {
             let mut plan = Plan::default();

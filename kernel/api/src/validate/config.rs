@@ -1,10 +1,22 @@
-//! Rules of ConfigMaps, Secrets and Leases.
+//! Rules of ConfigMaps, Secrets, Leases and namespaces.
 use super::{
     add,
-    names::{bad_data_key, is_data_key},
+    names::{bad_data_key, is_data_key, is_qualified_name},
 };
 use crate::{Cause, service_account};
 use serde_json::{Map, Value};
+
+/// Checks the spec of a namespace.
+pub(super) fn namespace(spec: &Value, causes: &mut Vec<Cause>) {
+    for (at, name) in super::list(&spec["finalizers"]) {
+        let text = name.as_str().unwrap_or_default();
+        if text != "kubernetes" && !(text.contains('/') && is_qualified_name(text)) {
+            let message =
+                format!("{name} is neither \"kubernetes\" nor a name with a domain, such as example.com/backup");
+            add(format!("spec.finalizers[{at}]"), message, causes);
+        }
+    }
+}
 
 /// Checks a ConfigMap.
 pub(super) fn config_map(map: &Value, causes: &mut Vec<Cause>) {

@@ -483,6 +483,13 @@ impl rpc::objects_server::Objects for Service {
         Err(Status::unimplemented("not of this test"))
     }
 
+    async fn delete_collection(
+        &self,
+        _: Request<rpc::DeleteCollectionRequest>,
+    ) -> Result<Response<rpc::ListResponse>, Status> {
+        Err(Status::unimplemented("not of this test"))
+    }
+
     async fn server_side_apply(
         &self,
         _: Request<rpc::ServerSideApplyRequest>,

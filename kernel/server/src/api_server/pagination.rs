@@ -1,7 +1,7 @@
-//! Paginated lists: all pages show the revision of the first, whose snapshot is kept for a while.
+//! Paginated lists: all pages show the revision of the first. Its snapshot is kept for a while; without it, the history serves.
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Reason, Revision};
+use sampan_api::{ApiError, Cause, Key, Reason, Revision};
 use sampan_state::Snapshot;
 use std::{
     collections::VecDeque,
@@ -11,6 +11,11 @@ use std::{
 /// Maximum number of snapshots kept, and how long after their last use.
 const MAX_SNAPSHOTS: usize = 16;
 const SNAPSHOT_TTL: Duration = Duration::from_secs(120);
+
+/// The time from the first page of a list to the expiry of its tokens, as in Kubernetes.
+const TOKEN_TTL_MS: u64 = 5 * 60 * 1000;
+
+const MAX_TOKEN_BYTES: usize = 2048;
 
 /// The snapshots of unfinished lists.
 #[derive(Default)]
@@ -29,50 +34,80 @@ impl PageSnapshots {
         }
     }
 
-    /// Returns the snapshot of a revision.
-    ///
-    /// # Errors
-    /// `Expired` if it is no longer kept.
-    pub fn of(&self, revision: Revision) -> Result<Snapshot, ApiError> {
+    /// Returns the snapshot of a revision, if it is kept.
+    pub fn of(&self, revision: Revision) -> Option<Snapshot> {
         let held = self.held.lock();
-        let found = held
-            .iter()
-            .find(|(used, known)| known.revision() == revision && used.elapsed() < SNAPSHOT_TTL);
-        found.map(|(_, snapshot)| snapshot.clone()).ok_or_else(|| {
-            let message = format!("the list at revision {revision} is no longer kept: list again, or without a limit");
-            ApiError::new(Reason::Expired, message)
-        })
+        let found = held.iter().find(|(_, known)| known.revision() == revision);
+        found.map(|(_, snapshot)| snapshot.clone())
     }
 }
 
-/// Encodes the end of a page as a continue token.
-pub fn token(revision: Revision, last: &Key) -> String {
-    URL_SAFE_NO_PAD.encode(format!(
-        "1\0{revision}\0{}\0{}\0{}",
-        last.resource, last.namespace, last.name
-    ))
+/// The end of a page, which the client sends back as the continue token.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Token {
+    /// The revision of the list; 0 stands for the newest.
+    pub revision: Revision,
+    /// The time of the first page.
+    pub began_ms: u64,
+    /// The number of objects after `last`; 0 if they were not counted.
+    pub remaining: u64,
+    pub last: Key,
 }
 
-/// Decodes a continue token.
-///
-/// # Errors
-/// `BadRequest` for an invalid token.
-pub fn read_token(token: &str) -> Result<(Revision, Key), ApiError> {
-    let wrong = || ApiError::bad_request("the continue token is invalid");
-    if token.len() > 2048 {
-        return Err(wrong());
+impl Token {
+    pub fn encode(&self) -> String {
+        let key = &self.last;
+        URL_SAFE_NO_PAD.encode(format!(
+            "{}\0{}\0{}\0{}\0{}\0{}",
+            self.revision, self.began_ms, self.remaining, key.resource, key.namespace, key.name
+        ))
     }
-    let text = URL_SAFE_NO_PAD
-        .decode(token)
-        .ok()
-        .and_then(|bytes| String::from_utf8(bytes).ok())
-        .ok_or_else(wrong)?;
-    match text.split('\0').collect::<Vec<_>>()[..] {
-        ["1", revision, resource, namespace, name] => Ok((
-            revision.parse().map_err(|_| wrong())?,
-            Key::new(resource, namespace, name),
-        )),
-        _ => Err(wrong()),
+
+    /// # Errors
+    /// `BadRequest` for an invalid token.
+    pub fn decode(token: &str) -> Result<Self, ApiError> {
+        let wrong = || ApiError::bad_request("the continue token is invalid");
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(wrong());
+        }
+        let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|_| wrong())?;
+        let text = String::from_utf8(bytes).map_err(|_| wrong())?;
+        let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
+        match text.split('\0').collect::<Vec<_>>()[..] {
+            [revision, began_ms, remaining, resource, namespace, name] => Ok(Token {
+                revision: number(revision)?,
+                began_ms: number(began_ms)?,
+                remaining: number(remaining)?,
+                last: Key::new(resource, namespace, name),
+            }),
+            _ => Err(wrong()),
+        }
+    }
+
+    pub fn is_expired(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.began_ms) > TOKEN_TTL_MS
+    }
+
+    /// Returns the error of an expired token. Its cause is a token that goes on at the newest revision.
+    pub fn expired(&self) -> ApiError {
+        let next = Token {
+            revision: 0,
+            began_ms: 0,
+            remaining: 0,
+            last: self.last.clone(),
+        };
+        let cause = Cause {
+            field: "continue".to_owned(),
+            message: next.encode(),
+        };
+        let message = format!(
+            "the list at revision {} is no longer kept: list again, or go on at the newest revision with the new token",
+            self.revision
+        );
+        ApiError {
+            causes: vec![cause],
+            ..ApiError::new(Reason::Expired, message)
+        }
     }
 }
 
@@ -82,10 +117,15 @@ mod tests {
 
     #[test]
     fn tokens_come_back() {
-        let key = Key::new("pods", "default", "a");
-        assert_eq!(read_token(&token(7, &key)).unwrap(), (7, key));
+        let token = Token {
+            revision: 7,
+            began_ms: 8,
+            remaining: 9,
+            last: Key::new("pods", "default", "a"),
+        };
+        assert_eq!(Token::decode(&token.encode()).unwrap(), token);
         for wrong in ["", "x", "!!", &"A".repeat(3000)] {
-            assert_eq!(read_token(wrong).unwrap_err().reason, Reason::BadRequest, "{wrong}");
+            assert_eq!(Token::decode(wrong).unwrap_err().reason, Reason::BadRequest, "{wrong}");
         }
     }
 }

@@ -44,6 +44,7 @@ pub enum Verb {
     Patch,
     UpdateStatus,
     Delete,
+    DeleteCollection,
     /// Remove an object at once, whatever its finalizers and grace period. Finalizers keep a pod, which has then ended.
     Finish,
     Bind,
@@ -74,6 +75,7 @@ impl Verb {
             Verb::Patch => ("patch", ""),
             Verb::UpdateStatus => ("update", "status"),
             Verb::Delete | Verb::Finish => ("delete", ""),
+            Verb::DeleteCollection => ("deletecollection", ""),
             Verb::Bind => ("create", "binding"),
         }
     }

@@ -1,12 +1,13 @@
 //! Server-side apply: records which manager owns which fields of an object, in `metadata.managedFields`.
 //!
-//! The record begins with an object's first server-side apply, so that all other objects pay nothing for it. The rules are
-//! those of Kubernetes:
+//! The record begins with a creation that names a manager, or with the first server-side apply, so that the objects of
+//! controllers pay nothing for it. The rules are those of Kubernetes:
 //! - an apply owns the fields of its manifest, and conflicts if it changes a field that another manager owns;
 //! - a field that an apply no longer has is removed, unless another manager owns it;
 //! - any other write takes over the fields that it changes.
 mod field_set;
 mod merge;
+mod scale;
 mod shape;
 mod status;
 #[cfg(test)]
@@ -15,7 +16,7 @@ mod tests;
 use crate::custom::KindVersion;
 use field_set::FieldSet;
 use sampan_api::{
-    ApiError, Cause, Object, Reason,
+    ApiError, Cause, MAX_OBJECT_BYTES, Object, Reason,
     meta::{ManagedFieldsEntry, ManagedOperation},
     schema::{self, Schema},
     time::Timestamp,
@@ -71,11 +72,7 @@ impl Apply<'_> {
             return Ok(object);
         };
         let live = completed(stored.clone()).to_value();
-        let mut owners = Owners::of(&stored.metadata.managed_fields);
-        if owners.0.is_empty() {
-            let first = owners.entry(BEFORE_FIRST_APPLY, ManagedOperation::Update);
-            first.set(FieldSet::all(shape, &live), self.now);
-        }
+        let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
         let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
         let claims_the_same = applied == claimed;
         let last_applied = stored.metadata.annotations.get(LAST_APPLIED);
@@ -107,6 +104,26 @@ impl Apply<'_> {
         }
         Ok(next)
     }
+}
+
+/// Begins the record of a new object, unless it would make the object too large.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn record_creation(
+    custom: Option<&KindVersion>,
+    object: &mut Object,
+    manager: &str,
+    now: Timestamp,
+) -> Result<(), ApiError> {
+    let fields = FieldSet::all(shape_of(custom, object)?, &object.to_value());
+    let mut owners = Owners::default();
+    owners.entry(manager, ManagedOperation::Update).set(fields, now);
+    owners.store(object);
+    if object.weight() > MAX_OBJECT_BYTES {
+        object.metadata.managed_fields.clear();
+    }
+    Ok(())
 }
 
 /// Records a write other than a server-side apply, if the object has a record. A write may replace the record, and ends it
@@ -189,6 +206,17 @@ impl Owners {
         Owners(owners.filter(|owner| !owner.fields.is_empty()).collect())
     }
 
+    /// Returns the managers of an object. If it has no record, one begins with `all` of its fields.
+    fn before_apply(stored: &Object, all: impl FnOnce() -> FieldSet, now: Timestamp) -> Self {
+        let mut owners = Owners::of(&stored.metadata.managed_fields);
+        if owners.0.is_empty() {
+            owners
+                .entry(BEFORE_FIRST_APPLY, ManagedOperation::Update)
+                .set(all(), now);
+        }
+        owners
+    }
+
     fn entry(&mut self, manager: &str, operation: ManagedOperation) -> &mut Owner {
         self.entry_of(manager, operation, "")
     }
@@ -220,7 +248,7 @@ impl Owners {
         let mut unchanged = FieldSet::all(shape, &last);
         unchanged.subtract(&FieldSet::changed(shape, Some(live), &last));
         for owner in &mut self.0 {
-            if [BEFORE_FIRST_APPLY, CLIENT_SIDE_APPLY].contains(&&*owner.manager) {
+            if owner.operation == ManagedOperation::Update {
                 taken.extend(&owner.fields.intersection(&unchanged));
                 owner.fields.subtract(&unchanged);
             }

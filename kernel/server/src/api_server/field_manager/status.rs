@@ -1,5 +1,5 @@
 //! Server-side apply of the subresource `status`. Its managers have entries of their own, beside those of the object.
-use super::{Apply, BEFORE_FIRST_APPLY, FieldSet, Owners, merge, shape_of};
+use super::{Apply, FieldSet, Owners, merge, shape_of};
 use sampan_api::{ApiError, Object, meta::ManagedOperation};
 use std::collections::BTreeMap;
 
@@ -35,11 +35,7 @@ impl Apply<'_> {
             )));
         }
         let claimed = in_object(FieldSet::of_manifest(shape, &given));
-        let mut owners = Owners::of(&stored.metadata.managed_fields);
-        if owners.0.is_empty() {
-            let first = owners.entry(BEFORE_FIRST_APPLY, ManagedOperation::Update);
-            first.set(FieldSet::all(whole, &stored.to_value()), self.now);
-        }
+        let mut owners = Owners::before_apply(stored, || FieldSet::all(whole, &stored.to_value()), self.now);
         let applied = std::mem::take(
             &mut owners
                 .entry_of(self.manager, ManagedOperation::Apply, SUBRESOURCE)

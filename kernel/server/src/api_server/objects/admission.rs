@@ -1,6 +1,6 @@
 //! Admission of manifests: parses them within limits, completes them, and validates them.
 use super::{
-    immutable, nodes, policies, scheduling, service_accounts,
+    immutable, namespaces, nodes, policies, scheduling, service_accounts,
     services::{self, ServiceRanges},
     storage,
 };
@@ -18,7 +18,7 @@ use sampan_api::{
     schema, validate,
 };
 use sampan_state::{Snapshot, claims, priority};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::borrow::Cow;
 
 /// Maximum nesting depth of JSON.
@@ -173,16 +173,8 @@ pub fn as_new(object: &mut Object) {
     object.fields.remove("status");
     storage::as_new(object);
     if object.kind == "Namespace" {
-        if !object
-            .metadata
-            .finalizers
-            .iter()
-            .any(|known| known == NAMESPACE_FINALIZER)
-        {
-            object.metadata.finalizers.push(NAMESPACE_FINALIZER.to_owned());
-        }
+        namespaces::as_new(object);
         label_with_name(object);
-        object.set_field("status", &json!({"phase": "Active"}));
     }
     if matches!(object.kind.as_str(), "Job" | "ReplicationController") && object.metadata.labels.is_empty() {
         let labels = object.field_value("spec")["template"]["metadata"]["labels"].clone();
@@ -247,6 +239,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     crate::api_server::wake::check(next, state)?;
     if &*key.resource == "namespaces" {
         label_with_name(next);
+        namespaces::check(next, state)?;
     }
     if &*key.resource == claims::RESOURCE {
         services::complete(next, stored, state, &ServiceRanges::of(ranges::of(state).services))?;
@@ -391,6 +384,7 @@ mod tests {
     use super::*;
     use crate::features::Build;
     use sampan_api::Plan;
+    use serde_json::json;
 
     #[test]
     fn a_template_that_only_lacks_defaults_keeps_its_form() {

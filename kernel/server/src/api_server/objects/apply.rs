@@ -98,11 +98,16 @@ pub fn lost_race(result: &Result<rpc::WriteResponse, ApiError>, existed: bool) -
 
 /// Checks that a manifest with a uid means the stored object.
 pub fn check_uid(key: &Key, manifest: &Object, stored: &Object) -> Result<(), ApiError> {
-    let (given, actual) = (&manifest.metadata.uid, &stored.metadata.uid);
+    expect_uid(key, &manifest.metadata.uid, stored)
+}
+
+/// Checks that the stored object has a uid. An empty one stands for any.
+pub fn expect_uid(key: &Key, given: &str, stored: &Object) -> Result<(), ApiError> {
+    let actual = stored.metadata.uid.as_str();
     if given.is_empty() || given == actual {
         return Ok(());
     }
-    let message = format!("{key} is another object now: its uid is {actual}, and the manifest says {given}");
+    let message = format!("{key} is another object now: its uid is {actual}, and the request says {given}");
     Err(ApiError::new(Reason::Conflict, message))
 }
 

@@ -5,12 +5,14 @@ pub mod chain;
 mod change;
 mod commit;
 mod custom;
+mod delete;
 mod discovery;
 mod ephemeral;
 mod eviction;
 mod immutable;
 mod ip_families;
 mod metrics;
+mod namespaces;
 pub mod nodes;
 mod past;
 mod planned;
@@ -115,6 +117,11 @@ impl rpc::objects_server::Objects for Objects {
     async fn delete(&self, request: Request<rpc::DeleteRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         answer(self.0.delete(&who, &request.into_inner()).await)
+    }
+
+    async fn delete_collection(&self, request: Request<rpc::DeleteCollectionRequest>) -> RpcResult<rpc::ListResponse> {
+        let who = caller(&request)?;
+        answer(self.0.delete_collection(&who, request.into_inner()).await)
     }
 
     async fn commit(&self, request: Request<rpc::CommitRequest>) -> RpcResult<rpc::CommitResponse> {

@@ -8,6 +8,7 @@ mod tests;
 use super::{
     ApiServer,
     admission::{as_new, check, check_depth, complete, deletion, let_in, text_of},
+    apply::check_uid,
     pod_specs, scheduling, service_accounts,
 };
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
     custom::KindVersion,
     features::{self, Feature},
 };
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Reason, Write, kinds, time::Timestamp, validate};
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp, validate};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{
@@ -91,10 +92,8 @@ impl<'a> PlanAdmission<'a> {
             }
             Operation::Merge(patch) => self.merge(key, patch)?,
             Operation::ReplaceStatus(object) => {
-                let stored = self.state.get(key);
-                let (uid, its) = (&object.metadata.uid, stored.as_ref().map(|stored| &stored.metadata.uid));
-                if !uid.is_empty() && its.is_some_and(|its| its != uid) {
-                    return Err(ApiError::new(Reason::Conflict, format!("{key} is another object now")));
+                if let Some(stored) = self.state.get(key) {
+                    check_uid(key, object, &stored)?;
                 }
                 let status = object.fields.get("status").map_or("", |status| status.get());
                 check_depth(status.as_bytes())?;

@@ -1,11 +1,20 @@
 //! Gets and lists objects.
 use super::{
-    super::authorization, super::authorization::Verb, super::pagination, ApiServer, past, subresources::Subresource,
-    views,
+    ApiServer,
+    past::{self, Listing},
+    subresources::Subresource,
 };
-use crate::{api_server::liveness::leases, custom::KindVersion, pki::Identity};
+use crate::{
+    api_server::{
+        authorization::{self, Verb},
+        liveness::leases,
+        pagination::Token,
+    },
+    custom::KindVersion,
+    pki::Identity,
+};
 use sampan_api::{
-    ApiError, Key, Revision, Selection, kinds,
+    ApiError, FieldSelector, Key, LabelSelector, Selection, kinds,
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_state::Snapshot;
@@ -81,35 +90,13 @@ impl ApiServer {
         Ok(rpc::Object::new(&key, &object))
     }
 
-    async fn list_past(
-        &self,
-        custom: Option<&KindVersion>,
-        state: &Snapshot,
-        selection: &Selection,
-        revision: Revision,
-    ) -> Result<rpc::ListResponse, ApiError> {
-        let objects: Vec<_> = match custom {
-            None => past::list(state, selection, revision)?.into_iter().collect(),
-            Some(custom) => {
-                let stored = past::list(state, &views::without_fields(selection), revision)?;
-                self.view_selected(custom, selection, stored.into_iter().collect())
-                    .await?
-            }
-        };
-        Ok(rpc::ListResponse {
-            objects: objects
-                .iter()
-                .map(|(key, object)| rpc::Object::new(key, object))
-                .collect(),
-            revision,
-            ..rpc::ListResponse::default()
-        })
-    }
-
     pub(super) async fn list(&self, who: &Identity, request: &rpc::ListRequest) -> Result<rpc::ListResponse, ApiError> {
         let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
-        // Further pages show the revision of the first.
-        if !request.stale && request.continue_token.is_empty() {
+        let token = Some(request.continue_token.as_str()).filter(|token| !token.is_empty());
+        let token = token.map(Token::decode).transpose()?;
+        // Further pages show the revision of the first, which another server may have sent.
+        let is_known = |token: &Token| (1..=self.replica.snapshot().revision()).contains(&token.revision);
+        if !request.stale && !token.as_ref().is_some_and(is_known) {
             self.replica.barrier().await?;
         }
         let now = self.replica.snapshot();
@@ -121,46 +108,82 @@ impl ApiServer {
             return self.list_metrics(&selection).await;
         }
         past::check_reached(&now, request.revision)?;
-        if request.exact && request.revision < now.revision() {
-            return self
-                .list_past(custom.as_ref(), &now, &selection, request.revision)
-                .await;
-        }
-        let (state, after) = match request.continue_token.as_str() {
-            "" => (now, None),
-            token => {
-                let (revision, last) = pagination::read_token(token)?;
-                if !selection.matches_key(&last) {
-                    return Err(ApiError::bad_request("the continue token belongs to another list"));
-                }
-                (self.pages.of(revision)?, Some(last))
-            }
+        let listing = match &token {
+            Some(token) => self.continued(now, &selection, token)?,
+            None if request.exact => Listing::at(now, &selection, request.revision)?,
+            None => Listing::of(now),
         };
+        let after = token.as_ref().map(|token| &token.last);
         let limit = match request.limit as usize {
             0 => usize::MAX,
             limit => limit.min(MAX_PAGE),
         };
-        let mut response = rpc::ListResponse {
-            revision: state.revision(),
-            ..rpc::ListResponse::default()
+        let (mut response, last) = self.page(custom.as_ref(), &listing, &selection, after, limit).await?;
+        let Some(last) = last else { return Ok(response) };
+        let earlier = token.filter(|token| token.revision != 0);
+        let has_selector = selection.labels != LabelSelector::default() || selection.fields != FieldSelector::default();
+        if request.count_remaining && !has_selector {
+            // Counting at each page would take quadratic time.
+            response.remaining = match &earlier {
+                Some(earlier) => earlier.remaining.saturating_sub(response.objects.len() as u64),
+                None => listing.list_after(&selection, Some(&last)).count() as u64,
+            };
+        }
+        let next = Token {
+            revision: listing.revision,
+            began_ms: earlier.map_or_else(|| self.replica.now_millis(), |earlier| earlier.began_ms),
+            remaining: response.remaining,
+            last,
         };
-        let mut bytes = 0;
-        let mut last = None;
-        let viewed = match &custom {
+        response.continue_token = next.encode();
+        if listing.revision == listing.state.revision() {
+            self.pages.hold(&listing.state);
+        }
+        Ok(response)
+    }
+
+    /// Returns the listing in which a token goes on.
+    fn continued(&self, now: Snapshot, selection: &Selection, token: &Token) -> Result<Listing, ApiError> {
+        if !selection.matches_key(&token.last) {
+            return Err(ApiError::bad_request("the continue token belongs to another list"));
+        }
+        if [0, now.revision()].contains(&token.revision) {
+            return Ok(Listing::of(now));
+        }
+        if token.revision > now.revision() || token.is_expired(self.replica.now_millis()) {
+            return Err(token.expired());
+        }
+        match self.pages.of(token.revision) {
+            Some(held) => Ok(Listing::of(held)),
+            None => Listing::at(now, selection, token.revision).map_err(|_| token.expired()),
+        }
+    }
+
+    /// Returns at most `limit` selected objects after a key, and the last one's key if more follow.
+    pub(super) async fn page(
+        &self,
+        custom: Option<&KindVersion>,
+        listing: &Listing,
+        selection: &Selection,
+        after: Option<&Key>,
+        limit: usize,
+    ) -> Result<(rpc::ListResponse, Option<Key>), ApiError> {
+        let viewed = match custom {
             Some(custom) => {
-                self.list_custom(&custom.renewed(&state), &state, &selection, after.as_ref(), limit)
-                    .await?
+                let custom = custom.renewed(&listing.state);
+                self.list_custom(&custom, listing, selection, after, limit).await?
             }
             None => Vec::new(),
         };
-        let stored = custom.is_none().then(|| state.list_after(&selection, after.as_ref()));
+        let mut response = rpc::ListResponse {
+            revision: listing.revision,
+            ..rpc::ListResponse::default()
+        };
+        let (mut bytes, mut last) = (0, None);
+        let stored = custom.is_none().then(|| listing.list_after(selection, after));
         for (key, object) in viewed.into_iter().chain(stored.into_iter().flatten()) {
             if response.objects.len() == limit {
-                response.continue_token = last
-                    .map(|last| pagination::token(state.revision(), &last))
-                    .unwrap_or_default();
-                self.pages.hold(&state);
-                break;
+                return Ok((response, last));
             }
             let object = self.liveness.renewed(&key, object);
             let message = rpc::Object::new(&key, &object);
@@ -173,6 +196,6 @@ impl ApiServer {
             response.objects.push(message);
             last = Some(key);
         }
-        Ok(response)
+        Ok((response, None))
     }
 }

@@ -22,6 +22,9 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
         let object = parse(request)?;
+        if request.subresource == "scale" {
+            return Box::pin(self.apply_scale(who, request, &object)).await;
+        }
         let custom = self.kind_of_manifest(&object).await?;
         let admission::Manifest { key, object, warnings } = read(request, object, custom.as_ref())?;
         let mut apply = Apply {
@@ -43,7 +46,7 @@ impl ApiServer {
             let subresource = Some(Subresource::named(&request.subresource, &key, custom.as_ref())?);
             if subresource != Some(Subresource::Status) {
                 return Err(ApiError::bad_request(
-                    "of the subresources only status can be applied: patch the others",
+                    "of the subresources only status and scale can be applied: patch the others",
                 ));
             }
             apply.manifest = &object;
@@ -79,6 +82,38 @@ impl ApiServer {
             }
         }
         Err(ApiError::new(Reason::Conflict, apply::KEEPS_CHANGING))
+    }
+
+    async fn apply_scale(
+        &self,
+        who: &Identity,
+        request: &rpc::ServerSideApplyRequest,
+        scale: &Object,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        features::require(&self.replica.snapshot(), Feature::StatusManagers)?;
+        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
+        let apply = Apply {
+            custom: custom.as_ref(),
+            manifest: scale,
+            manager: &request.field_manager,
+            force: request.force,
+            now: Timestamp::from_millis(self.replica.now_millis()),
+        };
+        let change = Change {
+            custom: custom.clone(),
+            subresource: Some(subresource),
+            expect: scale.metadata.resource_version,
+            dry_run: request.dry_run,
+            ..Change::new(key.clone(), Verb::Patch)
+        };
+        let has_replicas = !scale.field_value("spec")["replicas"].is_null();
+        let next = |stored: &Object| {
+            apply::check_uid(&key, scale, stored)?;
+            let scaled = has_replicas.then(|| subresource.update(stored, scale, custom.as_ref()));
+            apply.to_scale(stored, scaled.transpose()?)
+        };
+        self.change_part(who, change, next).await
     }
 }
 

@@ -1,9 +1,9 @@
 //! Subresources: parts of an object that are read and written on their own, under rights of their own.
 use super::{
-    ApiServer, admission,
+    ApiServer, admission, apply,
     change::Change,
     custom::{set_value_at, value_at},
-    key_of,
+    key_of, namespaces,
     write::response,
 };
 use crate::{
@@ -72,16 +72,9 @@ impl Subresource {
     }
 
     /// Returns the stored object with the part of a written view that this subresource may change.
-    fn update(self, stored: &Object, given: &Object, custom: Option<&KindVersion>) -> Result<Object, ApiError> {
+    pub fn update(self, stored: &Object, given: &Object, custom: Option<&KindVersion>) -> Result<Object, ApiError> {
         let mut next = stored.clone();
         next.metadata.resource_version = given.metadata.resource_version;
-        if !given.metadata.uid.is_empty() && given.metadata.uid != stored.metadata.uid {
-            let message = format!(
-                "{} \"{}\" was replaced by another object",
-                stored.kind, stored.metadata.name
-            );
-            return Err(ApiError::new(Reason::Conflict, message));
-        }
         match self {
             Subresource::Status => {
                 next.fields.take_from(&given.fields, "status");
@@ -96,14 +89,7 @@ impl Subresource {
                 set_in_spec(&mut next, "ephemeralContainers", containers);
             }
             Subresource::Resize => next = super::resize::update(&next, given)?,
-            Subresource::Finalize => {
-                let finalizer = admission::NAMESPACE_FINALIZER;
-                let kept = given.field_value("spec")["finalizers"].clone();
-                if !kept.as_array().is_some_and(|kept| kept.contains(&finalizer.into())) {
-                    next.metadata.finalizers.retain(|known| known != finalizer);
-                }
-                set_in_spec(&mut next, "finalizers", kept);
-            }
+            Subresource::Finalize => namespaces::finalize(&mut next, given),
         }
         Ok(next)
     }
@@ -114,7 +100,7 @@ fn missing(name: &str, key: &Key) -> ApiError {
     ApiError::new(Reason::NotFound, message)
 }
 
-fn set_in_spec(object: &mut Object, name: &str, value: Value) {
+pub fn set_in_spec(object: &mut Object, name: &str, value: Value) {
     let mut spec = object.field_value("spec").as_object().cloned().unwrap_or_default();
     if spec.get(name).unwrap_or(&Value::Null) == &value {
         return;
@@ -225,10 +211,29 @@ impl ApiServer {
         let (key, custom) = (change.key.clone(), change.custom.clone());
         let subresource = Subresource::named(name, &key, custom.as_ref())?;
         change.subresource = Some(subresource);
-        let next = |stored: &Object| subresource.update(stored, &given(stored)?, custom.as_ref());
+        let next = |stored: &Object| {
+            let given = given(stored)?;
+            apply::check_uid(&key, &given, stored)?;
+            subresource.update(stored, &given, custom.as_ref())
+        };
+        self.change_part(who, change, next).await
+    }
+
+    /// Writes the change of a subresource, and responds with the new view.
+    pub(super) async fn change_part(
+        &self,
+        who: &Identity,
+        change: Change<'_>,
+        next: impl Fn(&Object) -> Result<Object, ApiError>,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let (key, custom, subresource) = (change.key.clone(), change.custom.clone(), change.subresource);
         let mut written = self.change(who, change, next).await?;
-        if let Some(object) = written.object.as_mut().filter(|_| subresource == Subresource::Scale) {
-            *object = rpc::Object::new(&key, &subresource.view(&object.object()?, custom.as_ref()));
+        if let Some(object) = written
+            .object
+            .as_mut()
+            .filter(|_| subresource == Some(Subresource::Scale))
+        {
+            *object = rpc::Object::new(&key, &Subresource::Scale.view(&object.object()?, custom.as_ref()));
         }
         Ok(written)
     }
@@ -266,7 +271,7 @@ impl ApiServer {
             return Err(validate::invalid(&binding, vec![cause]));
         };
         let pod = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
-        super::apply::check_uid(&key, &binding, &pod)?;
+        apply::check_uid(&key, &binding, &pod)?;
         let review = super::chain::Request::create(who, &key, request.dry_run);
         let warnings = self.chain(&state).allow_binding(review, node).await?;
         if !request.dry_run {

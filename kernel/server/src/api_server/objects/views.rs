@@ -1,9 +1,9 @@
 //! A request works on custom objects in its own version: they are converted when they leave the state, and before they enter
 //! it. Objects of built-in kinds, which have no `KindVersion`, pass unchanged.
-use super::ApiServer;
+use super::{ApiServer, past::Listing};
 use crate::custom::KindVersion;
 use sampan_api::{ApiError, FieldSelector, Key, Object, Selection, rpc};
-use sampan_state::{Event, Snapshot};
+use sampan_state::Event;
 use std::sync::Arc;
 
 /// Objects that a list converts at once.
@@ -70,7 +70,7 @@ impl ApiServer {
     pub(super) async fn list_custom(
         &self,
         custom: &KindVersion,
-        state: &Snapshot,
+        listing: &Listing,
         selection: &Selection,
         after: Option<&Key>,
         limit: usize,
@@ -78,7 +78,7 @@ impl ApiServer {
         let (by_labels, name) = (without_fields(selection), selection.fields.name());
         let (mut found, mut after) = (Vec::new(), after.cloned());
         while found.len() <= limit {
-            let stored: Objects = state
+            let stored: Objects = listing
                 .list_after(&by_labels, after.as_ref())
                 .filter(|(key, _)| name.is_none_or(|name| *key.name == *name))
                 .take(BATCH.min(limit.saturating_add(1)))

@@ -1,4 +1,4 @@
-//! Creates, replaces, patches and deletes objects.
+//! Creates, replaces and patches objects.
 use super::{
     super::{
         authorization::{self, Verb},
@@ -8,13 +8,12 @@ use super::{
     ATTEMPTS, ApiServer, admission,
     chain::Request,
     change::Change,
-    custom, scheduling, services,
+    custom, namespaces, scheduling, services,
     subresources::manager_or,
 };
 use crate::{custom::KindVersion, pki::Identity};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Write,
-    plan::Deletion,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
@@ -32,7 +31,7 @@ pub fn response(key: &Key, object: Option<&Object>, outcome: Outcome, warnings: 
 }
 
 /// Returns the key and the object of a single write.
-fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
+pub fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
     let key = committed.keys.first()?;
     Some((key, committed.objects.first().and_then(Option::as_ref)))
 }
@@ -54,6 +53,11 @@ impl ApiServer {
             .await?;
         authorization::check_create(who, &manifest.key, &manifest.object, &self.replica.snapshot())?;
         admission::as_new(&mut manifest.object);
+        if !request.field_manager.is_empty() {
+            let custom = self.kind_of_manifest(&manifest.object).await?;
+            let now = Timestamp::from_millis(self.replica.now_millis());
+            field_manager::record_creation(custom.as_ref(), &mut manifest.object, &request.field_manager, now)?;
+        }
         self.create_object(who, manifest, request.dry_run).await
     }
 
@@ -211,6 +215,9 @@ impl ApiServer {
                 next.metadata.namespace.clone_from(&stored.metadata.namespace);
             }
             scheduling::keep_priority(&stored, &mut next);
+            if key.resource == "namespaces" && change.subresource.is_none() {
+                namespaces::keep_finalizers(&stored, &mut next);
+            }
             self.admit_update(
                 Request::update(who, &key, change.part(), &stored, dry_run),
                 &mut next,
@@ -242,79 +249,6 @@ impl ApiServer {
             }
         }
     }
-
-    pub(super) async fn delete(
-        &self,
-        who: &Identity,
-        request: &rpc::DeleteRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
-        let mut response = self.delete_object(who, key.clone(), request).await?;
-        if key.resource == "secrets" && !authorization::may_get(who, &key, &self.replica.snapshot()) {
-            response.object = response
-                .object
-                .map(|object| without_content(&key, &object))
-                .transpose()?;
-        }
-        // The object is deleted even if it cannot be converted.
-        let viewed = self.view_response(custom.as_ref(), response.clone()).await;
-        Ok(viewed.unwrap_or(response))
-    }
-
-    async fn delete_object(
-        &self,
-        who: &Identity,
-        key: Key,
-        request: &rpc::DeleteRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
-        let state = self.replica.snapshot();
-        if request.evict && &*key.resource == "pods" {
-            authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
-        } else {
-            authorization::check(who, Verb::Delete, &key, &state)?;
-        }
-        admission::deletion(&key, request.propagation().into())?;
-        let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
-        let found = stored.metadata.resource_version;
-        if request.expect != 0 && request.expect != found {
-            return Err(ApiError::conflict(&key, request.expect, found));
-        }
-        if !["", &stored.metadata.uid].contains(&&*request.uid) && request.dry_run {
-            let message = format!(
-                "{key} was replaced by another object: its uid is {}",
-                stored.metadata.uid
-            );
-            return Err(ApiError::new(Reason::Conflict, message));
-        }
-        let warnings = self.chain(&state).allow_deletion(who, &key, &stored, request).await?;
-        if request.evict && &*key.resource == "pods" {
-            return self.evict(&key, request).await;
-        }
-        if request.dry_run {
-            return Ok(response(&key, Some(&stored), Outcome::Deleted, warnings));
-        }
-        let deletion = Deletion {
-            uid: request.uid.clone(),
-            grace_period_seconds: request.grace_period_seconds,
-            final_: false,
-            propagation: request.propagation().into(),
-        };
-        let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
-        let committed = self.replica.commit_one(Plan::from(write)).await?;
-        let left = written(&committed).and_then(|(_, object)| object);
-        Ok(rpc::WriteResponse {
-            warnings,
-            ..deleted(&key, &stored, left)
-        })
-    }
-}
-
-/// Returns an object with nothing but its identity. Annotations can repeat the content.
-fn without_content(key: &Key, message: &rpc::Object) -> Result<rpc::Object, ApiError> {
-    let mut object = message.object()?;
-    object.fields = Default::default();
-    object.metadata.annotations.clear();
-    Ok(rpc::Object::new(key, &object))
 }
 
 /// Returns the response to a committed change of a stored object.

@@ -6,12 +6,13 @@ use crate::{
         merge::difference,
         objects::{
             admission::{as_new, check_depth, unless_known},
+            apply::check_uid,
             custom::{check, confine},
         },
     },
     custom::KindVersion,
 };
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, validate};
+use sampan_api::{ApiError, Key, Object, Operation, Write, validate};
 use sampan_state::{CustomKind, merge_patch};
 use serde_json::{Value, json};
 
@@ -48,9 +49,7 @@ impl PlanAdmission<'_> {
             }
         };
         check_depths(&next, None)?;
-        if !next.metadata.uid.is_empty() && next.metadata.uid != stored.metadata.uid {
-            return Err(ApiError::new(Reason::Conflict, format!("{key} is another object now")));
-        }
+        check_uid(key, &next, &stored)?;
         let version = self.version_of(key, &next)?;
         let mut stored = Object::clone(&stored);
         version.convert_in_place(&mut stored)?;

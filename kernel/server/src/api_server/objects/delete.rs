@@ -1,0 +1,136 @@
+//! Deletes objects and collections.
+use super::{
+    ApiServer, admission, apply, namespaces,
+    past::Listing,
+    read,
+    write::{deleted, response, written},
+};
+use crate::{
+    api_server::authorization::{self, Verb},
+    pki::Identity,
+};
+use sampan_api::{
+    ApiError, Key, Operation, Plan, Reason, Write,
+    plan::Deletion,
+    rpc::{self, write_response::Outcome},
+};
+use sampan_state::Snapshot;
+
+/// Deletions of a collection that are under way at once, so that they share entries of the log.
+const MAX_CONCURRENT: usize = 64;
+
+impl ApiServer {
+    pub(super) async fn delete(
+        &self,
+        who: &Identity,
+        request: &rpc::DeleteRequest,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let state = self.replica.snapshot();
+        if request.evict && &*key.resource == "pods" {
+            authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
+        } else {
+            authorization::check(who, Verb::Delete, &key, &state)?;
+        }
+        let mut response = self.delete_object(who, key.clone(), request, &state).await?;
+        if let Some(object) = &mut response.object {
+            hide_secret(who, &key, object, &state)?;
+        }
+        // The object is deleted even if it cannot be converted.
+        let viewed = self.view_response(custom.as_ref(), response.clone()).await;
+        Ok(viewed.unwrap_or(response))
+    }
+
+    pub(super) async fn delete_collection(
+        &self,
+        who: &Identity,
+        request: rpc::DeleteCollectionRequest,
+    ) -> Result<rpc::ListResponse, ApiError> {
+        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
+        if ["*", "namespaces"].contains(&&*selection.resource) {
+            let message = format!(
+                "{} cannot be deleted as a collection: name each object",
+                selection.resource
+            );
+            return Err(ApiError::bad_request(message));
+        }
+        self.replica.barrier().await?;
+        let listing = Listing::of(self.replica.snapshot());
+        authorization::check(who, Verb::DeleteCollection, &read::whole(&selection), &listing.state)?;
+        let (mut list, _) = self
+            .page(custom.as_ref(), &listing, &selection, None, usize::MAX)
+            .await?;
+        let options = rpc::DeleteRequest {
+            evict: false,
+            ..request.options.unwrap_or_default()
+        };
+        for objects in list.objects.chunks_mut(MAX_CONCURRENT) {
+            let state = self.replica.snapshot();
+            let mut deletions = Vec::new();
+            for object in objects {
+                let key = Key::from(&object.key.clone().unwrap_or_default());
+                hide_secret(who, &key, object, &state)?;
+                deletions.push(Box::pin(self.delete_object(who, key, &options, &state)));
+            }
+            let results = futures::future::join_all(deletions).await;
+            let mut errors = results.into_iter().filter_map(Result::err);
+            if let Some(error) = errors.find(|error| error.reason != Reason::NotFound) {
+                return Err(error);
+            }
+        }
+        Ok(list)
+    }
+
+    /// Deletes an object for a user who has the right to.
+    async fn delete_object(
+        &self,
+        who: &Identity,
+        key: Key,
+        request: &rpc::DeleteRequest,
+        state: &Snapshot,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        admission::deletion(&key, request.propagation().into())?;
+        let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+        let found = stored.metadata.resource_version;
+        if request.expect != 0 && request.expect != found {
+            return Err(ApiError::conflict(&key, request.expect, found));
+        }
+        // Otherwise the commit checks it, on the newest state.
+        if request.dry_run {
+            apply::expect_uid(&key, &request.uid, &stored)?;
+        }
+        let warnings = self.chain(state).allow_deletion(who, &key, &stored, request).await?;
+        if request.evict && &*key.resource == "pods" {
+            return self.evict(&key, request).await;
+        }
+        if request.dry_run {
+            return Ok(response(&key, Some(&stored), Outcome::Deleted, warnings));
+        }
+        let deletion = Deletion {
+            uid: request.uid.clone(),
+            grace_period_seconds: request.grace_period_seconds,
+            final_: false,
+            propagation: request.propagation().into(),
+        };
+        let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
+        let writes = namespaces::terminating(&key).into_iter().chain([write]).collect();
+        let committed = self.replica.commit_one(Plan { writes }).await?;
+        let left = written(&committed).and_then(|(_, object)| object);
+        Ok(rpc::WriteResponse {
+            warnings,
+            ..deleted(&key, &stored, left)
+        })
+    }
+}
+
+/// Reduces a Secret that the user may not read to its identity. Annotations can repeat the content.
+fn hide_secret(who: &Identity, key: &Key, message: &mut rpc::Object, state: &Snapshot) -> Result<(), ApiError> {
+    if key.resource == "secrets" && !authorization::may_get(who, key, state) {
+        let mut object = message.object()?;
+        object.fields = Default::default();
+        object.metadata.annotations.clear();
+        object.metadata.managed_fields.clear();
+        *message = rpc::Object::new(key, &object);
+    }
+    Ok(())
+}
