@@ -10,7 +10,7 @@ use sampan_sdk::network::{
     description, range,
 };
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The label of Services that another proxy handles.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
@@ -91,10 +91,10 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
                 outside: outside.cloned(),
             })
         };
-        let mut anywhere = pool(&endpoints, TrafficPolicy::Cluster);
+        let mut anywhere = pool(&endpoints, TrafficPolicy::Cluster, view);
         distribution::keep_preferred(&mut anywhere.backends, key, service, view);
         let inside = if local_inside {
-            pool(&endpoints, TrafficPolicy::Local)
+            pool(&endpoints, TrafficPolicy::Local, view)
         } else {
             anywhere.clone()
         };
@@ -106,7 +106,7 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
         );
         // `externalTrafficPolicy` applies only to clients outside of the cluster. Others are balanced over all
         // endpoints.
-        let here = local_outside.then(|| pool(&endpoints, TrafficPolicy::Local));
+        let here = local_outside.then(|| pool(&endpoints, TrafficPolicy::Local, view));
         let external = service.external_addresses().into_iter().filter(of_family);
         let external = external.map(|one| (at(one), port.port, Scope::External, Vec::new()));
         let mut meant_for_outside: Vec<_> = external.collect();
@@ -127,17 +127,15 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
 }
 
 /// Returns the backends that receive connections under a traffic policy.
-fn pool(endpoints: &Endpoints, policy: TrafficPolicy) -> Pool {
-    // A pod with `hostNetwork` on a node at 127.0.0.1 has that address. The node would refuse the whole plan for it.
-    let reachable = endpoints
-        .chosen(policy)
-        .filter(|endpoint| !IpAddr::from(endpoint.address).is_loopback());
-    let backends = reachable.map(|endpoint| Backend {
-        address: endpoint.address,
-        port: endpoint.port,
-        weight: 1,
-        local: endpoint.local,
-        terminating: endpoint.terminating,
+fn pool(endpoints: &Endpoints, policy: TrafficPolicy, view: &View) -> Pool {
+    let backends = endpoints.chosen(policy).filter_map(|endpoint| {
+        Some(Backend {
+            address: reachable(endpoint.address, endpoint.local, view)?,
+            port: endpoint.port,
+            weight: 1,
+            local: endpoint.local,
+            terminating: endpoint.terminating,
+        })
     });
     Pool {
         backends: backends.collect(),
@@ -147,6 +145,20 @@ fn pool(endpoints: &Endpoints, policy: TrafficPolicy) -> Pool {
             Fallback::Drop
         },
     }
+}
+
+/// Returns the address at which pods reach an endpoint. No packet goes to a loopback address, but a pod with `hostNetwork` on a
+/// node at 127.0.0.1 has that one. It is reached at the node's address towards its pods, which they can connect to anyway.
+fn reachable(address: Address, is_local: bool, view: &View) -> Option<Address> {
+    let ip = IpAddr::from(address);
+    if !ip.is_loopback() {
+        return Some(address);
+    }
+    let gateway = view.pod_ranges.iter().find_map(|range| match range.address {
+        Address::V4(base) => base.checked_add(1).map(Address::V4),
+        Address::V6(_) => None,
+    });
+    gateway.filter(|_| is_local && ip == Ipv4Addr::LOCALHOST)
 }
 
 /// Returns the ranges that may connect through the load balancer; empty for all. If all configured ranges are invalid,

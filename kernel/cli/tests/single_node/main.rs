@@ -11,6 +11,7 @@ mod database;
 mod debian_images;
 mod drivers;
 mod full_disk;
+mod host_network;
 mod leftovers;
 mod listening;
 mod manifests;

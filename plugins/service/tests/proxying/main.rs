@@ -105,11 +105,24 @@ fn of(spec: Value, endpoints: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn an_endpoint_at_a_loopback_address_is_left_out() {
-    let on_host = merged(endpoint(1, "here", "ready"), &json!({"addresses": ["127.0.0.1"]}));
-    let endpoints = slice("web-1", "web", &[on_host, endpoint(2, "here", "ready")]);
-    let frontends = told(&datapath(&[service("web", &json!({})), endpoints]));
-    assert_eq!(frontends, ["10.96.0.10 Tcp Cluster 80: 2 / same"]);
+fn only_the_own_nodes_loopback_address_is_replaced_by_its_gateway() {
+    let backends = |node: &str, address: &str| {
+        let on_host = merged(endpoint(1, node, "ready"), &json!({"addresses": [address]}));
+        let found = frontends(&datapath(&[
+            service("web", &json!({})),
+            slice("web-1", "web", &[on_host]),
+        ]));
+        Vec::from_iter(
+            found[0]
+                .inside
+                .backends
+                .iter()
+                .map(|backend| backend.address.to_string()),
+        )
+    };
+    assert_eq!(backends("here", "127.0.0.1"), ["10.244.1.1"]);
+    assert!(backends("there", "127.0.0.1").is_empty());
+    assert!(backends("here", "127.0.0.53").is_empty());
 }
 
 #[test]
