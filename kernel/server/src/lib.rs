@@ -26,6 +26,7 @@ pub mod ranges;
 pub mod replica;
 mod restart_on_change;
 mod server;
+mod service_endpoints;
 mod shutdown;
 pub mod snapshot_schedule;
 mod storage_classes;

@@ -1,10 +1,10 @@
 //! Resolves a `clientConfig` to one place to connect to. A Service is resolved to a ready endpoint, since a server may have no
 //! route to the addresses of Services and pods.
 use super::{ClientConfig, ServiceReference, WebhookError, config::parse_url};
+use crate::service_endpoints;
 use rand::seq::IteratorRandom;
-use sampan_api::{Key, LabelSelector, Selection};
+use sampan_api::Key;
 use sampan_state::Snapshot;
-use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Route {
@@ -55,41 +55,17 @@ impl Target {
 fn route_to(reference: &ServiceReference, port: u16, state: &Snapshot) -> Result<Route, WebhookError> {
     let ServiceReference { namespace, name, .. } = reference;
     let service = state.get(&Key::new("services", namespace, name));
-    let spec = service
-        .ok_or_else(|| WebhookError::NoService(name.clone()))?
-        .field_value("spec");
-    if let ("ExternalName", Some(host)) = (text(&spec["type"]), spec["externalName"].as_str()) {
+    let service = service.ok_or_else(|| WebhookError::NoService(name.clone()))?;
+    let spec = service.field_value("spec");
+    if let (Some("ExternalName"), Some(host)) = (spec["type"].as_str(), spec["externalName"].as_str()) {
         return Ok(Route::Host(host.to_owned(), port));
     }
-    let is_tcp = |known: &Value| matches!(text(&known["protocol"]), "" | "TCP");
-    let served = items(&spec["ports"]).find(|known| known["port"] == port && is_tcp(known));
-    let served = served.ok_or_else(|| WebhookError::NoPort(name.clone(), port))?;
-    let slices = Selection {
-        namespace: namespace.clone(),
-        labels: LabelSelector::parse(&format!("kubernetes.io/service-name={name}"))?,
-        ..Selection::of("endpointslices.discovery.k8s.io")
-    };
-    let mut routes = Vec::new();
-    for (_, slice) in state.list(&slices) {
-        let (ports, endpoints) = (slice.field_value("ports"), slice.field_value("endpoints"));
-        let port = items(&ports).find(|known| text(&known["name"]) == text(&served["name"]));
-        let Some(port) = port.and_then(|port| u16::try_from(port["port"].as_u64()?).ok()) else {
-            continue;
-        };
-        let ready = items(&endpoints).filter(|endpoint| endpoint["conditions"]["ready"] != false);
-        routes.extend(ready.map(|endpoint| match &endpoint["targetRef"] {
-            pod if pod["kind"] == "Pod" => Route::Pod(Key::new("pods", namespace, text(&pod["name"])), port),
-            _ => Route::Host(text(&endpoint["addresses"][0]).to_owned(), port),
-        }));
-    }
-    let chosen = routes.into_iter().choose(&mut rand::rng());
-    chosen.ok_or_else(|| WebhookError::NoEndpoints(name.clone()))
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+    let ready = service_endpoints::ready(state, &service, |_, number| number == port);
+    let ready = ready.ok_or_else(|| WebhookError::NoPort(name.clone(), port))?;
+    let chosen = ready.into_iter().choose(&mut rand::rng());
+    let chosen = chosen.ok_or_else(|| WebhookError::NoEndpoints(name.clone()))?;
+    Ok(match chosen.pod {
+        Some(pod) => Route::Pod(Key::new("pods", namespace, &pod), chosen.port),
+        None => Route::Host(chosen.address, chosen.port),
+    })
 }

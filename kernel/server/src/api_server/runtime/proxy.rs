@@ -6,10 +6,11 @@ use crate::{
         node_clients::Node,
     },
     pki::Identity,
+    service_endpoints,
 };
 use http::Method;
 use rand::seq::IteratorRandom;
-use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, rpc};
+use sampan_api::{ApiError, Key, Object, rpc};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -110,31 +111,10 @@ fn pod_port(pod: &Object, wanted: &str) -> Option<u32> {
 /// Returns a ready pod of a Service at random, and its port. Endpoints that are not pods of the Service's namespace are never
 /// chosen: they would let a writer of EndpointSlices reach any address from a node.
 fn endpoint(state: &Snapshot, service: &Object, wanted: &str) -> Option<(String, u32)> {
-    let spec = service.field_value("spec");
-    let is_wanted = |port: &&Value| name(port) == wanted || number(&port["port"]) == Some(wanted.parse().unwrap_or(0));
-    let port_name = match items(&spec["ports"]) {
-        [only] if wanted.is_empty() => name(only),
-        ports => name(ports.iter().find(is_wanted)?),
-    };
-    let selection = Selection {
-        namespace: service.metadata.namespace.clone(),
-        labels: LabelSelector::parse(&format!("kubernetes.io/service-name={}", service.metadata.name)).ok()?,
-        ..Selection::of("endpointslices.discovery.k8s.io")
-    };
-    let mut ready = Vec::new();
-    for (_, slice) in state.list(&selection) {
-        let (ports, endpoints) = (slice.field_value("ports"), slice.field_value("endpoints"));
-        let port = items(&ports)
-            .iter()
-            .find(|port| name(port) == port_name)
-            .and_then(|port| number(&port["port"]));
-        let pods = items(&endpoints)
-            .iter()
-            .filter(|it| it["conditions"]["ready"] != false)
-            .map(|it| &it["targetRef"]);
-        let is_local = |pod: &&Value| pod["namespace"].as_str().is_none_or(|own| own == selection.namespace);
-        let pods = pods.filter(|pod| pod["kind"] == "Pod").filter(is_local);
-        ready.extend(pods.filter_map(|pod| Some((name(pod).to_owned(), port?))));
-    }
-    ready.into_iter().choose(&mut rand::rng())
+    let has_one_port = items(&service.field_value("spec")["ports"]).len() == 1;
+    let is_wanted =
+        |name: &str, number: u16| name == wanted || wanted.parse() == Ok(number) || (wanted.is_empty() && has_one_port);
+    let ready = service_endpoints::ready(state, service, is_wanted)?.into_iter();
+    let pods = ready.filter_map(|endpoint| Some((endpoint.pod?, u32::from(endpoint.port))));
+    pods.choose(&mut rand::rng())
 }
