@@ -142,7 +142,7 @@ pub enum Command {
     Image(commands::image::ImageArgs),
     /// Manage the tokens that machines join with
     Token(commands::token::TokenArgs),
-    /// List and renew the certificates of servers, nodes and contexts
+    /// List and renew certificates; approve and deny requests for them
     #[command(visible_alias = "cert")]
     Certificate(commands::certificate::CertificateArgs),
     /// Manage the servers of the cluster: list, promote, remove, transfer leadership

@@ -28,6 +28,7 @@ mod restart_on_change;
 mod server;
 mod service_endpoints;
 mod shutdown;
+mod signing_requests;
 pub mod snapshot_schedule;
 mod storage_classes;
 mod storage_migration;

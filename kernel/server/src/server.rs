@@ -368,6 +368,8 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     tasks.push(tokio::spawn(roles::LOOP.run(replica, closing)));
     let ((_, replica, closing), tokens) = (parts(), api.authenticator.accounts.clone());
     tasks.push(tokio::spawn(kept_objects::keep(tokens, replica, closing)));
+    let ((_, replica, closing), authority) = (parts(), api.authority.clone());
+    tasks.push(tokio::spawn(crate::signing_requests::run(authority, replica, closing)));
     if let Some(schedule) = config.snapshots.clone() {
         let (_, replica, closing) = parts();
         let taking = take_snapshots(replica, schedule, config.cluster_name.clone(), closing);

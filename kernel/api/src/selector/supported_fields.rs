@@ -50,6 +50,7 @@ pub(super) fn of(kind: Option<&KindInfo>) -> impl Iterator<Item = SupportedField
         "Event" => EVENT,
         "Node" => &[("spec.unschedulable", "false")],
         "Namespace" => &[("status.phase", "Active")],
+        "CertificateSigningRequest" => &[("spec.signerName", "")],
         "Secret" => &[("type", "Opaque")],
         "Service" => &[("spec.clusterIP", ""), ("spec.type", "ClusterIP")],
         "Job" => &[("status.successful", "0")],

@@ -14,8 +14,6 @@ const CONTEXTS: &str = "edit the config file: `sampan config view` prints it";
 const LAST_APPLIED: &str = "`sampan apply -f FILE` stores the manifest in the annotation \
                             kubectl.kubernetes.io/last-applied-configuration: see `sampan get TYPE/NAME -o yaml`";
 
-const SIGNING: &str = "a machine gets its certificate when it joins with a token: see `sampan token create`";
-
 /// Commands, and the end of the sentence `there is no …: `. `sampan_api::kinds` has the kinds that `create` lacks.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("alpha", "leave out `alpha`: `sampan --help` lists all commands"),
@@ -23,8 +21,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("apply set-last-applied", LAST_APPLIED),
     ("apply view-last-applied", LAST_APPLIED),
     ("auth reconcile", ROLES),
-    ("certificate approve", SIGNING),
-    ("certificate deny", SIGNING),
     ("cluster-info dump", "`sampan snapshot save FILE` saves all objects"),
     ("config delete-cluster", CONTEXTS),
     ("config delete-user", CONTEXTS),

@@ -106,7 +106,6 @@ fn missing_commands_name_what_to_use_instead() {
             "auth reconcile -f roles.yaml",
             "write the roles and bindings in a manifest",
         ),
-        ("certificate approve csr", "sampan token create"),
     ] {
         let refused = stage.refused(command);
         assert!(

@@ -1,6 +1,7 @@
 //! Table columns of each kind, as in kubectl.
 mod admission;
 pub mod autoscaling;
+mod certificates;
 mod custom;
 mod limits;
 mod network;
@@ -209,6 +210,7 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "ServiceAccount" => SERVICE_ACCOUNTS,
         "Role" | "ClusterRole" => rbac::ROLES,
         "RoleBinding" | "ClusterRoleBinding" => rbac::BINDINGS,
+        "CertificateSigningRequest" => certificates::SIGNING_REQUESTS,
         "Lease" => LEASES,
         "Event" => EVENTS,
         "Plugin" => PLUGINS,

@@ -96,6 +96,13 @@ impl Certificates {
                 let message = format!("user \"{}\" is a server: it issues its certificate itself", who.user);
                 return Err(ApiError::new(Reason::Forbidden, message));
             }
+            (None, None) if who.is_by_request() => {
+                let message = format!(
+                    "the certificate of user \"{}\" was approved for a limited time: create another CertificateSigningRequest",
+                    who.user
+                );
+                return Err(ApiError::new(Reason::Forbidden, message));
+            }
             (None, None) => authority.sign_client(who, &request.csr_pem),
         };
         let cert_pem = signed.map_err(|error| ApiError::bad_request(error.to_string()))?;

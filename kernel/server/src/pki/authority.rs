@@ -2,11 +2,15 @@
 //!
 //! Only the authority's own key is on disk. The server issues itself a new certificate at each start, so there is no second
 //! key to protect, and new names of the host take effect. Clients trust the authority, so they do not notice.
-use super::identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
+use super::{
+    identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX, member_host},
+    request::{self, RequestError, SigningRequest},
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SigningKey,
+    SubjectPublicKeyInfo,
 };
 use sampan_tls::{
     Certificate, KeyPair, Lifetimes,
@@ -27,6 +31,13 @@ const MAX_FILE: u64 = 64 << 10;
 /// Suffix of the servers' names in TLS; node names must not end in it.
 const RESERVED: &str = ".sampan";
 
+/// The extension "Netscape comment".
+const COMMENT: &[u64] = &[2, 16, 840, 1, 113_730, 1, 13];
+
+/// Requested certificates are valid from this long before their issue, as in Kubernetes. Clients renew them after a share of
+/// the whole validity.
+const REQUEST_BACKDATED: Duration = Duration::from_secs(5 * 60);
+
 /// Why the authority cannot be opened, or cannot issue a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
@@ -40,6 +51,8 @@ pub enum PkiError {
     Damaged { path: PathBuf, reason: String },
     #[error("a certificate for {subject} cannot be issued: {reason}")]
     Issue { subject: String, reason: String },
+    #[error(transparent)]
+    Request(#[from] RequestError),
 }
 
 /// A cluster's certificate authority.
@@ -251,6 +264,42 @@ impl Authority {
             }
         };
         self.sign(&self.client(&who.user, group), csr_pem)
+    }
+
+    /// Signs a client's certificate with the subject and the key of a CertificateSigningRequest. It lives no longer than a
+    /// context's certificate. `enciphers` adds the key usage `keyEncipherment`.
+    ///
+    /// # Errors
+    /// As [`SigningRequest::check_for_client`].
+    pub fn sign_request(
+        &self,
+        request: &SigningRequest,
+        uid: &str,
+        life: Option<Duration>,
+        enciphers: bool,
+    ) -> Result<String, PkiError> {
+        request.check_for_client()?;
+        let key = SubjectPublicKeyInfo::from_der(&request.public_key).map_err(|_| RequestError::Algorithm)?;
+        let mut leaf = self.client("the request", "");
+        leaf.life = leaf.life.min(life.unwrap_or(Duration::MAX));
+        let mut params = self.params(&leaf).map_err(|error| leaf.failed(&error))?;
+        params.not_before += lifetimes::BACKDATED.saturating_sub(REQUEST_BACKDATED);
+        params.serial_number = Some(rand::random::<u128>().to_be_bytes().to_vec().into());
+        params.is_ca = IsCa::ExplicitNoCa;
+        params
+            .key_usages
+            .extend(enciphers.then_some(KeyUsagePurpose::KeyEncipherment));
+        let comment = request::ia5_string(&format!("{REQUEST_COMMENT}{uid}"));
+        params.custom_extensions = vec![CustomExtension::from_oid_content(COMMENT, comment)];
+        let draft = params
+            .signed_by(&key, &self.issuer)
+            .map_err(|error| leaf.failed(&error))?;
+        let signed = request::with_subject(draft.der(), &request.subject, |bytes| {
+            self.issuer.key().sign(bytes).ok()
+        });
+        Ok(pem_of(
+            &signed.ok_or_else(|| leaf.failed(&rcgen::Error::RingUnspecified))?,
+        ))
     }
 
     /// The authority's private key, for another server of the cluster only.

@@ -1,7 +1,7 @@
 //! The identity in a client certificate: the subject's common name is the user, its organisations are the groups.
 use rustls_pki_types::CertificateDer;
 use std::collections::BTreeMap;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Name};
 
 /// The administrators' group, with all rights.
 pub const MASTERS: &str = "system:masters";
@@ -14,6 +14,11 @@ pub const NODE_PREFIX: &str = "system:node:";
 
 /// Prefix of a server's user name, before the member's name.
 pub const SERVER_PREFIX: &str = "system:server:";
+
+/// The start of the comment in a certificate that was issued for a CertificateSigningRequest, before the request's uid.
+pub(super) const REQUEST_COMMENT: &str = "CertificateSigningRequest ";
+/// The key of that uid in [`Identity::extra`].
+const REQUEST_UID: &str = "sampan.dev/certificate-signing-request-uid";
 
 /// Larger certificates are refused.
 const MAX_CERTIFICATE: usize = 16 << 10;
@@ -64,7 +69,18 @@ impl Identity {
             return Err(IdentityError::TooLarge(certificate.len()));
         }
         let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| IdentityError::Unreadable)?;
-        let subject = certificate.subject();
+        let mut who = Identity::of_subject(certificate.subject())?;
+        for extension in certificate.extensions() {
+            if let ParsedExtension::NsCertComment(comment) = extension.parsed_extension()
+                && let Some(uid) = comment.strip_prefix(REQUEST_COMMENT)
+            {
+                who.extra.insert(REQUEST_UID.to_owned(), vec![uid.to_owned()]);
+            }
+        }
+        Ok(who)
+    }
+
+    pub(super) fn of_subject(subject: &X509Name<'_>) -> Result<Self, IdentityError> {
         let text = |text: &str| (1..=MAX_NAME).contains(&text.len()).then(|| text.to_owned());
         let mut names = subject.iter_common_name();
         let user = match (names.next(), names.next()) {
@@ -89,6 +105,11 @@ impl Identity {
             info["extra"] = serde_json::json!(self.extra);
         }
         info
+    }
+
+    /// Returns whether the certificate was issued for a CertificateSigningRequest, and so for the approved time alone.
+    pub fn is_by_request(&self) -> bool {
+        self.extra.contains_key(REQUEST_UID)
     }
 
     pub fn is_in(&self, group: &str) -> bool {

@@ -1,9 +1,11 @@
 //! Certificates and identities: the cluster's authority, the certificates it issues, and the identities in them.
 mod authority;
 mod identity;
+mod request;
 
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
 pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
+pub use request::{RequestError, SigningRequest};
 
 pub use sampan_tls::KeyPair;
 pub(crate) use sampan_tls::files::{private_dir, read_small, write_private};

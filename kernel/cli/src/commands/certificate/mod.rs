@@ -1,4 +1,5 @@
-//! `certificate`: lists and renews certificates.
+//! `certificate`: lists and renews certificates, and decides about requests for them.
+mod decide;
 mod renew;
 mod rows;
 
@@ -12,6 +13,7 @@ use crate::{
 };
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use decide::DecideArgs;
 use jiff::Timestamp;
 use renew::RenewArgs;
 use rows::Row;
@@ -41,6 +43,12 @@ enum CertificateCommand {
     Show(OutputArgs),
     /// Renew the certificate of the context, of a server or of a node
     Renew(RenewArgs),
+    /// Approve certificate signing requests
+    #[command(after_help = "Example:\n  sampan certificate approve anna")]
+    Approve(DecideArgs),
+    /// Deny certificate signing requests
+    #[command(after_help = "Example:\n  sampan certificate deny anna")]
+    Deny(DecideArgs),
 }
 
 #[derive(Debug, Args)]
@@ -57,6 +65,8 @@ pub async fn run(args: CertificateArgs, global: &Global) -> Result<()> {
         CertificateCommand::List(args) => list(args.output, &global.session()?).await,
         CertificateCommand::Show(args) => show(args.output.as_ref(), &ContextCertificate::of(&global.access()?)?),
         CertificateCommand::Renew(args) => renew::run(args, global).await,
+        CertificateCommand::Approve(args) => decide::run(args, "Approved", &global.session()?).await,
+        CertificateCommand::Deny(args) => decide::run(args, "Denied", &global.session()?).await,
     }
 }
 

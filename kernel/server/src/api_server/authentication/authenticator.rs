@@ -11,6 +11,7 @@ use crate::{
 };
 use rustls_pki_types::CertificateDer;
 use sampan_api::{ApiError, Reason};
+use sampan_tls::Certificate;
 use std::{cell::RefCell, sync::Arc};
 
 thread_local! {
@@ -93,8 +94,18 @@ fn no_certificate(why: &str) -> ApiError {
 /// Returns the user of a certificate that TLS has verified.
 ///
 /// # Errors
-/// `Unauthorized`, if it names none.
+/// `Unauthorized`, if it names none, or was issued for a CertificateSigningRequest and has ended since the handshake.
 pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Identity, ApiError> {
+    let who = identity_in(certificate)?;
+    let is_current = |parsed: Certificate| jiff::Timestamp::now() <= parsed.not_after;
+    if who.is_by_request() && !Certificate::of_der(certificate).is_ok_and(is_current) {
+        let message = "the client certificate has expired: create another CertificateSigningRequest";
+        return Err(ApiError::new(Reason::Unauthorized, message));
+    }
+    Ok(who)
+}
+
+fn identity_in(certificate: &CertificateDer<'_>) -> Result<Identity, ApiError> {
     let known = LAST.with_borrow(|last| {
         let (read, identity) = last.as_ref()?;
         (read[..] == **certificate).then(|| identity.clone())
@@ -103,7 +114,30 @@ pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Identity, ApiE
         return Ok(identity);
     }
     let mut identity = Identity::of_certificate(certificate).map_err(|error| no_certificate(&error.to_string()))?;
-    identity.groups.push(AUTHENTICATED.to_owned());
+    if !identity.is_in(AUTHENTICATED) {
+        identity.groups.push(AUTHENTICATED.to_owned());
+    }
     LAST.set(Some((certificate.to_vec(), identity.clone())));
     Ok(identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pki::SigningRequest;
+    use rustls_pki_types::pem::PemObject;
+    use std::time::Duration;
+
+    #[test]
+    fn a_requested_certificate_ends_on_an_open_connection() {
+        let authority = Authority::make("one").unwrap();
+        let request = SigningRequest::parse(sampan_tls::Request::new().unwrap().csr_pem.as_bytes()).unwrap();
+        let caller = |seconds| {
+            let life = Some(Duration::from_secs(seconds));
+            let pem = authority.sign_request(&request, "uid", life, false).unwrap();
+            of_certificate(&CertificateDer::from_pem_slice(pem.as_bytes()).unwrap())
+        };
+        assert!(caller(600).unwrap().is_by_request());
+        assert!(caller(0).unwrap_err().message.contains("has expired"));
+    }
 }

@@ -54,7 +54,7 @@ impl Change<'_> {
     }
 
     pub fn is_of_status(&self) -> bool {
-        self.verb == Verb::UpdateStatus || self.subresource == Some(Subresource::Status)
+        self.verb == Verb::UpdateStatus || self.subresource.is_some_and(Subresource::writes_status)
     }
 
     /// Returns the name of the subresource that is changed.
@@ -73,7 +73,7 @@ impl Change<'_> {
 
     /// Returns the plan that writes the changed object, unless the stored one has changed meanwhile.
     pub fn plan(&self, stored: &Object, next: Object) -> Plan {
-        let is_status = self.subresource == Some(Subresource::Status);
+        let is_status = self.subresource.is_some_and(Subresource::writes_status);
         let (before, after) = (&stored.metadata, &next.metadata);
         let same_metadata = before.annotations == after.annotations && before.managed_fields == after.managed_fields;
         let operations = if is_status && !same_metadata {

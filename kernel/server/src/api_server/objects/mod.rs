@@ -26,6 +26,7 @@ mod scheduling;
 mod server_side_apply;
 mod service_accounts;
 mod services;
+mod signing_requests;
 mod storage;
 mod subresources;
 mod token_requests;

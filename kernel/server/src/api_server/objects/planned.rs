@@ -81,6 +81,7 @@ impl<'a> PlanAdmission<'a> {
         }
         let key = &write.key;
         check_key(key)?;
+        super::signing_requests::check_planned(write)?;
         match &mut write.operation {
             Operation::Create(object) => {
                 self.create(key, object, json)?;

@@ -28,6 +28,7 @@ use serde_json::{Value, json};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subresource {
     Status,
+    Approval,
     Scale,
     EphemeralContainers,
     Resize,
@@ -36,6 +37,7 @@ pub enum Subresource {
 
 const VIEWS: &[(Subresource, &str)] = &[
     (Subresource::Status, "status"),
+    (Subresource::Approval, "approval"),
     (Subresource::Scale, "scale"),
     (Subresource::EphemeralContainers, "ephemeralcontainers"),
     (Subresource::Resize, "resize"),
@@ -63,6 +65,10 @@ impl Subresource {
             .map_or("", |(_, name)| name)
     }
 
+    pub fn writes_status(self) -> bool {
+        matches!(self, Subresource::Status | Subresource::Approval)
+    }
+
     /// Returns the object as this subresource shows it.
     pub fn view(self, stored: &Object, custom: Option<&KindVersion>) -> Object {
         match self {
@@ -76,7 +82,7 @@ impl Subresource {
         let mut next = stored.clone();
         next.metadata.resource_version = given.metadata.resource_version;
         match self {
-            Subresource::Status => {
+            Subresource::Status | Subresource::Approval => {
                 next.fields.take_from(&given.fields, "status");
                 next.metadata.annotations.clone_from(&given.metadata.annotations);
             }

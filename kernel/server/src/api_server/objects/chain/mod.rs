@@ -19,7 +19,7 @@ pub use configuration::{ConfigurationCache, check};
 pub use plans::Author;
 pub use request::{Operation, Request};
 
-use super::{ApiServer, admission, subresources::Subresource};
+use super::{ApiServer, admission, signing_requests, subresources::Subresource};
 use crate::{custom::KindVersion, policies::AdmissionSlots};
 use configuration::Configuration;
 use review::Review;
@@ -63,7 +63,10 @@ impl ApiServer {
             self.replica.barrier().await?;
             state = self.replica.snapshot();
         }
-        let check = |object: &mut Object| admission::check(request.key, None, object, &state);
+        let check = |object: &mut Object| {
+            signing_requests::admit(&request, object, &state)?;
+            admission::check(request.key, None, object, &state)
+        };
         add_new(warnings, self.chain(&state).admit(&request, next, check).await?);
         Ok(request.key.sibling(&next.metadata.name))
     }
@@ -77,6 +80,7 @@ impl ApiServer {
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
         let check = |object: &mut Object| {
+            signing_requests::admit(&request, object, state)?;
             let stored = request.old.filter(|_| request.subresource == "resize");
             let resized = stored
                 .map(|stored| super::resize::check(stored, object, state))

@@ -1,0 +1,28 @@
+//! Columns of CertificateSigningRequests.
+use super::{AGE, Column, NAME, age, or_none, plainly};
+use crate::json::{at, is_true, text};
+use serde_json::Value;
+
+pub static SIGNING_REQUESTS: &[Column] = &[
+    NAME,
+    AGE,
+    plainly("SIGNERNAME", |o, _| or_none(text(o, "/spec/signerName"))),
+    plainly("REQUESTOR", |o, _| text(o, "/spec/username").to_owned()),
+    plainly("REQUESTEDDURATION", |o, _| {
+        let seconds = at(o, "/spec/expirationSeconds").as_i64();
+        or_none(&seconds.map(age::human).unwrap_or_default())
+    }),
+    plainly("CONDITION", |o, _| state(o)),
+];
+
+fn state(request: &Value) -> String {
+    let decision = ["Denied", "Approved"].into_iter().find(|name| is_true(request, name));
+    let mut words = vec![decision.unwrap_or("Pending")];
+    if is_true(request, "Failed") {
+        words.push("Failed");
+    }
+    if !text(request, "/status/certificate").is_empty() {
+        words.push("Issued");
+    }
+    words.join(",")
+}

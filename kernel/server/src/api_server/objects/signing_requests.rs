@@ -1,0 +1,183 @@
+//! Admission of CertificateSigningRequests: the requester, the parts that each subresource may change, and the rights on signers.
+mod validation;
+
+use super::chain::Request;
+use crate::{
+    api_server::authorization,
+    clock,
+    pki::{Identity, RequestError, SigningRequest},
+    signing_requests::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, conditions, request_pem},
+};
+use sampan_api::{
+    ApiError, Cause, Key, Object, Operation, Reason, Write,
+    rbac::{Action, ResourceAction},
+    time::Timestamp,
+    validate,
+};
+use sampan_state::Snapshot;
+use serde_json::{Map, Value, json};
+
+/// The fields of the spec that name the requester.
+const REQUESTER: [&str; 4] = ["username", "uid", "groups", "extra"];
+
+/// Completes and checks a request that a call writes. Objects of other kinds pass.
+///
+/// # Errors
+/// `Invalid`; `Forbidden` for a reserved subject, or without the right on the signer.
+pub fn admit(request: &Request<'_>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+    if request.key.resource != RESOURCE {
+        return Ok(());
+    }
+    match (request.old, request.subresource) {
+        (None, _) => admit_new(request, next),
+        (Some(stored), "") => keep_spec(stored, next),
+        (Some(stored), _) => admit_status(request, stored, next, state),
+    }
+}
+
+/// Refuses the writes of plans that need the checks of [`admit`].
+///
+/// # Errors
+/// `Forbidden`, unless the write deletes a request or patches its metadata.
+pub fn check_planned(write: &Write) -> Result<(), ApiError> {
+    if write.key.resource != RESOURCE {
+        return Ok(());
+    }
+    let is_metadata = |fields: &Map<String, Value>| fields.keys().all(|name| name == "metadata");
+    match &write.operation {
+        Operation::Delete(_) => Ok(()),
+        Operation::Merge(Value::Object(fields)) if is_metadata(fields) => Ok(()),
+        _ => Err(forbidden(
+            &write.key,
+            "a plan can only delete it or patch its metadata: use the calls Create, Replace and Patch",
+        )),
+    }
+}
+
+fn forbidden(key: &Key, why: &str) -> ApiError {
+    ApiError::new(
+        Reason::Forbidden,
+        format!("{RESOURCE} {:?} is forbidden: {why}", key.name),
+    )
+}
+
+fn unless_invalid(next: &Object, causes: Vec<Cause>) -> Result<(), ApiError> {
+    if causes.is_empty() {
+        return Ok(());
+    }
+    Err(validate::invalid(next, causes))
+}
+
+/// Returns the spec of an object with the requester's fields of `source`.
+fn spec_with_requester(object: &Object, source: &Value) -> Value {
+    let mut spec = object.field_value("spec").as_object().cloned().unwrap_or_default();
+    for name in REQUESTER {
+        match source.get(name) {
+            Some(value) => spec.insert(name.to_owned(), value.clone()),
+            None => spec.remove(name),
+        };
+    }
+    spec.into()
+}
+
+fn admit_new(request: &Request<'_>, next: &mut Object) -> Result<(), ApiError> {
+    let spec = spec_with_requester(next, &request.who.user_info());
+    next.set_field("spec", &spec);
+    let parsed = SigningRequest::parse(&request_pem(&spec));
+    unless_invalid(next, validation::of_spec(&spec, parsed.as_ref().err()))?;
+    match parsed.and_then(|parsed| parsed.check_for_client()) {
+        Err(error @ RequestError::Reserved { .. }) if spec["signerName"] == CLIENT_SIGNER => Err(forbidden(
+            request.key,
+            &format!("use of {CLIENT_SIGNER} signer with {error}"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn keep_spec(stored: &Object, next: &mut Object) -> Result<(), ApiError> {
+    let spec = stored.field_value("spec");
+    if spec_with_requester(next, &spec) != spec {
+        let cause = Cause {
+            field: "spec".to_owned(),
+            message: "Forbidden: is immutable: create another request".to_owned(),
+        };
+        return Err(validate::invalid(next, vec![cause]));
+    }
+    next.fields.take_from(&stored.fields, "spec");
+    next.fields.take_from(&stored.fields, "status");
+    Ok(())
+}
+
+/// `approval` writes all conditions and no certificate; `status` writes everything but `Approved` and `Denied`.
+fn admit_status(request: &Request<'_>, stored: &Object, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+    let (before, given) = (stored.field_value("status"), next.field_value("status"));
+    let is_approval = request.subresource == "approval";
+    let mut all = conditions(&given).to_vec();
+    if !is_approval {
+        let is_decision = |condition: &Value| condition["type"] == APPROVED || condition["type"] == DENIED;
+        all.retain(|condition| !is_decision(condition));
+        for (at, condition) in conditions(&before).iter().enumerate() {
+            if is_decision(condition) {
+                all.insert(at.min(all.len()), condition.clone());
+            }
+        }
+    }
+    for condition in &mut all {
+        add_times(condition, &before);
+    }
+    let issued = certificate(if is_approval { &before } else { &given });
+    let is_changed = all != conditions(&before) || issued != certificate(&before);
+    if is_approval || is_changed {
+        let verb = if is_approval { "approve" } else { "sign" };
+        let spec = stored.field_value("spec");
+        let signer = spec["signerName"].as_str().unwrap_or_default();
+        if !may(request.who, verb, signer, state) {
+            let why = format!("user not permitted to {verb} requests with signerName {signer:?}");
+            return Err(forbidden(request.key, &why));
+        }
+    }
+    let mut status = json!({});
+    if !all.is_empty() {
+        status["conditions"] = all.into();
+    }
+    if !issued.is_empty() {
+        status["certificate"] = issued.into();
+    }
+    unless_invalid(next, validation::of_status(&before, &status))?;
+    next.fields.take_from(&stored.fields, "spec");
+    if is_changed {
+        next.set_field("status", &status);
+    } else {
+        next.fields.take_from(&stored.fields, "status");
+    }
+    Ok(())
+}
+
+/// Adds the times that a condition lacks. A condition whose status stays keeps its time of transition.
+fn add_times(condition: &mut Value, before: &Value) {
+    let now = json!(Timestamp::from_millis(clock::now_millis()));
+    let is_same = |known: &&Value| known["type"] == condition["type"] && known["status"] == condition["status"];
+    let known = conditions(before).iter().find(is_same);
+    let transition = known.map_or(&now, |known| &known["lastTransitionTime"]);
+    let Value::Object(fields) = condition else { return };
+    for (name, time) in [("lastUpdateTime", &now), ("lastTransitionTime", transition)] {
+        if fields.get(name).is_none_or(Value::is_null) {
+            fields.insert(name.to_owned(), time.clone());
+        }
+    }
+}
+
+/// Returns whether a user has a verb on a signer, or on all signers of its domain.
+fn may(who: &Identity, verb: &str, signer: &str, state: &Snapshot) -> bool {
+    let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
+    [signer, domain.as_str()].into_iter().any(|name| {
+        let action = ResourceAction {
+            verb,
+            group: "certificates.k8s.io",
+            resource: "signers",
+            name,
+            ..ResourceAction::default()
+        };
+        authorization::decide(who, &Action::Resource(action), state).is_allowed()
+    })
+}

@@ -1,0 +1,142 @@
+//! Kubernetes' rules for the spec of a new CertificateSigningRequest, and for changes of its status.
+use crate::{
+    pki::RequestError,
+    signing_requests::{APPROVED, DENIED, FAILED, certificate, conditions, has_condition},
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::{Cause, validate::is_name};
+use serde_json::Value;
+use std::collections::HashSet;
+use x509_parser::pem::Pem;
+
+const MIN_EXPIRATION_SECONDS: i64 = 600;
+
+/// The length of a domain, a slash, a namespace, a dot and a name.
+const MAX_SIGNER_NAME: usize = 571;
+
+/// Conditions that are only `True`, and are never removed.
+const FINAL: [&str; 3] = [APPROVED, DENIED, FAILED];
+
+const USAGES: [&str; 23] = [
+    "any",
+    "cert sign",
+    "client auth",
+    "code signing",
+    "content commitment",
+    "crl sign",
+    "data encipherment",
+    "decipher only",
+    "digital signature",
+    "email protection",
+    "encipher only",
+    "ipsec end system",
+    "ipsec tunnel",
+    "ipsec user",
+    "key agreement",
+    "key encipherment",
+    "microsoft sgc",
+    "netscape sgc",
+    "ocsp signing",
+    "s/mime",
+    "server auth",
+    "signing",
+    "timestamping",
+];
+
+fn cause(field: &str, message: impl Into<String>) -> Cause {
+    Cause {
+        field: field.to_owned(),
+        message: message.into(),
+    }
+}
+
+/// `unreadable` is the error of parsing `spec.request`.
+pub fn of_spec(spec: &Value, unreadable: Option<&RequestError>) -> Vec<Cause> {
+    let mut causes = Vec::from_iter(unreadable.map(|error| cause("spec.request", error.to_string())));
+    let signer = bad_signer(spec["signerName"].as_str().unwrap_or_default());
+    causes.extend(signer.map(|message| cause("spec.signerName", message)));
+    let usages = spec["usages"].as_array().map(Vec::as_slice).unwrap_or_default();
+    if usages.is_empty() {
+        causes.push(cause("spec.usages", "required"));
+    }
+    let mut seen = HashSet::new();
+    for (at, usage) in usages.iter().enumerate() {
+        let (field, name) = (format!("spec.usages[{at}]"), usage.as_str().unwrap_or_default());
+        if !USAGES.contains(&name) {
+            let supported = USAGES.join("\", \"");
+            let message = format!("Unsupported value: {usage}: supported values: \"{supported}\"");
+            causes.push(cause(&field, message));
+            break;
+        }
+        if !seen.insert(name) {
+            causes.push(cause(&field, format!("Duplicate value: {usage}")));
+            break;
+        }
+    }
+    if let Some(seconds) = spec["expirationSeconds"].as_i64()
+        && seconds < MIN_EXPIRATION_SECONDS
+    {
+        let message = format!("{seconds}: may not specify a duration less than {MIN_EXPIRATION_SECONDS} seconds");
+        causes.push(cause("spec.expirationSeconds", message));
+    }
+    causes
+}
+
+fn bad_signer(name: &str) -> Option<&'static str> {
+    let is_valid =
+        |(domain, path): (&str, &str)| domain.contains('.') && is_name(domain) && path.split('.').all(is_name);
+    match name {
+        "" => Some("required"),
+        "kubernetes.io/legacy-unknown" => Some("the legacy signerName is not allowed via this API version"),
+        _ if name.len() <= MAX_SIGNER_NAME && name.split_once('/').is_some_and(is_valid) => None,
+        _ => Some("must be a fully qualified domain and path of the form 'example.com/signer-name'"),
+    }
+}
+
+pub fn of_status(before: &Value, status: &Value) -> Vec<Cause> {
+    let (mut causes, mut seen) = (Vec::new(), HashSet::new());
+    for (at, condition) in conditions(status).iter().enumerate() {
+        let field = |name: &str| format!("status.conditions[{at}].{name}");
+        let name = condition["type"].as_str().unwrap_or_default();
+        if name.is_empty() {
+            causes.push(cause(&field("type"), "required"));
+        } else if !seen.insert(name) {
+            causes.push(cause(&field("type"), format!("Duplicate value: {name:?}")));
+        }
+        let allowed: &[&str] = if FINAL.contains(&name) {
+            &["True"]
+        } else {
+            &["False", "True", "Unknown"]
+        };
+        let value = condition["status"].as_str().unwrap_or_default();
+        if !allowed.contains(&value) {
+            let supported = allowed.join("\", \"");
+            let message = format!("Unsupported value: {value:?}: supported values: \"{supported}\"");
+            causes.push(cause(&field("status"), message));
+        }
+    }
+    if seen.contains(APPROVED) && seen.contains(DENIED) {
+        let message = "Approved and Denied conditions are mutually exclusive";
+        causes.push(cause("status.conditions", message));
+    }
+    for name in FINAL {
+        if has_condition(before, name) && !seen.contains(name) {
+            let message = format!("Forbidden: updates may not remove a condition of type {name:?}");
+            causes.push(cause("status.conditions", message));
+        }
+    }
+    let problem = match (certificate(before), certificate(status)) {
+        (old, new) if old == new => None,
+        ("", new) => (!is_chain(new)).then_some("must consist of one or more CERTIFICATE blocks in PEM"),
+        _ => Some("Forbidden: updates may not modify existing certificate content"),
+    };
+    causes.extend(problem.map(|message| cause("status.certificate", message)));
+    causes
+}
+
+fn is_chain(base64: &str) -> bool {
+    let pem = STANDARD.decode(base64).unwrap_or_default();
+    let mut blocks = Pem::iter_from_buffer(&pem).peekable();
+    blocks.peek().is_some()
+        && blocks.all(|block| block.is_ok_and(|block| block.label == "CERTIFICATE" && block.parse_x509().is_ok()))
+}
