@@ -20,6 +20,7 @@ pub mod scheduling;
 mod services;
 mod sets;
 mod storage;
+mod sysctls;
 mod volumes;
 mod workloads;
 
@@ -219,6 +220,7 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
     storage::pod(path, pod_spec, causes);
     containers::containers(path, pod_spec, causes);
     ephemeral::containers(path, pod_spec, kind.kind != "Pod", causes);
+    sysctls::sysctls(path, pod_spec, causes);
     scheduling::tolerations(path, pod_spec, causes);
     labels_of_template(object, causes);
     if kind.kind == "Pod" {

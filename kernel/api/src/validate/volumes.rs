@@ -120,7 +120,17 @@ fn files(at: &str, source: &Value, causes: &mut Vec<Cause>) {
     for (number, file) in list(&source["items"]) {
         let at = format!("{at}.items[{number}]");
         mode(format!("{at}.mode"), &file["mode"], causes);
+        within_volume(format!("{at}.path"), file["path"].as_str().unwrap_or_default(), causes);
         field_ref(&format!("{at}.fieldRef"), &file["fieldRef"], &FIELDS_OF_FILES, causes);
+    }
+}
+
+/// Checks that a path cannot lead out of its volume.
+fn within_volume(field: String, path: &str, causes: &mut Vec<Cause>) {
+    if path.starts_with('/') {
+        add(field, format!("\"{path}\": must be a relative path"), causes);
+    } else if path.split('/').any(|part| part == "..") {
+        add(field, format!("\"{path}\": must not contain '..'"), causes);
     }
 }
 
@@ -147,6 +157,9 @@ fn mounts(at: &str, mounts: &Value, volumes: &BTreeSet<&str>, causes: &mut Vec<C
         }
         if !text("recursiveReadOnly").is_empty() && mount["readOnly"] != true {
             add(field("recursiveReadOnly"), "needs readOnly: set that, too", causes);
+        }
+        for name in ["subPath", "subPathExpr"] {
+            within_volume(field(name), text(name), causes);
         }
         if !text("subPath").is_empty() && !text("subPathExpr").is_empty() {
             add(

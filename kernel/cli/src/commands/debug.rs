@@ -105,6 +105,7 @@ async fn add_ephemeral(args: &DebugArgs, pod: &Doc, session: &Session) -> Result
         key: Some((&pod.key()).into()),
         r#type: rpc::PatchType::Json.into(),
         patch: json!([operation]).to_string().into(),
+        subresource: "ephemeralcontainers".to_owned(),
         ..rpc::PatchRequest::default()
     };
     let written = session.patch(request).await?;

@@ -237,6 +237,6 @@ fn managers_apply_their_own_parts_of_a_status() {
     let forced = apply("b&force=true", condition("A", "False")).is(200);
     assert_eq!(
         forced["status"],
-        json!({"phase": "Pending", "conditions": condition("A", "False")})
+        json!({"phase": "Pending", "qosClass": "BestEffort", "conditions": condition("A", "False")})
     );
 }

@@ -102,11 +102,12 @@ fn on_host(spec: &PodSpec) -> bool {
     spec.host_network == Some(true)
 }
 
+/// Programs recognise the file by its first line, which is the kubelet's.
 fn hosts(pod: &Pod, addresses: Addresses, dns: &ClusterDns, of_node: &NodeFiles) -> String {
     let spec = pod.spec.clone().unwrap_or_default();
     let mut text = if on_host(&spec) {
         format!(
-            "# Written by Sampan, based on the node's file.\n{}\n",
+            "# Kubernetes-managed hosts file (host network).\n{}\n",
             of_node.hosts.trim_end()
         )
     } else {
@@ -114,7 +115,7 @@ fn hosts(pod: &Pod, addresses: Addresses, dns: &ClusterDns, of_node: &NodeFiles)
         let names = names.join("\t");
         let own = addresses.iter().map(|address| format!("{address}\t{names}\n"));
         format!(
-            "# Written by Sampan.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\t\
+            "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\t\
              ip6-localnet\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n{}",
             own.collect::<String>()
         )

@@ -158,9 +158,17 @@ fn sysctls(desired: &Desired) -> std::collections::BTreeMap<String, String> {
         .as_ref()
         .and_then(|spec| spec.security_context.as_ref());
     let list = context.and_then(|context| context.sysctls.as_ref());
+    // Slashes may separate the parts of a name. A dot is then a part of an interface's name, which the shim refuses.
+    let dotted = |name: &str| {
+        if name.contains('.') {
+            name.to_owned()
+        } else {
+            name.replace('/', ".")
+        }
+    };
     list.into_iter()
         .flatten()
-        .map(|sysctl| (sysctl.name.clone(), sysctl.value.clone()))
+        .map(|sysctl| (dotted(&sysctl.name), sysctl.value.clone()))
         .collect()
 }
 

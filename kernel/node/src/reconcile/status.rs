@@ -246,7 +246,10 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         .map(|(name, value)| condition(actual, name, value, now))
         .collect();
     list.push(scheduled);
-    list.extend(resizing(desired, actual, now));
+    list.extend(resizing(actual, now));
+    for condition in &mut list {
+        condition.observed_generation = desired.pod.metadata.generation;
+    }
     list.extend(foreign(desired));
     if let Some(message) = actual.disruption.clone() {
         list.retain(|condition| condition.type_ != "DisruptionTarget");
@@ -257,7 +260,7 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
 }
 
 /// Returns the condition of a resize that is not complete.
-fn resizing(desired: &Desired, actual: &mut Actual, now: Millis) -> Option<core::PodCondition> {
+fn resizing(actual: &mut Actual, now: Millis) -> Option<core::PodCondition> {
     let current = resize::condition(actual);
     for kind in [resize::PENDING, resize::IN_PROGRESS] {
         if current.as_ref().is_none_or(|(current, ..)| *current != kind) {
@@ -265,10 +268,7 @@ fn resizing(desired: &Desired, actual: &mut Actual, now: Millis) -> Option<core:
         }
     }
     let (kind, reason, message) = current?;
-    Some(core::PodCondition {
-        observed_generation: desired.pod.metadata.generation,
-        ..condition(actual, kind, (true, (reason, message)), now)
-    })
+    Some(condition(actual, kind, (true, (reason, message)), now))
 }
 
 fn names<'a>(

@@ -15,6 +15,9 @@ use serde_json::json;
 /// it remove it at once, so the replicas would diverge.
 pub const FINALIZERS_LEVEL: u32 = 7;
 
+/// The feature level from which on the start of a deletion raises the generation, by which controllers notice it.
+const GENERATION_LEVEL: u32 = 10;
+
 /// Kubernetes' default grace period.
 const DEFAULT_GRACE_SECONDS: u32 = 30;
 
@@ -59,6 +62,13 @@ impl Draft<'_> {
             return Ok(());
         }
         let until = Timestamp::from_millis(self.now.as_millis().saturating_add(u64::from(grace) * 1000));
+        // The generation of a ConfigMap or Secret stands for its content: a new one restarts workloads.
+        if stored.metadata.deletion_timestamp.is_none()
+            && !matches!(&*key.resource, "configmaps" | "secrets")
+            && self.level() >= u64::from(GENERATION_LEVEL)
+        {
+            stored.metadata.generation += 1;
+        }
         // A repeated deletion can shorten the grace period, not extend it.
         if stored.metadata.deletion_timestamp.is_none_or(|known| until < known) {
             stored.metadata.deletion_timestamp = Some(until);

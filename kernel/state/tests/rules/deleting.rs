@@ -62,6 +62,17 @@ fn a_running_pod_gets_its_grace_and_a_second_delete_only_shortens_it() {
 }
 
 #[test]
+fn the_first_delete_raises_the_generation_from_level_10_on() {
+    for (level, expected) in [(9, 1), (10, 2)] {
+        let (mut world, pod) = with_running_pod_in(World::at_level(level));
+        for grace in [20, 10] {
+            world.write(&pod, delete(Some(grace))).unwrap();
+            assert_eq!(world.get(&pod).unwrap().metadata.generation, expected);
+        }
+    }
+}
+
+#[test]
 fn a_pod_s_own_grace_counts_where_none_is_given() {
     let (mut world, pod) = with_running_pod();
     world

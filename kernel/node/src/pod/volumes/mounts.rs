@@ -37,7 +37,9 @@ pub fn mounts(
         let unknown = || ConfigError::config(format!("volumeMount \"{}\" not found in the pod's volumes", mount.name));
         let place = places.get(&mount.name).ok_or_else(unknown)?;
         let expr = mount.sub_path_expr.as_ref().map(|text| expand(text, variables));
-        let sub = expr.or_else(|| mount.sub_path.clone()).filter(|sub| !sub.is_empty());
+        let sub = expr.or_else(|| mount.sub_path.clone());
+        let sub = sub.map(|sub| sub.trim_start_matches("./").to_owned());
+        let sub = sub.filter(|sub| !sub.is_empty() && sub != ".");
         let source = match &sub {
             None => place.path.clone(),
             Some(sub) => {

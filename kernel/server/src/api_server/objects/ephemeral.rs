@@ -18,11 +18,28 @@ pub fn check(stored: Option<&Object>, next: &Object, state: &Snapshot) -> Result
         Some(_) => "existing ephemeral containers may not be changed or removed: add another at the end",
         None => "cannot be set on create: add them with `sampan debug`",
     };
+    Err(invalid(next, message))
+}
+
+/// Checks that a write adds no ephemeral container. Only the subresource may, since it has rights of its own.
+///
+/// # Errors
+/// `Invalid`.
+pub fn refuse_new(stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
+    let count = containers(next).len();
+    if count == 0 || stored.is_some_and(|stored| count <= containers(stored).len()) {
+        return Ok(());
+    }
+    let message = "Forbidden: pod updates may not add ephemeral containers: use the subresource ephemeralcontainers";
+    Err(invalid(next, message))
+}
+
+fn invalid(pod: &Object, message: &str) -> ApiError {
     let cause = Cause {
         field: format!("spec.{FIELD}"),
         message: message.to_owned(),
     };
-    Err(validate::invalid(next, vec![cause]))
+    validate::invalid(pod, vec![cause])
 }
 
 fn containers(pod: &Object) -> Vec<Value> {

@@ -160,10 +160,19 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
     if stored["nodeName"].as_str().is_none_or(str::is_empty) {
         return;
     }
-    let tolerations = |spec: &Value| spec["tolerations"].as_array().cloned().unwrap_or_default();
+    let tolerations = |spec: &Value| {
+        let mut list = spec["tolerations"].as_array().cloned().unwrap_or_default();
+        for toleration in list.iter_mut().filter_map(Value::as_object_mut) {
+            toleration.remove("tolerationSeconds");
+        }
+        list
+    };
     let now = tolerations(next);
     if tolerations(stored).iter().any(|toleration| !now.contains(toleration)) {
-        fixed("spec.tolerations", ": tolerations can only be added");
+        fixed(
+            "spec.tolerations",
+            ": tolerations can only be added, and only their tolerationSeconds can change",
+        );
     }
     let (stored, next) = (comparable(stored), comparable(next));
     let names = stored

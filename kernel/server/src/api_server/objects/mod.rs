@@ -17,6 +17,7 @@ pub mod nodes;
 mod past;
 mod planned;
 mod pod_specs;
+mod pod_status;
 mod policies;
 mod ranges;
 mod read;

@@ -104,7 +104,7 @@ fn check_resources(field: &str, old: &Value, new: &Value, causes: &mut Vec<Cause
 }
 
 /// Returns the class of a spec with its defaults, whose quantities have their canonical texts.
-fn qos_class(spec: &Value) -> &'static str {
+pub fn qos_class(spec: &Value) -> &'static str {
     let (mut has_any, mut is_guaranteed) = (false, true);
     for container in LISTS.iter().flat_map(|list| items(&spec[list])) {
         for name in RESOURCES {

@@ -82,6 +82,9 @@ impl ApiServer {
                 .admit_creation(Request::create(who, &key, dry_run), &mut object, &mut warnings)
                 .await?;
             self.try_policy(&key, None, &object).await?;
+            if &*key.resource == "pods" {
+                super::pod_status::initialize(&key, &mut object, &self.replica.snapshot(), self.replica.now_millis());
+            }
             if dry_run {
                 self.would_create(&key, &mut object)?;
                 return Ok(response(&key, Some(&object), Outcome::Created, warnings));

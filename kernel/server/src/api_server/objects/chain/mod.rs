@@ -85,7 +85,11 @@ impl ApiServer {
             let resized = stored
                 .map(|stored| super::resize::check(stored, object, state))
                 .transpose()?;
-            admission::check(request.key, resized.as_ref().or(request.old), object, state)
+            admission::check(request.key, resized.as_ref().or(request.old), object, state)?;
+            if &*request.key.resource == "pods" && request.subresource != "ephemeralcontainers" {
+                super::ephemeral::refuse_new(request.old, object)?;
+            }
+            Ok(())
         };
         let more = if request.subresource == "scale" {
             check(next)?;
