@@ -193,29 +193,8 @@ impl Topology {
 
     pub fn contains(&self, node: &Object) -> bool {
         let meta = &node.metadata;
-        let matches = |term: &Value| {
-            let list = |field: &str| term[field].as_array().into_iter().flatten();
-            let mut labels = list("matchExpressions").chain(list("matchLabelExpressions"));
-            labels.all(|rule| meets(rule, rule["key"].as_str().and_then(|key| meta.labels.get(key))))
-                && list("matchFields").all(|rule| meets(rule, Some(&meta.name)))
-        };
+        let label = |key: &str| meta.labels.get(key).map(String::as_str);
         self.node.as_ref().is_none_or(|name| *name == meta.name)
-            && (self.terms.is_empty() || self.terms.iter().any(matches))
-    }
-}
-
-/// Returns whether a value meets a requirement. Those of a class have no operator.
-fn meets(requirement: &Value, value: Option<&String>) -> bool {
-    let values = &requirement["values"];
-    let listed = value.is_some_and(|value| values.as_array().into_iter().flatten().any(|one| one == value));
-    let order = || Some(value?.parse::<i64>().ok()?.cmp(&values[0].as_str()?.parse().ok()?));
-    match requirement["operator"].as_str().unwrap_or("In") {
-        "In" => listed,
-        "NotIn" => !listed,
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        "Gt" => order().is_some_and(std::cmp::Ordering::is_gt),
-        "Lt" => order().is_some_and(std::cmp::Ordering::is_lt),
-        _ => false,
+            && (self.terms.is_empty() || node_selector::matches_any(&self.terms, &meta.name, label))
     }
 }

@@ -59,10 +59,11 @@ pub fn bound_node(spec: &Value) -> Option<&str> {
 /// Returns the eligibility of a node for pods with this spec. Free resources are left to the scheduler.
 pub fn eligibility(spec: &Value, node: &Object) -> Eligibility {
     let required = &spec["affinity"]["nodeAffinity"][REQUIRED];
-    let mut terms = items(&required["nodeSelectorTerms"]).iter();
+    let terms = items(&required["nodeSelectorTerms"]);
+    let label = |key: &str| node.labels().get(key).and_then(Value::as_str);
     let is_selected = bound_node(spec).is_none_or(|name| name == node.name())
         && has_labels(node, &spec["nodeSelector"])
-        && (required.is_null() || terms.any(|term| matches(term, node)));
+        && (required.is_null() || node_selector::matches_any(terms, node.name(), label));
     let is_tolerated = |taint: &Value| items(&spec["tolerations"]).iter().any(|one| tolerates(one, taint));
     let taints = items(&node.spec()["taints"]);
     let repels = |effect: &str| {
@@ -76,30 +77,5 @@ pub fn eligibility(spec: &Value, node: &Object) -> Eligibility {
         Eligibility::NoSchedule
     } else {
         Eligibility::Eligible
-    }
-}
-
-/// Returns whether a node matches a term of a node affinity. An empty term matches none.
-fn matches(term: &Value, node: &Object) -> bool {
-    let (labels, fields) = (items(&term["matchExpressions"]), items(&term["matchFields"]));
-    let label = |requirement: &Value| node.labels().get(requirement["key"].as_str()?)?.as_str();
-    let field = |requirement: &Value| (requirement["key"] == "metadata.name").then_some(node.name());
-    labels.len() + fields.len() > 0
-        && labels.iter().all(|requirement| holds(requirement, label(requirement)))
-        && fields.iter().all(|requirement| holds(requirement, field(requirement)))
-}
-
-fn holds(requirement: &Value, value: Option<&str>) -> bool {
-    let is_listed = value.is_some_and(|value| items(&requirement["values"]).iter().any(|listed| listed == value));
-    let number = |text: Option<&str>| text?.parse::<i64>().ok();
-    let numbers = number(value).zip(number(requirement["values"][0].as_str()));
-    match requirement["operator"].as_str() {
-        Some("In") => is_listed,
-        Some("NotIn") => !is_listed,
-        Some("Exists") => value.is_some(),
-        Some("DoesNotExist") => value.is_none(),
-        Some("Gt") => numbers.is_some_and(|(value, bound)| value > bound),
-        Some("Lt") => numbers.is_some_and(|(value, bound)| value < bound),
-        _ => false,
     }
 }

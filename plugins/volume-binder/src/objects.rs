@@ -103,31 +103,6 @@ pub fn annotation(name: &str, value: Option<&str>) -> Value {
 
 /// Returns whether a node matches one of the terms of a node affinity or of allowed topologies, or there are none.
 pub fn selects(terms: &Value, node: &Object) -> bool {
-    let meets = |rule: &Value, value: Option<&str>| {
-        let listed = items(&rule["values"]).iter().any(|one| one.as_str() == value);
-        let numbers = || {
-            Some((
-                value?.parse::<i64>().ok()?,
-                text(&rule["values"][0]).parse::<i64>().ok()?,
-            ))
-        };
-        match text(&rule["operator"]) {
-            "NotIn" => !listed,
-            "Exists" => value.is_some(),
-            "DoesNotExist" => value.is_none(),
-            "Gt" => numbers().is_some_and(|(value, bound)| value > bound),
-            "Lt" => numbers().is_some_and(|(value, bound)| value < bound),
-            _ => listed,
-        }
-    };
-    let matches = |term: &Value| {
-        let mut labels = items(&term["matchExpressions"])
-            .iter()
-            .chain(items(&term["matchLabelExpressions"]));
-        labels.all(|rule| meets(rule, node.labels().get(text(&rule["key"])).map(text)))
-            && items(&term["matchFields"])
-                .iter()
-                .all(|rule| meets(rule, Some(node.name())))
-    };
-    items(terms).is_empty() || items(terms).iter().any(matches)
+    let label = |key: &str| node.labels().get(key).and_then(Value::as_str);
+    items(terms).is_empty() || node_selector::matches_any(items(terms), node.name(), label)
 }

@@ -1,0 +1,75 @@
+//! Matches nodes against the terms of a node affinity, or the `allowedTopologies` of a StorageClass. The kernel and the
+//! controllers both use it, so they agree on the nodes of a volume.
+use serde_json::Value;
+
+/// Returns whether a node matches one of the terms. `label` returns the value of one of its labels.
+pub fn matches_any<'a>(terms: &[Value], name: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
+    terms.iter().any(|term| {
+        let list = |field: &str| term[field].as_array().map_or(&[][..], Vec::as_slice);
+        let (fields, labels) = (
+            list("matchFields"),
+            [list("matchExpressions"), list("matchLabelExpressions")],
+        );
+        let mut labels = labels.into_iter().flatten().peekable();
+        // An empty term matches no node.
+        (labels.peek().is_some() || !fields.is_empty())
+            && labels.all(|rule| meets(rule, rule["key"].as_str().and_then(&label)))
+            && fields
+                .iter()
+                .all(|rule| meets(rule, (rule["key"] == "metadata.name").then_some(name)))
+    })
+}
+
+/// Returns whether a value meets a requirement. Those of a StorageClass have no operator.
+fn meets(requirement: &Value, value: Option<&str>) -> bool {
+    let values = &requirement["values"];
+    let is_listed = value.is_some_and(|value| values.as_array().into_iter().flatten().any(|one| one == value));
+    let number = |text: Option<&str>| text?.parse::<i64>().ok();
+    let numbers = number(value).zip(number(values[0].as_str()));
+    match requirement["operator"].as_str().unwrap_or("In") {
+        "In" => is_listed,
+        "NotIn" => !is_listed,
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => numbers.is_some_and(|(value, bound)| value > bound),
+        "Lt" => numbers.is_some_and(|(value, bound)| value < bound),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    #[test]
+    fn a_node_meets_all_requirements_of_one_term() {
+        let rule =
+            |key: &str, operator: &str, value: &str| json!({"key": key, "operator": operator, "values": [value]});
+        let labels = |rule: Value| json!({"matchExpressions": [rule]});
+        let named = |name: &str| json!([rule("metadata.name", "In", name)]);
+        for (term, expected) in [
+            (json!({}), false),
+            (labels(rule("disks", "In", "4")), true),
+            (labels(rule("disks", "NotIn", "4")), false),
+            (labels(rule("zone", "NotIn", "a")), true),
+            (labels(rule("zone", "Exists", "")), false),
+            (labels(rule("zone", "DoesNotExist", "")), true),
+            (labels(rule("disks", "Gt", "3")), true),
+            (labels(rule("disks", "Lt", "4")), false),
+            (labels(rule("disks", "Like", "4")), false),
+            (
+                json!({"matchLabelExpressions": [{"key": "disks", "values": ["4"]}]}),
+                true,
+            ),
+            (json!({"matchFields": named("n1")}), true),
+            (
+                json!({"matchFields": named("n2"), "matchExpressions": [rule("disks", "In", "4")]}),
+                false,
+            ),
+        ] {
+            let terms = [json!({"matchFields": named("n3")}), term];
+            let matches = super::matches_any(&terms, "n1", |key| (key == "disks").then_some("4"));
+            assert_eq!(matches, expected, "{}", terms[1]);
+        }
+    }
+}
