@@ -129,6 +129,12 @@ pub fn access_modes(spec: &Value) -> Vec<&str> {
         .collect()
 }
 
+/// Returns whether a volume is that of a storage plugin. One with `csi` and without a node is that of a CSI driver: it can be
+/// bound, but not mounted.
+pub fn has_driver(volume: &Object) -> bool {
+    volume.metadata.labels.contains_key(NODE_LABEL) && volume.field_value("spec")["csi"].is_object()
+}
+
 /// Returns whether a volume's data is on a file server.
 pub fn is_remote(volume: &Object) -> bool {
     volume.field_value("status")["data"]["remote"] == true

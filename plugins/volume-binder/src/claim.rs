@@ -1,7 +1,7 @@
 //! A claim after its binding: loss of its volume, expansion, and protection from deletion.
 use crate::{
     RETRY_MS, Reconciliation,
-    objects::{VOLUMES, capacity, data_bytes, data_error, finalizer, has_driver, is_for, request, text},
+    objects::{VOLUMES, capacity, data_bytes, data_error, finalizer, has_driver, is_for, items, request, text},
     quantity,
 };
 use sampan_sdk::controller::Object;
@@ -54,6 +54,8 @@ impl Reconciliation<'_> {
             self.plan
                 .patch(volume, json!({"spec": {"capacity": {"storage": size}}}));
         }
+        let mut conditions = items(&claim.status()["conditions"]).to_vec();
+        conditions.retain(|condition| !["Resizing", "NodeResizeError"].contains(&text(&condition["type"])));
         if bytes >= request(claim) {
             if quantity::parse(&claim.status()["capacity"]["storage"]) < request(claim) {
                 self.plan.normal(
@@ -62,16 +64,18 @@ impl Reconciliation<'_> {
                     format!("the volume has {}", text(&size)),
                 );
             }
+            let conditions = (!conditions.is_empty()).then_some(conditions);
             return self
                 .plan
-                .patch_status(claim, json!({"capacity": {"storage": size}, "conditions": null}));
+                .patch_status(claim, json!({"capacity": {"storage": size}, "conditions": conditions}));
         }
         let (kind, message) = data_error(volume).map_or(("Resizing", ""), |error| ("NodeResizeError", error));
         if claim.condition(kind).is_some_and(|known| known["message"] == message) {
             return;
         }
         let condition = json!({"type": kind, "status": "True", "message": message, "lastTransitionTime": self.now});
-        self.plan.patch_status(claim, json!({"conditions": [condition]}));
+        conditions.push(condition);
+        self.plan.patch_status(claim, json!({"conditions": conditions}));
         if !message.is_empty() {
             self.plan.warning(claim, "VolumeResizeFailed", message.to_owned());
         }

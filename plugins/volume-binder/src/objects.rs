@@ -43,8 +43,9 @@ pub fn data_error(object: &Object) -> Option<&str> {
     object.status()["data"]["error"].as_str()
 }
 
+/// Returns whether a volume is that of a storage plugin. Without a node, it is that of a CSI driver.
 pub fn has_driver(volume: &Object) -> bool {
-    volume.spec()["csi"].is_object()
+    volume.spec()["csi"].is_object() && node_of(volume).is_some()
 }
 
 pub fn capacity(volume: &Object) -> u64 {

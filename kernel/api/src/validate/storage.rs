@@ -88,14 +88,10 @@ pub(super) fn volume(volume: &Object, spec: &Value, causes: &mut Vec<Cause>) {
     }
     if !spec["csi"].is_null() {
         name("spec.csi.driver".to_owned(), &spec["csi"]["driver"], causes);
-        // So no two volumes have the same data.
-        if spec["csi"]["volumeHandle"] != volume.metadata.name {
-            add("spec.csi.volumeHandle".to_owned(), "must be the volume's name", causes);
-        }
-        if !volume.metadata.labels.contains_key(storage::NODE_LABEL) {
-            let message = format!("required: {}, with the node that has the data", storage::NODE_LABEL);
-            add("metadata.labels".to_owned(), message, causes);
-        }
+    }
+    // So no two volumes have the same data.
+    if storage::has_driver(volume) && spec["csi"]["volumeHandle"] != volume.metadata.name {
+        add("spec.csi.volumeHandle".to_owned(), "must be the volume's name", causes);
     }
 }
 
@@ -231,7 +227,8 @@ mod tests {
     /// Returns the wrong fields of an object whose spec has one more field.
     fn wrong(kind: &str, mut spec: Value, field: &str, value: Value) -> String {
         spec[field] = value;
-        let object = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}, "spec": spec});
+        let metadata = json!({"name": "a", "labels": {crate::storage::NODE_LABEL: "n1"}});
+        let object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec});
         let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
         causes
             .into_iter()
@@ -278,7 +275,7 @@ mod tests {
             (
                 "csi",
                 json!({"driver": "local", "volumeHandle": "../b"}),
-                "spec.csi.volumeHandle metadata.labels",
+                "spec.csi.volumeHandle",
             ),
         ] {
             assert_eq!(wrong("PersistentVolume", spec.clone(), field, value), expected);

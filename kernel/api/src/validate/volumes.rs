@@ -11,8 +11,9 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The sources that volumes can have here. The table of types refuses all others.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "configMap",
+    "csi",
     "downwardAPI",
     "emptyDir",
     "ephemeral",

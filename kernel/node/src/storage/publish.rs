@@ -77,12 +77,7 @@ impl Storage {
                 "the volume {name} is on another node: leave the pod's nodeName out"
             )));
         }
-        let has_driver = volume.field_value("spec")["csi"].is_object();
-        let driver = if has_driver {
-            Some(self.drivers.of(&volume).await?)
-        } else {
-            None
-        };
+        let driver = self.driver_of(&volume).await?;
         let access_modes = spec.access_modes.unwrap_or_default();
         let is_exclusive = !access_modes.iter().any(|mode| mode.ends_with("Many"));
         let attachment = match driver.as_ref().zip(remote_layout(&volume)) {
@@ -106,6 +101,19 @@ impl Storage {
         .await?;
         self.published.notify_one();
         Ok(())
+    }
+
+    /// Returns `None` for a directory of the node.
+    async fn driver_of(&self, volume: &Object) -> Result<Option<Driver>, StorageError> {
+        if storage::has_driver(volume) {
+            return self.drivers.of(volume).await.map(Some);
+        }
+        match volume.field_value("spec")["csi"]["driver"].as_str() {
+            Some(driver) => Err(StorageError::Refused(format!(
+                "the CSI driver {driver} is not available: nodes mount only the volumes of storage plugins"
+            ))),
+            None => Ok(None),
+        }
     }
 
     async fn bound(&self, key: &Key) -> Result<Object, StorageError> {

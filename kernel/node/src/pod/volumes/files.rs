@@ -63,7 +63,7 @@ fn pick(
     default_mode: Option<i32>,
     optional: Option<bool>,
 ) -> Result<Files, ConfigError> {
-    let Some(mut data) = data else { return Ok(Files::new()) };
+    let Some(data) = data else { return Ok(Files::new()) };
     let Some(items) = items.filter(|items| !items.is_empty()) else {
         return data
             .into_iter()
@@ -72,7 +72,7 @@ fn pick(
     };
     let mut files = Files::new();
     for item in items {
-        match data.remove(&item.key) {
+        match data.get(&item.key).cloned() {
             Some(value) => files.push(file(&item.path, value, item.mode.or(default_mode))?),
             None if optional == Some(true) => {}
             None => {

@@ -1,7 +1,7 @@
 //! Admission of volumes, claims, StorageClasses and snapshots: finalizers, the default class, and which changes are allowed.
 use crate::features::{self, Feature};
 use sampan_api::{
-    ApiError, Cause, Key, Object, Selection,
+    ApiError, Cause, Key, Object, Selection, plugin,
     storage::{self, PodClaim, Topology},
     validate,
 };
@@ -151,6 +151,7 @@ fn immutable_fields(kind: &str) -> Option<(&'static [&'static str], &'static [&'
 fn check_new(object: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     match object.kind.as_str() {
         "Pod" => check_pod(object, state),
+        "PersistentVolume" => check_node_label(object, state),
         "PersistentVolumeClaim" => {
             set_default_class(object, state);
             match object.field_value("spec")["volumeAttributesClassName"].as_str() {
@@ -160,6 +161,24 @@ fn check_new(object: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
         }
         _ => Ok(()),
     }
+}
+
+/// Checks that the volume of a storage plugin names its node.
+fn check_node_label(volume: &Object, state: &Snapshot) -> Result<(), ApiError> {
+    if volume.metadata.labels.contains_key(storage::NODE_LABEL) {
+        return Ok(());
+    }
+    let driver = volume.field_value("spec")["csi"]["driver"].clone();
+    let is_driver = |spec: Value| spec["world"] == "storage" && spec["slot"] == driver;
+    let plugins = Selection::of(plugin::RESOURCE);
+    if !state.list(&plugins).any(|(_, one)| is_driver(one.field_value("spec"))) {
+        return Ok(());
+    }
+    let cause = Cause {
+        field: "metadata.labels".to_owned(),
+        message: format!("required: {}, with the node that has the data", storage::NODE_LABEL),
+    };
+    Err(validate::invalid(volume, vec![cause]))
 }
 
 /// Checks that all servers understand the volumes of a new pod.
@@ -211,8 +230,9 @@ fn check_attributes(before: &Value, after: &Value, state: &Snapshot) -> Result<(
     }
     let name = before["spec"]["volumeName"].as_str().unwrap_or_default();
     let volume = state.get(&Key::new(storage::VOLUMES, "", name));
+    let volume = volume.filter(|volume| storage::has_driver(volume));
     let spec = volume.map(|volume| volume.field_value("spec")).unwrap_or_default();
-    if before["status"]["phase"] != "Bound" || spec["csi"].is_null() {
+    if before["status"]["phase"] != "Bound" || spec.is_null() {
         Err("can change only while the claim is bound to the volume of a driver")
     } else if new.is_empty()
         && spec["volumeAttributesClassName"]
@@ -288,7 +308,7 @@ fn check_resize(claim: &Object, bytes: Option<u64>, state: &Snapshot) -> Result<
         ));
     }
     let named = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
-    if named(storage::VOLUMES, "volumeName").is_none_or(|volume| volume.field_value("spec")["csi"].is_null()) {
+    if named(storage::VOLUMES, "volumeName").is_none_or(|volume| !storage::has_driver(&volume)) {
         return Err("only the volume of a driver can be expanded".to_owned());
     }
     if named(storage::CLASSES, "storageClassName").is_none_or(|class| class.field_value("allowVolumeExpansion") != true)
