@@ -125,6 +125,8 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
         let near = volume(group, "near");
         let rule = &near["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0];
         assert_eq!(rule["values"][0], near["metadata"]["labels"]["storage.sampan.dev/node"]);
+        handed_over(group).await;
+        one_writer_and_a_reader(group).await;
         full_node(group).await;
         dead_daemon(group).await;
         fenced_writer(group).await;
@@ -132,7 +134,7 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
 
         let [one, other] = NODES;
         group.ok(0, "delete pods --all");
-        group.ok(0, "delete pvc many once near first second --wait=false");
+        group.ok(0, "delete pvc many once mixed near first second --wait=false");
         until(group, "one volume is left", || {
             group.ok(0, "get pv -o name") == "persistentvolume/found"
         })
@@ -198,6 +200,39 @@ async fn one_writer(group: &Group) {
     apply(group, &[pod("once", other)]);
     until_said(group, &format!("describe pod once-{other}"), "Multi-Attach error").await;
     group.ok(0, &format!("delete pod once-{one}"));
+}
+
+/// With ReadWriteOnce and ReadOnlyMany, a second node gets the volume only for reading.
+async fn one_writer_and_a_reader(group: &Group) {
+    let [one, other] = NODES;
+    let mut mixed = claim("mixed", "files", "ReadWriteOnce");
+    mixed["spec"]["accessModes"] = json!(["ReadWriteOnce", "ReadOnlyMany"]);
+    apply(group, &[mixed, pod("mixed", one)]);
+    until_said(group, &format!("get pod mixed-{one}"), "Running").await;
+    let mut reader = pod("mixed", other);
+    reader["metadata"]["name"] = "reader".into();
+    reader["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = true.into();
+    apply(group, &[reader]);
+    until_said(group, "get pod reader", "Running").await;
+    apply(group, &[pod("mixed", other)]);
+    until_said(group, &format!("describe pod mixed-{other}"), "Multi-Attach error").await;
+    group.ok(0, &format!("delete pod mixed-{other} reader mixed-{one}"));
+}
+
+/// A node keeps no record of a volume that another node has taken over.
+async fn handed_over(group: &Group) {
+    const LABEL: &str = "storage.sampan.dev/node";
+    let metadata = volume(group, "near")["metadata"].take();
+    let name = metadata["name"].as_str().unwrap();
+    let mut hosts = NODES;
+    hosts.sort_by_key(|host| metadata["labels"][LABEL] != format!("n{host}"));
+    let has_record = || hosts.map(|host| group.data(host).join("node/volumes").join(name).exists());
+    assert_eq!(has_record(), [true, false]);
+    group.ok(0, &format!("label pv {name} {LABEL}=n{} --overwrite", hosts[1]));
+    until(group, "only the new node has a record", || {
+        has_record() == [false, true]
+    })
+    .await;
 }
 
 /// Each writer has a higher epoch, and the taint takes a volume from its node.

@@ -42,7 +42,7 @@ impl Storage {
         lock
     }
 
-    /// Attaches a remote volume unless it is attached. `is_exclusive` is true if the claim is for one node.
+    /// Attaches a remote volume unless it is attached. `is_exclusive` is true if no other node may have it.
     pub(super) async fn attach(
         self: &Arc<Self>,
         driver: &Driver,
@@ -71,13 +71,16 @@ impl Storage {
         let volume = self.plane.get(key).await?;
         let volume = volume.ok_or_else(|| StorageError::Missing(key.name.to_string()))?;
         let known = volume.field_value("status")["attachments"].take();
-        if let Some(epoch) = known["nodes"][&self.node].as_u64() {
+        let others = known["nodes"].as_object().filter(|_| is_exclusive);
+        let mut others: Vec<&String> = others.into_iter().flat_map(serde_json::Map::keys).collect();
+        others.retain(|other| **other != self.node);
+        // A node that is attached for its readers gets no writer while other nodes are attached.
+        if let Some(epoch) = known["nodes"][&self.node].as_u64().filter(|_| others.is_empty()) {
             return Ok(epoch);
         }
         let epoch = known["epoch"].as_u64().unwrap_or_default().saturating_add(1);
         let mut nodes = json!({&self.node: epoch});
-        let others = known["nodes"].as_object().filter(|_| is_exclusive);
-        for other in others.into_iter().flat_map(serde_json::Map::keys) {
+        for other in others {
             let node = self.plane.get(&Key::new("nodes", "", other)).await?;
             let is_off = |node: Object| {
                 let taints = node.field_value("spec")["taints"].take();
@@ -150,6 +153,24 @@ impl Storage {
         self.blocking(move |storage| Ok(storage.store.lock(&name)?.forget_attachment(is_own)?))
             .await?;
         Ok(true)
+    }
+
+    /// Removes the records of remote volumes that another node has taken over, or that are deleted. They hold no data.
+    pub(super) async fn forget_foreign(self: Arc<Self>, only: Option<String>) {
+        let forget = async {
+            let names = self.blocking(move |storage| Ok(storage.store.remote(only.as_deref())));
+            for name in names.await? {
+                let volume = self.plane.get(&Key::new(storage::VOLUMES, "", &name)).await?;
+                if volume.is_none_or(|volume| volume.metadata.labels.get(storage::NODE_LABEL) != Some(&self.node)) {
+                    self.blocking(move |storage| Ok(storage.store.lock(&name)?.forget_unless_attached()?))
+                        .await?;
+                }
+            }
+            Ok::<(), StorageError>(())
+        };
+        if let Err(error) = forget.await {
+            tracing::warn!(%error, "cannot remove the record of a remote volume");
+        }
     }
 
     async fn end_attachment(self: &Arc<Self>, volume: &Object) -> Result<(), StorageError> {

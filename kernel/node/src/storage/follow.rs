@@ -65,8 +65,18 @@ impl Storage {
                         });
                         sender.send_if_modified(|known| std::mem::replace(known, request.clone()) != request);
                     }
-                    WatchEvent::Deleted(object) => drop(requests.remove(&object.metadata.uid)),
-                    WatchEvent::Synced(uids) => requests.retain(|uid, _| uids.contains(uid)),
+                    WatchEvent::Deleted(object) => {
+                        requests.remove(&object.metadata.uid);
+                        if storage::is_remote(&object) {
+                            tasks.spawn(self.clone().forget_foreign(Some(object.metadata.name.clone())));
+                        }
+                    }
+                    WatchEvent::Synced(uids) => {
+                        requests.retain(|uid, _| uids.contains(uid));
+                        if resource == storage::VOLUMES {
+                            tasks.spawn(self.clone().forget_foreign(None));
+                        }
+                    }
                 }
                 while tasks.try_join_next().is_some() {}
             }

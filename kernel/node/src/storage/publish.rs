@@ -79,7 +79,9 @@ impl Storage {
         }
         let driver = self.driver_of(&volume).await?;
         let access_modes = spec.access_modes.unwrap_or_default();
-        let is_exclusive = !access_modes.iter().any(|mode| mode.ends_with("Many"));
+        let allows = |mode: &str| access_modes.iter().any(|known| known == mode);
+        let is_reader = allows("ReadOnlyMany") && (named.read_only || access_modes.len() == 1);
+        let is_exclusive = !allows("ReadWriteMany") && !is_reader;
         let attachment = match driver.as_ref().zip(remote_layout(&volume)) {
             Some((driver, layout)) => Some(self.attach(driver, layout, is_exclusive).await?),
             None => None,

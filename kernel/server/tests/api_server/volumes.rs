@@ -1,6 +1,10 @@
-//! Tests of the feature levels of volumes, and of the rights to their files.
+//! Tests of the feature levels of volumes, of their metadata, and of the rights to their files.
 use crate::test_server::{TestServer, config, pod};
-use sampan_api::rpc::{self, volumes_client::VolumesClient};
+use sampan_api::{
+    Key, Operation, Plan, Write,
+    rpc::{self, volumes_client::VolumesClient},
+    storage,
+};
 use sampan_server::{Server, features::Build};
 use serde_json::json;
 
@@ -32,6 +36,28 @@ async fn pods_get_only_volumes_that_all_servers_understand() {
         let result = server.objects().create(pod).await;
         let result = result.map_or_else(|error| error.message, |_| "created".to_owned());
         assert!(result.contains(expected), "{result}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_plan_cannot_give_a_volume_another_node() {
+    let server = TestServer::start().await;
+    let mut objects = server.objects();
+    let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume",
+        "metadata": {"name": "v", "labels": {storage::NODE_LABEL: "n1"}},
+        "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"},
+            "csi": {"driver": "local", "volumeHandle": "v"}}});
+    objects.create(volume).await.unwrap();
+    for (metadata, is_allowed) in [
+        (json!({"labels": {"disk": "fast"}}), true),
+        (json!({"labels": {storage::NODE_LABEL: "n2"}}), false),
+        (json!({"annotations": {storage::MOVE_TO: "n2"}}), false),
+    ] {
+        let merge = Operation::Merge(json!({"metadata": metadata}));
+        let plan = Plan::from(Write::new(Key::new(storage::VOLUMES, "", "v"), merge));
+        let result = objects.commit(vec![(&plan).into()], "").await.unwrap().remove(0);
+        assert_eq!(result.is_ok(), is_allowed, "{metadata}");
     }
     server.stop().await;
 }

@@ -1,13 +1,13 @@
 //! Remote volumes: a directory with the volume's name in a share. The whole share is mounted only for a moment, and pods get
 //! a mount of that directory alone. Other users of the server may replace it with a link, so none is followed.
-use super::{ARCHIVED, ATTACHED, Entry, MOUNT, SHARE, Store, create_private, detach, found, is_mount_point};
+use super::{ARCHIVED, ATTACHED, Entry, LAYOUT, MOUNT, SHARE, Store, create_private, detach, found, is_mount_point};
 use crate::storage::{drivers::Staging, share};
 use rustix::{
     fs::{CWD, Mode, OFlags, ResolveFlags},
     io::Errno,
     mount::{MoveMountFlags, OpenTreeFlags},
 };
-use sampan_sandbox::storage::{Layout, Removal};
+use sampan_sandbox::storage::{Backing, Layout, Removal};
 use std::{
     fs::{self, File},
     io,
@@ -26,6 +26,17 @@ impl Store {
             names.retain(|name| !uses.iter().any(|(used, _)| used.volume == *name));
         }
         Ok(names)
+    }
+
+    /// Returns the remote volumes that have a record here: all of them, or `only` one.
+    pub fn remote(&self, only: Option<&str>) -> Vec<String> {
+        let mut names = only.map_or_else(|| self.having(LAYOUT), |name| vec![name.to_owned()]);
+        names.retain(|name| self.is_remote(name));
+        names
+    }
+
+    fn is_remote(&self, name: &str) -> bool {
+        matches!(self.layout(name), Ok(Some(layout)) if layout.backing == Backing::Remote)
     }
 
     /// Returns false if the volume is used, or busy with a server that may not answer.
@@ -61,6 +72,14 @@ impl Entry<'_> {
             return self.delete();
         }
         found(fs::remove_file(note)).map(drop)
+    }
+
+    /// The record of an attached volume goes when it is detached.
+    pub fn forget_unless_attached(&self) -> io::Result<()> {
+        if self.dir.join(ATTACHED).exists() || !self.store.is_remote(&self.name) {
+            return Ok(());
+        }
+        self.delete()
     }
 
     /// As with an `emptyDir`, every user of a pod can write to a new volume.

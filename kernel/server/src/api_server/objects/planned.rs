@@ -184,8 +184,8 @@ impl<'a> PlanAdmission<'a> {
         let has_managers = !stored.metadata.managed_fields.is_empty();
         if patched::names_only_metadata(patch) && !has_managers && &*key.resource != "namespaces" {
             patched::check_metadata(&stored, &merged)?;
-            // The metadata of a snapshot says which volume it copies.
-            if stored.kind == "VolumeSnapshot" {
+            // The metadata of volumes and snapshots says where their data is.
+            if matches!(stored.kind.as_str(), "PersistentVolume" | "VolumeSnapshot") {
                 super::storage::check(&mut merged.clone(), Some(&*stored), self.state)?;
             }
             self.remember(key, &merged);
