@@ -1,4 +1,4 @@
-//! Computes the status of a Deployment: counts, and the conditions Available and Progressing.
+//! Computes the status of a Deployment: counts, and the conditions Available, Progressing and ReplicaFailure.
 use crate::rollout::bounds;
 use sampan_sdk::{
     Value,
@@ -12,6 +12,9 @@ const DEADLINE_SECONDS: i64 = 600;
 
 /// The value of `progressDeadlineSeconds` that stands for no deadline.
 const NO_DEADLINE: i64 = i32::MAX as i64;
+
+/// The conditions that this controller writes. It keeps those of others.
+const CONDITIONS: [&str; 3] = ["Available", "Progressing", "ReplicaFailure"];
 
 fn count(set: &Object, field: &str) -> i64 {
     set.status()[field].as_i64().unwrap_or(0)
@@ -100,6 +103,15 @@ pub fn report(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, now_ms: u
     let available = condition(deployment, "Available", availability, false, now_ms);
     let mut conditions = vec![available];
     conditions.extend(progressing(plan, deployment, shown, &counts, now_ms));
+    conditions.extend(replica_failure(deployment, shown, now_ms));
+    let is_foreign = |known: &&Value| !CONDITIONS.iter().any(|kind| known["type"] == *kind);
+    conditions.extend(
+        workload::items(&deployment.status()["conditions"])
+            .iter()
+            .filter(is_foreign)
+            .cloned(),
+    );
+    let terminating: i64 = shown.sets.iter().map(|set| count(set, "terminatingReplicas")).sum();
     plan.patch_status(
         deployment,
         json!({
@@ -109,9 +121,19 @@ pub fn report(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, now_ms: u
             "readyReplicas": number(counts.ready),
             "availableReplicas": number(counts.available),
             "unavailableReplicas": number((asked - counts.available).max(0)),
+            "terminatingReplicas": number(terminating),
             "conditions": conditions,
         }),
     );
+}
+
+/// Returns the condition ReplicaFailure of the current ReplicaSet, or else of another one.
+fn replica_failure(deployment: &Object, shown: &Shown<'_>, now_ms: u64) -> Option<Value> {
+    let mut sets = shown.current.into_iter().chain(shown.sets);
+    let failure = sets.find_map(|set| set.condition("ReplicaFailure"))?;
+    let text = |field: &str| failure[field].as_str().unwrap_or_default();
+    let said = (text("status"), text("reason"), text("message").to_owned());
+    Some(condition(deployment, "ReplicaFailure", said, false, now_ms))
 }
 
 /// Returns the condition Progressing; `None` if the Deployment has no deadline.

@@ -5,7 +5,7 @@
 mod scale_down;
 
 use crate::{
-    MAX_BATCH, nonzero,
+    MAX_BATCH, items, nonzero,
     ownership::{Dependents, has_labels},
     pods::{Availability, POD, is_finished, is_live, is_ready},
     template,
@@ -28,7 +28,7 @@ pub fn reconcile(set: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
         return plan;
     };
     let live: Vec<&Object> = pods.iter().filter(|pod| is_live(pod)).collect();
-    let wanted = usize::try_from(set.spec_number("/replicas", 1)).unwrap_or(0);
+    let wanted = wanted(set);
     if !set.is_deleting() {
         if live.len() < wanted {
             make(&mut plan, set, (wanted - live.len()).min(MAX_BATCH));
@@ -45,6 +45,10 @@ pub fn reconcile(set: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
     let ending = pods.iter().filter(|pod| pod.is_deleting() && !is_finished(pod)).count();
     status(&mut plan, set, &live, ending, now_ms);
     plan
+}
+
+fn wanted(set: &Object) -> usize {
+    usize::try_from(set.spec_number("/replicas", 1)).unwrap_or(0)
 }
 
 fn make(plan: &mut Plan, set: &Object, count: usize) {
@@ -68,6 +72,12 @@ fn status(plan: &mut Plan, set: &Object, live: &[&Object], ending: usize, now_ms
     });
     if set.key.resource == "replicasets.apps" {
         status["terminatingReplicas"] = nonzero(ending);
+    }
+    // The kernel adds the condition when it refuses new pods.
+    if set.condition("ReplicaFailure").is_some() && live.len() >= wanted(set) {
+        let mut others = items(&set.status()["conditions"]).to_vec();
+        others.retain(|condition| condition["type"] != "ReplicaFailure");
+        status["conditions"] = json!((!others.is_empty()).then_some(others));
     }
     plan.patch_status(set, status);
 }

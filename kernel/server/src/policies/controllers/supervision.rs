@@ -4,8 +4,9 @@ use crate::{
     features,
     policies::{registry::LoadedPlugin, slot_instances::Role},
 };
-use sampan_api::{ApiError, Key, Plan, Reason, plugin, time::Timestamp};
+use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, plugin, time::Timestamp};
 use sampan_sandbox::{CallError, controller::ControllerPlan};
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// How long the Plugin object shows that a controller is slowed down after the last time that it was.
@@ -74,7 +75,7 @@ impl ControllerLoop {
         &mut self,
         term: u64,
         key: Key,
-        plan: ControllerPlan,
+        mut plan: ControllerPlan,
         refusal: &ApiError,
     ) {
         // Without the generated name, repeated events are counted as one.
@@ -84,6 +85,7 @@ impl ControllerLoop {
             .map_or(&*refusal.message, |(_, why)| why);
         self.events
             .warning(&key, "FailedCreate", &format!("Error creating: {why}"));
+        plan.writes.extend(self.replica_failure(&key, why));
         if !plan.writes.is_empty() {
             // The key is tried again in any case.
             let _ = self
@@ -95,6 +97,27 @@ impl ControllerLoop {
             self.queue.add(key, now + after);
         }
         self.queue.failed(key, now);
+    }
+
+    /// Returns the write that gives a ReplicaSet or ReplicationController the condition `ReplicaFailure`, unless it has it. Its
+    /// controller never learns of the refusal, and removes the condition when no pod is missing.
+    fn replica_failure(&self, key: &Key, why: &str) -> Option<Write> {
+        if !matches!(&*key.resource, "replicasets.apps" | "replicationcontrollers") {
+            return None;
+        }
+        let status = self.replica.snapshot().get(key)?.field_value("status");
+        let mut conditions = status["conditions"].as_array().cloned().unwrap_or_default();
+        if conditions.iter().any(|known| known["type"] == "ReplicaFailure") {
+            return None;
+        }
+        let message: String = why.chars().take(MAX_REFUSAL).collect();
+        let now = Timestamp::from_millis(self.replica.now_millis()).to_string();
+        conditions.push(
+            json!({"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
+            "message": message, "lastTransitionTime": now}),
+        );
+        let patch = json!({"status": {"conditions": conditions}});
+        Some(Write::new(key.clone(), Operation::MergeStatus(patch)))
     }
 
     /// Leaves an object alone on which the plugin keeps failing.
