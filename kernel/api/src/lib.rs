@@ -44,3 +44,6 @@ pub const SERVERS_HOST: &str = "servers.sampan";
 
 /// Limit of an object's JSON in bytes. It is etcd's limit, as in Kubernetes.
 pub const MAX_OBJECT_BYTES: usize = 1_572_864;
+
+/// Label of a Job's pods with its uid, by which the Job selects them.
+pub const JOB_UID_LABEL: &str = "batch.kubernetes.io/controller-uid";

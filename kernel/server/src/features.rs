@@ -149,6 +149,8 @@ pub enum Feature {
     EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
     GeneratedNames,
+    /// Selectors of Jobs. A server of level 9 generates none, so its state would diverge.
+    JobSelectors,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
     PodFinalizers,
     /// `metadata.managedFields`. A server of level 7 drops them, so its state would diverge.
@@ -211,6 +213,7 @@ impl Feature {
             Feature::ManagedFields => sampan_state::MANAGED_FIELDS_LEVEL,
             Feature::StatusManagers => 9,
             Feature::NamespaceFinalizers => 10,
+            Feature::JobSelectors => sampan_state::JOB_SELECTORS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
             Feature::ScaleToZero => 9,

@@ -3,11 +3,13 @@ mod admission;
 mod bind;
 mod definitions;
 mod delete;
+mod jobs;
 mod limits;
 
 pub use admission::would_admit;
 pub use bind::{CORDON_LEVEL, RESIZE_LEVEL};
 pub use delete::FINALIZERS_LEVEL;
+pub use jobs::JOB_SELECTORS_LEVEL;
 pub use limits::{LIMIT_RANGES, QUOTAS, remove_excess_creations};
 
 use crate::{
@@ -243,6 +245,7 @@ impl<'a> Draft<'a> {
         if &*key.resource == "pods" && !object.fields.contains("status") {
             object.set_field("status", &serde_json::json!({"phase": "Pending"}));
         }
+        self.generate_selector(&key, &mut object);
         self.admit(&key, &mut object)?;
         self.put(key.clone(), object)?;
         Ok(key)

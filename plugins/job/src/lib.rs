@@ -13,7 +13,7 @@ mod tracking;
 
 use run::Run;
 use sampan_sdk::{
-    controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    controller::{Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
     time,
 };
 use tracking::{METADATA, orphans, release_all};
@@ -65,13 +65,9 @@ impl Controller for Job {
         if manager != CONTROLLER_NAME {
             return Ok(plan);
         }
-        let is_over = finished.is_some() || job.is_deleting();
-        let fields = if is_over { METADATA } else { POD };
-        let mut pods = snapshot.list(&Query::owned("pods", &job).only(fields));
-        pods.retain(|pod| pod.controller() == Some(job.uid()));
-        if is_over {
-            release_all(&mut plan, key, &pods);
-        } else {
+        if finished.is_some() || job.is_deleting() {
+            release_all(&mut plan, key, &tracking::owned(&job, METADATA, snapshot));
+        } else if let Some(pods) = tracking::claim(&job, POD, snapshot, &mut plan) {
             Run::new(&job, &pods, now_ms).decide(&mut plan);
         }
         Ok(plan)

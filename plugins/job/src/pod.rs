@@ -1,7 +1,7 @@
 //! Creates the pods of a Job, with Kubernetes' labels, and with a completion index if the Job is indexed.
 use crate::{
     failure_policy::Failure,
-    tracking::{FINALIZER, JOB_NAME},
+    tracking::{FINALIZER, JOB_NAME, JOB_UID},
 };
 use sampan_sdk::{Value, controller::Object, serde_json::json};
 
@@ -74,7 +74,7 @@ pub fn of(job: &Object, index: Option<i64>, failures: Option<Failures>) -> Value
     for (label, value) in [
         (JOB_NAME, name),
         ("job-name", name),
-        ("batch.kubernetes.io/controller-uid", job.uid()),
+        (JOB_UID, job.uid()),
         ("controller-uid", job.uid()),
     ] {
         labels[label] = json!(value);

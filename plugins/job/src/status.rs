@@ -20,8 +20,8 @@ impl<'a> Run<'a> {
         let mut conditions = known["conditions"].as_array().cloned().unwrap_or_default();
         let mut status = json!({
             "active": number(whole(active)),
-            "ready": number(whole(ready(&self.active) - ready(&change.deleted))),
-            "terminating": number(whole(terminating)),
+            "ready": ready(&self.active) - ready(&change.deleted),
+            "terminating": terminating,
             "succeeded": number(if self.is_indexed { self.successes() } else { counters.succeeded }),
             "failed": number(counters.failed),
             "startTime": known["startTime"].as_str().map_or_else(|| time::format(self.now_ms), str::to_owned),

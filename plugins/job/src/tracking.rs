@@ -4,16 +4,20 @@
 //! list of pods that are being counted (`uncountedTerminatedPods`).
 use sampan_sdk::{
     Value,
-    controller::{Key, Object, Plan, Query, Snapshot},
+    controller::{Key, Object, Operation, Plan, Query, Snapshot},
     serde_json::json,
     time,
 };
+use workload::{ownership::Dependents, pods::is_live};
 
 /// The finalizer of pods that are not counted yet.
 pub const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 
 /// The label with the name of a pod's Job.
 pub const JOB_NAME: &str = "batch.kubernetes.io/job-name";
+
+/// The label with the uid of a pod's Job, which a generated selector names.
+pub const JOB_UID: &str = "batch.kubernetes.io/controller-uid";
 
 /// The fields to read of pods that are not counted.
 pub const METADATA: &[&str] = &["metadata"];
@@ -35,10 +39,52 @@ pub fn track(plan: &mut Plan, pod: &Object) {
 /// Removes the finalizer from a pod that has it.
 pub fn release(plan: &mut Plan, pod: &Object) {
     if is_tracked(pod) {
-        let mut finalizers = pod.finalizers();
-        finalizers.retain(|finalizer| *finalizer != FINALIZER);
-        plan.patch(pod, json!({"metadata": {"finalizers": finalizers}}));
+        plan.patch(pod, json!({"metadata": {"finalizers": other_finalizers(pod)}}));
     }
+}
+
+fn other_finalizers(pod: &Object) -> Vec<&str> {
+    let mut finalizers = pod.finalizers();
+    finalizers.retain(|finalizer| *finalizer != FINALIZER);
+    finalizers
+}
+
+/// Returns the pods that a Job controls.
+pub fn owned(job: &Object, fields: &'static [&'static str], snapshot: &dyn Snapshot) -> Vec<Object> {
+    let mut pods = snapshot.list(&Query::owned("pods", job).only(fields));
+    pods.retain(|pod| pod.controller() == Some(job.uid()));
+    pods
+}
+
+/// Adopts and releases pods by the Job's selector, in an empty plan. Returns the Job's pods if there are no such changes.
+pub fn claim(
+    job: &Object,
+    fields: &'static [&'static str],
+    snapshot: &dyn Snapshot,
+    plan: &mut Plan,
+) -> Option<Vec<Object>> {
+    // The Jobs of older servers have no selector.
+    if job.spec()["manualSelector"] != true && job.spec()["selector"]["matchLabels"][JOB_UID] != job.uid() {
+        return Some(owned(job, fields, snapshot));
+    }
+    let dependents = Dependents {
+        owner: job,
+        resource: "pods",
+        fields,
+        may_adopt: &|pod| is_live(pod) || is_tracked(pod),
+    };
+    let pods = dependents.claim(snapshot, plan);
+    if plan.writes.is_empty() {
+        return pods;
+    }
+    for write in &mut plan.writes {
+        let released = snapshot.get(&write.key).filter(|pod| pod.controller().is_some());
+        if let (Operation::Patch(patch), Some(pod)) = (&mut write.operation, released) {
+            patch["metadata"]["finalizers"] = json!(other_finalizers(&pod));
+        }
+    }
+    plan.requeue_after(&job.key, 0);
+    None
 }
 
 /// Removes the finalizer from pods that no Job counts.

@@ -6,9 +6,10 @@ use super::{
     names::{is_dns_label, is_name},
     not_negative, one_of,
     pods::pod,
+    workloads::selector_matches_template,
 };
-use crate::{Cause, Object};
-use serde_json::Value;
+use crate::{Cause, JOB_UID_LABEL, Object};
+use serde_json::{Value, json};
 
 /// Limit of `parallelism` and `maxFailedIndexes` in an indexed Job. It bounds the status, which lists indexes.
 const MAX_INDEXES: i64 = 100_000;
@@ -51,6 +52,7 @@ pub(super) fn job(job: &Object, spec: &Value, causes: &mut Vec<Cause>) {
         add("spec.backoffLimitPerIndex".to_owned(), message, causes);
     }
     managed_by(&spec["managedBy"], causes);
+    selector(spec, causes);
     policies::failure(spec, causes);
     template(spec, causes);
 }
@@ -90,6 +92,18 @@ fn indexed(job: &Object, spec: &Value, causes: &mut Vec<Cause>) {
         add("spec.maxFailedIndexes".to_owned(), message, causes);
     }
     policies::success(&spec["successPolicy"], completions, causes);
+}
+
+/// A generated selector is accepted, since an exported Job has it.
+fn selector(spec: &Value, causes: &mut Vec<Cause>) {
+    let given = &spec["selector"];
+    let generated = json!({"matchLabels": {JOB_UID_LABEL: given["matchLabels"][JOB_UID_LABEL]}});
+    if spec["manualSelector"] == true {
+        selector_matches_template(spec, causes);
+    } else if !given.is_null() && *given != json!({}) && *given != generated {
+        let message = "is generated: leave it out, or set manualSelector";
+        add("spec.selector".to_owned(), message, causes);
+    }
 }
 
 /// Checks the name of a Job's controller: a domain and a path.

@@ -42,7 +42,7 @@ pub(super) fn replicated(spec: &Value, causes: &mut Vec<Cause>) {
     rolling_update(spec, causes);
 }
 
-fn selector_matches_template(spec: &Value, causes: &mut Vec<Cause>) {
+pub(super) fn selector_matches_template(spec: &Value, causes: &mut Vec<Cause>) {
     let labels = spec.pointer("/template/metadata/labels").cloned().unwrap_or_default();
     let labels = serde_json::from_value(labels).unwrap_or_default();
     let selector = serde_json::from_value(spec["selector"].clone()).unwrap_or_default();

@@ -198,6 +198,9 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     }
     features::admits(state, &key.resource)?;
     super::reviews::refuse_storing(key)?;
+    if &*key.resource == "jobs.batch" {
+        super::jobs::admit(next, stored, state)?;
+    }
     let mut completed = None;
     if features::enabled(state, Feature::Defaults) && stored.is_none_or(|stored| !same_text(stored, next)) {
         let given = (stored.is_none() && has_incomplete_deployment(key, next, state)).then(|| next.clone());

@@ -95,6 +95,9 @@ fn job(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
             fixed(&format!("spec.{field}"), AGAIN);
         }
     }
+    if (stored["manualSelector"] == true) != (next["manualSelector"] == true) {
+        fixed("spec.manualSelector", AGAIN);
+    }
     if stored["completions"] == next["completions"] {
         return;
     }

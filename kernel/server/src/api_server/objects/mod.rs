@@ -11,6 +11,7 @@ mod ephemeral;
 mod eviction;
 mod immutable;
 mod ip_families;
+mod jobs;
 mod metrics;
 mod namespaces;
 pub mod nodes;
