@@ -151,6 +151,8 @@ pub enum Feature {
     GeneratedNames,
     /// Selectors of Jobs. A server of level 9 generates none, so its state would diverge.
     JobSelectors,
+    /// Pods beyond their grace period hold no quota. A server of level 9 counts them, so its state would diverge.
+    OverduePods,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
     PodFinalizers,
     /// `metadata.managedFields`. A server of level 7 drops them, so its state would diverge.
@@ -214,6 +216,7 @@ impl Feature {
             Feature::StatusManagers => 9,
             Feature::NamespaceFinalizers => 10,
             Feature::JobSelectors => sampan_state::JOB_SELECTORS_LEVEL,
+            Feature::OverduePods => 10,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
             Feature::ScaleToZero => 9,

@@ -1,14 +1,21 @@
 //! Deletes pods that nothing else would: terminated ones beyond a threshold, those of nodes that do not exist, and
-//! deleted ones that never had a node.
+//! deleted ones that never had a node. Frees the quota of pods that outlast their grace period.
 //!
 //! It is not a plugin, since each pass reads all pods. The controller `node-lifecycle` deletes the running pods of a
 //! deleted node at once.
-use crate::replica::{ReplicaHandle, leads};
+use crate::{
+    features::{self, Feature},
+    replica::{ReplicaHandle, leads},
+};
 use sampan_api::{Key, Object, Operation, Plan, Selection, Write, plan::Deletion, time::Timestamp};
-use sampan_state::Snapshot;
+use sampan_state::{OVERDUE, QUOTAS, Snapshot, holds_quota};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 use tokio_util::sync::CancellationToken;
 
 /// Deletions in one entry of the log.
@@ -69,9 +76,16 @@ pub async fn run(replica: ReplicaHandle, config: PodGcConfig, closing: Cancellat
                 continue;
             }
             let before = std::mem::take(&mut missing);
-            let pass = tokio::task::spawn_blocking(move || pass(&state, config.threshold, &before, now));
-            let Ok((plans, still_missing)) = pass.await else { return };
+            let work = move || (pass(&state, config.threshold, &before, now), quota_holders(&state));
+            let Ok(((mut plans, still_missing), holders)) = tokio::task::spawn_blocking(work).await else {
+                return;
+            };
             missing = still_missing;
+            if !holders.is_empty() {
+                // Their grace periods end without a change of the state.
+                last.1 = 0;
+            }
+            plans.extend(holders.iter().filter_map(|(key, pod)| overdue(key, pod, now)));
             for batch in plans.chunks(MAX_BATCH) {
                 if let Err(error) = replica.commit_in(term, batch.to_vec()).await {
                     tracing::debug!(%error, "pods could not be collected");
@@ -121,6 +135,43 @@ fn pass(state: &Snapshot, threshold: usize, before: &MissingNodes, now: Timestam
         );
     }
     (plans, missing)
+}
+
+/// Returns the deleted pods that count towards a quota.
+fn quota_holders(state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
+    let (quotas, mut holders) = (Selection::of(QUOTAS), Vec::new());
+    let namespaces: BTreeSet<String> = state.list(&quotas).map(|(key, _)| key.namespace.to_string()).collect();
+    if !features::enabled(state, Feature::OverduePods) {
+        return holders;
+    }
+    for namespace in namespaces {
+        let pods = Selection {
+            namespace,
+            ..Selection::of("pods")
+        };
+        holders.extend(
+            state
+                .list(&pods)
+                .filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some() && holds_quota(pod)),
+        );
+    }
+    holders
+}
+
+/// Returns the plan that frees the quota of a deleted pod, once its grace period is over.
+fn overdue(key: &Key, pod: &Object, now: Timestamp) -> Option<Plan> {
+    pod.metadata.deletion_timestamp.filter(|end| *end < now)?;
+    let mut conditions = pod.field_value("status")["conditions"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    conditions.push(json!({"type": OVERDUE, "status": "True", "reason": "GracePeriodOver",
+        "message": "the pod no longer counts towards quotas", "lastTransitionTime": now.to_string()}));
+    let write = Write::new(
+        key.clone(),
+        Operation::MergeStatus(json!({"status": {"conditions": conditions}})),
+    );
+    Some(write.expecting(pod.metadata.resource_version).into())
 }
 
 /// Returns the write that removes a pod. One with finalizers stays, as an ended pod, until they are removed.

@@ -24,8 +24,8 @@ mod store;
 mod view;
 
 pub use apply::{
-    CORDON_LEVEL, FINALIZERS_LEVEL, JOB_SELECTORS_LEVEL, MANAGED_FIELDS_LEVEL, RESIZE_LEVEL, remove_excess_creations,
-    would_admit,
+    CORDON_LEVEL, FINALIZERS_LEVEL, JOB_SELECTORS_LEVEL, MANAGED_FIELDS_LEVEL, QUOTAS, RESIZE_LEVEL,
+    remove_excess_creations, would_admit,
 };
 pub use bootstrap::{REVISION_GAP, genesis, reset_to_single_member, restore_as_new_cluster};
 pub use checkpoint::{
@@ -41,4 +41,4 @@ pub use raft::eraftpb;
 pub use replica::{Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, Role, give_state};
 pub use snapshot::{Event, EventKind, Snapshot};
 pub use store::{Applied, Committed, Store, digest_of};
-pub use view::SIDECARS_LEVEL;
+pub use view::{OVERDUE, SIDECARS_LEVEL, holds_quota};

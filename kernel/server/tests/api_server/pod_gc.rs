@@ -13,22 +13,45 @@ fn create(mut value: Value, status: Value) -> Write {
     Write::new(object.key().unwrap(), Operation::Create(object))
 }
 
-#[tokio::test]
-async fn surplus_terminated_pods_and_those_of_missing_nodes_are_deleted() {
+async fn collecting_server() -> TestServer {
     let dir = tempfile::tempdir().unwrap();
     let pod_gc = PodGcConfig {
         threshold: 2,
         period: Duration::from_millis(20),
     };
-    let server = Some(
-        Server::start(ServerConfig {
-            pod_gc,
-            ..config(dir.path())
-        })
-        .await
-        .unwrap(),
-    );
-    let test = TestServer { server, dir };
+    let config = ServerConfig {
+        pod_gc,
+        ..config(dir.path())
+    };
+    let server = Some(Server::start(config).await.unwrap());
+    TestServer { server, dir }
+}
+
+#[tokio::test]
+async fn a_pod_of_a_lost_node_holds_its_quota_only_for_its_grace_period() {
+    let test = collecting_server().await;
+    let mut objects = test.objects();
+    let mut lost = pod("lost", "n1");
+    lost["spec"]["terminationGracePeriodSeconds"] = 1.into();
+    for object in [
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}),
+        json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}),
+        lost,
+    ] {
+        objects.create(object).await.unwrap();
+    }
+    objects.create(pod("next", "n1")).await.unwrap_err();
+    objects.delete("pods", "lost").await.unwrap();
+    let is_free = |quota: &Value| quota["status"]["used"]["pods"] == "0";
+    objects.until("resourcequotas", "q", is_free).await;
+    objects.create(pod("next", "n1")).await.unwrap();
+    objects.get("pods", "lost").await.unwrap();
+    test.stop().await;
+}
+
+#[tokio::test]
+async fn surplus_terminated_pods_and_those_of_missing_nodes_are_deleted() {
+    let test = collecting_server().await;
     let mut counted = pod("counted", "gone");
     counted["metadata"]["finalizers"] = json!(["example.com/count"]);
     let writes = vec![

@@ -5,7 +5,7 @@ mod limit_range;
 mod quota;
 
 use super::Draft;
-use crate::{snapshot::Snapshot, view::is_finished};
+use crate::{snapshot::Snapshot, view::holds_quota};
 use quota::Quota;
 use sampan_api::{ApiError, Key, Object, Operation, Reason, Write};
 use std::collections::BTreeSet;
@@ -115,5 +115,5 @@ impl Draft<'_> {
 /// Returns true if an update cannot matter to any limit, as most updates of a status.
 fn counts_the_same(before: &Object, after: &Object) -> bool {
     let [old, new] = [before, after].map(|object| object.fields.get("spec").map(|spec| spec.get()));
-    old == new && (after.kind != "Pod" || is_finished(before) == is_finished(after))
+    old == new && (after.kind != "Pod" || holds_quota(before) == holds_quota(after))
 }

@@ -1,6 +1,6 @@
 //! The usage of one ResourceQuota.
 use super::amounts::{amount, containers, entries, items, millis, pod_amount, text};
-use crate::view::is_finished;
+use crate::view::holds_quota;
 use sampan_api::{Object, quota::Measure};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,7 +123,7 @@ fn get(usage: &Usage, name: &str) -> i64 {
 
 fn measured(measure: Measure<'_>, object: &Object, spec: &Value) -> i64 {
     match measure {
-        Measure::Pods | Measure::Compute { .. } if is_finished(object) => 0,
+        Measure::Pods | Measure::Compute { .. } if !holds_quota(object) => 0,
         Measure::Claims { class } | Measure::Storage { class: Some(class) } if spec["storageClassName"] != class => 0,
         Measure::LoadBalancers if spec["type"] != "LoadBalancer" => 0,
         Measure::Objects(_) | Measure::Pods | Measure::Claims { .. } | Measure::LoadBalancers => ONE,
