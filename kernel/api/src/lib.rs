@@ -17,6 +17,7 @@ pub mod quota;
 pub mod ranges;
 pub mod rbac;
 pub mod rpc;
+pub mod runtime_class;
 pub mod schema;
 pub mod selector;
 pub mod service_account;

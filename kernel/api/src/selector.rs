@@ -84,6 +84,18 @@ impl LabelSelector {
         LabelSelector::from_json(&json).ok()
     }
 
+    /// Returns the selector as manifests have it.
+    pub fn to_json(&self) -> serde_json::Value {
+        use serde_json::json;
+        let expressions = self.requirements.iter().map(|requirement| match requirement {
+            Requirement::In(key, values) => json!({"key": key, "operator": "In", "values": values}),
+            Requirement::NotIn(key, values) => json!({"key": key, "operator": "NotIn", "values": values}),
+            Requirement::Exists(key) => json!({"key": key, "operator": "Exists"}),
+            Requirement::Absent(key) => json!({"key": key, "operator": "DoesNotExist"}),
+        });
+        json!({"matchExpressions": Vec::from_iter(expressions)})
+    }
+
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         self.requirements.iter().all(|requirement| match requirement {
             Requirement::In(key, values) => labels.get(key).is_some_and(|v| values.contains(v)),

@@ -2,10 +2,13 @@
 use crate::{ApiError, Cause, KindInfo, Object, Reason, kinds, rpc::FieldValidation, schema};
 use serde_json::Value;
 
+mod addresses;
 pub mod autoscaling;
 mod config;
 mod containers;
 mod cron_jobs;
+mod csi;
+mod devices;
 mod endpoints;
 mod ephemeral;
 mod hosts;
@@ -16,6 +19,7 @@ mod names;
 mod network;
 mod pods;
 mod rbac;
+mod runtime_classes;
 pub mod scheduling;
 mod services;
 mod sets;
@@ -57,10 +61,13 @@ pub fn object_of(object: &Object, json: &[u8], unknown: FieldValidation) -> Resu
             causes = report.refused;
         }
         rules(kind, object, &value, &mut causes);
-        rules_of_pods(kind, object, &value["spec"], &mut causes);
+        rules_of_pods(kind, object, &value, &mut causes);
     }
     conclude(object, causes)?;
     let mut warnings = unknown_fields(object, report.unknown, unknown)?;
+    if let Some((path, spec)) = pod_spec(kind, holder_of_pods(kind, &value)) {
+        csi::add_warnings(path, spec, &mut warnings);
+    }
     if kind.kind == "NetworkPolicy" {
         network::add_warnings(&value["spec"], &mut warnings);
     }
@@ -169,6 +176,13 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
     let spec = &value["spec"];
     match kind.kind {
         "Pod" => pods::pod("spec", spec, &["Always", "OnFailure", "Never"], causes),
+        "PodTemplate" => pods::pod(
+            "template.spec",
+            &value["template"]["spec"],
+            &["Always", "OnFailure", "Never"],
+            causes,
+        ),
+        "RuntimeClass" => runtime_classes::class(value, causes),
         "Deployment" => {
             workloads::replicated(spec, causes);
             workloads::rollout(spec, causes);
@@ -197,12 +211,16 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
         }
         "Ingress" => ingress::ingress(object, spec, causes),
         "IngressClass" => ingress::class(spec, causes),
+        "ServiceCIDR" => addresses::service_cidr(spec, causes),
+        "IPAddress" => addresses::address(object, spec, causes),
         "PriorityClass" => scheduling::priority_class(object, causes),
         "PersistentVolume" => storage::volume(object, spec, causes),
         "PersistentVolumeClaim" => storage::claim("spec", spec, causes),
         "StorageClass" => storage::class(value, causes),
         "VolumeAttributesClass" => storage::attributes_class(value, causes),
         "VolumeSnapshot" => storage::snapshot(spec, causes),
+        _ if kind.group() == "storage.k8s.io" => csi::object(object, value, causes),
+        _ if kind.group() == "resource.k8s.io" => devices::object(kind, spec, causes),
         "HorizontalPodAutoscaler" => autoscaling::autoscaler(object, spec, causes),
         "PodGroup" => scheduling::pod_group(spec, causes),
         "PodDisruptionBudget" => scheduling::disruption_budget(spec, causes),
@@ -211,7 +229,8 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
 }
 
 /// Checks the rules of pods, and of the pods in templates, that plans need not keep.
-fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Vec<Cause>) {
+fn rules_of_pods(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause>) {
+    let spec = holder_of_pods(kind, value);
     let Some((path, pod_spec)) = pod_spec(kind, spec) else {
         return;
     };
@@ -222,6 +241,7 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
     ephemeral::containers(path, pod_spec, kind.kind != "Pod", causes);
     sysctls::sysctls(path, pod_spec, causes);
     scheduling::tolerations(path, pod_spec, causes);
+    runtime_classes::pod(path, pod_spec, causes);
     labels_of_template(object, causes);
     if kind.kind == "Pod" {
         return scheduling::gates(spec, causes);
@@ -238,10 +258,20 @@ fn rules_of_pods(kind: &KindInfo, object: &Object, spec: &Value, causes: &mut Ve
     }
 }
 
+/// Returns the part of an object that has the spec of a pod, or a template: its spec, or a PodTemplate itself.
+fn holder_of_pods<'a>(kind: &KindInfo, object: &'a Value) -> &'a Value {
+    if kind.kind == "PodTemplate" {
+        object
+    } else {
+        &object["spec"]
+    }
+}
+
 /// Returns the spec of a pod or of the pods in a template, and its position in the object.
 fn pod_spec<'a>(kind: &KindInfo, spec: &'a Value) -> Option<(&'static str, &'a Value)> {
     match kind.kind {
         "Pod" => Some(("spec", spec)),
+        "PodTemplate" => Some(("template.spec", &spec["template"]["spec"])),
         "CronJob" => Some((
             "spec.jobTemplate.spec.template.spec",
             &spec["jobTemplate"]["spec"]["template"]["spec"],
@@ -333,6 +363,32 @@ fn not_negative(field: &str, value: &Value, causes: &mut Vec<Cause>) {
             field: field.to_owned(),
             message: format!("{value} is negative: expected 0 or more"),
         });
+    }
+}
+
+/// Checks that a value is a quantity of 0 or more, if it is not null.
+fn amount(field: String, value: &Value, causes: &mut Vec<Cause>) {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    match crate::quantity::units(&text) {
+        _ if value.is_null() => {}
+        Err(error) => add(field, error.to_string(), causes),
+        Ok(_) if text.starts_with('-') => add(field, format!("{text} is negative: expected 0 or more"), causes),
+        Ok(_) => {}
+    }
+}
+
+/// Checks that the items of a list differ in a field.
+fn unique(path: &str, items: &Value, field: &str, causes: &mut Vec<Cause>) {
+    let mut seen = std::collections::BTreeSet::new();
+    for (at, item) in list(items) {
+        let text = item[field].as_str().unwrap_or_default();
+        if !seen.insert(text) {
+            add(
+                format!("{path}[{at}].{field}"),
+                format!("\"{text}\" is a duplicate"),
+                causes,
+            );
+        }
     }
 }
 

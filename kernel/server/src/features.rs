@@ -165,6 +165,8 @@ pub enum Feature {
     Autoscaling,
     /// `minReplicas: 0`. A server of level 8 does not wake a workload.
     ScaleToZero,
+    /// Autoscalers of custom objects. A server of level 9 does not scale them.
+    CustomScaleTargets,
     /// Changes of a bound pod's resources. A server of level 8 does not check them against the node when it applies them, so
     /// its state would diverge.
     Resize,
@@ -220,6 +222,7 @@ impl Feature {
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
             Feature::ScaleToZero => 9,
+            Feature::CustomScaleTargets => 10,
             Feature::Resize => sampan_state::RESIZE_LEVEL,
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,
             Feature::Defaults => 7,

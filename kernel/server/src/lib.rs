@@ -26,6 +26,7 @@ pub mod ranges;
 pub mod replica;
 mod restart_on_change;
 mod server;
+mod service_addresses;
 mod service_endpoints;
 mod shutdown;
 mod signing_requests;

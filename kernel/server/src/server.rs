@@ -360,6 +360,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     for leader_loop in [
         crate::custom::cleanup::LOOP,
         system_objects::LOOP,
+        crate::service_addresses::LOOP,
         restart_on_change::LOOP,
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));

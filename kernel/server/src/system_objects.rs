@@ -84,7 +84,15 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
     let stored = state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE));
     if stored.is_none() {
         match service(state) {
-            Ok(write) => writes.push(write),
+            Ok(write) => {
+                // With its IPAddress, a new cluster needs no further write.
+                if let (Operation::Create(service), true) =
+                    (&write.operation, features::enabled(state, Feature::ServiceRanges))
+                {
+                    writes.extend(crate::service_addresses::missing_addresses(&write.key, service, state)?);
+                }
+                writes.push(write);
+            }
             Err(error) => tracing::warn!(%error, "cannot create the Service {SERVICE}"),
         }
     }

@@ -16,7 +16,6 @@ use metric::{Metric, Proposal};
 use sampan_sdk::{
     Value,
     controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
-    serde_json::json,
 };
 use status::{ABLE, ACTIVE, Status};
 use target::Target;
@@ -46,25 +45,10 @@ impl Controller for Autoscaler {
     }
 
     fn access() -> Option<Access> {
-        use target::{CONTROLLERS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS};
+        // A target may be of any custom kind.
         Some(Access {
-            reads: &[
-                "pods",
-                "services",
-                zero::SLICES,
-                DEPLOYMENTS,
-                REPLICA_SETS,
-                STATEFUL_SETS,
-                CONTROLLERS,
-            ],
-            writes: &[
-                AUTOSCALERS,
-                zero::SLICES,
-                DEPLOYMENTS,
-                REPLICA_SETS,
-                STATEFUL_SETS,
-                CONTROLLERS,
-            ],
+            reads: &["*"],
+            writes: &["*"],
         })
     }
 
@@ -90,7 +74,7 @@ impl Controller for Autoscaler {
                     at_ms,
                 }) = decide(&autoscaler, &target, sample.as_ref(), &mut status)
                 {
-                    plan.patch(&target.object, json!({"spec": {"replicas": replicas}}));
+                    plan.patch(&target.object, target.patch(replicas));
                     plan.normal(
                         &autoscaler,
                         "SuccessfulRescale",

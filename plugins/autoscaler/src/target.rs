@@ -1,6 +1,7 @@
 //! The object that an autoscaler scales, and its pods.
-use crate::text;
+use crate::{AUTOSCALERS, text};
 use sampan_sdk::{
+    Value,
     controller::{Key, Object, Query, Snapshot},
     serde_json::json,
 };
@@ -22,8 +23,11 @@ const POD: &[&str] = &[
 
 pub struct Target<'a> {
     pub object: Object,
-    /// `spec.replicas`
+    /// The wanted replicas.
     pub replicas: i64,
+    /// The field that has them, as in `.spec.replicas`.
+    replicas_path: String,
+    selector: Value,
     snapshot: &'a dyn Snapshot,
 }
 
@@ -32,6 +36,10 @@ impl<'a> Target<'a> {
     pub fn of(autoscaler: &Object, snapshot: &'a dyn Snapshot) -> Result<Self, String> {
         let reference = &autoscaler.spec()["scaleTargetRef"];
         let name = text(&reference["name"]);
+        // The groups of the built-in workloads have no dot.
+        if text(&reference["apiVersion"]).contains('.') {
+            return Self::of_custom(autoscaler, name, snapshot);
+        }
         let resource = match text(&reference["kind"]) {
             "Deployment" => DEPLOYMENTS,
             "ReplicaSet" => REPLICA_SETS,
@@ -43,25 +51,65 @@ impl<'a> Target<'a> {
         let object = object
             .ok_or_else(|| format!("{resource} \"{name}\" not found: create it, or correct spec.scaleTargetRef"))?;
         let replicas = object.spec_number("/replicas", 1);
+        let mut selector = object.spec()["selector"].clone();
+        if resource == CONTROLLERS {
+            selector = json!({"matchLabels": selector});
+        }
         Ok(Target {
             object,
             replicas,
+            replicas_path: ".spec.replicas".to_owned(),
+            selector,
             snapshot,
         })
     }
 
+    /// Returns a custom object, by the server's description of its subresource `scale`. `docs/autoscaling.md` has the format.
+    fn of_custom(autoscaler: &Object, name: &str, snapshot: &'a dyn Snapshot) -> Result<Self, String> {
+        let namespace = &autoscaler.key.namespace;
+        let described = snapshot.get(&Key::new(
+            AUTOSCALERS,
+            namespace,
+            &format!("{}/scale", autoscaler.name()),
+        ));
+        let mut scale = described
+            .ok_or("the servers cannot scale custom objects: upgrade them")?
+            .json["scale"]
+            .take();
+        if let Some(problem) = scale["problem"].as_str() {
+            return Err(problem.to_owned());
+        }
+        let (resource, replicas_path) = (text(&scale["resource"]), text(&scale["replicasPath"]).to_owned());
+        let object = snapshot.get(&Key::new(resource, namespace, name));
+        let object = object.ok_or_else(|| format!("{resource} \"{name}\" cannot be read"))?;
+        let replicas = object
+            .json
+            .pointer(&replicas_path.replace('.', "/"))
+            .and_then(Value::as_i64);
+        Ok(Target {
+            object,
+            replicas: replicas.unwrap_or(0),
+            replicas_path,
+            selector: scale["selector"].take(),
+            snapshot,
+        })
+    }
+
+    /// Returns the patch that sets the replicas.
+    pub fn patch(&self, replicas: i64) -> Value {
+        let names = self.replicas_path.rsplit('.').filter(|name| !name.is_empty());
+        names.fold(json!(replicas), |value, name| json!({name: value}))
+    }
+
     /// Returns the selected pods that are neither terminating nor ended.
     pub fn pods(&self) -> Vec<Object> {
-        let mut selector = self.object.spec()["selector"].clone();
-        if self.object.key.resource == CONTROLLERS {
-            selector = json!({"matchLabels": selector});
-        }
+        let selector = &self.selector;
         let query = Query::in_namespace("pods", &self.object.key.namespace);
         let mut pods = self
             .snapshot
             .list(&query.matching_labels(&selector["matchLabels"]).only(POD));
         pods.retain(|pod| {
-            pod.matches(&selector) && !pod.is_deleting() && !matches!(pod.phase(), "Failed" | "Succeeded")
+            pod.matches(selector) && !pod.is_deleting() && !matches!(pod.phase(), "Failed" | "Succeeded")
         });
         pods
     }

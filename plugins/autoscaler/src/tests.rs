@@ -1,6 +1,6 @@
 //! Golden cases, and series of samples with a fresh controller for each call.
 use super::*;
-use sampan_sdk::controller::FakeSnapshot;
+use sampan_sdk::{controller::FakeSnapshot, serde_json::json};
 
 const INTERVAL_MS: u64 = 15_000;
 

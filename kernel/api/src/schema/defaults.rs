@@ -94,6 +94,9 @@ fn rolling_update(strategy: &mut Map<String, Value>) -> Defaults {
 }
 
 fn device_count(request: &mut Map<String, Value>) -> Defaults {
+    if request.get("count").is_some_and(|count| *count == 0) {
+        request.remove("count");
+    }
     match text(request, "allocationMode") {
         "" | "ExactCount" => vec![("count", 1.into())],
         _ => Vec::new(),

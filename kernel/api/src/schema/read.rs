@@ -70,7 +70,9 @@ pub fn complete(object: &mut Object) {
     for field in &of.fields {
         let is_unset = object.fields.get(field.name).is_none_or(|raw| raw.get() == "\"\"");
         if let (Some(default), true) = (&field.default, is_unset) {
-            object.set_field(field.name, default);
+            let mut value = default.clone();
+            complete_value(schema, &field.value, &mut value);
+            object.set_field(field.name, &value);
         }
     }
 }

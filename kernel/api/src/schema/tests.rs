@@ -206,15 +206,15 @@ fn fields_without_support_are_named_with_the_reason() {
         check(kinds::of_name("pod").unwrap(), &pod)
     };
     let report = pod(
-        json!({"runtimeClassName": "gvisor", "hostUsers": false, "hostPID": true, "tolerationz": 1,
+        json!({"resourceClaims": [{"name": "gpu"}], "hostUsers": false, "hostPID": true, "tolerationz": 1,
         "automountServiceAccountToken": true, "containers": [{"name": 5, "stdin": true}]}),
     );
     let fields: Vec<&str> = report.refused.iter().map(|cause| cause.field.as_str()).collect();
-    assert_eq!(fields, ["spec.hostUsers", "spec.runtimeClassName"]);
+    assert_eq!(fields, ["spec.hostUsers", "spec.resourceClaims"]);
     assert_eq!(report.unknown, ["spec.tolerationz"]);
     assert_eq!(report.wrong_types[0].field, "spec.containers[0].name");
     assert_eq!(
-        pod(json!({"runtimeClassName": "", "hostUsers": true})),
+        pod(json!({"resourceClaims": [], "hostUsers": true})),
         super::SchemaReport::default()
     );
 }

@@ -54,6 +54,7 @@ pub(super) fn of(kind: Option<&KindInfo>) -> impl Iterator<Item = SupportedField
         "Secret" => &[("type", "Opaque")],
         "Service" => &[("spec.clusterIP", ""), ("spec.type", "ClusterIP")],
         "Job" => &[("status.successful", "0")],
+        "ResourceSlice" => &[("spec.nodeName", ""), ("spec.driver", ""), ("spec.pool.name", "")],
         "PodGroup" => &[("status.phase", "")],
         "Plugin" => PLUGIN,
         _ => &[],

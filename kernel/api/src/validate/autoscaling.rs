@@ -1,10 +1,10 @@
 //! Rules of HorizontalPodAutoscalers.
 use super::{add, at_most_one, list, network, one_of};
-use crate::{Cause, Object, kinds, quantity};
+use crate::{Cause, Object, definition, kinds, quantity};
 use serde_json::Value;
 use std::ops::RangeInclusive;
 
-/// The kinds that an autoscaler can scale.
+/// The built-in kinds that an autoscaler can scale.
 pub const SCALABLE: [&str; 4] = ["Deployment", "ReplicaSet", "StatefulSet", "ReplicationController"];
 
 /// Annotation with the seconds between two samples of an autoscaler's metrics.
@@ -49,12 +49,28 @@ pub fn metric_source(metric: &Value) -> &Value {
     known.map_or(&Value::Null, |(_, field, _)| &metric[*field])
 }
 
+/// Returns true if a reference names an object of a custom kind.
+pub fn is_custom(reference: &Value) -> bool {
+    let text = |field: &str| reference[field].as_str().unwrap_or_default();
+    definition::is_custom_kind(text("apiVersion"), text("kind"))
+}
+
 pub(super) fn autoscaler(object: &Object, spec: &Value, causes: &mut Vec<Cause>) {
     if sample_seconds(object).is_none() {
         let message = format!("{SAMPLE_SECONDS} must be a whole number from 1 to {MAX_SAMPLE_SECONDS}");
         add("metadata.annotations".to_owned(), message, causes);
     }
-    reference("spec.scaleTargetRef", &spec["scaleTargetRef"], &SCALABLE, causes);
+    let scaled = &spec["scaleTargetRef"];
+    if is_custom(scaled) {
+        required("spec.scaleTargetRef", scaled, &["kind", "name"], causes);
+        if spec["minReplicas"] == 0 {
+            let message =
+                "0 is not supported for a custom kind, whose Services are unknown while it has no pods: set 1 or more";
+            add("spec.minReplicas".to_owned(), message, causes);
+        }
+    } else {
+        reference("spec.scaleTargetRef", scaled, &SCALABLE, causes);
+    }
     required("spec", spec, &["maxReplicas"], causes);
     let min = spec["minReplicas"].as_i64().unwrap_or(1);
     within("spec", spec, "minReplicas", 0..=*POSITIVE.end(), causes);

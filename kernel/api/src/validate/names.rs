@@ -1,4 +1,7 @@
 //! Formats of names, labels and ports: RFC 1123, RFC 1035 and RFC 6335, as Kubernetes requires them.
+use super::add;
+use crate::Cause;
+use serde_json::Value;
 
 /// Limit of a DNS label in bytes.
 pub(super) const MAX_LABEL_BYTES: usize = 63;
@@ -23,6 +26,24 @@ pub(super) fn bad_name(name: &str) -> String {
     format!(
         "\"{name}\" is not a valid name: lower-case letters, digits, '-' and '.', starting and ending with a letter or digit, 253 at most"
     )
+}
+
+/// Checks that a field has a DNS subdomain.
+pub(super) fn required_name(field: String, value: &Value, causes: &mut Vec<Cause>) {
+    match value.as_str().unwrap_or_default() {
+        "" => add(field, "required", causes),
+        name if !is_name(name) => add(field, bad_name(name), causes),
+        _ => {}
+    }
+}
+
+/// Checks that a field has a DNS label.
+pub(super) fn required_dns_label(field: String, value: &Value, causes: &mut Vec<Cause>) {
+    match value.as_str().unwrap_or_default() {
+        "" => add(field, "required", causes),
+        name if !is_dns_label(name) => add(field, bad_dns_label(name, "name"), causes),
+        _ => {}
+    }
 }
 
 /// Returns true for a DNS label (RFC 1123).

@@ -81,6 +81,9 @@ fn volume(at: &str, volume: &Value, causes: &mut Vec<Cause>) {
     if *host_path != "" {
         one_of(&format!("{at}.hostPath.type"), host_path, &HOST_PATH_TYPES, causes);
     }
+    if volume["csi"].is_object() {
+        super::csi::driver_name(format!("{at}.csi.driver"), &volume["csi"]["driver"], causes);
+    }
     let image = &volume["image"];
     if image.is_object() && image["reference"].as_str().is_none_or(str::is_empty) {
         add(

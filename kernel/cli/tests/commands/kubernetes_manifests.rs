@@ -76,7 +76,7 @@ fn manifests_for_kubernetes_have_their_effect_or_a_reason() {
 
 fn unsupported_fields_are_refused_by_name(server: &TestServer) {
     let fields = [
-        ("runtimeClassName", "runtimeClassName: kata"),
+        ("resourceClaims", "resourceClaims: [{name: gpu}]"),
         ("hostUsers", "hostUsers: false"),
         (
             "securityContext.appArmorProfile.type",

@@ -55,6 +55,8 @@ impl ContainerSpecBuilder {
     /// If something in the pod's spec is unavailable or invalid.
     pub fn spec(&self, prepared: Prepared) -> Result<ContainerSpec, ConfigError> {
         let node = &self.node;
+        let is_wasm = matches!(prepared, Prepared::Wasm { .. });
+        crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, is_wasm)?;
         let places = volumes::set_up(&self.desired.pod, &self.facts, &self.sources, &self.volumes_dir()?)?;
         let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources)?;
         let limits = limits::limits(&self.desired.pod, &self.container, node.identity.memory)?;

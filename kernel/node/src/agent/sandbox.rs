@@ -1,7 +1,7 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 use super::{node::Node, pod_controller::AgentEvent, record::PodRecord};
 use crate::{
-    pod::volumes,
+    pod::{runtime_class, volumes},
     reconcile::{Desired, Report},
     runtime::{self, ShimClient},
 };
@@ -36,6 +36,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     } else {
         node.identity.pressure.borrow().admit(&desired.pod)?;
     }
+    runtime_class::handler(&desired.pod)?;
     let host_network = desired.is_on_host();
     if host_network && node.config.rootless {
         return Err("hostNetwork needs root".to_owned());

@@ -8,6 +8,7 @@ pub mod env;
 pub mod ephemeral;
 pub mod fields;
 pub mod limits;
+pub mod runtime_class;
 pub mod security;
 pub mod service_env;
 pub mod sources;

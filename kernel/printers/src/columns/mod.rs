@@ -3,6 +3,7 @@ mod admission;
 pub mod autoscaling;
 mod certificates;
 mod custom;
+mod drivers;
 mod limits;
 mod network;
 mod pod;
@@ -180,12 +181,16 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "DaemonSet" => workload::DAEMON_SETS,
         "ControllerRevision" => workload::REVISIONS,
         "CronJob" => workload::CRON_JOBS,
+        "PodTemplate" => workload::POD_TEMPLATES,
+        "RuntimeClass" => drivers::RUNTIME_CLASSES,
         "ResourceQuota" => limits::QUOTAS,
         "Job" => JOBS,
         "Node" => NODES,
         "Service" => network::SERVICES,
         "Endpoints" => network::ENDPOINTS,
         "EndpointSlice" => network::ENDPOINT_SLICES,
+        "ServiceCIDR" => network::SERVICE_CIDRS,
+        "IPAddress" => network::ADDRESSES,
         "NetworkPolicy" => network::POLICIES,
         "Ingress" => network::INGRESSES,
         "IngressClass" => network::INGRESS_CLASSES,
@@ -199,6 +204,12 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "StorageClass" => storage::CLASSES,
         "VolumeAttributesClass" => storage::ATTRIBUTES_CLASSES,
         "VolumeSnapshot" => storage::SNAPSHOTS,
+        "CSIDriver" => drivers::CSI_DRIVERS,
+        "CSINode" => drivers::CSI_NODES,
+        "CSIStorageCapacity" => drivers::CAPACITIES,
+        "VolumeAttachment" => drivers::ATTACHMENTS,
+        "ResourceClaim" => drivers::CLAIMS,
+        "ResourceSlice" => drivers::SLICES,
         "HorizontalPodAutoscaler" => autoscaling::AUTOSCALERS,
         "PodMetrics" | "NodeMetrics" => autoscaling::METRICS,
         "PodGroup" => scheduling::POD_GROUPS,

@@ -1,6 +1,6 @@
 //! Columns of Services, Endpoints, EndpointSlices, NetworkPolicies, Ingresses and IngressClasses.
 use super::{AGE, Column, NAME, joined, or_else, or_none, plainly, selector, wide};
-use crate::json::{at, list, number, plain, text};
+use crate::json::{at, list, number, plain, text, texts};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -12,6 +12,18 @@ pub static SERVICES: &[Column] = &[
     plainly("PORT(S)", |o, _| service_ports(o)),
     AGE,
     wide("SELECTOR", |o, _| or_none(&joined(at(o, "/spec/selector")))),
+];
+
+pub static SERVICE_CIDRS: &[Column] = &[NAME, plainly("CIDRS", |o, _| texts(o, "/spec/cidrs")), AGE];
+
+pub static ADDRESSES: &[Column] = &[
+    NAME,
+    plainly("PARENTREF", |o, _| {
+        let part = |name: &str| o["spec"]["parentRef"][name].as_str().unwrap_or_default();
+        let resource = [part("resource"), part("group")].join(".");
+        let parts = [resource.trim_end_matches('.'), part("namespace"), part("name")];
+        Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("/")
+    }),
 ];
 
 pub static ENDPOINTS: &[Column] = &[

@@ -6,6 +6,13 @@ use serde_json::Value;
 const CONTAINERS: Column = wide("CONTAINERS", |o, _| containers(o));
 const IMAGES: Column = wide("IMAGES", |o, _| images(o));
 
+pub static POD_TEMPLATES: &[Column] = &[
+    NAME,
+    plainly("CONTAINERS", |o, _| containers(o)),
+    plainly("IMAGES", |o, _| images(o)),
+    plainly("POD LABELS", |o, _| joined(at(o, "/template/metadata/labels"))),
+];
+
 pub static REPLICATION_CONTROLLERS: &[Column] = &[
     NAME,
     plainly("DESIRED", |o, _| wanted(o).to_string()),
@@ -98,7 +105,7 @@ pub fn images(object: &Value) -> String {
 }
 
 fn of_containers(object: &Value, field: &str) -> String {
-    let containers = list(object, "/spec/template/spec/containers").iter();
+    let containers = list(object.get("spec").unwrap_or(object), "/template/spec/containers").iter();
     containers
         .map(|container| text(container, field))
         .collect::<Vec<_>>()

@@ -9,12 +9,19 @@ use serde_json::json;
 
 const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
 
-/// Checks that all servers can wake the target, if an object is an autoscaler with `minReplicas: 0`.
+/// Checks that all servers can wake and scale the target, if an object is an autoscaler.
 ///
 /// # Errors
 /// As [`features::require`].
 pub fn check(object: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    if object.kind == "HorizontalPodAutoscaler" && object.field_value("spec")["minReplicas"] == 0 {
+    if object.kind != "HorizontalPodAutoscaler" {
+        return Ok(());
+    }
+    let spec = object.field_value("spec");
+    if sampan_api::validate::autoscaling::is_custom(&spec["scaleTargetRef"]) {
+        return features::require(state, Feature::CustomScaleTargets);
+    }
+    if spec["minReplicas"] == 0 {
         return features::require(state, Feature::ScaleToZero);
     }
     Ok(())

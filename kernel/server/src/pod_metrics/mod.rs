@@ -3,6 +3,7 @@
 //!
 //! Samples stay in the leader's memory: they are outdated within seconds, and a new leader takes its own. Without
 //! autoscalers, no timer runs and no node is called.
+pub mod custom_target;
 mod exposition;
 mod sampler;
 mod scrape;

@@ -1,10 +1,12 @@
 //! Takes the samples of one autoscaler: finds the pods of each metric, reads them, and turns counters into rates.
-use super::{ReadError, Reading, exposition::SeriesSum, scrape::scrape, usage::UsageCache};
+use super::{
+    ReadError, Reading, custom_target::CustomTarget, exposition::SeriesSum, scrape::scrape, usage::UsageCache,
+};
 use crate::api_server::ApiServer;
 use futures::future::join_all;
 use sampan_api::{
     ApiError, Key, LabelSelector, Object, Selection, kinds,
-    validate::autoscaling::{metric_source, sample_seconds},
+    validate::autoscaling::{is_custom, metric_source, sample_seconds},
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -145,6 +147,10 @@ impl Sampler<'_> {
 
     /// Returns the pod that a reference names, or the pods that its object selects.
     fn pods_of(&self, reference: &Value) -> Pods {
+        if is_custom(reference) {
+            let target = CustomTarget::of(reference, self.namespace, &self.api.replica.snapshot())?;
+            return Ok(self.selected(target.selector));
+        }
         let text = |field: &str| reference[field].as_str().unwrap_or_default();
         let key = Key::new(kinds::of_name(text("kind"))?.resource, self.namespace, text("name"));
         let object = self

@@ -69,6 +69,7 @@ pub fn differences() -> Vec<String> {
         );
     }
     compare::<k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler>("HorizontalPodAutoscaler", &found);
+    compare::<k8s_openapi::api::autoscaling::v1::HorizontalPodAutoscaler>("HorizontalPodAutoscalerV1", &found);
     found.into_inner().into_iter().collect()
 }
 

@@ -237,6 +237,13 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     super::chain::check(key, stored, next, state)?;
     if &*key.resource == "pods" && stored.is_none() {
         service_accounts::admit(key, next, state);
+        super::runtime_classes::admit(key, next, state)?;
+    }
+    if let (Some(stored), "pods") = (stored, &*key.resource) {
+        super::runtime_classes::keep_handler(stored, next);
+    }
+    if stored.is_none() {
+        crate::service_addresses::admit(next, state)?;
     }
     super::metrics::refuse_unless_read(&key.resource)?;
     crate::api_server::wake::check(next, state)?;

@@ -2,6 +2,19 @@
 use sampan_api::{ApiError, Cause, Object};
 use serde_json::Value;
 
+/// Kinds with fields that never change, and the paths of those.
+const FIXED: &[(&str, &[&str])] = &[
+    ("CSIDriver", &["spec.attachRequired", "spec.volumeLifecycleModes"]),
+    ("CSIStorageCapacity", &["nodeTopology", "storageClassName"]),
+    ("IPAddress", &["spec.parentRef"]),
+    ("ResourceClaim", &["spec"]),
+    ("ResourceClaimTemplate", &["spec"]),
+    ("ResourceSlice", &["spec.driver", "spec.nodeName", "spec.pool.name"]),
+    ("RuntimeClass", &["handler"]),
+    ("ServiceCIDR", &["spec.cidrs"]),
+    ("VolumeAttachment", &["spec"]),
+];
+
 /// Checks that an update changes no immutable field.
 ///
 /// # Errors
@@ -49,6 +62,13 @@ pub fn changed(stored: &Object, next: &Object) -> Result<(), ApiError> {
             }
         }
         _ => {}
+    }
+    let paths = FIXED.iter().filter(|(kind, _)| *kind == stored.kind);
+    for path in paths.flat_map(|(_, paths)| paths.iter()) {
+        let [before, after] = [stored, next].map(|object| super::custom::value_at(object, &format!(".{path}")));
+        if before != after {
+            fixed(path, ": delete the object and create it again");
+        }
     }
     if stored.kind == "Secret" && stored.field_value("type") != next.field_value("type") {
         fixed("type", "");
@@ -154,6 +174,15 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
                 ": it is set from the PriorityClass when the pod is created",
             );
         }
+    }
+    if stored["runtimeClassName"] != next["runtimeClassName"] {
+        return fixed("spec.runtimeClassName", ": delete the pod and create it again");
+    }
+    if stored["runtimeClassName"].is_string() && stored["overhead"] != next["overhead"] {
+        return fixed(
+            "spec.overhead",
+            ": it is set from the RuntimeClass when the pod is created",
+        );
     }
     let gates = |spec: &Value| spec["schedulingGates"].as_array().cloned().unwrap_or_default();
     let were = gates(stored);

@@ -137,6 +137,7 @@ impl<'a> PlanAdmission<'a> {
             let has_defaults = || features::enabled(self.state, Feature::Defaults);
             pod_specs::complete(object, json, *self.has_defaults.get_or_init(has_defaults))?;
             service_accounts::admit(key, object, self.state);
+            super::runtime_classes::admit(key, object, self.state)?;
             super::storage::check_pod(object, self.state)?;
         } else {
             validate::planned(object, &text_of(object, json))?;
@@ -182,7 +183,8 @@ impl<'a> PlanAdmission<'a> {
         let merged = patched::merged(&stored, patch)?;
         // A namespace has a label that must stay.
         let has_managers = !stored.metadata.managed_fields.is_empty();
-        if patched::names_only_metadata(patch) && !has_managers && &*key.resource != "namespaces" {
+        let is_free = !has_managers && !super::runtime_classes::changes_handler(&stored, &merged);
+        if patched::names_only_metadata(patch) && is_free && &*key.resource != "namespaces" {
             patched::check_metadata(&stored, &merged)?;
             // The metadata of volumes and snapshots says where their data is.
             if matches!(stored.kind.as_str(), "PersistentVolume" | "VolumeSnapshot") {

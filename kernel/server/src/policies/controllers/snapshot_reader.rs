@@ -3,7 +3,7 @@ use super::{
     discovery,
     snapshot_index::{SnapshotIndexes, node_of},
 };
-use crate::pod_metrics::Samples;
+use crate::pod_metrics::{Samples, custom_target};
 use sampan_api::{Key, Object, Selection, kinds};
 use sampan_sandbox::controller::{Query, SnapshotReader};
 use sampan_state::Snapshot;
@@ -96,7 +96,8 @@ impl SnapshotReader for RevisionReader {
 
     fn get(&self, key: &Key) -> Option<Arc<Object>> {
         let not_stored = || discovery::document(key, &self.snapshot).or_else(|| self.samples.get(key).cloned());
-        self.snapshot.get(key).or_else(not_stored)
+        let found = self.snapshot.get(key).or_else(not_stored);
+        found.or_else(|| custom_target::document(key, &self.snapshot))
     }
 
     fn list(&self, query: &Query) -> Vec<(Key, Arc<Object>)> {

@@ -61,6 +61,11 @@ const VIEW: &[Row] = &[
     (READ, "metrics.k8s.io", "nodes pods"),
     (READ, "networking.k8s.io", "ingresses ingresses/status networkpolicies"),
     (READ, "policy", "poddisruptionbudgets poddisruptionbudgets/status"),
+    (
+        READ,
+        "resource.k8s.io",
+        "resourceclaims resourceclaims/status resourceclaimtemplates",
+    ),
     (READ, "scheduling.x-k8s.io", "podgroups"),
     (READ, "snapshot.storage.k8s.io", "volumesnapshots"),
 ];
@@ -96,6 +101,7 @@ const EDIT: &[Row] = &[
     ),
     (WRITE, "networking.k8s.io", "ingresses networkpolicies"),
     (WRITE, "policy", "poddisruptionbudgets"),
+    (WRITE, "resource.k8s.io", "resourceclaims resourceclaimtemplates"),
     (WRITE, "scheduling.x-k8s.io", "podgroups"),
     (WRITE, "snapshot.storage.k8s.io", "volumesnapshots"),
 ];
@@ -128,6 +134,12 @@ const NODE: &[Row] = &[
     ("create delete", "", "pods"),
     ("create", "", "pods/eviction serviceaccounts/token"),
     ("create delete get patch update", "coordination.k8s.io", "leases"),
+    (READ, "node.k8s.io", "runtimeclasses"),
+    ("get", "resource.k8s.io", "resourceclaims"),
+    ("deletecollection", "resource.k8s.io", "resourceslices"),
+    (READ, "storage.k8s.io", "csidrivers"),
+    ("create delete get patch update", "storage.k8s.io", "csinodes"),
+    ("get", "storage.k8s.io", "volumeattachments"),
 ];
 
 /// ClusterRoles with their rules, and the groups that a ClusterRoleBinding of the same name gives them to.

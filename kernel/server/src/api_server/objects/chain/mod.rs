@@ -68,6 +68,7 @@ impl ApiServer {
             admission::check(request.key, None, object, &state)
         };
         add_new(warnings, self.chain(&state).admit(&request, next, check).await?);
+        add_new(warnings, Vec::from_iter(super::stored_only::warning(next)));
         Ok(request.key.sibling(&next.metadata.name))
     }
 
@@ -105,6 +106,7 @@ impl ApiServer {
             self.chain(state).admit(&request, next, check).await?
         };
         add_new(warnings, more);
+        add_new(warnings, Vec::from_iter(super::stored_only::warning(next)));
         Ok(())
     }
 }

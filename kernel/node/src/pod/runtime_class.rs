@@ -1,0 +1,44 @@
+//! Checks a pod against the handler of its RuntimeClass.
+use super::ConfigError;
+use k8s_openapi::api::core::v1::Pod;
+use sampan_api::runtime_class::{HANDLER_ANNOTATION, Handler};
+
+/// Returns the handler of a pod.
+///
+/// # Errors
+/// If this node does not have it.
+pub fn handler(pod: &Pod) -> Result<Handler, String> {
+    let class = pod.spec.as_ref().and_then(|spec| spec.runtime_class_name.as_deref());
+    let name = pod
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(HANDLER_ANNOTATION));
+    match class.filter(|class| !class.is_empty()).zip(name) {
+        Some((class, name)) => Handler::named(name).map_err(|error| format!("RuntimeClass \"{class}\": {error}")),
+        None => Ok(Handler::Both),
+    }
+}
+
+/// Checks that the pod's handler runs the image of a container. Ephemeral containers are exempt, since they are the only way to
+/// debug a Wasm workload.
+///
+/// # Errors
+/// If the handler is for the other type of images.
+pub fn check_image(pod: &Pod, container: &str, is_wasm: bool) -> Result<(), ConfigError> {
+    let mut ephemeral = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+    let (is, runs) = match (handler(pod).map_err(ConfigError::config)?, is_wasm) {
+        (Handler::Containers, true) => ("a Wasm module", "containers"),
+        (Handler::Wasm, false) => ("no Wasm module", "Wasm modules"),
+        _ => return Ok(()),
+    };
+    if ephemeral.any(|other| other.name == container) {
+        return Ok(());
+    }
+    Err(ConfigError::config(format!(
+        "the image is {is}, and the pod's RuntimeClass runs only {runs}: leave runtimeClassName out, or use the handler crun"
+    )))
+}

@@ -1,0 +1,84 @@
+//! Admission of pods by their RuntimeClass: a new pod gets its handler, overhead, node selector and tolerations.
+use crate::features::{self, Feature};
+use sampan_api::{
+    ApiError, Key, Object, Reason, quantity,
+    runtime_class::{HANDLER_ANNOTATION, RESOURCE},
+};
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+/// Completes a new pod. A second call changes nothing.
+///
+/// # Errors
+/// `Forbidden`, in Kubernetes' words, if the class is missing or the pod contradicts it.
+pub fn admit(key: &Key, pod: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+    // The spec of most pods is not parsed. The name of a field may be written with escapes.
+    let text = pod.fields.get("spec").map_or("", |spec| spec.get());
+    if !text.contains("runtimeClassName") && !text.contains("\\u00") {
+        return Ok(());
+    }
+    let mut spec = pod.field_value("spec");
+    let Some(name) = spec["runtimeClassName"].as_str().filter(|name| !name.is_empty()) else {
+        return Ok(());
+    };
+    features::require(state, Feature::RuntimeClasses)?;
+    let forbidden = |why: String| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
+    let class = state.get(&Key::new(RESOURCE, "", name));
+    let class = class.ok_or_else(|| forbidden(format!("pod rejected: RuntimeClass \"{name}\" not found")))?;
+    set_overhead(&mut spec, &class.field_value("overhead")["podFixed"]).map_err(forbidden)?;
+    add_scheduling(&mut spec, &class.field_value("scheduling")).map_err(forbidden)?;
+    pod.set_field("spec", &spec);
+    let handler = class.field_value("handler").as_str().unwrap_or_default().to_owned();
+    pod.metadata.annotations.insert(HANDLER_ANNOTATION.to_owned(), handler);
+    Ok(())
+}
+
+fn set_overhead(spec: &mut Value, fixed: &Value) -> Result<(), String> {
+    let amounts = |map: &Value| {
+        let entries = map.as_object().into_iter().flatten();
+        let amount = |value: &Value| value.as_str().and_then(|text| quantity::millis(text).ok());
+        std::collections::BTreeMap::from_iter(entries.map(|(name, value)| (name.clone(), amount(value))))
+    };
+    let (given, wanted) = (amounts(&spec["overhead"]), amounts(fixed));
+    if !given.is_empty() && given != wanted {
+        return Err("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".to_owned());
+    }
+    if !wanted.is_empty() {
+        spec["overhead"] = fixed.clone();
+    }
+    Ok(())
+}
+
+fn add_scheduling(spec: &mut Value, scheduling: &Value) -> Result<(), String> {
+    for (label, value) in scheduling["nodeSelector"].as_object().into_iter().flatten() {
+        let own = &mut spec["nodeSelector"][label];
+        if !own.is_null() && *own != *value {
+            return Err(format!(
+                "conflict: runtimeClass.scheduling.nodeSelector[{label}] = {value}; pod.spec.nodeSelector[{label}] = {own}"
+            ));
+        }
+        *own = value.clone();
+    }
+    for toleration in scheduling["tolerations"].as_array().into_iter().flatten() {
+        match &mut spec["tolerations"] {
+            Value::Array(own) if own.contains(toleration) => {}
+            Value::Array(own) => own.push(toleration.clone()),
+            none => *none = Value::Array(vec![toleration.clone()]),
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the handler of a pod through an update.
+pub fn keep_handler(stored: &Object, next: &mut Object) {
+    if let Some(handler) = stored.metadata.annotations.get(HANDLER_ANNOTATION) {
+        let annotations = &mut next.metadata.annotations;
+        annotations.insert(HANDLER_ANNOTATION.to_owned(), handler.clone());
+    }
+}
+
+/// Returns true if an update changes or removes the handler of a pod.
+pub fn changes_handler(stored: &Object, next: &Object) -> bool {
+    let [before, after] = [stored, next].map(|pod| pod.metadata.annotations.get(HANDLER_ANNOTATION));
+    stored.kind == "Pod" && before.is_some() && before != after
+}
