@@ -76,7 +76,10 @@ fn apply(object: &mut Value, operation: Operation, copied: &mut usize) -> Result
             add(object, &path, value)
         }
         Operation::Test { path, value } => {
-            if *find(object, &path)? == value {
+            // As in Kubernetes, a missing member equals null. Controllers on the crate `kube` add finalizers after this test.
+            let is_missing =
+                matches!(parent(object, &path), Ok((Value::Object(map), name)) if !map.contains_key(&name));
+            if (is_missing && value.is_null()) || *find(object, &path)? == value {
                 Ok(())
             } else {
                 Err(Problem::Unfit(format!("\"{path}\" does not have the expected value")))
@@ -193,6 +196,7 @@ mod tests {
                 json!({"a": {"b": [1, 2]}, "x/y": "z", "c": 1}),
             ),
             (json!([{"op": "test", "path": "/a/b/0", "value": 1}]), object.clone()),
+            (json!([{"op": "test", "path": "/a/c", "value": null}]), object.clone()),
         ];
         for (operations, expected) in cases {
             assert_eq!(patched(&object, &operations).unwrap(), expected, "{operations}");
@@ -208,6 +212,8 @@ mod tests {
             json!([{"op": "add", "path": "/a/b/9", "value": 1}]),
             json!([{"op": "add", "path": "/a/b/01", "value": 1}]),
             json!([{"op": "test", "path": "/a/b/0", "value": 2}]),
+            json!([{"op": "test", "path": "/a/b", "value": null}]),
+            json!([{"op": "test", "path": "/c/d", "value": null}]),
             json!([{"op": "move", "from": "/a", "path": "/a/b"}]),
             json!([{"op": "add", "path": "nope", "value": 1}]),
             json!([{"op": "remove", "path": ""}]),
