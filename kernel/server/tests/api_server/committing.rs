@@ -91,3 +91,37 @@ async fn users_with_long_names_have_keys_of_their_own() {
     assert_eq!(committed, ["m0", "m1", "m0"]);
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn a_patch_is_checked_against_the_object_that_an_earlier_plan_creates() {
+    let bench = TestServer::start().await;
+    let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "a"}, "count": 1,
+        "involvedObject": {"kind": "Pod", "namespace": "default", "name": "p"}});
+    let node = Client(ObjectsClient::new(bench.agent("n1")));
+    for (mut client, resource, object) in [
+        (bench.objects(), "configmaps", config_map("a", "1")),
+        (node, "events", event),
+    ] {
+        let write = |name: &str, operation| {
+            let (key, operation) = (Some(key(resource, name)), Some(operation));
+            plan(vec![rpc::Write {
+                key,
+                operation,
+                expect: 0,
+            }])
+        };
+        let labelled = |value: &str| Operation::Merge(json!({"metadata": {"labels": {"a": value}}}).to_string().into());
+        let plans = vec![
+            write("a", Operation::Create(object.to_string().into())),
+            write("a", labelled("good")),
+            write("a", labelled("not a value")),
+            write("b", labelled("good")),
+        ];
+        let results = client.commit(plans, "").await.unwrap();
+        let reasons = Vec::from_iter(results.into_iter().map(|result| result.err().map(|error| error.reason)));
+        assert_eq!(reasons, [None, None, Some(Reason::Invalid), Some(Reason::NotFound)]);
+        let stored = client.get(resource, "a").await.unwrap();
+        assert_eq!(stored["metadata"]["labels"], json!({"a": "good"}));
+    }
+    bench.stop().await;
+}

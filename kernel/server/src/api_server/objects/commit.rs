@@ -6,9 +6,9 @@ use super::{
     planned::PlanAdmission,
 };
 use crate::{pki::Identity, replica::MAX_KEY_BYTES};
-use sampan_api::{ApiError, Operation, Plan, Reason, rbac, rpc, validate};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc, validate};
 use sampan_state::{Committed, Snapshot, digest_of};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 const MAX_PLANS: usize = 20_000;
 const MAX_KEY: usize = 128;
@@ -35,19 +35,28 @@ impl ApiServer {
                 "the idempotency key is longer than {MAX_KEY} bytes"
             )));
         }
-        let state = self.replica.snapshot();
-        let mut plans = Vec::with_capacity(request.plans.len());
+        let mut state = self.replica.snapshot();
+        // Another server may have created the object a moment ago.
+        if changes_missing_object(request, &state) {
+            self.replica.barrier().await?;
+            state = self.replica.snapshot();
+        }
+        let mut earlier = Earlier {
+            plans: Vec::with_capacity(request.plans.len()),
+            ..Earlier::default()
+        };
         let (chain, mut admitted) = (self.chain(&state), Vec::with_capacity(request.plans.len()));
         for plan in &request.plans {
-            let plan = match admit_plan(who, plan, &state) {
+            let plan = match admit_plan(who, plan, &state, &mut earlier) {
                 Ok(mut plan) => chain
                     .admit_plan(Author::client(who), &mut plan.writes, false)
                     .await
                     .map(|_| plan),
                 refused => refused,
             };
-            admitted.push(plan.map(|plan| plans.push(plan)));
+            admitted.push(plan.map(|plan| earlier.plans.push(plan)));
         }
+        let plans = earlier.plans;
         let results = if key.is_empty() {
             self.replica.commit(plans).await?
         } else {
@@ -79,7 +88,55 @@ fn key_of_user(user: &str, key: &str) -> String {
     }
 }
 
-fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan, ApiError> {
+fn changes_missing_object(request: &rpc::CommitRequest, state: &Snapshot) -> bool {
+    use rpc::write::Operation::{Merge, Replace};
+    let writes = request.plans.iter().flat_map(|plan| &plan.writes);
+    let changes = writes.filter(|write| matches!(write.operation, Some(Merge(_) | Replace(_))));
+    let mut keys = changes.filter_map(|write| write.key.as_ref());
+    keys.any(|key| state.get(&key.into()).is_none())
+}
+
+/// The admitted plans of a request.
+#[derive(Default)]
+struct Earlier {
+    plans: Vec<Plan>,
+    /// The places of the creations in the first `indexed` plans. Requests that only create never need them.
+    creations: HashMap<Key, (usize, usize)>,
+    indexed: usize,
+}
+
+impl Earlier {
+    /// Returns the object of the first plan that creates a key.
+    fn created(&mut self, key: &Key) -> Option<&Object> {
+        for (number, plan) in self.plans.iter().enumerate().skip(self.indexed) {
+            for (at, write) in plan.writes.iter().enumerate() {
+                if matches!(write.operation, Operation::Create(_)) {
+                    self.creations.entry(write.key.clone()).or_insert((number, at));
+                }
+            }
+        }
+        self.indexed = self.plans.len();
+        let (number, at) = *self.creations.get(key)?;
+        match &self.plans[number].writes[at].operation {
+            Operation::Create(object) => Some(object),
+            _ => None,
+        }
+    }
+
+    /// Makes sure that an update is applied to no other object than the one that it is checked against.
+    fn bind(&mut self, write: &mut Write, admission: &mut PlanAdmission<'_>, state: &Snapshot) {
+        match (admission.stored(&write.key), self.created(&write.key)) {
+            (None, Some(created)) => admission.assume(&write.key, created),
+            // An object that is created from now on has a later revision.
+            (None, None) => write.expect = state.revision(),
+            // The earlier plans may delete the stored object, and create another.
+            (Some(stored), Some(_)) if write.expect == 0 => write.expect = stored.metadata.resource_version,
+            (Some(_), _) => {}
+        }
+    }
+}
+
+fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot, earlier: &mut Earlier) -> Result<Plan, ApiError> {
     let mut admitted = Plan::try_from(plan)?;
     let mut admission = PlanAdmission::new(&admitted.writes, state);
     let has_only_roles = || who.node().is_none() && !authorization::is_admin(who, state);
@@ -98,12 +155,12 @@ fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<Plan
             );
             return Err(ApiError::bad_request(message));
         }
-        // An earlier plan of the request could create the object, and this write would change it without all checks.
-        if matches!(write.operation, Operation::Replace(_) | Operation::Merge(_))
-            && has_only_roles()
-            && admission.stored(&write.key).is_none()
-        {
-            return Err(ApiError::not_found(&write.key));
+        if matches!(write.operation, Operation::Replace(_) | Operation::Merge(_)) {
+            // The check of the rights that an object grants reads the stored one.
+            if has_only_roles() && admission.stored(&write.key).is_none() {
+                return Err(ApiError::not_found(&write.key));
+            }
+            earlier.bind(write, &mut admission, state);
         }
         admission.write(write, Some(json_of(message)))?;
         // Plans are spared some rules of pods. A user with a role must not get around them in this way.

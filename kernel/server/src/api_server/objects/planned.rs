@@ -123,6 +123,11 @@ impl<'a> PlanAdmission<'a> {
         written.or_else(|| self.state.get(key))
     }
 
+    /// Checks the writes of a key against an object that an earlier plan creates.
+    pub fn assume(&mut self, key: &Key, object: &Object) {
+        self.repeated.insert(key.clone(), Some(Arc::new(object.clone())));
+    }
+
     /// Remembers what a write leaves, if another one changes the same object.
     fn remember(&mut self, key: &Key, object: &Object) {
         if let Some(written) = self.repeated.get_mut(key) {
