@@ -138,6 +138,9 @@ pub async fn evict(call: &Call, body: Bytes) -> Result<Response, Failure> {
         evict: true,
         ..request(call, eviction.delete_options.unwrap_or_default())?
     };
-    call.api.objects().delete(request).await?;
-    Ok(write::success(StatusCode::CREATED))
+    let evicted = call.api.objects().delete(request).await?.into_inner();
+    Ok(response::with_warnings(
+        write::success(StatusCode::CREATED),
+        &evicted.warnings,
+    ))
 }

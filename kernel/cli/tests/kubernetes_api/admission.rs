@@ -58,6 +58,20 @@ fn kubectl_shows_refusals_and_warnings() {
     );
 }
 
+#[test]
+fn an_eviction_returns_its_warnings() {
+    let Some((_server, kubectl)) = control_plane() else {
+        return;
+    };
+    let policy = POLICY.replace("[apps]", "['']").replace("[Deny]", "[Warn]");
+    kubectl.ok_with("apply -f -", &policy.replace("deployments/scale", "pods/eviction"));
+    kubectl.ok("run one --image nginx");
+    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "one"}});
+    let reply = kubectl.post("/api/v1/namespaces/default/pods/one/eviction", &eviction);
+    reply.is(201);
+    assert!(reply.head.contains("warning: 299 - \"validation failed"), "{reply:?}");
+}
+
 /// Starts a webhook on loopback that labels pods. Returns its port and its `caBundle`.
 fn labelling_webhook() -> (u16, String) {
     let mut authority = rcgen::CertificateParams::default();

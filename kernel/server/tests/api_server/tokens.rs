@@ -19,7 +19,7 @@ use tonic::{Code, Request, metadata::MetadataKey, transport::Channel};
 
 const ROBOT: &str = "system:serviceaccount:default:robot";
 
-fn account(name: &str) -> Value {
+pub fn account(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}})
 }
 
@@ -58,7 +58,7 @@ pub async fn bearer(bench: &TestServer, token: &str) -> Result<Value, String> {
         .map_err(|error| error.message)
 }
 
-async fn token(client: &mut Client, account: &str, spec: Value) -> Result<String, ApiError> {
+pub async fn token(client: &mut Client, account: &str, spec: Value) -> Result<String, ApiError> {
     let request = rpc::CreateRequest {
         json: json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
             .to_string()

@@ -101,7 +101,8 @@ impl ApiServer {
         }
         let warnings = self.chain(state).allow_deletion(who, &key, &stored, request).await?;
         if request.evict && &*key.resource == "pods" {
-            return self.evict(&key, request).await;
+            let evicted = self.evict(&key, request).await?;
+            return Ok(rpc::WriteResponse { warnings, ..evicted });
         }
         if request.dry_run {
             return Ok(response(&key, Some(&stored), Outcome::Deleted, warnings));

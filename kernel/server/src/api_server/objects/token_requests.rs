@@ -1,5 +1,5 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
-use super::{ApiServer, write::response};
+use super::{ApiServer, chain::Request, write::response};
 use crate::{
     api_server::{
         authentication::{Claims, ISSUER},
@@ -44,15 +44,24 @@ impl ApiServer {
             Err(_) => self.replica.barrier().await.and_then(|_| find()),
             found => found,
         }?;
-        let issued = (clock::now_millis() / 1000).cast_signed();
-        let expires = issued + *spec.expiration_seconds.get_or_insert(DEFAULT_LIFETIME);
+        let lifetime = *spec.expiration_seconds.get_or_insert(DEFAULT_LIFETIME);
         let audiences = spec.audiences.get_or_insert_default();
         if audiences.is_empty() {
             audiences.push(ISSUER.to_owned());
         }
+        (answer.metadata.name, answer.metadata.namespace) = (key.name.to_string(), key.namespace.to_string());
+        answer.set_field("spec", &spec);
+        let review = Request {
+            subresource: "token",
+            ..Request::create(who, &key, request.dry_run)
+        };
+        let state = self.replica.snapshot();
+        let warnings = self.chain(&state).allow(&review, || Some(answer.clone())).await?;
+        let issued = (clock::now_millis() / 1000).cast_signed();
+        let expires = issued + lifetime;
         let claims = Claims {
             account: &account,
-            audiences,
+            audiences: spec.audiences.as_deref().unwrap_or_default(),
             issued,
             expires: Some(expires),
             objects: &objects,
@@ -63,10 +72,8 @@ impl ApiServer {
             self.authenticator.accounts.issue(&claims)?
         };
         let end = Timestamp::from_millis(expires.cast_unsigned() * 1000);
-        (answer.metadata.name, answer.metadata.namespace) = (key.name.to_string(), key.namespace.to_string());
-        answer.set_field("spec", &spec);
         answer.set_field("status", &json!({"token": token, "expirationTimestamp": end}));
-        Ok(response(&key, Some(&answer), Outcome::Created, Vec::new()))
+        Ok(response(&key, Some(&answer), Outcome::Created, warnings))
     }
 }
 

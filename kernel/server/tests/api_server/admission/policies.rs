@@ -1,6 +1,7 @@
 //! Validating and mutating admission policies.
 use super::{VERSION, assert_refused, rules, with};
 use crate::test_server::{TestServer, config_map, deployment, pod, written};
+use crate::tokens::token;
 use sampan_api::Reason;
 use serde_json::{Value, json};
 
@@ -52,6 +53,27 @@ async fn a_bound_policy_denies_or_warns_by_its_parameters() {
         warnings,
         ["Validation failed for ValidatingAdmissionPolicy 'p' with binding 'b': default allows 3"]
     );
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_policy_reviews_requests_for_tokens() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    let rule = "request.kind.kind == 'TokenRequest' && object.spec.expirationSeconds <= 900";
+    let spec = json!({"validations": [{"expression": rule, "message": "too long"}]});
+    client
+        .create(policy("Validating", "serviceaccounts/token", spec))
+        .await
+        .unwrap();
+    client
+        .create(binding("Validating", json!({"validationActions": ["Deny"]})))
+        .await
+        .unwrap();
+    assert_refused(token(&mut client, "default", json!({})).await, "too long");
+    token(&mut client, "default", json!({"expirationSeconds": 900}))
+        .await
+        .unwrap();
     server.stop().await;
 }
 
