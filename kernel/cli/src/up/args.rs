@@ -39,8 +39,8 @@ pub struct UpArgs {
     /// Address the server listens on [default: as at the last start, else 127.0.0.1:7443]
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// Address of the Kubernetes API for kubectl, Helm and operators, or `off` [default: port 6443 at the IP of --listen, or
-    /// a free port if that is taken]
+    /// Address of the Kubernetes API for kubectl, Helm and operators, or `off` [default: as at the last start, else port
+    /// 6443 at the IP of --listen, or a free port if that is taken]
     #[arg(long, value_name = "ADDRESS")]
     kube_api: Option<KubeApi>,
     /// Address at which other machines reach the server [default: as at the last start, else that of --listen]
@@ -180,6 +180,7 @@ impl UpArgs {
         };
         let given = SavedFlags {
             listen: self.listen,
+            kube_api: self.kube_api,
             advertise: self.advertise,
             cluster_name: self.cluster_name,
         };
@@ -193,7 +194,7 @@ impl UpArgs {
         });
         Ok(Settings {
             listen: flags.listen.unwrap_or(LISTEN),
-            kube_api: self.kube_api.unwrap_or_default(),
+            kube_api: flags.kube_api.unwrap_or_default(),
             advertise: flags.advertise.clone(),
             flags: Some(flags),
             name: data_dir::node_name(&name)?,

@@ -134,6 +134,10 @@ impl Cluster {
                 "{flag} has no effect: this machine is a node without a server"
             ));
         }
+        if let Some(flags) = &mut settings.flags {
+            // If it were saved, each start would repeat the warning.
+            flags.kube_api = None;
+        }
         ranges::check_pod_cidr(&settings.pod_cidr, enrolled)?;
         settings.ranges = Some(ranges::of_joined(settings.ranges, enrolled)?);
         settings.pod_cidr.clone_from(&enrolled.pod_cidr);

@@ -4,6 +4,7 @@ use crate::terminal;
 use anyhow::{Context, Result};
 use sampan_gateway::{Gateway, GatewayConfig, Services};
 use sampan_server::Server;
+use serde::{Deserialize, Serialize};
 use std::{io, net::SocketAddr, str::FromStr};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -11,7 +12,8 @@ const DEFAULT_PORT: u16 = 6443;
 const BACKLOG: u32 = 1024;
 
 /// The value of `--kube-api`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum KubeApi {
     /// Port 6443 at the address of `--listen`.
     #[default]

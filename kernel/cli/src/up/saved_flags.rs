@@ -1,4 +1,5 @@
 //! Flags that are saved in the data directory: the next start without them uses them again.
+use super::kube_api::KubeApi;
 use anyhow::{Context, Result};
 use sampan_server::{enroll::Enrolled, token::Role};
 use sampan_tls::files::{read_small, write_private};
@@ -15,6 +16,8 @@ const MAX_FILE: u64 = 64 << 10;
 #[serde(rename_all = "camelCase", default)]
 pub struct SavedFlags {
     pub listen: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kube_api: Option<KubeApi>,
     pub advertise: String,
     pub cluster_name: Option<String>,
 }
@@ -30,7 +33,7 @@ impl SavedFlags {
         let read = |text: String| serde_json::from_str(&text);
         text.map(read).transpose().with_context(|| {
             format!(
-                "{} is damaged: remove it, and specify --listen, --advertise and --cluster-name again",
+                "{} is damaged: remove it, and specify --listen, --kube-api, --advertise and --cluster-name again",
                 path.display()
             )
         })
@@ -45,7 +48,7 @@ impl SavedFlags {
         SavedFlags {
             listen: joined.listen.parse().ok(),
             advertise: joined.advertise.clone(),
-            cluster_name: None,
+            ..SavedFlags::default()
         }
     }
 
@@ -61,6 +64,7 @@ impl SavedFlags {
         };
         SavedFlags {
             listen: self.listen.or(saved.listen),
+            kube_api: self.kube_api.or(saved.kube_api),
             advertise,
             cluster_name: self.cluster_name.or(saved.cluster_name),
         }
@@ -89,6 +93,7 @@ mod tests {
             listen: listen.parse().ok(),
             advertise: advertise.to_owned(),
             cluster_name: (!cluster_name.is_empty()).then(|| cluster_name.to_owned()),
+            kube_api: None,
         }
     }
 

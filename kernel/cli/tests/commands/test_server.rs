@@ -39,7 +39,7 @@ spec:
 pub struct TestServer {
     pub dir: tempfile::TempDir,
     /// Further arguments of `up`.
-    args: Vec<String>,
+    pub args: Vec<String>,
     up: Child,
 }
 

@@ -1,6 +1,10 @@
 //! Discovery, lists, Tables and watches, request by request.
-use crate::clients::{Clients, control_plane, send};
+use crate::{
+    clients::{Clients, control_plane, send},
+    test_server::TestServer,
+};
 use serde_json::{Value, json};
+use std::net::TcpListener;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -38,6 +42,18 @@ fn only_health_and_version_need_no_credentials() {
     let headers = ["Authorization: Bearer a.b.c", "Content-Type: application/yaml"];
     assert_eq!(send(api.anonymous_curl(MAPS), "POST", &headers, b"a: [").code, 401);
     assert!(api.get("/metrics").body.contains("sampan_revision"));
+}
+
+#[test]
+fn the_next_start_keeps_the_address() {
+    let address = TcpListener::bind("127.0.0.62:0").unwrap().local_addr().unwrap();
+    let flags = ["--no-agent", "--kube-api", &address.to_string()];
+    let mut server = TestServer::with(tempfile::tempdir().unwrap(), &flags);
+    server.kill();
+    server.args.truncate(1);
+    server.again();
+    let Some(api) = Clients::of(&server) else { return };
+    assert_eq!(api.url, format!("https://{address}"));
 }
 
 #[test]
