@@ -16,8 +16,7 @@ const MAX_UNAUTHENTICATED_BYTES: u64 = 16 << 10;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Limits of YAML, after the expansion of aliases.
-const MAX_DEPTH: usize = 100;
+/// Limit of the values in YAML, after the expansion of aliases.
 const MAX_NODES: usize = 1_000_000;
 
 const MEDIA_TYPES: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
@@ -74,18 +73,7 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
     if serde_json::from_slice::<serde::de::IgnoredAny>(&body).is_ok() {
         return Ok(body);
     }
-    let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! {
-            max_depth: MAX_DEPTH,
-            max_nodes: MAX_NODES,
-            max_events: 2 * MAX_NODES,
-            max_total_scalar_bytes: MAX_BYTES,
-        },
-        emit_comments: false,
-        strict_booleans: false,
-        // As in Kubernetes, `defaultMode: 0400` is octal.
-        legacy_octal_numbers: true,
-    };
+    let options = crate::yaml::options(MAX_BYTES, MAX_NODES);
     let text = std::str::from_utf8(&body).map_err(|_| Failure::bad_request("the body is not in UTF-8"))?;
     let value: Value = serde_saphyr::from_str_with_options(text, options)
         .map_err(|error| Failure::bad_request(format!("error decoding YAML: {}", error.without_snippet())))?;

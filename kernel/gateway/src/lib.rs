@@ -24,6 +24,7 @@ mod table;
 mod target;
 mod watch;
 mod write;
+pub mod yaml;
 
 pub use backend::Services;
 pub use listener::{Gateway, GatewayConfig};

@@ -11,9 +11,6 @@ use std::{collections::BTreeMap, fmt};
 /// Maximum size of a text. Bytes.
 pub const MAX_BYTES: usize = 16 << 20;
 
-/// Maximum nesting of collections.
-const MAX_DEPTH: usize = 100;
-
 /// Maximum number of values in a text, after the expansion of aliases.
 const MAX_NODES: usize = 2_000_000;
 
@@ -84,7 +81,8 @@ pub fn parse(text: &str) -> Result<Vec<Document>, Malformed> {
     if let Some(documents) = parse_json(text) {
         return Ok(documents);
     }
-    let trees: Vec<Spanned<Node>> = serde_saphyr::from_multiple_with_options(text, options())
+    let options = sampan_gateway::yaml::options(MAX_BYTES, MAX_NODES);
+    let trees: Vec<Spanned<Node>> = serde_saphyr::from_multiple_with_options(text, options)
         .map_err(|error| json_error(text).unwrap_or_else(|| spelling::explain(text, &error)))?;
     let documents: Vec<Document> = trees
         .into_iter()
@@ -136,23 +134,6 @@ fn parse_json(text: &str) -> Option<Vec<Document>> {
         });
     }
     Some(documents)
-}
-
-fn options() -> serde_saphyr::Options {
-    serde_saphyr::options! {
-        budget: serde_saphyr::budget! {
-            max_depth: MAX_DEPTH,
-            max_nodes: MAX_NODES,
-            max_events: 2 * MAX_NODES,
-            max_documents: 10_000,
-            max_total_scalar_bytes: MAX_BYTES,
-            simple_key_max_lookahead: 65_536,
-        },
-        emit_comments: false,
-        strict_booleans: false,
-        // As in kubectl, `defaultMode: 0400` is octal.
-        legacy_octal_numbers: true,
-    }
 }
 
 /// A parsed value with the positions of its parts.
