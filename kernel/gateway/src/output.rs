@@ -107,10 +107,12 @@ impl Output {
 
     /// Returns the JSON of one object. Of the Tables in a watch, only the first has the definitions of the columns.
     pub fn object(&self, json: Bytes, with_columns: bool) -> Result<Bytes, Failure> {
-        let Form::Table(columns, _) = &self.form else {
-            return self.item(json, Moment::now());
+        let columns = match &self.form {
+            Form::Objects => return self.whole(json),
+            Form::Metadata => return metadata_of(&json),
+            Form::Table(columns, _) => columns,
         };
-        let revision = parse(&json)?["metadata"]["resourceVersion"].take();
+        let revision = parse(&metadata_of(&json)?)?["metadata"]["resourceVersion"].take();
         let definitions = with_columns.then(|| columns.definitions());
         let head = json!({"kind": "Table", "apiVersion": META, "metadata": {"resourceVersion": revision},
             "columnDefinitions": definitions});

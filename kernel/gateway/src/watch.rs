@@ -12,14 +12,17 @@ use http::StatusCode;
 use rand::Rng;
 use sampan_api::{Revision, rpc};
 use serde_json::{Value, json};
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, task::Poll, time::Duration};
 
 /// Seconds of a watch without `timeoutSeconds`. They vary, so that clients do not all return at once.
 const DEFAULT_SECONDS: Range<u64> = 1800..3600;
 const MAX_SECONDS: u64 = 24 * 3600;
 
-/// Most events that are sent in one chunk.
-const MAX_BATCH: usize = 64;
+/// Size of a chunk at which no further event is added to it.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// The errors with which a watch ends without an event.
+const RESUMABLE: [StatusCode; 2] = [StatusCode::SERVICE_UNAVAILABLE, StatusCode::UNAUTHORIZED];
 
 /// The state of a watch with regard to the objects that exist at its start.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -92,28 +95,32 @@ fn start_of(query: &Query) -> Result<(Revision, Initial), Failure> {
 }
 
 /// Encodes the events that are ready together, and ends after an error.
-fn chunks(events: tonic::Streaming<rpc::WatchEvent>, encoder: Encoder) -> impl Stream<Item = Bytes> {
-    let chunks = stream::unfold(Some((events.ready_chunks(MAX_BATCH), encoder)), |state| async {
-        let (mut batches, mut encoder) = state?;
+fn chunks(events: tonic::Streaming<rpc::WatchEvent>, mut encoder: Encoder) -> impl Stream<Item = Bytes> {
+    let mut open = Some(events);
+    stream::poll_fn(move |context| {
         let mut chunk = Vec::new();
-        for event in batches.next().await? {
-            let encoded = event
-                .map_err(Failure::from)
-                .and_then(|event| encoder.encode(event, &mut chunk));
-            if let Err(failure) = encoded {
-                // After a plain end the client goes on from its last revision, also at another server. An error makes it
-                // list everything again.
-                if failure.code != StatusCode::SERVICE_UNAVAILABLE {
+        while chunk.len() < CHUNK_BYTES
+            && let Some(Poll::Ready(event)) = open.as_mut().map(|events| events.poll_next_unpin(context))
+        {
+            match event.map(|event| encoder.encode(event?, &mut chunk)) {
+                Some(Ok(())) => continue,
+                // After a plain end the client goes on from its last revision, also at another server or with its next
+                // token. An error makes it list everything again.
+                Some(Err(failure)) if !RESUMABLE.contains(&failure.code) => {
                     chunk.extend_from_slice(line("ERROR", &failure.status()).as_bytes());
                 }
-                return Some((chunk, None));
+                _ => {}
             }
+            open = None;
         }
-        Some((chunk, Some((batches, encoder))))
-    });
-    chunks
-        .filter(|chunk| std::future::ready(!chunk.is_empty()))
-        .map(Bytes::from)
+        if !chunk.is_empty() {
+            Poll::Ready(Some(Bytes::from(chunk)))
+        } else if open.is_some() {
+            Poll::Pending
+        } else {
+            Poll::Ready(None)
+        }
+    })
 }
 
 fn line(event_type: &str, object: &Value) -> String {
@@ -136,7 +143,9 @@ impl Encoder {
         };
         if self.initial != Initial::Skip {
             let json = self.output.object(object.json, std::mem::take(&mut self.is_first))?;
-            for part in [b"{\"type\":\"", event_type.as_bytes(), b"\",\"object\":", &json, b"}\n"] {
+            let parts: [&[u8]; 5] = [b"{\"type\":\"", event_type.as_bytes(), b"\",\"object\":", &json, b"}\n"];
+            chunk.reserve(parts.iter().map(|part| part.len()).sum());
+            for part in parts {
                 chunk.extend_from_slice(part);
             }
         }

@@ -169,6 +169,7 @@ impl Server {
             renewer,
             peers,
             pages: Default::default(),
+            recent_json: Default::default(),
             kube_api,
             serving: closing.child_token(),
             calls: Default::default(),

@@ -7,7 +7,7 @@ mod jwt;
 pub mod kept_objects;
 mod oidc;
 
-pub use account_tokens::{AccountTokens, Claims, ISSUER, check_alive, groups_in};
+pub use account_tokens::{AccountTokens, Claims, ISSUER, groups_in};
 pub use authenticator::Authenticator;
 pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, OidcConfig};
 

@@ -88,6 +88,7 @@ pub struct ApiServer {
     /// The server's data directory.
     pub data: PathBuf,
     pub pages: PageSnapshots,
+    pub(crate) recent_json: Arc<objects::RecentJson>,
     /// Address of this server's Kubernetes API, as `HOST:PORT`. Empty if it serves none.
     pub kube_api: String,
 }

@@ -1,6 +1,7 @@
 //! The identity in a client certificate: the subject's common name is the user, its organisations are the groups.
+use super::Validity;
 use rustls_pki_types::CertificateDer;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Name};
 
 /// The administrators' group, with all rights.
@@ -34,6 +35,8 @@ pub struct Identity {
     pub uid: String,
     /// Further facts about the credential, such as the pod that a token is bound to.
     pub extra: BTreeMap<String, Vec<String>>,
+    /// The end of the caller's bearer token; none for a certificate.
+    pub token: Option<Arc<Validity>>,
     /// True if the user could administer the cluster when the call began.
     pub is_admin: bool,
 }

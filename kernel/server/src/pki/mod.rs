@@ -2,10 +2,12 @@
 mod authority;
 mod identity;
 mod request;
+mod validity;
 
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
 pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
 pub use request::{RequestError, SigningRequest};
+pub use validity::{BoundObject, Validity};
 
 pub use sampan_tls::KeyPair;
 pub(crate) use sampan_tls::files::{private_dir, read_small, write_private};

@@ -45,15 +45,11 @@ impl Changes {
             // Read first: changes published before the close must still be returned.
             let closed = self.published.is_closed();
             if let Some(first) = self.listener.take() {
-                let snapshot = self.published.snapshot.read().clone();
-                let mut events = snapshot.since(self.after.max(first - 1)).ok()?;
-                events.retain(|event| self.is_of_interest(event));
-                self.after = snapshot.revision();
-                if !events.is_empty() {
-                    return Some(Batch {
-                        events,
-                        revision: self.after,
-                    });
+                let after = self.after.max(first - 1);
+                let batch = self.published.since(after, |event| self.is_of_interest(event)).ok()?;
+                self.after = batch.revision;
+                if !batch.events.is_empty() {
+                    return Some(batch);
                 }
             } else if closed {
                 return None;

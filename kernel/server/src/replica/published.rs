@@ -1,11 +1,12 @@
 //! The state and status that the driver publishes, and notifications of changes.
 use super::{
     ReplicaStatus,
+    changes::Batch,
     listeners::{Listener, Listeners},
 };
 use parking_lot::{Mutex, RwLock};
-use sampan_api::{Key, Revision};
-use sampan_state::Snapshot;
+use sampan_api::{ApiError, Key, Revision};
+use sampan_state::{Event, Snapshot};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -20,6 +21,8 @@ pub struct Published {
     pub has_leader: watch::Receiver<bool>,
     /// Held while the snapshot is replaced, so that listeners and snapshot are consistent.
     listeners: Mutex<Listeners>,
+    /// The revision before the last changes, and those changes. Most readers need no others, and so no snapshot.
+    latest: RwLock<Option<(Revision, Arc<Batch>)>>,
     closed: AtomicBool,
 }
 
@@ -39,6 +42,28 @@ impl Published {
             None => listeners.add(resources, &listener),
         }
         listener
+    }
+
+    /// Returns the changes after a revision that `wanted` selects.
+    ///
+    /// # Errors
+    /// `Expired` if some changes are no longer kept.
+    pub fn since(&self, after: Revision, wanted: impl Fn(&Event) -> bool) -> Result<Batch, ApiError> {
+        let latest = self.latest.read().clone();
+        if let Some((_, latest)) = latest.filter(|(before, _)| *before <= after) {
+            let unread = &latest.events[latest.events.partition_point(|event| event.revision <= after)..];
+            return Ok(Batch {
+                events: unread.iter().filter(|event| wanted(event)).cloned().collect(),
+                revision: latest.revision.max(after),
+            });
+        }
+        let snapshot = self.snapshot.read().clone();
+        let mut events = snapshot.since(after)?;
+        events.retain(|event| wanted(event));
+        Ok(Batch {
+            events,
+            revision: snapshot.revision(),
+        })
     }
 
     /// Returns the revision up to which a listener has read all its changes, if it has.
@@ -77,6 +102,7 @@ impl Publisher {
             leadership: terms,
             has_leader: whether,
             listeners: Mutex::default(),
+            latest: RwLock::default(),
             closed: AtomicBool::new(false),
         };
         Publisher {
@@ -97,14 +123,19 @@ impl Publisher {
         has_leader: bool,
     ) -> Vec<Arc<Listener>> {
         let before = self.published.snapshot.read().revision();
-        let news = snapshot.since(before);
+        let revision = snapshot.revision();
+        let news = snapshot.since(before).ok();
+        let news = news.map(|events| Arc::new(Batch { events, revision }));
         let mut listeners = self.published.listeners.lock();
         // The snapshot first: a listener that is already running reads it as soon as it is notified.
         *self.published.snapshot.write() = snapshot;
+        if revision != before {
+            *self.published.latest.write() = news.clone().map(|news| (before, news));
+        }
         let woken = match news {
-            Ok(events) => listeners.note(&events),
+            Some(news) => listeners.note(&news.events),
             // The history was cut off meanwhile: every listener must check.
-            Err(_) => listeners.note_gap(before + 1),
+            None => listeners.note_gap(before + 1),
         };
         drop(listeners);
         *self.published.status.write() = status;

@@ -29,6 +29,7 @@ mod services;
 mod starting;
 mod system_objects;
 mod test_server;
+mod token_watches;
 mod tokens;
 mod volumes;
 mod waking;

@@ -1,6 +1,8 @@
 //! Tests of ID tokens, against a provider on the loopback.
 use crate::{
+    roles::binding,
     test_server::{TestServer, config},
+    token_watches::idle_watch,
     tokens::bearer,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -140,4 +142,22 @@ async fn an_id_token_names_its_user_if_all_its_claims_hold() {
             .contains("keys of its issuer")
     );
     tokio::join!(bench.stop(), distrusting.stop());
+}
+
+#[tokio::test]
+async fn a_watch_ends_when_its_token_expires() {
+    let (authority, key) = (Authority::make("idp").unwrap(), SigningKey::new());
+    let issuer = provider(&authority, Arc::new(Mutex::new(key.public()))).await;
+    let bench = start(&issuer, &authority).await;
+    let role = binding("ClusterRoleBinding", "view", "anna");
+    bench.objects().create(role).await.unwrap();
+    let lasting = |seconds: i64| {
+        let expires = jiff::Timestamp::now().as_second() + seconds;
+        key.sign(&json!({"iss": issuer, "aud": "cluster", "exp": expires, "tenant": "a", "email": "anna"}))
+    };
+    // The first token makes the server fetch the keys.
+    bearer(&bench, &lasting(600)).await.unwrap();
+    let watch = idle_watch(&bench, &lasting(4)).await;
+    assert!(watch.await.ends_with("it has expired"));
+    bench.stop().await;
 }

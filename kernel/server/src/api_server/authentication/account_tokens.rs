@@ -3,7 +3,7 @@
 //! The authority's key signs them, so all servers of a cluster accept the same tokens, and no other cluster does. The signed
 //! text of a token is base64, and can therefore never be read as a certificate.
 use super::jwt::{self, Jwt, TokenError};
-use crate::pki::{AUTHENTICATED, Authority, Identity};
+use crate::pki::{AUTHENTICATED, Authority, BoundObject, Identity, Validity};
 use parking_lot::Mutex;
 use ring::{
     rand::SystemRandom,
@@ -23,10 +23,6 @@ pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
 /// The claim with the objects that a token belongs to.
 const OBJECTS: &str = "kubernetes.io";
-
-/// Time after its `deletionTimestamp` in which an object still counts, in milliseconds. That of a pod is the end of its grace
-/// period.
-const DELETION_LEEWAY: u64 = 60_000;
 
 /// Limit of remembered signatures.
 const MAX_VERIFIED: usize = 8192;
@@ -144,6 +140,7 @@ impl AccountTokens {
         let objects = &token.claims[OBJECTS];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let namespace = text(&objects["namespace"]);
+        let mut bound = Vec::new();
         for (claim, resource, namespace) in [
             ("serviceaccount", service_account::RESOURCE, namespace.as_str()),
             ("pod", "pods", &namespace),
@@ -157,16 +154,15 @@ impl AccountTokens {
             else {
                 continue;
             };
-            let is_alive = |object: Arc<Object>| {
-                let deleted = object.metadata.deletion_timestamp;
-                named["uid"] == object.metadata.uid && deleted.is_none_or(|at| at.as_millis() + DELETION_LEEWAY > now)
+            let object = BoundObject {
+                claim,
+                key: Key::new(resource, namespace, &text(&named["name"])),
+                uid: text(&named["uid"]),
             };
-            if !state
-                .get(&Key::new(resource, namespace, &text(&named["name"])))
-                .is_some_and(is_alive)
-            {
+            if object.end(state) <= now {
                 return Err(TokenError::Gone(claim));
             }
+            bound.push(object);
         }
         let mut extra = BTreeMap::from([(
             format!("{EXTRA}credential-id"),
@@ -180,31 +176,13 @@ impl AccountTokens {
         Ok(Identity {
             uid: text(&objects["serviceaccount"]["uid"]),
             extra,
+            token: Some(Arc::new(Validity {
+                expires: token.expires(),
+                objects: bound,
+            })),
             ..Identity::new(text(&token.claims["sub"]), groups_in(&namespace))
         })
     }
-}
-
-/// Checks that the account and the pod of a caller's token still exist, for a call that lasts.
-///
-/// # Errors
-/// `Unauthorized` if one of them is gone.
-pub fn check_alive(who: &Identity, state: &Snapshot) -> Result<(), ApiError> {
-    let extra = |name: &str| who.extra.get(&format!("{EXTRA}{name}"))?.first().map(String::as_str);
-    let Some((namespace, name)) = service_account::of_user(&who.user).filter(|_| extra("credential-id").is_some())
-    else {
-        return Ok(());
-    };
-    let exists = |resource, name, uid: &str| {
-        let object = state.get(&Key::new(resource, namespace, name));
-        object.is_some_and(|object| object.metadata.uid == uid)
-    };
-    let pod = extra("pod-name").zip(extra("pod-uid"));
-    if exists(service_account::RESOURCE, name, &who.uid) && pod.is_none_or(|(name, uid)| exists("pods", name, uid)) {
-        return Ok(());
-    }
-    let message = "the bearer token is no longer accepted: its ServiceAccount or pod was deleted";
-    Err(ApiError::new(sampan_api::Reason::Unauthorized, message))
 }
 
 /// Returns the groups of the ServiceAccounts in a namespace.

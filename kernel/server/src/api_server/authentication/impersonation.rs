@@ -74,6 +74,7 @@ pub fn requested(
     if !other.is_in(implied) && !other.is_in(UNAUTHENTICATED) {
         other.groups.push(implied.to_owned());
     }
+    other.token.clone_from(&caller.token);
     Ok(Some(other))
 }
 

@@ -74,6 +74,12 @@ impl<'a> Jwt<'a> {
         Ok(())
     }
 
+    /// Returns `exp` in milliseconds since the Unix epoch, or the maximum if the token has none.
+    pub fn expires(&self) -> u64 {
+        let seconds = self.claims["exp"].as_f64();
+        seconds.map_or(u64::MAX, |seconds| (seconds * 1000.0) as u64)
+    }
+
     /// Returns the entries of a claim that is a text or a list of texts.
     pub fn texts(&self, claim: &str) -> impl Iterator<Item = &str> {
         let value = &self.claims[claim];

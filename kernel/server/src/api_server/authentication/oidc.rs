@@ -4,8 +4,9 @@ mod keys;
 pub use keys::ALGORITHMS;
 
 use super::jwt::{Jwt, TokenError};
-use crate::pki::{AUTHENTICATED, Identity};
+use crate::pki::{AUTHENTICATED, Identity, Validity};
 use keys::IssuerKeys;
+use std::sync::Arc;
 
 /// Names with this prefix belong to the cluster, and no provider can give them.
 const RESERVED: &str = "system:";
@@ -87,9 +88,13 @@ impl Oidc {
         let groups = groups
             .filter(|group| !group.starts_with(RESERVED))
             .chain([AUTHENTICATED.to_owned()]);
-        Ok(Identity::new(
-            user.ok_or_else(|| wrong(&config.username_claim))?,
-            groups.collect(),
-        ))
+        let user = user.ok_or_else(|| wrong(&config.username_claim))?;
+        Ok(Identity {
+            token: Some(Arc::new(Validity {
+                expires: token.expires(),
+                objects: Vec::new(),
+            })),
+            ..Identity::new(user, groups.collect())
+        })
     }
 }

@@ -39,6 +39,7 @@ mod watch;
 mod write;
 
 pub use admission::{check_depth, namespace};
+pub use watch::RecentJson;
 
 use super::{ApiServer, ResponseStream, caller};
 use sampan_api::{ApiError, Key, kinds, rpc};

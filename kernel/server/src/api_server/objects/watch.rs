@@ -1,17 +1,22 @@
 //! Watches objects: sends the current ones, then the changes that match a selection.
+mod encoding;
+
+pub use encoding::RecentJson;
+
 use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::selected};
 use crate::{
     custom::KindVersion,
     pki::{Identity, MASTERS},
     replica::Changes,
 };
+use encoding::Queued;
+use futures::{TryStreamExt, future::OptionFuture};
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
 use sampan_state::{Event, EventKind, Snapshot};
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
 /// Interval of bookmarks, which tell the client up to which revision it has missed nothing.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
@@ -54,11 +59,15 @@ impl ApiServer {
             events,
             told: from,
             replica: self.replica.clone(),
-            serving: self.serving.clone(),
+            // Each watch polls a token of its own, so that they do not wait for one lock.
+            serving: self.serving.child_token(),
+            recent: self.recent_json.clone(),
         };
         let first = (request.revision == 0).then_some(state);
         tokio::spawn(watcher.run(first, changes));
-        Ok(Box::pin(ReceiverStream::new(receiver)))
+        let recent = self.recent_json.clone();
+        let events = ReceiverStream::new(receiver).map_ok(move |event| recent.encode(event));
+        Ok(Box::pin(events.map_err(tonic::Status::from)))
     }
 }
 
@@ -70,7 +79,9 @@ fn only_object(selection: &Selection) -> Option<Key> {
 }
 
 fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<(), ApiError> {
-    crate::api_server::authentication::check_alive(who, state)?;
+    if let Some(token) = &who.token {
+        token.remaining(state)?;
+    }
     authorization::check(who, Verb::Watch, &selected(selection), state)
 }
 
@@ -82,34 +93,42 @@ struct Watcher {
     selection: Selection,
     /// The version in which the client sees custom objects, and the server that converts them.
     custom: Option<(KindVersion, Arc<ApiServer>)>,
-    events: mpsc::Sender<Result<rpc::WatchEvent, Status>>,
+    events: mpsc::Sender<Result<Queued, ApiError>>,
     /// The revision up to which the client has missed nothing.
     told: Revision,
     replica: crate::replica::ReplicaHandle,
     serving: CancellationToken,
+    recent: Arc<RecentJson>,
 }
 
 impl Watcher {
     async fn run(mut self, first: Option<Snapshot>, mut changes: Changes) {
         if let Some(state) = first
-            && self.all(state).await.is_err()
+            && Box::pin(self.all(state)).await.is_err()
         {
             return;
         }
         let mut bookmarks =
             tokio::time::interval_at(tokio::time::Instant::now() + BOOKMARK_INTERVAL, BOOKMARK_INTERVAL);
         bookmarks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let serving = self.serving.clone();
-        loop {
+        // These last as long as the watch, so that a change does not register them again.
+        let mut closed = pin!(self.events.closed());
+        let mut stopped = pin!(self.serving.cancelled());
+        let mut leader_lost = pin!(self.replica.leader_lost());
+        let token = self.who.token.as_ref();
+        let mut token_ended = OptionFuture::from(token.map(|token| Box::pin(token.ended(&self.replica))));
+        let error = loop {
             tokio::select! {
-                () = self.events.closed() => return,
-                () = serving.cancelled() => {
+                () = &mut closed => return,
+                () = &mut stopped => {
                     let error = ApiError::unavailable("the control plane is shutting down");
-                    return drop(self.events.try_send(Err(error.into())));
+                    return drop(self.events.try_send(Err(error)));
                 }
                 // Another server may have newer changes than this one.
-                error = self.replica.leader_lost() => return drop(self.events.send(Err(error.into())).await),
+                error = &mut leader_lost => break error,
+                Some(error) = &mut token_ended, if token.is_some() => break error,
                 _ = bookmarks.tick() => {
+                    self.recent.clear();
                     self.told = changes.read_up_to().map_or(self.told, |read| read.max(self.told));
                     if self.bookmark().await.is_err() {
                         return;
@@ -119,8 +138,7 @@ impl Watcher {
                     let Some(batch) = batch else {
                         // A new watch returns the reason.
                         let why = self.replica.watch(self.told).err();
-                        let why = why.unwrap_or_else(|| ApiError::unavailable("the watch was interrupted: watch again"));
-                        return drop(self.events.send(Err(why.into())).await);
+                        break why.unwrap_or_else(|| ApiError::unavailable("the watch was interrupted: watch again"));
                     };
                     if self.send_changes(&batch.events).await.is_err() {
                         return;
@@ -128,22 +146,32 @@ impl Watcher {
                     self.told = batch.revision;
                 }
             }
-        }
+        };
+        let _ = self.events.send(Err(error)).await;
     }
 
+    /// Sends changes, or ends the watch: roles can be taken away, and a node's right to a Secret ends with its last pod that
+    /// names it.
     async fn send_changes(&self, events: &[Arc<Event>]) -> Result<(), Gone> {
         let mut viewed = None;
         if let Some((custom, api)) = &self.custom {
             let custom = custom.renewed(&self.replica.snapshot());
-            viewed = Some(
-                self.or_end(api.view_events(&custom, &self.selection, events).await)
-                    .await?,
-            );
+            let events = Box::pin(api.view_events(&custom, &self.selection, events)).await;
+            viewed = Some(self.or_end(events).await?);
         }
+        let who = &self.who;
+        let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
+        let mut must_check = self.selection.resource == "secrets" || !has_fixed_rights;
         for event in viewed.as_deref().unwrap_or(events) {
-            if let Some(event) = seen(&self.selection, event) {
-                self.send_change(event).await?;
+            let Some(event) = seen(&self.selection, event) else {
+                continue;
+            };
+            // One check suffices, since all these changes were made before it.
+            if std::mem::take(&mut must_check) {
+                let allowed = authorize(who, &self.selection, &self.replica.snapshot());
+                self.or_end(allowed).await?;
             }
+            self.send(event).await?;
         }
         Ok(())
     }
@@ -151,31 +179,21 @@ impl Watcher {
     /// Ends the watch if a result is an error.
     async fn or_end<T>(&self, result: Result<T, ApiError>) -> Result<T, Gone> {
         if let Err(error) = &result {
-            let _ = self.events.send(Err(error.clone().into())).await;
+            let _ = self.events.send(Err(error.clone())).await;
         }
         result.map_err(|_| Gone)
     }
 
-    /// Sends a change, or ends the watch: roles can be taken away, and a node's right to a Secret ends with its last pod that
-    /// names it.
-    async fn send_change(&self, event: rpc::WatchEvent) -> Result<(), Gone> {
-        let may_end = self.selection.resource == "secrets" || (self.who.node().is_none() && !self.who.is_in(MASTERS));
-        if let Some(Err(error)) = may_end.then(|| authorize(&self.who, &self.selection, &self.replica.snapshot())) {
-            let _ = self.events.send(Err(error.into())).await;
-            return Err(Gone);
-        }
-        self.send(event).await
-    }
-
-    async fn send(&self, event: rpc::WatchEvent) -> Result<(), Gone> {
+    async fn send(&self, event: Queued) -> Result<(), Gone> {
         self.events.send(Ok(event)).await.map_err(|_| Gone)
     }
 
     async fn bookmark(&self) -> Result<(), Gone> {
-        let event = rpc::WatchEvent {
-            r#type: rpc::EventType::Bookmark.into(),
+        let event = Queued {
+            kind: rpc::EventType::Bookmark,
             object: None,
             revision: self.told,
+            is_change: false,
         };
         self.send(event).await
     }
@@ -194,41 +212,37 @@ impl Watcher {
         }
         let stored = self.custom.is_none().then(|| state.list(&self.selection));
         for (key, object) in viewed.into_iter().chain(stored.into_iter().flatten()) {
-            let revision = object.metadata.resource_version;
-            let object = Some(rpc::Object::new(&key, &object));
-            self.send(rpc::WatchEvent {
-                r#type: rpc::EventType::Added.into(),
-                object,
-                revision,
-            })
-            .await?;
+            let event = Queued {
+                kind: rpc::EventType::Added,
+                revision: object.metadata.resource_version,
+                object: Some((key, object)),
+                is_change: false,
+            };
+            self.send(event).await?;
         }
         self.bookmark().await
     }
 }
 
 /// Converts a change for a selection: an object that starts matching is added, one that no longer matches is deleted.
-fn seen(selection: &Selection, event: &Event) -> Option<rpc::WatchEvent> {
+fn seen(selection: &Selection, event: &Event) -> Option<Queued> {
     if !selection.matches_key(&event.key) {
         return None;
     }
     let selected = |object: &Object| selection.matches(&event.key, object);
-    let before = event.previous.as_deref().filter(|object| selected(object));
-    let after = Some(&*event.object).filter(|object| event.kind != EventKind::Deleted && selected(object));
+    let before = event.previous.as_ref().filter(|object| selected(object));
+    let after = Some(&event.object).filter(|object| event.kind != EventKind::Deleted && selected(object));
     let (kind, object) = match (before, after) {
         (None, None) => return None,
-        (None, Some(object)) => (rpc::EventType::Added, rpc::Object::new(&event.key, object)),
-        (Some(_), Some(object)) => (rpc::EventType::Modified, rpc::Object::new(&event.key, object)),
-        (Some(last), None) => {
-            let mut last = last.clone();
-            last.metadata.resource_version = event.revision;
-            (rpc::EventType::Deleted, rpc::Object::new(&event.key, &last))
-        }
+        (None, Some(object)) => (rpc::EventType::Added, object),
+        (Some(_), Some(object)) => (rpc::EventType::Modified, object),
+        (Some(last), None) => (rpc::EventType::Deleted, last),
     };
-    Some(rpc::WatchEvent {
-        r#type: kind.into(),
-        object: Some(object),
+    Some(Queued {
+        kind,
+        object: Some((event.key.clone(), object.clone())),
         revision: event.revision,
+        is_change: true,
     })
 }
 
@@ -268,13 +282,10 @@ mod tests {
             (change(EventKind::Deleted, Some("b"), "b"), None),
         ];
         for (event, expected) in cases {
-            assert_eq!(
-                seen(&selection, &event).map(|event| event.r#type()),
-                expected,
-                "{event:?}"
-            );
+            assert_eq!(seen(&selection, &event).map(|event| event.kind), expected, "{event:?}");
         }
         let left = seen(&selection, &change(EventKind::Modified, Some("a"), "b")).unwrap();
-        assert_eq!(left.object.unwrap().revision, 7);
+        let left = RecentJson::default().encode(left).object.unwrap();
+        assert_eq!(left.object().unwrap().metadata.resource_version, 7);
     }
 }
