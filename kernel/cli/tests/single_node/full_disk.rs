@@ -2,13 +2,20 @@
 use crate::{
     cluster::{Cluster, SLEEP, is_root},
     registry::{Registry, TOOLS, run},
+    test_server::TIMEOUT,
     tools::have,
 };
+use sampan_api::rpc::MetricsRequest;
+use sampan_cli::{contexts::Contexts, session::Session};
 use std::{
     fs,
     io::Write,
     path::{Path, PathBuf},
 };
+
+/// The end of a pod's manifest. A change of the ConfigMap makes the node write the token's file again.
+const TOKEN_VOLUME: &str = ", volumeMounts: [{name: v, mountPath: /v}]}
+  volumes: [{name: v, projected: {sources: [{serviceAccountToken: {path: token}}, {configMap: {name: settings}}]}}]";
 
 /// A small tmpfs, which is unmounted when dropped.
 struct Disk {
@@ -77,11 +84,14 @@ fn a_node_recovers_from_a_full_disk() {
     cluster.load_busybox("busybox:1");
     let speaks = "trap 'exit 0' TERM; i=0; while :; do i=$((i+1)); echo line $i; sleep 0.1 & wait; done";
     cluster.feed("apply -f -", &pod("speaks", "busybox:1", speaks, "}"));
-    cluster.ok("wait --for=condition=Ready pod/speaks --timeout=60s");
     cluster.ok("create configmap settings --from-literal=a=1");
+    cluster.feed("apply -f -", &pod("token", "busybox:1", SLEEP, TOKEN_VOLUME));
+    cluster.ok("wait --for=condition=Ready pod/speaks pod/token --timeout=60s");
     let tmp = disk.path.join("images/tmp");
     let images = cluster.ok("image ls -q");
+    let token = cluster.ok("exec token -- cat /v/token");
     disk.fill();
+    cluster.ok(r#"patch configmap settings -p {"data":{"a":"2"}}"#);
 
     // Pulling and building images is refused, and no partial files remain.
     let image = format!("{}/busybox:2", registry.host);
@@ -108,7 +118,10 @@ fn a_node_recovers_from_a_full_disk() {
     assert_eq!(count(&tmp), 0);
     let status = "get pod speaks -o jsonpath={.status.phase}{.status.containerStatuses[0].restartCount}";
     assert_eq!(cluster.ok(status), "Running0");
+    let files = "exec token -- cat /v/token /v/a";
+    assert_eq!(cluster.ok(files), format!("{token}1"));
     disk.free();
+    cluster.until(files, |text| text == format!("{token}2"));
     for name in ["pulls", "mounts"] {
         cluster.ok(&format!("wait --for=condition=Ready pod/{name} --timeout=60s"));
     }
@@ -171,6 +184,15 @@ fn disk_pressure_takes_pulled_images_first_and_then_the_pod_that_fills_the_disk(
     cluster.finish();
 }
 
+fn has_lost_audit_events(cluster: &Cluster) -> bool {
+    let contexts = Contexts::load(&cluster.dir.path().join("config")).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let session = Session::open(&contexts.access(None).unwrap(), TIMEOUT).unwrap();
+        let metrics = session.cluster().metrics(MetricsRequest::default()).await.unwrap();
+        metrics.get_ref().text.contains("sampan_audit_events_lost_total")
+    })
+}
+
 #[test]
 fn a_server_recovers_from_a_full_disk() {
     if !have(&["busybox"]) || !is_root() {
@@ -178,7 +200,8 @@ fn a_server_recovers_from_a_full_disk() {
     }
     let dir = tempfile::tempdir().unwrap();
     let disk = Disk::mount(dir.path().join("data/server"), "32m");
-    let mut cluster = Cluster::start(dir, &[]);
+    let audit_log = disk.path.join("audit.log");
+    let mut cluster = Cluster::start(dir, &["--audit-log", &audit_log.display().to_string()]);
     cluster.load_busybox("busybox:1");
     cluster.feed("apply -f -", &pod("stays", "busybox:1", SLEEP, "}"));
     cluster.ok("wait --for=condition=Ready pod/stays --timeout=60s");
@@ -205,11 +228,18 @@ fn a_server_recovers_from_a_full_disk() {
         "reads still succeed"
     );
     assert_eq!(cluster.ok("get pod stays -o jsonpath={.status.phase}"), "Running");
+    // Each call adds a line to the audit log, until its last block is full.
+    cluster.until("get pods", |_| has_lost_audit_events(&cluster));
 
     disk.free();
     cluster.until("create configmap after --from-literal=a=1", |out| {
         out.contains("created")
     });
+    let read = || fs::read_to_string(&audit_log).unwrap();
+    cluster.until("get configmap after", |_| read().contains("\"after\""));
+    for line in read().split_inclusive('\n').filter(|line| line.ends_with('\n')) {
+        serde_json::from_str::<serde_json::Value>(line).expect(line);
+    }
     made.insert(0, "configmap/after\n".to_owned());
     cluster.kill();
     cluster.again();
