@@ -22,6 +22,12 @@ const APPLIES: usize = 2_000;
 const LISTS: usize = 3;
 const WATCHES: usize = 500;
 const CHANGES: usize = 20;
+const IDLE_WATCHES: usize = 10_000;
+
+/// The server's limit of requests on one connection.
+const MAX_STREAMS: usize = 1000;
+
+const TARGET_IDLE_MB: f64 = 3.0;
 
 const PEER: &str = "kube-apiserver";
 const POD_PATH: &str = "/api/v1/namespaces/default/pods";
@@ -172,6 +178,34 @@ fn pod(number: usize) -> Value {
         "spec": {"schedulerName": "none", "automountServiceAccountToken": false, "containers": [container]}})
 }
 
+/// Measures the idle gateway and idle watches on a new server, which has no freed memory to use again.
+async fn idle() -> Result<[Figure; 2]> {
+    let mut sampan = Sampan::start(1).await?;
+    let without = sampan.idle_memory("off").await?;
+    let with = sampan.idle_memory("127.0.0.1:0").await?;
+    let gateway = Figure {
+        target: Some(TARGET_IDLE_MB),
+        ..figure("memory of the idle gateway", (with - without) / 1e6, "MB")
+    };
+    let path = format!("{MAP_PATH}?watch=true&fieldSelector=metadata.name%3Dkube-root-ca.crt");
+    let mut watches = Vec::new();
+    for _ in 0..IDLE_WATCHES / MAX_STREAMS {
+        let api = Api {
+            channel: sampan.kube_api().await?,
+            token: None,
+            usage: &|| sampan.usage(),
+        };
+        let open = |_| async {
+            let mut watch = api.open(Method::GET, &path, JSON, None).await?;
+            next_event(&mut watch).await.map(|()| watch)
+        };
+        let opened = stream::iter(0..MAX_STREAMS).map(open).buffer_unordered(CLIENTS);
+        watches.extend(opened.try_collect::<Vec<_>>().await?);
+    }
+    let case = format!("memory of {} idle watches", watches.len());
+    Ok([gateway, figure(&case, (sampan.usage()?.1 - with) / 1e6, "MB")])
+}
+
 pub async fn run(pods: usize) -> Result<Vec<Figure>> {
     let mut figures = {
         let sampan = Sampan::start(1).await?;
@@ -194,5 +228,6 @@ pub async fn run(pods: usize) -> Result<Vec<Figure>> {
     for (at, figure) in figures.iter_mut().enumerate() {
         figure.peer = perhaps_beside(PEER, peer.get(at).map(|peer| peer.value));
     }
+    figures.extend(idle().await?);
     Ok(figures)
 }

@@ -87,6 +87,15 @@ impl Sampan {
         self.processes[0].usage()
     }
 
+    /// Starts a cluster of one again with a value of `--kube-api`, and returns its memory once it is idle.
+    pub async fn idle_memory(&mut self, kube_api: &str) -> Result<f64> {
+        self.processes[0].stop()?;
+        self.processes[0] = self.server(0, &["up", "--kube-api", kube_api])?;
+        until("the server has started", || async { self.status(0).await.is_ok() }).await?;
+        self.rests().await?;
+        self.processes[0].memory()
+    }
+
     /// Returns an HTTP/2 connection to the Kubernetes API of the first member.
     pub async fn kube_api(&self) -> Result<Channel> {
         let served = self
