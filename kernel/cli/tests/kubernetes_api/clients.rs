@@ -63,22 +63,25 @@ impl Reply {
     }
 }
 
+/// A process that ends with the test.
+pub struct Process(pub Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// A running watch.
-pub struct Watch(Child, Lines<BufReader<ChildStdout>>);
+pub struct Watch(Process, Lines<BufReader<ChildStdout>>);
 
 impl Iterator for Watch {
     type Item = Value;
 
     fn next(&mut self) -> Option<Value> {
         Some(serde_json::from_str(&self.1.next()?.unwrap()).unwrap())
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -230,7 +233,7 @@ impl Clients {
         command.args(headers.iter().flat_map(|header| ["--header", header]));
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Watch(child, lines)
+        Watch(Process(child), lines)
     }
 }
 

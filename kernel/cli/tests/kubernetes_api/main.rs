@@ -11,6 +11,7 @@ mod conformance;
 mod custom_resources;
 mod formats;
 mod helm;
+mod idle_watches;
 mod kubectl_verbs;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/leftovers.rs"]
@@ -18,8 +19,10 @@ mod leftovers;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../multi_node/network.rs"]
 mod network;
+mod node_client;
 mod operators;
 mod reads;
+mod several_servers;
 mod streams;
 #[path = "../commands/test_server.rs"]
 mod test_server;

@@ -1,21 +1,14 @@
 //! An operator on kopf and the Python client, with a custom kind, finalizers and leader election.
-use crate::{clients::Clients, helm::DEFINITION, test_server::TestServer};
+use crate::{
+    clients::{Clients, Process},
+    helm::DEFINITION,
+    test_server::TestServer,
+};
 use std::{
     net::TcpListener,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
 };
-
-/// An operator's process, which ends with the test.
-struct Operator(Child);
-
-impl Drop for Operator {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Returns the Python that `.ci/packages` has installed the libraries for.
 fn python() -> Option<PathBuf> {
@@ -41,7 +34,7 @@ fn an_operator_outlives_its_server_and_its_leader() {
         command
             .args([&script, name])
             .env("KUBECONFIG", kubectl.dir.join("kubeconfig"));
-        Operator(command.spawn().unwrap())
+        Process(command.spawn().unwrap())
     };
     let handler_of_new = |name: &str| {
         let shelf =

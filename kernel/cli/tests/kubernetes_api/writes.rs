@@ -99,6 +99,13 @@ fn bad_bodies_are_refused() {
     let mut large = api.curl(MAPS);
     large.arg("--http1.1");
     assert_eq!(send(large, "POST", &["Content-Length: 3145729"], b"{}").code, 413);
+    let mut unannounced = api.curl(MAPS);
+    unannounced.arg("--http1.1");
+    let body = vec![b' '; (3 << 20) + 1];
+    assert_eq!(
+        send(unannounced, "POST", &["Transfer-Encoding: chunked"], &body).code,
+        413
+    );
 }
 
 #[test]

@@ -1,0 +1,29 @@
+//! Runs a program on `@kubernetes/client-node` against a cluster with a container.
+use crate::{
+    clients::{Clients, finish},
+    cluster::{Cluster, is_root},
+    tools::have,
+};
+use std::{os::unix::fs::symlink, path::Path};
+
+#[test]
+fn the_client_for_node_js_writes_informs_and_executes() {
+    let modules = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../node/node_modules");
+    if !modules.join("@kubernetes/client-node").is_dir() {
+        return eprintln!("SKIPPED: needs @kubernetes/client-node; `.ci/packages` installs it");
+    }
+    if !have(&["busybox", "node"]) || !is_root() {
+        return;
+    }
+    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    let Some(clients) = Clients::of(&cluster) else { return };
+    cluster.load_busybox("busybox:1");
+    symlink(modules, cluster.dir.path().join("node_modules")).unwrap();
+    let script = cluster.file(
+        "client.mjs",
+        &std::fs::read_to_string("tests/kubernetes_api/node_client.mjs").unwrap(),
+    );
+    let done = finish(clients.command("node").arg(script), b"");
+    assert_eq!((done.code, &*done.out), (0, "done\n"), "{}", done.err);
+    cluster.finish();
+}

@@ -1,0 +1,164 @@
+//! Three servers: tokens and custom kinds work at each, and a controller on the crate `kube` outlives the one that it uses.
+use crate::{
+    clients::{Clients, Process, send},
+    helm::DEFINITION,
+    test_server::{TestServer, sampan},
+};
+use sampan_cli::contexts::Contexts;
+use serde_json::json;
+use std::{
+    fs, io,
+    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    path::Path,
+    process::{Command, Stdio},
+};
+
+const SHELVES: &str = "/apis/example.com/v1/namespaces/default/shelves";
+
+struct Servers {
+    _joined: Vec<Process>,
+    /// The server that has made the cluster, and leads it.
+    first: TestServer,
+    /// The clients of each server.
+    clients: Vec<Clients>,
+    /// The URL of a load balancer, which prefers the first server.
+    balancer: String,
+}
+
+impl Servers {
+    /// Starts a cluster with the kind Shelf, and with an account `robot` that may do everything in its namespace.
+    fn start() -> Option<Self> {
+        let first = TestServer::new();
+        let mut clients = vec![Clients::of(&first)?];
+        let contexts = Contexts::load(&first.dir.path().join("config")).unwrap();
+        let address = contexts.access(None).unwrap().server.replace("https://", "");
+        let mut joined = Vec::new();
+        for name in ["s1", "s2"] {
+            let (dir, token) = (first.dir.path().join(name), first.ok("token create --role server"));
+            let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+            let kube_api = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+            let flags = format!(
+                "join {address} --token {token} --role server --no-agent --name {name} --listen {listen} --kube-api {kube_api}"
+            );
+            fs::create_dir(&dir).unwrap();
+            let mut command = sampan(&dir);
+            command
+                .args(flags.split_whitespace())
+                .arg("--data-dir")
+                .arg(dir.join("data"));
+            joined.push(Process(command.stdout(Stdio::null()).spawn().unwrap()));
+            let config = fs::read_to_string(clients[0].dir.join("kubeconfig")).unwrap();
+            let config = config.replace(&clients[0].url, &format!("https://{kube_api}"));
+            fs::write(dir.join("kubeconfig"), config).unwrap();
+            clients.push(Clients::in_dir(dir));
+            first.until("status", |status| status.matches("voter").count() == joined.len());
+        }
+        for other in &clients[1..] {
+            other.until("get --raw /readyz", |answer| answer == "ok");
+        }
+        clients[0].ok_with("apply -f -", DEFINITION);
+        clients[0].ok("create serviceaccount robot");
+        clients[0].ok("create rolebinding robot --clusterrole cluster-admin --serviceaccount default:robot");
+        let address = |api: &Clients| api.url.replace("https://", "").parse::<SocketAddr>().unwrap();
+        let balancer = forward(clients.iter().map(address).collect());
+        Some(Servers {
+            balancer: format!("https://{balancer}"),
+            _joined: joined,
+            first,
+            clients,
+        })
+    }
+}
+
+#[test]
+fn tokens_and_custom_kinds_work_at_every_server() {
+    let Some(mut servers) = Servers::start() else { return };
+    let clients = &servers.clients;
+    let bearer = format!("Authorization: Bearer {}", clients[0].ok("create token robot").trim());
+    let create = |api: &Clients, name: &str| {
+        let shelf = json!({"apiVersion": "example.com/v1", "kind": "Shelf", "metadata": {"name": name}}).to_string();
+        send(api.anonymous_curl(SHELVES), "POST", &[&bearer], shelf.as_bytes())
+    };
+    let balanced = Clients {
+        dir: clients[0].dir.clone(),
+        url: servers.balancer.clone(),
+    };
+    let first = create(&clients[2], "a").is(201);
+    let revision = first["metadata"]["resourceVersion"].as_str().unwrap();
+    // The crate `kube` adds a first finalizer with this patch.
+    let patch = json!([{"op": "test", "path": "/metadata/finalizers", "value": null},
+        {"op": "add", "path": "/metadata/finalizers", "value": ["example.com/keep"]}]);
+    let patched = balanced
+        .patch(&format!("{SHELVES}/a"), "json-patch+json", &patch)
+        .is(200);
+
+    servers.first.kill();
+    clients[1].until("get shelves", |shelves| shelves.contains("NAME"));
+    let second = create(&balanced, "b").is(201);
+    let resumed = clients[2].watch(&format!("{SHELVES}?watch=true&resourceVersion={revision}"), &[]);
+    let objects = resumed.take(2).map(|mut event| event["object"].take());
+    assert_eq!(Vec::from_iter(objects), [patched, second]);
+    clients[1].ok("delete serviceaccount robot");
+    clients[2].until("get serviceaccounts -o name", |names| !names.contains("robot"));
+    create(&clients[2], "c").is(401);
+}
+
+/// Starts a load balancer that passes each connection to the first of the servers that accepts it.
+fn forward(servers: Vec<SocketAddr>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let copy = |from: &TcpStream, to: &TcpStream| {
+        let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+        std::thread::spawn(move || {
+            let _ = io::copy(&mut from, &mut to);
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    };
+    std::thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            if let Ok(server) = TcpStream::connect(&servers[..]) {
+                copy(&client, &server);
+                copy(&server, &client);
+            }
+        }
+    });
+    address
+}
+
+#[test]
+fn a_controller_on_the_crate_kube_outlives_its_server() {
+    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../kube/debug/kube-controller");
+    if !program.is_file() {
+        return eprintln!("SKIPPED: needs tests/kube-controller; CONTRIBUTING.md says how to build it");
+    }
+    let Some(mut servers) = Servers::start() else { return };
+    let kubectl = &servers.clients[1];
+    let cluster = json!({"server": servers.balancer, "certificate-authority": kubectl.dir.join("ca.pem")});
+    let config = json!({"current-context": "a", "clusters": [{"name": "a", "cluster": cluster}],
+        "users": [{"name": "a", "user": {"token": kubectl.ok("create token robot").trim()}}],
+        "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}]});
+    let config = servers.first.file("robot", &config.to_string());
+    let _controller = Process(
+        Command::new(program)
+            .env_clear()
+            .env("KUBECONFIG", config)
+            .spawn()
+            .unwrap(),
+    );
+    let label = |text: &str| {
+        let shelf =
+            format!("---\n{{apiVersion: example.com/v1, kind: Shelf, metadata: {{name: a}}, spec: {{label: {text}}}}}");
+        kubectl.ok_with("apply -f -", &shelf);
+        kubectl.until("get shelf a -o jsonpath={.status.label}", |label| label == text);
+        assert_eq!(kubectl.ok("get configmap a -o jsonpath={.data.label}"), text);
+    };
+    label("before");
+
+    servers.first.kill();
+    kubectl.until("delete configmap a --ignore-not-found --wait=false", |_| true);
+    kubectl.until("get configmap a -o jsonpath={.data.label}", |label| label == "before");
+    label("after");
+    kubectl.ok("delete shelf a --timeout 60s");
+    let maps = "get configmaps a a-deleted --ignore-not-found -o name";
+    kubectl.until(maps, |names| names == "configmap/a-deleted\n");
+}
