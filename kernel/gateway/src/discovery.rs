@@ -40,6 +40,7 @@ pub fn version() -> Value {
 /// Returns the served kinds, with those that the gateway translates to others.
 pub fn with_translated(mut kinds: Vec<rpc::Kind>) -> Vec<rpc::Kind> {
     kinds.extend(events::kind());
+    kinds.extend(crate::autoscalers::kind());
     kinds
 }
 

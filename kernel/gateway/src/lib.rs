@@ -4,6 +4,7 @@
 //! with the client's credentials, so authentication, authorization, admission and the commit are those of every other client.
 //! `router` finds the `Target` of a path; `read`, `watch`, `write` and `delete` make the calls; `output` and `status` put the
 //! results and errors into Kubernetes' formats.
+mod autoscalers;
 mod backend;
 mod body;
 mod delete;

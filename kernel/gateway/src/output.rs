@@ -1,6 +1,6 @@
 //! Puts objects and lists into the form that the header `Accept` asks for: as they are, as a Table, or their metadata alone.
 use crate::{
-    events,
+    autoscalers, events,
     query::Query,
     response::{self, JSON, Response},
     status::Failure,
@@ -194,12 +194,14 @@ impl Output {
     }
 
     fn whole(&self, json: Bytes) -> Result<Bytes, Failure> {
-        if !events::is_translated(&self.kind) {
-            return Ok(json);
-        }
-        let mut event = parse(&json)?;
-        events::from_stored(&mut event);
-        Ok(event.to_string().into())
+        let convert = match &self.kind {
+            kind if events::is_translated(kind) => events::from_stored,
+            kind if autoscalers::is_translated(kind) => autoscalers::from_stored,
+            _ => return Ok(json),
+        };
+        let mut object = parse(&json)?;
+        convert(&mut object);
+        Ok(object.to_string().into())
     }
 
     fn encode(&self, code: StatusCode, json: Bytes) -> Result<Response, Failure> {

@@ -7,7 +7,8 @@ use std::sync::{Arc, LazyLock};
 /// The kinds that every cluster has. Finding one needs no call.
 static BUILT_IN: LazyLock<Vec<Arc<rpc::Kind>>> = LazyLock::new(|| {
     let kinds = kinds::all().iter().map(rpc::Kind::from);
-    kinds.chain(events::kind()).map(Arc::new).collect()
+    let translated = [events::kind(), crate::autoscalers::kind()].into_iter().flatten();
+    kinds.chain(translated).map(Arc::new).collect()
 });
 
 #[derive(Clone, Debug)]

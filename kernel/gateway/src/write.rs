@@ -1,6 +1,6 @@
 //! Creates, replaces, patches and applies objects.
 use crate::{
-    body, duplicates, events,
+    autoscalers, body, duplicates, events,
     response::{self, Response},
     router::Call,
     status::Failure,
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 /// The resources whose objects a PUT creates if they are missing.
-const CREATED_BY_UPDATE: [&str; 9] = [
+const CREATED_BY_UPDATE: [&str; 10] = [
     "clusterrolebindings.rbac.authorization.k8s.io",
     "clusterroles.rbac.authorization.k8s.io",
     "endpoints",
@@ -22,6 +22,7 @@ const CREATED_BY_UPDATE: [&str; 9] = [
     "limitranges",
     "rolebindings.rbac.authorization.k8s.io",
     "roles.rbac.authorization.k8s.io",
+    "runtimeclasses.node.k8s.io",
     "services",
 ];
 
@@ -80,13 +81,16 @@ fn object_for(target: &Target, json: Bytes) -> Result<Bytes, Failure> {
             target.name
         ));
     }
-    let is_translated = events::is_translated(&target.kind);
+    let is_autoscaler = autoscalers::is_translated(&target.kind);
+    let is_translated = is_autoscaler || events::is_translated(&target.kind);
     if !given_version.is_empty() && !given_kind.is_empty() && !is_translated {
         return Ok(json);
     }
     let mut object = body::parse(&json)?;
     (object["apiVersion"], object["kind"]) = (api_version.into(), kind.into());
-    if is_translated {
+    if is_autoscaler {
+        autoscalers::to_stored(&mut object)?;
+    } else if is_translated {
         events::to_stored(&mut object);
     }
     Ok(object.to_string().into())
@@ -200,7 +204,11 @@ pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
         field_validation: call.query.field_validation(options)?.into(),
         ..rpc::PatchRequest::default()
     };
-    let written = call.api.objects().patch(request).await?.into_inner();
+    let written = if autoscalers::is_translated(&target.kind) {
+        Box::pin(autoscalers::patch(call, request)).await?
+    } else {
+        call.api.objects().patch(request).await?.into_inner()
+    };
     respond(call, written, warnings)
 }
 

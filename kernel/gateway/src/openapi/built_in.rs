@@ -2,7 +2,7 @@
 //! messages, which is walked beside it.
 use super::Version;
 use crate::{
-    events,
+    autoscalers, events,
     protobuf::table::{self, Message, Table},
 };
 use sampan_api::{
@@ -86,8 +86,15 @@ impl Definitions {
         let message = Table::get().find(&kind.api_version, &kind.kind);
         let name = message.map_or_else(|| reversed_name(kind), full_name);
         let info = kinds::of_resource(&kind.resource);
-        let stored = info.and_then(|info| Table::get().find(info.api_version, info.kind));
-        let of = info.and_then(|info| Schema::get().of_kind(info));
+        let mut stored = info.and_then(|info| Table::get().find(info.api_version, info.kind));
+        let mut of = info.and_then(|info| Schema::get().of_kind(info));
+        if autoscalers::is_translated(kind) {
+            stored = message;
+            of = Schema::get()
+                .types()
+                .iter()
+                .find(|of| of.name == autoscalers::SCHEMA_TYPE);
+        }
         self.add(&name, |this| {
             let mut schema = of.map_or_else(|| json!({"type": "object"}), |of| this.object(of, stored, &name));
             if events::is_translated(kind) {

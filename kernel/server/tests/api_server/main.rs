@@ -15,6 +15,7 @@ mod dual_stack;
 mod evicting;
 mod images;
 mod ingresses;
+mod kinds;
 mod malformed_requests;
 mod nodes;
 mod objects;

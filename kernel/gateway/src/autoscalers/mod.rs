@@ -1,0 +1,204 @@
+//! The kind HorizontalPodAutoscaler of `autoscaling/v1`: the stored objects of `autoscaling/v2` with one target for the
+//! processor. As in Kubernetes, annotations hold the other fields, so a client that reads and replaces an object keeps them.
+mod metrics;
+mod patch;
+#[cfg(test)]
+mod tests;
+
+pub use patch::send as patch;
+
+use crate::status::Failure;
+use metrics::Side;
+use sampan_api::{kinds, rpc};
+use serde_json::{Value, json};
+
+const API_VERSION: &str = "autoscaling/v1";
+const STORED_VERSION: &str = "autoscaling/v2";
+
+/// The type that describes this version in the table of types.
+pub const SCHEMA_TYPE: &str = "HorizontalPodAutoscalerV1";
+
+const ANNOTATION_PREFIX: &str = "autoscaling.alpha.kubernetes.io/";
+
+/// A field that only the stored version has.
+struct StoredField {
+    /// `spec` or `status`.
+    part: &'static str,
+    name: &'static str,
+    /// The name of the annotation that holds it, without the prefix.
+    annotation: &'static str,
+    /// For a list of metrics: their form, and the field beside it with the utilization of the processor.
+    metrics: Option<(Side, &'static str)>,
+}
+
+static FIELDS: [StoredField; 4] = [
+    StoredField {
+        part: "spec",
+        name: "metrics",
+        annotation: "metrics",
+        metrics: Some((Side::Target, "targetCPUUtilizationPercentage")),
+    },
+    StoredField {
+        part: "spec",
+        name: "behavior",
+        annotation: "behavior",
+        metrics: None,
+    },
+    StoredField {
+        part: "status",
+        name: "currentMetrics",
+        annotation: "current-metrics",
+        metrics: Some((Side::Current, "currentCPUUtilizationPercentage")),
+    },
+    StoredField {
+        part: "status",
+        name: "conditions",
+        annotation: "conditions",
+        metrics: None,
+    },
+];
+
+pub fn kind() -> Option<rpc::Kind> {
+    kinds::of_resource("horizontalpodautoscalers.autoscaling").map(|stored| rpc::Kind {
+        api_version: API_VERSION.to_owned(),
+        ..stored.into()
+    })
+}
+
+pub fn is_translated(kind: &rpc::Kind) -> bool {
+    kind.api_version == API_VERSION
+}
+
+/// Removes a field of the object at a JSON pointer.
+fn take(value: &mut Value, parent: &str, name: &str) -> Option<Value> {
+    value.pointer_mut(parent)?.as_object_mut()?.remove(name)
+}
+
+/// Sets a field, and replaces all values on the way to it that are no objects.
+fn put(mut place: &mut Value, path: &[&str], value: Value) {
+    for name in path {
+        if !place.is_object() {
+            *place = json!({});
+        }
+        place = &mut place[*name];
+    }
+    *place = value;
+}
+
+/// Changes the first letter of all keys: the annotation with the behavior has the names of Go's fields.
+fn recased(value: Value, change: fn(&char) -> char) -> Value {
+    match value {
+        Value::Array(items) => items.into_iter().map(|item| recased(item, change)).collect(),
+        Value::Object(fields) => {
+            let entry = |(name, value): (String, Value)| {
+                let mut letters = name.chars();
+                let first = letters.next().as_ref().map(change);
+                (
+                    String::from_iter(first.into_iter().chain(letters)),
+                    recased(value, change),
+                )
+            };
+            Value::Object(fields.into_iter().map(entry).collect())
+        }
+        other => other,
+    }
+}
+
+impl StoredField {
+    fn annotation(&self) -> String {
+        format!("{ANNOTATION_PREFIX}{}", self.annotation)
+    }
+
+    /// Moves the field of a stored object to its places in version 1.
+    fn show(&self, object: &mut Value) {
+        take(object, "/metadata/annotations", &self.annotation());
+        let Some(mut value) = take(object, &format!("/{}", self.part), self.name) else {
+            return;
+        };
+        if let (Some((side, field)), Value::Array(all)) = (self.metrics, &mut value) {
+            if let Some((at, percent)) = all
+                .iter()
+                .enumerate()
+                .find_map(|(at, one)| Some((at, side.cpu_of(one)?)))
+            {
+                put(object, &[self.part, field], percent.into());
+                // Kubernetes repeats it among the current metrics.
+                if side == Side::Target {
+                    all.remove(at);
+                }
+            }
+            if all.is_empty() {
+                return;
+            }
+            *all = all.iter().map(|one| side.older(one)).collect();
+        } else if self.name == "behavior" {
+            value = recased(value, char::to_ascii_uppercase);
+        }
+        put(
+            object,
+            &["metadata", "annotations", &self.annotation()],
+            value.to_string().into(),
+        );
+    }
+
+    /// Removes the field's places from an object of version 1, and returns its stored value; null if it has none.
+    fn extract(&self, object: &mut Value) -> Result<Value, Failure> {
+        let name = self.annotation();
+        let malformed = |why: String| Failure::bad_request(format!("the annotation {name} is malformed: {why}"));
+        let value = match take(object, "/metadata/annotations", &name) {
+            Some(Value::String(text)) => serde_json::from_str(&text).map_err(|error| malformed(error.to_string()))?,
+            _ => Value::Null,
+        };
+        let Some((side, field)) = self.metrics else {
+            return Ok(recased(value, char::to_ascii_lowercase));
+        };
+        let mut all: Vec<Value> = match value {
+            Value::Null => Vec::new(),
+            Value::Array(all) => all.iter().map(|one| side.newer(one)).collect(),
+            _ => return Err(malformed("expected a list".to_owned())),
+        };
+        let percent = take(object, &format!("/{}", self.part), field).filter(|percent| !percent.is_null());
+        if side == Side::Target || !all.iter().any(|one| side.cpu_of(one).is_some()) {
+            all.extend(percent.map(|percent| side.cpu(percent)));
+        }
+        Ok(if all.is_empty() { Value::Null } else { all.into() })
+    }
+}
+
+pub fn from_stored(object: &mut Value) {
+    for field in &FIELDS {
+        field.show(object);
+    }
+    take(object, "/status", "history");
+    for name in ["currentReplicas", "desiredReplicas"] {
+        if object["status"][name].is_null() {
+            put(object, &["status", name], 0.into());
+        }
+    }
+    put(object, &["apiVersion"], API_VERSION.into());
+}
+
+/// Converts an object to the stored version.
+///
+/// # Errors
+/// `BadRequest` for a malformed annotation, and for fields of the other version.
+pub fn to_stored(object: &mut Value) -> Result<(), Failure> {
+    refuse_stored_fields(object)?;
+    for field in &FIELDS {
+        let value = field.extract(object)?;
+        if !value.is_null() {
+            put(object, &[field.part, field.name], value);
+        }
+    }
+    put(object, &["apiVersion"], STORED_VERSION.into());
+    Ok(())
+}
+
+fn refuse_stored_fields(object: &Value) -> Result<(), Failure> {
+    match FIELDS.iter().find(|field| !object[field.part][field.name].is_null()) {
+        Some(StoredField { part, name, .. }) => Err(Failure::bad_request(format!(
+            "unknown field \"{part}.{name}\": it needs the apiVersion {STORED_VERSION}"
+        ))),
+        None => Ok(()),
+    }
+}
