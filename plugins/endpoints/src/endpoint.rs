@@ -60,30 +60,30 @@ pub fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
-/// Returns a pod's address for each address family of the Service. If the Service defines no family, and has no address
-/// to derive it from, the pod's first address is used.
-pub fn addresses(service: &Object, pod: &Object) -> Vec<(&'static str, IpAddr)> {
+/// Returns the address families of a Service: those that it defines, or else those of its addresses.
+pub fn families(service: &Object) -> Vec<&'static str> {
     let spec = service.spec();
-    let texts = |field: &str| {
-        let all = spec[field].as_array().into_iter().flatten();
-        all.filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>()
-    };
-    let mut families = texts("ipFamilies");
-    if families.is_empty() {
-        let own = spec["clusterIP"]
-            .as_str()
-            .map(str::to_owned)
+    let texts = |field: &str| spec[field].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let mut families = Vec::from_iter(
+        ["IPv4", "IPv6"]
             .into_iter()
-            .chain(texts("clusterIPs"));
-        families.extend(
-            own.filter_map(|text| text.parse().ok())
-                .map(|address| family(address).to_owned()),
-        );
+            .filter(|known| texts("ipFamilies").any(|text| text == *known)),
+    );
+    if families.is_empty() {
+        let own = spec["clusterIP"].as_str().into_iter().chain(texts("clusterIPs"));
+        families.extend(own.filter_map(|text| text.parse().ok()).map(family));
     }
+    families
+}
+
+/// Returns a pod's address for each address family of the Service. If the Service has no family, the pod's first address is
+/// used.
+pub fn addresses(service: &Object, pod: &Object) -> Vec<(&'static str, IpAddr)> {
+    let families = families(service);
     let mut found: Vec<(&'static str, IpAddr)> = Vec::new();
     for address in pod_addresses(pod) {
         let family = family(address);
-        let wanted = families.iter().any(|wanted| wanted == family) || (families.is_empty() && found.is_empty());
+        let wanted = families.contains(&family) || (families.is_empty() && found.is_empty());
         if wanted && found.iter().all(|(known, _)| *known != family) {
             found.push((family, address));
         }

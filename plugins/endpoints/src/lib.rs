@@ -10,7 +10,10 @@ mod slices;
 mod subsets;
 
 use endpoint::Endpoint;
-use sampan_sdk::controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description};
+use sampan_sdk::{
+    Value,
+    controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+};
 use std::collections::BTreeMap;
 
 /// The resource of EndpointSlices.
@@ -24,7 +27,13 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The label with the controller of a slice. Slices of other controllers are ignored.
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
-const OWN_NAME: &str = "endpoints.sampan.dev";
+
+/// Kubernetes' values of that label, for the slices of pods and for mirrored ones. Clients select by them.
+const OF_PODS: &str = "endpointslice-controller.k8s.io";
+const MIRRORED: &str = "endpointslicemirroring-controller.k8s.io";
+
+/// All values that mark this controller's slices. Stored slices may have the last one.
+const OWN_NAMES: [&str; 3] = [OF_PODS, MIRRORED, "endpoints.sampan.dev"];
 
 /// The fields to read of each pod.
 const POD: &[&str] = &[
@@ -90,16 +99,32 @@ type Groups = BTreeMap<Alike, Vec<Endpoint>>;
 fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     let object = snapshot.get(&Key::new(ENDPOINTS, &service.key.namespace, service.name()));
     let selector = service.spec()["selector"].as_object();
-    let wanted = if selector.is_some_and(|labels| !labels.is_empty()) {
-        let wanted = of_pods(service, snapshot);
+    let (wanted, manager) = if selector.is_some_and(|labels| !labels.is_empty()) {
+        let mut wanted = of_pods(service, snapshot);
         subsets::write(plan, service, &wanted, object.as_ref());
-        wanted
+        add_placeholders(service, &mut wanted);
+        (wanted, OF_PODS)
     } else {
-        object.as_ref().map(mirroring::endpoints).unwrap_or_default()
+        (object.as_ref().map(mirroring::endpoints).unwrap_or_default(), MIRRORED)
     };
     let mut existing = snapshot.list(&Query::owned(SLICES, service));
-    existing.retain(|slice| slice.labels().get(MANAGED_BY).is_some_and(|by| by == OWN_NAME) && !slice.is_deleting());
-    slices::arrange(plan, service, wanted, existing);
+    let is_own = |by: &Value| OWN_NAMES.iter().any(|own| by == *own);
+    existing.retain(|slice| slice.labels().get(MANAGED_BY).is_some_and(is_own) && !slice.is_deleting());
+    slices::arrange(plan, service, manager, wanted, existing);
+}
+
+/// Adds an empty group for each address family without endpoints. Its slice tells clients that the Service has been handled.
+fn add_placeholders(service: &Object, wanted: &mut Groups) {
+    let mut families = endpoint::families(service);
+    if families.is_empty() && wanted.is_empty() {
+        families.push("IPv4");
+    }
+    for family in families {
+        if wanted.keys().all(|alike| alike.family != family) {
+            let ports = "[]".to_owned();
+            wanted.insert(Alike { family, ports }, Vec::new());
+        }
+    }
 }
 
 /// Returns the endpoints of the pods that a Service selects.

@@ -1,6 +1,6 @@
 //! Distributes endpoints over slices with few writes. Endpoints stay in their slice; new ones are added to slices that
 //! change anyway, then to those with space, then to new ones.
-use crate::{Alike, Groups, MANAGED_BY, OWN_NAME, SERVICE_NAME, SLICES, endpoint::Endpoint};
+use crate::{Alike, Groups, MANAGED_BY, SERVICE_NAME, SLICES, endpoint::Endpoint};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan},
@@ -22,7 +22,7 @@ struct Held {
 }
 
 /// Brings the slices of a Service to the desired state.
-pub fn arrange(plan: &mut Plan, service: &Object, mut wanted: Groups, existing: Vec<Object>) {
+pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Groups, existing: Vec<Object>) {
     let mut held: BTreeMap<Alike, Vec<Object>> = BTreeMap::new();
     for slice in existing {
         match alike(&slice).filter(|alike| wanted.contains_key(alike)) {
@@ -30,11 +30,25 @@ pub fn arrange(plan: &mut Plan, service: &Object, mut wanted: Groups, existing: 
             None => plan.delete(&slice),
         }
     }
-    let labels = labels(service);
+    let labels = labels(service, manager);
     while let Some((alike, endpoints)) = wanted.pop_first() {
         let slices = held.remove(&alike).unwrap_or_default();
-        fill(plan, service, &labels, &alike, endpoints, slices);
+        if endpoints.is_empty() {
+            keep_placeholder(plan, service, &labels, &alike, &slices);
+        } else {
+            fill(plan, service, &labels, &alike, endpoints, slices);
+        }
     }
+}
+
+/// Leaves exactly one slice, without endpoints.
+fn keep_placeholder(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, alike: &Alike, slices: &[Object]) {
+    let Some((kept, others)) = slices.split_first() else {
+        return create(plan, service, labels, alike, &[]);
+    };
+    let labels = replacing(kept, labels.clone());
+    plan.patch(kept, json!({"metadata": {"labels": labels}, "endpoints": []}));
+    others.iter().for_each(|slice| plan.delete(slice));
 }
 
 /// Returns the group of a slice's endpoints.
@@ -92,19 +106,23 @@ fn fill(
     held.iter().for_each(|held| update(plan, held, labels));
     while rest.peek().is_some() {
         let endpoints: Vec<Value> = rest.by_ref().take(MAX_ENDPOINTS).collect();
-        let ports: Value = serde_json::from_str(&alike.ports).unwrap_or_default();
-        let namespace = &service.key.namespace;
-        let slice = json!({
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
-            "metadata": {"generateName": format!("{}-", service.name()), "namespace": namespace, "labels": labels,
-                "ownerReferences": [service.controller_owner_ref()]},
-            "addressType": alike.family,
-            "endpoints": endpoints,
-            "ports": ports,
-        });
-        plan.create(SLICES, namespace, slice);
+        create(plan, service, labels, alike, &endpoints);
     }
+}
+
+fn create(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, alike: &Alike, endpoints: &[Value]) {
+    let ports: Value = serde_json::from_str(&alike.ports).unwrap_or_default();
+    let namespace = &service.key.namespace;
+    let slice = json!({
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "metadata": {"generateName": format!("{}-", service.name()), "namespace": namespace, "labels": labels,
+            "ownerReferences": [service.controller_owner_ref()]},
+        "addressType": alike.family,
+        "endpoints": endpoints,
+        "ports": ports,
+    });
+    plan.create(SLICES, namespace, slice);
 }
 
 /// Writes the endpoints and labels of a slice, or deletes the slice if it has no endpoints left.
@@ -141,10 +159,10 @@ fn identity(endpoint: &Value) -> String {
 }
 
 /// Returns the labels for a slice: the Service's own, and those that identify the slice.
-fn labels(service: &Object) -> Map<String, Value> {
+fn labels(service: &Object, manager: &str) -> Map<String, Value> {
     let mut labels = inherited_labels(service);
     labels.insert(SERVICE_NAME.to_owned(), json!(service.name()));
-    labels.insert(MANAGED_BY.to_owned(), json!(OWN_NAME));
+    labels.insert(MANAGED_BY.to_owned(), json!(manager));
     labels
 }
 

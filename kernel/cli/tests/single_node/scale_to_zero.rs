@@ -74,7 +74,10 @@ fn play() {
     // An autoscaler that keeps a replica is paused by a workload without one.
     cluster.ok(r#"patch hpa web -p {"spec":{"minReplicas":1}}"#);
     cluster.ok("scale deploy/web --replicas=0");
-    cluster.until("get endpointslices -o name", |names| !names.contains("web-"));
+    cluster.until(
+        "get endpointslices -l kubernetes.io/service-name=web -o json",
+        |slices| !slices.contains("web-wake-") && !slices.contains("targetRef"),
+    );
     cluster.until("get deploy web -o jsonpath={.spec.replicas}", |replicas| {
         replicas == "0" && is_refused()
     });
