@@ -54,10 +54,14 @@ pub fn datapath<'a>(pods: impl Iterator<Item = &'a LocalPod>) -> Datapath {
     Datapath::with(entries)
 }
 
-/// Returns a frontend for each family that the pod and the port's address have in common.
+/// Returns a frontend for each family that the pod and the port's address have in common. The agent itself serves loopback
+/// addresses.
 fn frontends(pod: &LocalPod, port: &HostPort) -> Vec<Entry> {
     let of_pod = pod.addresses.iter();
-    let same = of_pod.filter(|own| port.address.is_none_or(|at| at.is_ipv4() == own.is_ipv4()));
+    let same = of_pod.filter(|own| {
+        port.address
+            .is_none_or(|at| at.is_ipv4() == own.is_ipv4() && !at.is_loopback())
+    });
     same.map(|own| frontend(pod, port, own)).collect()
 }
 

@@ -1,8 +1,8 @@
-//! Node ports at 127.0.0.1 and ::1: the agent passes TCP connections on to the same port at the node's address towards
-//! its pods. Translating them in the kernel would need `route_localnet`, with which pods could reach every socket on the
-//! node's loopback whenever another program has flushed the firewall.
+//! Node ports and host ports at 127.0.0.1 and ::1: the agent passes TCP connections on to the same port at the node's address
+//! towards its pods, or to the host port's pod. Translating them in the kernel would need `route_localnet`, with
+//! which pods could reach every socket on the node's loopback whenever another program has flushed the firewall.
 use super::{Port, listen};
-use crate::{IngressAddresses, interfaces::Addresses};
+use crate::{IngressAddresses, LocalPod, interfaces::Addresses};
 use sampan_sandbox::network::{Destination, Entry, EntryKey, Family, FrontendKey, Op, Protocol};
 use std::{
     collections::BTreeMap,
@@ -17,6 +17,8 @@ pub struct LoopbackPorts {
     /// The ports of the ingress, which opens them only with the first Ingress.
     reserved: Vec<u16>,
     open: BTreeMap<FrontendKey, Port>,
+    /// The host ports by their addresses, each with the address in its pod.
+    host_ports: BTreeMap<SocketAddr, (SocketAddr, Port)>,
 }
 
 impl LoopbackPorts {
@@ -32,6 +34,7 @@ impl LoopbackPorts {
                 .map(SocketAddr::port)
                 .collect(),
             open: BTreeMap::new(),
+            host_ports: BTreeMap::new(),
         };
         entries.for_each(|entry| ports.add(entry));
         ports
@@ -45,6 +48,31 @@ impl LoopbackPorts {
                 Op::Remove(EntryKey::Frontend(key)) => drop(self.open.remove(key)),
                 Op::Remove(_) => {}
             }
+        }
+    }
+
+    /// Opens the host ports of these pods, and closes all others. If two pods request a port, the first gets it.
+    pub fn set_host_ports<'a>(&mut self, pods: impl Iterator<Item = &'a LocalPod>) {
+        let mut wanted = BTreeMap::new();
+        for (pod, port) in pods.flat_map(|pod| pod.host_ports.iter().map(move |port| (pod, port))) {
+            if port.protocol != Protocol::Tcp || self.reserved.contains(&port.number) {
+                continue;
+            }
+            for own in pod.addresses.iter() {
+                let at = port.address.unwrap_or(match own {
+                    IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+                    IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+                });
+                if at.is_loopback() && at.is_ipv4() == own.is_ipv4() {
+                    let to = SocketAddr::new(own, port.target);
+                    wanted.entry(SocketAddr::new(at, port.number)).or_insert(to);
+                }
+            }
+        }
+        self.host_ports.retain(|at, (to, _)| wanted.get(at) == Some(&*to));
+        for (at, to) in wanted {
+            let open = || (to, listen(&self.runtime, at, move |client| pass_on(client, to)));
+            self.host_ports.entry(at).or_insert_with(open);
         }
     }
 

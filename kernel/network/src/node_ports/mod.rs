@@ -1,5 +1,5 @@
 //! Node ports that the agent serves with sockets of its own, since the datapath cannot: the health checks of load
-//! balancers, and node ports at the loopback addresses.
+//! balancers, and node ports and host ports at the loopback addresses.
 mod health;
 mod loopback;
 

@@ -291,6 +291,7 @@ impl NetworkController {
         failures.iter().for_each(|failure| self.failed(failure));
         self.health_checks.reconcile(&self.objects);
         self.loopback_ports.apply(&ops);
+        self.loopback_ports.set_host_ports(self.host_network.pods());
         let host_ports = host_ports::datapath(self.host_network.pods());
         ops.extend(self.host_ports.changes_to(&host_ports));
         self.host_ports = host_ports;
