@@ -55,6 +55,8 @@ fn apply(object: &mut Value, operation: Operation, copied: &mut usize) -> Result
     match operation {
         Operation::Add { path, value } => add(object, &path, value),
         Operation::Remove { path } => remove(object, &path).map(drop),
+        // As in Kubernetes, a missing member can be replaced.
+        Operation::Replace { path, value } if lacks_member(object, &path) => add(object, &path, value),
         Operation::Replace { path, value } => {
             check_depth(&path, &value)?;
             *find(object, &path)? = value;
@@ -77,9 +79,7 @@ fn apply(object: &mut Value, operation: Operation, copied: &mut usize) -> Result
         }
         Operation::Test { path, value } => {
             // As in Kubernetes, a missing member equals null. Controllers on the crate `kube` add finalizers after this test.
-            let is_missing =
-                matches!(parent(object, &path), Ok((Value::Object(map), name)) if !map.contains_key(&name));
-            if (is_missing && value.is_null()) || *find(object, &path)? == value {
+            if (value.is_null() && lacks_member(object, &path)) || *find(object, &path)? == value {
                 Ok(())
             } else {
                 Err(Problem::Unfit(format!("\"{path}\" does not have the expected value")))
@@ -93,19 +93,49 @@ fn nothing_at(path: &str) -> Problem {
 }
 
 fn find<'a>(object: &'a mut Value, path: &str) -> Result<&'a mut Value, Problem> {
-    object.pointer_mut(path).ok_or_else(|| nothing_at(path))
+    let mut steps = path.split('/');
+    let root = (steps.next() == Some("")).then_some(object);
+    let mut found = root.ok_or_else(|| nothing_at(path))?;
+    for step in steps {
+        let below = match found {
+            Value::Object(map) => map.get_mut(&unescaped(step)),
+            Value::Array(list) => {
+                let at = index(step, list.len());
+                at.and_then(|at| list.get_mut(at))
+            }
+            _ => None,
+        };
+        found = below.ok_or_else(|| nothing_at(path))?;
+    }
+    Ok(found)
+}
+
+/// Returns whether the parent of a path's target is an object without that member.
+fn lacks_member(object: &mut Value, path: &str) -> bool {
+    matches!(parent(object, path), Ok((Value::Object(map), name)) if !map.contains_key(&name))
+}
+
+fn unescaped(step: &str) -> String {
+    step.replace("~1", "/").replace("~0", "~")
 }
 
 /// Returns the parent of a path's target, and the last segment.
 fn parent<'a>(object: &'a mut Value, path: &str) -> Result<(&'a mut Value, String), Problem> {
     let (above, last) = path.rsplit_once('/').ok_or_else(|| nothing_at(path))?;
-    Ok((find(object, above)?, last.replace("~1", "/").replace("~0", "~")))
+    Ok((find(object, above)?, unescaped(last)))
 }
 
-/// Parses a list index as in RFC 6901.
-fn index(step: &str) -> Option<usize> {
-    let plain = step == "0" || (!step.starts_with(['0', '+']) && !step.is_empty());
-    plain.then(|| step.parse().ok()).flatten()
+/// Parses an index below `places`, as in RFC 6901. As in Kubernetes, a negative one counts from the end.
+fn index(step: &str, places: usize) -> Option<usize> {
+    let digits = step.strip_prefix('-').unwrap_or(step);
+    let is_plain = step == "0" || !digits.starts_with(['0', '+']);
+    let number: usize = digits.parse().ok().filter(|_| is_plain)?;
+    let at = if step.starts_with('-') {
+        places.checked_sub(number)?
+    } else {
+        number
+    };
+    (at < places).then_some(at)
 }
 
 fn depth(value: &Value) -> usize {
@@ -137,8 +167,12 @@ fn add(object: &mut Value, path: &str, value: Value) -> Result<(), Problem> {
             Ok(())
         }
         (Value::Array(list), step) => {
-            let at = if step == "-" { Some(list.len()) } else { index(&step) };
-            match at.filter(|at| *at <= list.len()) {
+            let at = if step == "-" {
+                Some(list.len())
+            } else {
+                index(&step, list.len() + 1)
+            };
+            match at {
                 Some(at) => {
                     list.insert(at, value);
                     Ok(())
@@ -155,7 +189,7 @@ fn add(object: &mut Value, path: &str, value: Value) -> Result<(), Problem> {
 fn remove(object: &mut Value, path: &str) -> Result<Value, Problem> {
     let removed = match parent(object, path)? {
         (Value::Object(map), name) => map.remove(&name),
-        (Value::Array(list), step) => index(&step).filter(|at| *at < list.len()).map(|at| list.remove(at)),
+        (Value::Array(list), step) => index(&step, list.len()).map(|at| list.remove(at)),
         _ => None,
     };
     removed.ok_or_else(|| nothing_at(path))
@@ -197,6 +231,11 @@ mod tests {
             ),
             (json!([{"op": "test", "path": "/a/b/0", "value": 1}]), object.clone()),
             (json!([{"op": "test", "path": "/a/c", "value": null}]), object.clone()),
+            (json!([{"op": "test", "path": "/a/b/-1", "value": 2}]), object.clone()),
+            (
+                json!([{"op": "replace", "path": "/a/c", "value": 3}, {"op": "remove", "path": "/a/b/-2"}]),
+                json!({"a": {"b": [2], "c": 3}, "x/y": "z"}),
+            ),
         ];
         for (operations, expected) in cases {
             assert_eq!(patched(&object, &operations).unwrap(), expected, "{operations}");
@@ -208,7 +247,8 @@ mod tests {
         let object = json!({"a": {"b": [1, 2]}});
         for operations in [
             json!([{"op": "remove", "path": "/nope"}]),
-            json!([{"op": "replace", "path": "/a/c", "value": 1}]),
+            json!([{"op": "replace", "path": "/c/d", "value": 1}]),
+            json!([{"op": "remove", "path": "/a/b/-3"}]),
             json!([{"op": "add", "path": "/a/b/9", "value": 1}]),
             json!([{"op": "add", "path": "/a/b/01", "value": 1}]),
             json!([{"op": "test", "path": "/a/b/0", "value": 2}]),
