@@ -84,8 +84,8 @@ async fn watch_once(
         {
             return Ok(());
         }
-        // Until the initial list is complete, a new watch has to start over.
-        if initial.is_none() {
+        // Until the initial list or a revision is complete, a new watch has to repeat it.
+        if initial.is_none() && !event.continues {
             *revision = event.revision.max(*revision);
         }
     }

@@ -12,7 +12,11 @@ use http::StatusCode;
 use rand::Rng;
 use sampan_api::{Revision, rpc};
 use serde_json::{Value, json};
-use std::{ops::Range, task::Poll, time::Duration};
+use std::{
+    ops::Range,
+    task::{Poll, ready},
+    time::Duration,
+};
 
 /// Seconds of a watch without `timeoutSeconds`. They vary, so that clients do not all return at once.
 const DEFAULT_SECONDS: Range<u64> = 1800..3600;
@@ -35,6 +39,11 @@ enum Initial {
     Skip,
     Done,
 }
+
+/// The events of the server.
+trait Events: Stream<Item = tonic::Result<rpc::WatchEvent>> + Unpin {}
+
+impl<S: Stream<Item = tonic::Result<rpc::WatchEvent>> + Unpin> Events for S {}
 
 struct Encoder {
     output: Output,
@@ -69,10 +78,7 @@ pub async fn watch(call: Call) -> Result<Response, Failure> {
         is_first: true,
     };
     let end = tokio::time::sleep(Duration::from_secs(seconds.min(MAX_SECONDS)));
-    Ok(response::streamed(
-        JSON,
-        chunks(events, encoder).take_until(end).map(Ok),
-    ))
+    Ok(response::streamed(JSON, chunks(until(events, end), encoder).map(Ok)))
 }
 
 /// Returns the revision after which the server sends changes, or 0 for all objects first.
@@ -94,8 +100,21 @@ fn start_of(query: &Query) -> Result<(Revision, Initial), Failure> {
     }
 }
 
+/// Ends the events at a time, but not within a revision: the client resumes after the revision of its last event.
+fn until(mut events: impl Events, end: impl Future<Output = ()>) -> impl Events {
+    let (mut end, mut continues) = (Box::pin(end), false);
+    stream::poll_fn(move |context| {
+        if !continues && end.as_mut().poll(context).is_ready() {
+            return Poll::Ready(None);
+        }
+        let event = ready!(events.poll_next_unpin(context));
+        continues = matches!(&event, Some(Ok(event)) if event.continues);
+        Poll::Ready(event)
+    })
+}
+
 /// Encodes the events that are ready together, and ends after an error.
-fn chunks(events: tonic::Streaming<rpc::WatchEvent>, mut encoder: Encoder) -> impl Stream<Item = Bytes> {
+fn chunks(events: impl Events, mut encoder: Encoder) -> impl Stream<Item = Bytes> {
     let mut open = Some(events);
     stream::poll_fn(move |context| {
         let mut chunk = Vec::new();
@@ -150,5 +169,27 @@ impl Encoder {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::{FutureExt, channel::oneshot};
+
+    #[test]
+    fn the_timeout_waits_for_the_last_event_of_a_revision() {
+        let event = |continues| rpc::WatchEvent {
+            continues,
+            ..rpc::WatchEvent::default()
+        };
+        let (timeout, end) = oneshot::channel::<()>();
+        let mut events = until(
+            stream::iter([true, true, false, false]).map(event).map(Ok),
+            end.map(drop),
+        );
+        assert!(events.next().now_or_never().unwrap().is_some());
+        drop(timeout);
+        assert_eq!(events.count().now_or_never(), Some(2));
     }
 }

@@ -48,7 +48,7 @@ pub struct Watcher {
 struct ReceivedEvents {
     /// Revision to resume from; 0 until all existing objects have arrived.
     revision: u64,
-    /// Existing objects, until the bookmark after them.
+    /// Existing objects until the bookmark after them, or the events of a revision until its last.
     incomplete: VecDeque<WatchEvent>,
     ready: VecDeque<WatchEvent>,
 }
@@ -58,7 +58,7 @@ impl ReceivedEvents {
         self.incomplete.extend(parse(event)?);
         // Initial events have the revisions of their objects, so only the bookmark after them gives a revision to
         // resume from.
-        if event.r#type() == EventType::Bookmark || self.revision != 0 {
+        if event.r#type() == EventType::Bookmark || (self.revision != 0 && !event.continues) {
             self.revision = event.revision.max(self.revision);
             self.ready.append(&mut self.incomplete);
         }
@@ -172,7 +172,26 @@ mod tests {
                 ..rpc::Object::default()
             }),
             revision,
+            continues: false,
         }
+    }
+
+    #[test]
+    fn a_revision_counts_with_its_last_event() {
+        let mut received = ReceivedEvents {
+            revision: 4,
+            ..ReceivedEvents::default()
+        };
+        let first = rpc::WatchEvent {
+            continues: true,
+            ..event(EventType::Added, 5)
+        };
+        received.add(&first).unwrap();
+        received.interrupt();
+        assert_eq!((received.revision, received.ready.len()), (4, 0));
+        received.add(&first).unwrap();
+        received.add(&event(EventType::Added, 5)).unwrap();
+        assert_eq!((received.revision, received.ready.len()), (5, 2));
     }
 
     /// Adds events and returns the number of those that are ready.

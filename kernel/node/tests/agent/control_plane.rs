@@ -398,6 +398,7 @@ impl rpc::objects_server::Objects for Service {
             r#type: kind.into(),
             object: Some(rpc::Object::new(key, object)),
             revision,
+            continues: false,
         };
         tokio::spawn(async move {
             if after == 0 {
@@ -415,6 +416,7 @@ impl rpc::objects_server::Objects for Service {
                         r#type: bookmark,
                         object: None,
                         revision: after,
+                        continues: false,
                     });
                 }
                 for event in initial {

@@ -1,5 +1,5 @@
 //! Tests of watches: from the beginning, from a revision, and from an expired one.
-use crate::test_server::{TestServer, config_map, json_of, own_config_maps, selection};
+use crate::test_server::{TestServer, config_map, json_of, key, own_config_maps, selection};
 use sampan_api::{
     Reason,
     rpc::{self, EventType, PatchType},
@@ -61,6 +61,37 @@ async fn begins_with_what_there_is_and_resumes_where_it_ended() {
         ]
     );
     assert!(seen.windows(2).all(|pair| pair[0].2 < pair[1].2), "{seen:?}");
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn an_event_says_if_more_of_its_revision_follow() {
+    let bench = TestServer::start().await;
+    let selection = rpc::Selection {
+        field_selector: "metadata.name!=c".to_owned(),
+        ..selection("secrets").unwrap()
+    };
+    let request = rpc::WatchRequest {
+        selection: Some(selection),
+        revision: 0,
+    };
+    let mut watch = bench.objects().0.watch(request).await.unwrap().into_inner();
+    assert_eq!(next(&mut watch).await.r#type(), EventType::Bookmark);
+    let create = |name: &str| {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}});
+        let operation = Some(rpc::write::Operation::Create(secret.to_string().into()));
+        rpc::Write {
+            key: Some(key("secrets", name)),
+            operation,
+            expect: 0,
+        }
+    };
+    let plans = [vec![create("a"), create("b"), create("c")], vec![create("d")]];
+    let plans = plans.map(|writes| rpc::Plan { writes });
+    bench.objects().commit(plans.into(), "").await.unwrap();
+    for continues in [true, false, false] {
+        assert_eq!(next(&mut watch).await.continues, continues);
+    }
     bench.stop().await;
 }
 

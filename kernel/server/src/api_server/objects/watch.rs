@@ -159,18 +159,18 @@ impl Watcher {
             let events = Box::pin(api.view_events(&custom, &self.selection, events)).await;
             viewed = Some(self.or_end(events).await?);
         }
+        let mut unread = viewed.as_deref().unwrap_or(events).iter();
+        let mut next = unread.find_map(|event| seen(&self.selection, event));
         let who = &self.who;
         let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
-        let mut must_check = self.selection.resource == "secrets" || !has_fixed_rights;
-        for event in viewed.as_deref().unwrap_or(events) {
-            let Some(event) = seen(&self.selection, event) else {
-                continue;
-            };
-            // One check suffices, since all these changes were made before it.
-            if std::mem::take(&mut must_check) {
-                let allowed = authorize(who, &self.selection, &self.replica.snapshot());
-                self.or_end(allowed).await?;
-            }
+        // One check suffices, since all these changes were made before it.
+        if next.is_some() && (self.selection.resource == "secrets" || !has_fixed_rights) {
+            let allowed = authorize(who, &self.selection, &self.replica.snapshot());
+            self.or_end(allowed).await?;
+        }
+        while let Some(mut event) = next {
+            next = unread.find_map(|event| seen(&self.selection, event));
+            event.continues = next.as_ref().is_some_and(|next| next.revision == event.revision);
             self.send(event).await?;
         }
         Ok(())
@@ -194,6 +194,7 @@ impl Watcher {
             object: None,
             revision: self.told,
             is_change: false,
+            continues: false,
         };
         self.send(event).await
     }
@@ -217,6 +218,7 @@ impl Watcher {
                 revision: object.metadata.resource_version,
                 object: Some((key, object)),
                 is_change: false,
+                continues: false,
             };
             self.send(event).await?;
         }
@@ -243,6 +245,7 @@ fn seen(selection: &Selection, event: &Event) -> Option<Queued> {
         object: Some((event.key.clone(), object.clone())),
         revision: event.revision,
         is_change: true,
+        continues: false,
     })
 }
 

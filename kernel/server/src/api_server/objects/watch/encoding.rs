@@ -15,6 +15,8 @@ pub struct Queued {
     pub revision: Revision,
     /// False for the objects with which a watch begins: other watches do not send those at the same time.
     pub is_change: bool,
+    /// True if more events of this revision follow.
+    pub continues: bool,
 }
 
 /// The JSON of the objects that have changed last.
@@ -30,7 +32,12 @@ struct Entries {
 
 impl RecentJson {
     pub fn encode(&self, event: Queued) -> rpc::WatchEvent {
-        let Queued { kind, revision, .. } = event;
+        let Queued {
+            kind,
+            revision,
+            continues,
+            ..
+        } = event;
         let object = event.object.map(|(key, object)| rpc::Object {
             key: Some((&key).into()),
             revision,
@@ -44,6 +51,7 @@ impl RecentJson {
             r#type: kind.into(),
             object,
             revision,
+            continues,
         }
     }
 
