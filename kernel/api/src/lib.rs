@@ -16,6 +16,7 @@ pub mod quantity;
 pub mod quota;
 pub mod ranges;
 pub mod rbac;
+pub mod rest;
 pub mod rpc;
 pub mod runtime_class;
 pub mod schema;

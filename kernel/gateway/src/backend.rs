@@ -3,7 +3,11 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, header};
 use sampan_api::{
     ApiError,
-    rpc::{self, cluster_client::ClusterClient, objects_client::ObjectsClient, runtime_client::RuntimeClient},
+    rest::RestRequest,
+    rpc::{
+        self, cluster_client::ClusterClient, extensions_client::ExtensionsClient, objects_client::ObjectsClient,
+        runtime_client::RuntimeClient,
+    },
 };
 use sampan_tls::ClientCertificate;
 use std::{
@@ -45,6 +49,8 @@ pub struct Backend {
     metadata: Arc<HeaderMap>,
     /// The client's address, for the audit log.
     pub peer: Option<std::net::SocketAddr>,
+    /// The request that the calls are made for, for flow control.
+    pub request: Option<Arc<RestRequest>>,
 }
 
 /// Returns whether the server gets a header of the request. It trusts none of them without a check.
@@ -59,6 +65,7 @@ impl Backend {
             services,
             certificate,
             peer: None,
+            request: None,
             metadata: Arc::new(passed_on.map(|(name, value)| (name.clone(), value.clone())).collect()),
         }
     }
@@ -75,18 +82,27 @@ impl Backend {
         RuntimeClient::new(self.clone())
     }
 
+    pub fn extensions(&self) -> ExtensionsClient<Backend> {
+        ExtensionsClient::new(self.clone())
+    }
+
     pub fn cluster(&self) -> ClusterClient<Backend> {
         ClusterClient::new(self.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    /// Returns the served kinds of a group version and a plural; an empty text stands for all.
+    /// Returns the served kinds of a group version and a plural; an empty text stands for all. Those of a version that an
+    /// extension server answers for are left out.
     pub async fn discover(&self, api_version: &str, plural: &str) -> Result<rpc::DiscoverResponse, ApiError> {
         let request = rpc::DiscoverRequest {
             api_version: api_version.to_owned(),
             plural: plural.to_owned(),
             schemas: false,
         };
-        Ok(self.objects().discover(request).await?.into_inner())
+        let mut served = self.objects().discover(request).await?.into_inner();
+        for service in served.api_services.iter().filter(|service| service.is_extension) {
+            served.kinds.retain(|kind| kind.api_version != service.api_version);
+        }
+        Ok(served)
     }
 }
 
@@ -108,6 +124,9 @@ impl Service<http::Request<Body>> for Backend {
         }
         if let Some(peer) = self.peer {
             request.extensions_mut().insert(peer);
+        }
+        if let Some(rest) = &self.request {
+            request.extensions_mut().insert(rest.clone());
         }
         (self.services.0)(request)
     }

@@ -1,7 +1,7 @@
 //! The documents that tell clients the version and the served kinds: the aggregated form, and the older one for each level.
 use crate::{
     backend::Backend,
-    events,
+    events, extensions,
     output::MediaRange,
     response::{self, Response},
     status::Failure,
@@ -10,7 +10,7 @@ use crate::{
 use http::{HeaderMap, StatusCode};
 use sampan_api::rpc;
 use serde_json::{Value, json};
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::HashMap};
 
 /// The release of Kubernetes whose API is served.
 const MINOR_VERSION: &str = "37";
@@ -20,7 +20,13 @@ const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGrou
 /// An API group with its versions, the preferred one first.
 struct Group {
     name: String,
-    versions: Vec<(String, Vec<rpc::Kind>)>,
+    versions: Vec<Version>,
+}
+
+struct Version {
+    name: String,
+    kinds: Vec<rpc::Kind>,
+    service: rpc::ApiService,
 }
 
 pub fn version() -> Value {
@@ -44,31 +50,61 @@ pub fn with_translated(mut kinds: Vec<rpc::Kind>) -> Vec<rpc::Kind> {
     kinds
 }
 
+/// Returns the groups and their versions in the order of their APIServices' priorities, and the server's address.
 async fn groups(api: &Backend) -> Result<(Vec<Group>, String), Failure> {
     let served = api.discover("", "").await?;
-    let mut groups: Vec<Group> = Vec::new();
-    let mut places = std::collections::HashMap::new();
-    for kind in with_translated(served.kinds) {
-        let (name, version) = kind.group_version();
-        let at = *places.entry(name.to_owned()).or_insert_with(|| {
+    let services: HashMap<&str, &rpc::ApiService> = served
+        .api_services
+        .iter()
+        .map(|service| (service.api_version.as_str(), service))
+        .collect();
+    let (mut groups, mut places) = (Vec::<Group>::new(), HashMap::new());
+    let mut add = |api_version: &str, kind: Option<rpc::Kind>| {
+        let (group, name) = api_version.split_once('/').unwrap_or(("", api_version));
+        let at = *places.entry(group.to_owned()).or_insert_with(|| {
             groups.push(Group {
-                name: name.to_owned(),
+                name: group.to_owned(),
                 versions: Vec::new(),
             });
             groups.len() - 1
         });
         let versions = &mut groups[at].versions;
-        match versions.iter_mut().find(|(known, _)| known == version) {
-            Some((_, kinds)) => kinds.push(kind),
-            None => versions.push((version.to_owned(), vec![kind])),
+        match versions.iter_mut().find(|known| known.name == name) {
+            Some(known) => known.kinds.extend(kind),
+            None => versions.push(Version {
+                name: name.to_owned(),
+                kinds: Vec::from_iter(kind),
+                service: services.get(api_version).copied().cloned().unwrap_or_else(unregistered),
+            }),
         }
+    };
+    for kind in with_translated(served.kinds) {
+        let api_version = kind.api_version.clone();
+        add(&api_version, Some(kind));
+    }
+    for service in served.api_services.iter().filter(|service| service.is_extension) {
+        add(&service.api_version, None);
     }
     for group in &mut groups {
-        group
-            .versions
-            .sort_by_key(|(version, _)| (Reverse(priority(version)), version.clone()));
+        let order = |one: &Version| {
+            (
+                Reverse((one.service.version_priority, priority(&one.name))),
+                one.name.clone(),
+            )
+        };
+        group.versions.sort_by_key(order);
     }
+    groups.sort_by_key(|group| Reverse(group.versions.iter().map(|one| one.service.group_priority).max()));
     Ok((groups, served.kube_api))
+}
+
+/// Returns the priorities of a version that has no APIService yet: those that the leader gives to custom kinds.
+fn unregistered() -> rpc::ApiService {
+    rpc::ApiService {
+        group_priority: 1000,
+        version_priority: 100,
+        ..Default::default()
+    }
 }
 
 /// Orders versions as Kubernetes does: stable before beta before alpha, then by their numbers. Other names come last.
@@ -160,14 +196,18 @@ pub fn verbs_of(subresource: &str) -> &'static [&'static str] {
 
 impl Group {
     fn summary(&self) -> Value {
-        let version = |(version, _): &(String, _)| json!({"groupVersion": format!("{}/{version}", self.name), "version": version});
+        let version =
+            |Version { name, .. }: &Version| json!({"groupVersion": format!("{}/{name}", self.name), "version": name});
         let versions: Vec<Value> = self.versions.iter().map(version).collect();
         json!({"name": self.name, "preferredVersion": versions.first(), "versions": versions})
     }
 
     fn aggregated(&self) -> Value {
-        let versions = self.versions.iter().map(|(version, kinds)| {
-            json!({"version": version, "freshness": "Current", "resources": Vec::from_iter(kinds.iter().map(aggregated))})
+        let versions = self.versions.iter().map(|Version { name, kinds, service }| {
+            if service.is_extension {
+                return extensions::aggregated(name, service);
+            }
+            json!({"version": name, "freshness": "Current", "resources": Vec::from_iter(kinds.iter().map(aggregated))})
         });
         json!({"metadata": {"name": self.name}, "versions": Vec::from_iter(versions)})
     }

@@ -11,6 +11,7 @@ mod delete;
 mod discovery;
 mod duplicates;
 mod events;
+mod extensions;
 mod listener;
 mod openapi;
 mod output;

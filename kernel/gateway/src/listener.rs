@@ -1,7 +1,7 @@
 //! Accepts TLS connections, and serves HTTP/1.1 and HTTP/2 on them.
 use crate::{
     backend::{Backend, Services},
-    router,
+    response, router,
 };
 use futures::{StreamExt, TryStreamExt};
 use hyper::{
@@ -9,6 +9,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use sampan_api::rest::RestRequest;
 use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, TlsIncoming};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::net::{TcpListener, TcpStream};
@@ -79,12 +80,15 @@ async fn serve(stream: TlsStream<TcpStream>, config: Arc<GatewayConfig>) {
     let certificate = shown.map(|certificate| ClientCertificate(Arc::new(certificate.clone())));
     let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
         let mut api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
-        api.peer = peer;
+        let target = request.uri().path_and_query().map_or("", |target| target.as_str());
+        let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
+        (api.peer, api.request) = (peer, Some(rest.clone()));
         let config = config.clone();
         async move {
             // Boxed, so that an idle connection does not hold the memory of the largest handler.
             let answer = Box::pin(router::route(api, &*config.is_ready, request)).await;
-            Ok::<_, Infallible>(answer.unwrap_or_else(|failure| failure.response()))
+            let answer = answer.unwrap_or_else(|failure| failure.response());
+            Ok::<_, Infallible>(response::after_flow_control(answer, &rest))
         }
     });
     let stream = TokioIo::new(stream);

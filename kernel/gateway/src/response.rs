@@ -4,6 +4,7 @@ use futures::{Stream, StreamExt};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
+use sampan_api::rest::RestRequest;
 use serde_json::Value;
 use std::io;
 
@@ -57,6 +58,24 @@ pub fn with_warnings(mut response: Response, warnings: &[String]) -> Response {
         if let Ok(value) = HeaderValue::from_bytes(quoted.as_bytes()) {
             response.headers_mut().append(header::WARNING, value);
         }
+    }
+    response
+}
+
+/// Frees the seat of a request, and adds the headers that say how flow control has classified it.
+pub fn after_flow_control(mut response: Response, request: &RestRequest) -> Response {
+    let mut flow = request.flow();
+    flow.seat = None;
+    let names = ["x-kubernetes-pf-flowschema-uid", "x-kubernetes-pf-prioritylevel-uid"];
+    for (name, uid) in names.into_iter().zip(flow.uids.iter().flatten()) {
+        if let Ok(uid) = HeaderValue::from_str(uid) {
+            response.headers_mut().insert(name, uid);
+        }
+    }
+    if !flow.is_admitted && response.status() == StatusCode::TOO_MANY_REQUESTS {
+        response
+            .headers_mut()
+            .insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     }
     response
 }

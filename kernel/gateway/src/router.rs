@@ -1,7 +1,7 @@
 //! Finds the handler of a request by its path and method.
 use crate::{
     backend::Backend,
-    body, delete, discovery, openapi,
+    body, delete, discovery, extensions, openapi,
     output::Output,
     query::Query,
     read,
@@ -61,7 +61,14 @@ pub async fn route(
             (group, "") if is_get => return discovery::group(&api, group).await,
             (group, version) => Some(format!("{group}/{version}")),
         },
-        "openapi" if is_get => return openapi::serve(&api, &request.into_parts().0).await,
+        "openapi" if is_get => {
+            return match path.strip_prefix("/v3/apis/") {
+                Some(api_version) if extensions::has_server(&api, api_version).await? => {
+                    extensions::serve(&api, request).await
+                }
+                _ => openapi::serve(&api, &request.into_parts().0).await,
+            };
+        }
         ".well-known" | "openid" if is_get => return token_issuer(&api, uri.path()).await,
         "metrics" if is_get && path.is_empty() => {
             let metrics = api.cluster().metrics(rpc::MetricsRequest::default()).await?;
@@ -70,17 +77,34 @@ pub async fn route(
         _ => None,
     };
     let api_version = api_version.ok_or_else(Failure::no_such_path)?;
-    match path {
-        "" | "/" if is_get => discovery::resources(&api, &api_version).await,
-        "" | "/" => Err(Failure::method_not_allowed()),
-        _ => {
-            let target = Target::find(&api, &api_version, path).await?;
-            if streams::SUBRESOURCES.contains(&target.subresource.as_str()) {
+    within_version(api, &api_version, path, request).await
+}
+
+/// Answers a request for a path below a group version.
+async fn within_version(
+    api: Backend,
+    api_version: &str,
+    path: &str,
+    request: Request<Incoming>,
+) -> Result<Response, Failure> {
+    let failure = match path {
+        "" | "/" if request.method() != Method::GET => return Err(Failure::method_not_allowed()),
+        "" | "/" => match discovery::resources(&api, api_version).await {
+            Ok(response) => return Ok(response),
+            Err(failure) => failure,
+        },
+        _ => match Target::find(&api, api_version, path).await {
+            Ok(target) if streams::SUBRESOURCES.contains(&target.subresource.as_str()) => {
                 return streams::serve(api, &target, request).await;
             }
-            resource(api, target, request).await
-        }
+            Ok(target) => return resource(api, target, request).await,
+            Err(failure) => failure,
+        },
+    };
+    if failure.code == StatusCode::NOT_FOUND && extensions::has_server(&api, api_version).await? {
+        return extensions::serve(&api, request).await;
     }
+    Err(failure)
 }
 
 /// Answers with one of the documents by which others verify the tokens of ServiceAccounts.

@@ -80,7 +80,11 @@ fn decoded(segment: &str) -> Result<String, Failure> {
 
 async fn kind_of(api: &Backend, api_version: &str, plural: &str) -> Result<Arc<rpc::Kind>, Failure> {
     let is_it = |kind: &rpc::Kind| kind.plural == plural && kind.api_version == api_version;
-    if let Some(kind) = BUILT_IN.iter().find(|kind| is_it(kind)) {
+    // An extension server may have taken over the metrics.
+    if let Some(kind) = BUILT_IN
+        .iter()
+        .find(|kind| is_it(kind) && !api_version.starts_with("metrics.k8s.io/"))
+    {
         return Ok(kind.clone());
     }
     let kinds = api.discover(api_version, plural).await?.kinds;

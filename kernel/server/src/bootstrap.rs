@@ -2,7 +2,7 @@
 //! plugins.
 use crate::{
     ServerConfig,
-    api_server::{AccountTokens, kept_objects, namespace, roles, spec_of},
+    api_server::{AccountTokens, aggregation, flow_control, kept_objects, namespace, roles, spec_of},
     builtins, features, new_object,
     peers::{self, LocalMember, members},
     replica::ReplicaHandle,
@@ -78,6 +78,8 @@ pub async fn bootstrap(
     plans.extend(crate::service_addresses::plans(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
     plans.extend(kept_objects::plans(tokens, &replica.snapshot())?);
+    plans.extend(aggregation::plans(&replica.snapshot())?);
+    plans.extend(flow_control::plans(&replica.snapshot())?);
     if let Err(error) = replica.commit(plans).await {
         tracing::warn!(%error, "cannot create the system's objects yet");
     }

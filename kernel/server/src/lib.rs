@@ -6,6 +6,7 @@ mod bootstrap;
 mod builtins;
 mod certificate;
 mod clock;
+mod conditions;
 mod custom;
 mod disk_usage;
 mod error;

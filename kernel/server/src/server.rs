@@ -8,7 +8,7 @@ use crate::{
     address::{advertised, bind, duplicate, listen_error},
     api_server::{
         AccountTokens, ApiServer, AuditLog, Authenticator, LocalService, NodeClients, NodeLiveness, RunningServer,
-        kept_objects, roles, serve,
+        aggregation, flow_control, kept_objects, roles, serve,
     },
     backup,
     bootstrap::{self, bootstrap},
@@ -135,8 +135,7 @@ impl Server {
         let refused = |error: ApiError| StartError::TooOld(error.message);
         config.build.check(&replica.snapshot()).map_err(refused)?;
         let (listener, address) = bind(config.listen).await?;
-        let authority = Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes);
-        let authority = Arc::new(authority);
+        let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), config.oidc.clone());
         let audit = config.audit.clone().map(AuditLog::open).transpose()?;
         let advertised = advertised(&config, address);
@@ -162,6 +161,8 @@ impl Server {
             nodes: NodeClients::new(credentials.clone()),
             webhooks: Default::default(),
             admission: Default::default(),
+            extensions: Default::default(),
+            flow_control: Default::default(),
             authority,
             authenticator,
             audit,
@@ -191,7 +192,6 @@ impl Server {
             }
         };
         tasks.extend(spawn_background_tasks(&api, &config));
-        tasks.push(tokio::spawn(membership::status::keep_updated(api.clone())));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
@@ -341,6 +341,9 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         tokio::spawn(telling),
         tokio::spawn(pod_metrics::run(api.clone())),
         tokio::spawn(crate::api_server::move_volumes(api.clone())),
+        tokio::spawn(membership::status::keep_updated(api.clone())),
+        tokio::spawn(aggregation::follow(api.clone())),
+        tokio::spawn(flow_control::follow(api.clone())),
         tokio::spawn(crate::pod_gc::run(replica.clone(), config.pod_gc, closing.clone())),
         tokio::spawn(event_ttl::delete_expired_events(replica, config.event_ttl, closing)),
     ];
@@ -360,6 +363,8 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     tasks.push(tokio::spawn(ingress_events::report_problems(replica, events, closing)));
     for leader_loop in [
         crate::custom::cleanup::LOOP,
+        aggregation::LOOP,
+        flow_control::LOOP,
         system_objects::LOOP,
         crate::service_addresses::LOOP,
         restart_on_change::LOOP,

@@ -64,8 +64,19 @@ pub async fn serve(api: &Backend, request: &Parts) -> Result<Response, Failure> 
         ..Default::default()
     };
     let permit = BUILDERS.acquire().await;
-    let kinds = api.objects().discover(asked).await?.into_inner().kinds;
-    let mut kinds = discovery::with_translated(kinds);
+    let served = api.objects().discover(asked).await?.into_inner();
+    let mut kinds = discovery::with_translated(served.kinds);
+    if wanted == Wanted::Index {
+        // The index needs only the version of an available extension server, which has its own document.
+        let extensions = served
+            .api_services
+            .into_iter()
+            .filter(|service| !service.resources.is_empty());
+        kinds.extend(extensions.map(|service| rpc::Kind {
+            api_version: service.api_version,
+            ..Default::default()
+        }));
+    }
     kinds.retain(|kind| api_version.is_empty() || kind.api_version == api_version);
     if kinds.is_empty() {
         return Err(Failure::no_such_path());

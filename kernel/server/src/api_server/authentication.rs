@@ -21,7 +21,7 @@ use crate::{
     pki::{Identity, MASTERS},
 };
 use http::{header, request::Parts};
-use sampan_api::{ApiError, Reason};
+use sampan_api::{ApiError, Reason, rest::RestRequest};
 use sampan_tls::ClientCertificate;
 use std::{
     future::Future,
@@ -150,7 +150,7 @@ where
     Ok(response)
 }
 
-/// Returns the user that a call acts as.
+/// Returns the user that a call acts as. A call of the gateway also waits for flow control.
 async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'_>>) -> Result<Identity, ApiError> {
     let certified = of_certificate(head);
     let has_certificate = certified.is_some();
@@ -179,6 +179,10 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
     // The calls about objects are the frequent ones, and do not ask for it.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &api.replica.snapshot()));
+    if let Some(request) = head.extensions.get::<Arc<RestRequest>>() {
+        // Boxed, since the future of every call would have its size.
+        Box::pin(api.flow_control.admit(&who, request)).await?;
+    }
     Ok(who)
 }
 

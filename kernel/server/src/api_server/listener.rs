@@ -1,6 +1,7 @@
 //! The TLS listener, its limits, and the services behind authentication.
 use super::{
     ApiServer,
+    aggregation::Extensions,
     authentication::{AuthLayer, AuthService},
     certificates::{Certificates, OwnCertificateService},
     cluster::Cluster,
@@ -14,10 +15,10 @@ use super::{
 use crate::{metrics, peers::PeersService};
 use futures::TryStreamExt;
 use sampan_api::rpc::{
-    self, certificates_server::CertificatesServer, cluster_server::ClusterServer, membership_server::MembershipServer,
-    nodes_server::NodesServer, objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer,
-    peers_server::PeersServer, plugins_server::PluginsServer, runtime_server::RuntimeServer,
-    volumes_server::VolumesServer,
+    self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
+    membership_server::MembershipServer, nodes_server::NodesServer, objects_server::ObjectsServer,
+    own_certificate_server::OwnCertificateServer, peers_server::PeersServer, plugins_server::PluginsServer,
+    runtime_server::RuntimeServer, volumes_server::VolumesServer,
 };
 use sampan_tls::{Clients, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
@@ -83,7 +84,11 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
     let objects = ObjectsServer::new(Objects(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     let cluster = ClusterServer::new(Cluster(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     let runtime = RuntimeServer::new(Runtime(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES);
-    let routes = Routes::new(objects).add_service(cluster).add_service(runtime);
+    let extensions = ExtensionsServer::new(Extensions(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let routes = Routes::new(objects)
+        .add_service(cluster)
+        .add_service(runtime)
+        .add_service(extensions);
     let local = authentication.layer(routes.clone().prepare());
     let router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE))

@@ -1,10 +1,12 @@
 //! The API server: authentication, authorization and the gRPC services.
+pub(crate) mod aggregation;
 mod audit;
 mod authentication;
 mod authorization;
 mod certificates;
 mod cluster;
 mod field_manager;
+pub(crate) mod flow_control;
 mod join;
 mod listener;
 mod liveness;
@@ -17,6 +19,7 @@ mod pagination;
 mod plugins;
 mod pod_connection;
 mod removed;
+mod request_info;
 mod runtime;
 mod send_sync;
 mod snapshot;
@@ -68,6 +71,8 @@ pub struct ApiServer {
     pub nodes: NodeClients,
     pub webhooks: crate::webhooks::WebhookConnections,
     pub(crate) admission: objects::chain::ConfigurationCache,
+    pub(crate) extensions: aggregation::ExtensionResources,
+    pub(crate) flow_control: flow_control::FlowControl,
     pub authority: Arc<Authority>,
     pub authenticator: Authenticator,
     pub audit: Option<AuditLog>,

@@ -1,10 +1,12 @@
 //! Certificates and identities: the cluster's authority, the certificates it issues, and the identities in them.
 mod authority;
+mod front_proxy;
 mod identity;
 mod request;
 mod validity;
 
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
+pub use front_proxy::FRONT_PROXY_CLIENT;
 pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
 pub use request::{RequestError, SigningRequest};
 pub use validity::{BoundObject, Validity};

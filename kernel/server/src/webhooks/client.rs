@@ -6,9 +6,13 @@ use super::{
 use crate::api_server::ApiServer;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{
+    body::Incoming,
+    client::conn::http1::{self, SendRequest},
+};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use rustls::sign::SingleCertAndKey;
 use rustls_pki_types::ServerName;
 use sampan_api::ApiError;
 use serde_json::Value;
@@ -34,7 +38,7 @@ const MAX_ANSWER_BYTES: usize = 32 << 20;
 /// Number of idle connections that are kept to one endpoint.
 const MAX_IDLE: usize = 16;
 
-/// A connection is closed after one to two such periods without a request. No request takes as long.
+/// A connection is closed after one to two such periods without a request.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Size of the buffer between a connection and the stream to a pod's node.
@@ -63,13 +67,31 @@ pub enum WebhookError {
     Answer(String),
 }
 
-/// The route, the certificate's name and the `caBundle`: a connection is reused only for a webhook with the same.
-type Peer = (Route, String, Option<String>);
+/// A connection is reused only for a request with the same.
+#[derive(PartialEq, Eq, Hash)]
+struct Peer {
+    route: Route,
+    /// The name in the certificate.
+    name: String,
+    ca_bundle: Option<String>,
+    is_extension: bool,
+    is_unverified: bool,
+}
+
+#[derive(Default)]
+struct Activity {
+    /// A response is being read, which for a watch may take hours.
+    is_busy: AtomicBool,
+    was_used: AtomicBool,
+}
 
 struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    was_used: Arc<AtomicBool>,
+    activity: Arc<Activity>,
 }
+
+/// The connection of a response. It closes with the response, unless it is given to [`WebhookConnections::keep`].
+pub struct Lease(Peer, Connection);
 
 /// The idle connections to webhooks.
 #[derive(Default)]
@@ -80,7 +102,10 @@ impl WebhookConnections {
         self.0.lock().get_mut(peer)?.pop()
     }
 
-    fn keep(&self, peer: Peer, connection: Connection) {
+    /// Keeps a connection whose response has been read to its end.
+    pub fn keep(&self, Lease(peer, connection): Lease) {
+        connection.activity.was_used.store(true, Ordering::Relaxed);
+        connection.activity.is_busy.store(false, Ordering::Relaxed);
         let mut idle = self.0.lock();
         idle.retain(|_, connections| {
             connections.retain(|connection| !connection.sender.is_closed());
@@ -112,43 +137,82 @@ impl ApiServer {
 
     async fn post(&self, config: &ClientConfig, body: Bytes, timeout: Duration) -> Result<Bytes, WebhookError> {
         let target = Target::of(config, &self.replica.snapshot())?;
-        let peer = (target.route.clone(), target.name.clone(), config.ca_bundle.clone());
         let request = http::Request::post(format!("{}?timeout={}s", target.path, timeout.as_secs()))
-            .header("host", &target.authority)
             .header("content-type", "application/json")
             .header("accept", "application/json")
             .body(Full::new(body))
             .map_err(|error| WebhookError::Config(error.to_string()))?;
-        let mut reused = None;
-        if let Some(mut connection) = self.webhooks.take(&peer) {
-            // The webhook may have closed it meanwhile. A review can be repeated.
-            reused = connection
-                .send(request.clone())
-                .await
-                .ok()
-                .map(|response| (connection, response));
-        }
-        let (connection, response) = match reused {
-            Some(exchange) => exchange,
-            None => {
-                let mut connection = self.connect(config, &target).await?;
-                let response = connection.send(request).await.map_err(failed)?;
-                (connection, response)
-            }
-        };
+        // A review can be repeated.
+        let (response, lease) = self.exchange(config, &target, request, true).await?;
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }
         let answer = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
         let answer = answer.map_err(|error| WebhookError::Answer(error.to_string()))?;
-        self.webhooks.keep(peer, connection);
+        self.webhooks.keep(lease);
         Ok(answer.to_bytes())
+    }
+
+    /// Sends a request to an extension API server, and returns once its response begins.
+    ///
+    /// # Errors
+    /// If it cannot be reached.
+    pub(crate) async fn send_to_extension(
+        &self,
+        config: &ClientConfig,
+        request: http::Request<Full<Bytes>>,
+    ) -> Result<(http::Response<Incoming>, Lease), WebhookError> {
+        let (target, may_repeat) = (
+            Target::of(config, &self.replica.snapshot())?,
+            request.method().is_safe(),
+        );
+        self.exchange(config, &target, request, may_repeat).await
+    }
+
+    /// Sends a request on an idle connection or a new one. The other side may close an idle one at any moment: a request that
+    /// has failed on it is sent again only if `may_repeat` is set.
+    async fn exchange(
+        &self,
+        config: &ClientConfig,
+        target: &Target,
+        mut request: http::Request<Full<Bytes>>,
+        may_repeat: bool,
+    ) -> Result<(http::Response<Incoming>, Lease), WebhookError> {
+        let host =
+            http::HeaderValue::from_str(&target.authority).map_err(|error| WebhookError::Config(error.to_string()))?;
+        request.headers_mut().insert(http::header::HOST, host);
+        let peer = Peer {
+            route: target.route.clone(),
+            name: target.name.clone(),
+            ca_bundle: config.ca_bundle.clone(),
+            is_extension: config.is_extension,
+            is_unverified: config.is_unverified,
+        };
+        if let Some(mut connection) = self.webhooks.take(&peer) {
+            connection.activity.is_busy.store(true, Ordering::Relaxed);
+            if connection.sender.ready().await.is_ok() {
+                match connection.sender.send_request(request.clone()).await {
+                    Ok(response) => return Ok((response, Lease(peer, connection))),
+                    Err(error) if !may_repeat => return Err(failed(error)),
+                    Err(_) => {}
+                }
+            }
+        }
+        let mut connection = self.connect(config, target).await?;
+        connection.sender.ready().await.map_err(failed)?;
+        let response = connection.sender.send_request(request).await.map_err(failed)?;
+        Ok((response, Lease(peer, connection)))
     }
 
     async fn connect(&self, config: &ClientConfig, target: &Target) -> Result<Connection, WebhookError> {
         let config = config.clone();
+        let is_extension = config.is_extension;
         let tls = tokio::task::spawn_blocking(move || config.tls()).await;
-        let tls = tls.map_err(failed)?.map_err(WebhookError::Config)?;
+        let mut tls = tls.map_err(failed)?.map_err(WebhookError::Config)?;
+        if is_extension {
+            let own = self.authority.issue_front_proxy().map_err(failed)?;
+            tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(own.certified().map_err(failed)?));
+        }
         match &target.route {
             Route::Host(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await;
@@ -189,11 +253,12 @@ impl ApiServer {
         let stream = TlsConnector::from(Arc::new(tls)).connect(server, stream).await;
         let stream = stream.map_err(|error| failed(format!("TLS with {name} failed: {error}")))?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
-        let (was_used, closing) = (Arc::new(AtomicBool::new(true)), self.closing.clone());
-        let in_use = was_used.clone();
+        let (activity, closing) = (Arc::<Activity>::default(), self.closing.clone());
+        activity.is_busy.store(true, Ordering::Relaxed);
+        let seen = activity.clone();
         tokio::spawn(async move {
             let idle = async {
-                while in_use.swap(false, Ordering::Relaxed) {
+                while seen.is_busy.load(Ordering::Relaxed) || seen.was_used.swap(false, Ordering::Relaxed) {
                     tokio::time::sleep(IDLE_PERIOD).await;
                 }
             };
@@ -203,18 +268,7 @@ impl ApiServer {
                 () = closing.cancelled() => {}
             }
         });
-        Ok(Connection { sender, was_used })
-    }
-}
-
-impl Connection {
-    async fn send(
-        &mut self,
-        request: http::Request<Full<Bytes>>,
-    ) -> hyper::Result<http::Response<hyper::body::Incoming>> {
-        self.was_used.store(true, Ordering::Relaxed);
-        self.sender.ready().await?;
-        self.sender.send_request(request).await
+        Ok(Connection { sender, activity })
     }
 }
 

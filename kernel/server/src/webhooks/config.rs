@@ -13,6 +13,12 @@ pub struct ClientConfig {
     pub service: Option<ServiceReference>,
     /// Certificates in PEM, in base64. Without any, those of the server's machine are trusted.
     pub ca_bundle: Option<String>,
+    /// It is an extension API server, which is shown the certificate of the front proxy.
+    #[serde(skip)]
+    pub is_extension: bool,
+    /// Its own certificate is not verified.
+    #[serde(skip)]
+    pub is_unverified: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

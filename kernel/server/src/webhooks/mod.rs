@@ -1,4 +1,4 @@
-//! Calls of webhooks, for admission and for the conversion of custom resources.
+//! Calls of webhooks, for admission and for the conversion of custom resources, and of extension API servers.
 mod client;
 mod config;
 mod target;

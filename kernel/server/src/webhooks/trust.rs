@@ -17,6 +17,9 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 impl ClientConfig {
     /// Returns the TLS settings for the webhook. Reads files if there is no `caBundle`.
     pub(super) fn tls(&self) -> Result<rustls::ClientConfig, String> {
+        if self.is_unverified {
+            return sampan_tls::unverified(&[]).map_err(|error| error.to_string());
+        }
         let (mut roots, mut bundle) = (RootCertStore::empty(), Vec::<CertificateDer<'static>>::new());
         match self.ca_bundle.as_deref().filter(|text| !text.is_empty()) {
             Some(text) => {

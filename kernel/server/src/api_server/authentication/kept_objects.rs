@@ -5,6 +5,7 @@ use crate::{
     clock,
     features::{self, Feature},
     leader_loop::LeaderLoop,
+    pki::{Authority, FRONT_PROXY_CLIENT},
     replica::ReplicaHandle,
     system_objects,
 };
@@ -15,7 +16,7 @@ use sampan_api::{
     service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
 };
 use sampan_state::{Event, Snapshot};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -75,15 +76,13 @@ pub fn plans(tokens: &AccountTokens, state: &Snapshot) -> Result<Vec<Plan>, ApiE
     for namespace in namespaces {
         writes.extend(config_map(
             Key::new("configmaps", &namespace, AUTHORITY_CONFIG_MAP),
-            "ca.crt",
-            pem,
+            json!({"ca.crt": pem}),
             state,
         )?);
     }
     writes.extend(config_map(
         Key::new("configmaps", "kube-system", CLIENT_AUTHORITY),
-        "client-ca-file",
-        pem,
+        client_authorities(tokens.authority())?,
         state,
     )?);
     for (key, secret) in state
@@ -97,10 +96,32 @@ pub fn plans(tokens: &AccountTokens, state: &Snapshot) -> Result<Vec<Plan>, ApiE
     Ok(writes.into_iter().map(Plan::from).collect())
 }
 
-fn config_map(key: Key, field: &str, pem: &str, state: &Snapshot) -> Result<Option<Write>, ApiError> {
-    let data = json!({field: pem});
+/// Returns the data by which extension API servers authenticate users, and the servers that send on their requests.
+fn client_authorities(authority: &Authority) -> Result<Value, ApiError> {
+    let front_proxy = authority
+        .front_proxy_pem()
+        .map_err(|error| ApiError::internal(error.to_string()))?;
+    let list = |item: &str| json!([item]).to_string();
+    Ok(json!({
+        "client-ca-file": authority.ca_pem(),
+        "requestheader-client-ca-file": front_proxy,
+        "requestheader-allowed-names": list(FRONT_PROXY_CLIENT),
+        "requestheader-username-headers": list("X-Remote-User"),
+        "requestheader-uid-headers": list("X-Remote-Uid"),
+        "requestheader-group-headers": list("X-Remote-Group"),
+        "requestheader-extra-headers-prefix": list("X-Remote-Extra-"),
+    }))
+}
+
+fn config_map(key: Key, data: Value, state: &Snapshot) -> Result<Option<Write>, ApiError> {
+    let has_data = |stored: Value| {
+        data.as_object()
+            .into_iter()
+            .flatten()
+            .all(|(name, text)| stored[name] == *text)
+    };
     let operation = match state.get(&key) {
-        Some(stored) if stored.field_value("data")[field] == pem => return Ok(None),
+        Some(stored) if has_data(stored.field_value("data")) => return Ok(None),
         Some(_) => Operation::Merge(json!({"data": data})),
         None => {
             let metadata = json!({"name": key.name, "namespace": key.namespace});

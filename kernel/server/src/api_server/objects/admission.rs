@@ -233,6 +233,11 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     if let (Some(stored), Some(completed)) = (stored, &completed) {
         keep_template(stored, completed, next);
     }
+    check_by_kind(key, stored, next, state)
+}
+
+/// Applies the rules of single kinds to an object that has its defaults.
+fn check_by_kind(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     restart_on_change::admit(key, next, state)?;
     super::chain::check(key, stored, next, state)?;
     if &*key.resource == "pods" && stored.is_none() {
@@ -247,6 +252,8 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     }
     super::metrics::refuse_unless_read(&key.resource)?;
     crate::api_server::wake::check(next, state)?;
+    crate::api_server::aggregation::check(key, next)?;
+    crate::api_server::flow_control::check(key, stored, next)?;
     if &*key.resource == "namespaces" {
         label_with_name(next);
         namespaces::check(next, state)?;

@@ -24,6 +24,7 @@ impl ApiServer {
                 .chain(custom_kinds(request, &state))
                 .collect(),
             kube_api: self.kube_api.clone(),
+            api_services: self.extensions.describe(&request.api_version, &state),
         })
     }
 }

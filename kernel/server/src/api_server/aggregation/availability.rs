@@ -1,0 +1,199 @@
+//! Asks each extension server for its resources, in a task of its own. The leader writes the result as the condition
+//! `Available`.
+use super::{AVAILABLE, RESOURCE, Spec, namespaces::DeletedNamespaces, proxy};
+use crate::{
+    api_server::ApiServer,
+    conditions::{self, Condition},
+    replica::Changes,
+    webhooks::WebhookError,
+};
+use bytes::Bytes;
+use futures::future::select_ok;
+use sampan_api::{ApiError, Key, Object, Selection};
+use sampan_state::Event;
+use serde_json::Value;
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Interval of the checks. After a failure it begins with the shorter one, and doubles.
+const PERIOD: Duration = Duration::from_secs(30);
+const FIRST_RETRY: Duration = Duration::from_millis(250);
+
+/// Requests of one check, each to an endpoint chosen at random. One answer suffices.
+const ATTEMPTS: usize = 3;
+
+const MAX_MESSAGE_CHARS: usize = 1024;
+
+const SLICES: &str = "endpointslices.discovery.k8s.io";
+
+/// Runs a task for each APIService that has a Service, until the server closes.
+pub async fn follow(api: Arc<ApiServer>) {
+    let following = async {
+        let mut tasks: HashMap<String, AbortOnDropHandle<()>> = HashMap::new();
+        loop {
+            let (state, mut former) = (api.replica.snapshot(), std::mem::take(&mut tasks));
+            for (key, object) in state.list(&Selection::of(RESOURCE)) {
+                if Spec::of(&object).service.is_some() {
+                    let start = || AbortOnDropHandle::new(tokio::spawn(keep_checking(api.clone(), key)));
+                    let uid = object.metadata.uid.clone();
+                    let task = former.remove(&uid).unwrap_or_else(start);
+                    tasks.insert(uid, task);
+                }
+            }
+            drop(former);
+            api.extensions.0.lock().retain(|uid, _| tasks.contains_key(uid));
+            let changes = api.replica.watch_only(state.revision(), vec![RESOURCE.to_owned()]);
+            drop(state);
+            match changes {
+                Ok(mut changes) => drop(changes.next().await),
+                Err(_) => tokio::time::sleep(FIRST_RETRY).await,
+            }
+        }
+    };
+    api.closing.run_until_cancelled(following).await;
+}
+
+async fn keep_checking(api: Arc<ApiServer>, key: Key) {
+    let mut deleted = DeletedNamespaces::terminating(&api.replica.snapshot());
+    loop {
+        if let Err(error) = check_on_changes(&api, &key, &mut deleted).await {
+            tracing::debug!(%key, %error, "the checks of an extension server start again");
+        }
+        tokio::time::sleep(FIRST_RETRY).await;
+    }
+}
+
+async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNamespaces) -> Result<(), ApiError> {
+    let resources = [RESOURCE, "services", SLICES, "namespaces"].map(str::to_owned);
+    let mut changes = api
+        .replica
+        .watch_only(api.replica.snapshot().revision(), resources.into())?;
+    let (mut leadership, mut retry) = (api.replica.leadership(), FIRST_RETRY);
+    loop {
+        let object = api
+            .replica
+            .snapshot()
+            .get(key)
+            .ok_or_else(|| ApiError::not_found(key))?;
+        let spec = Spec::of(&object);
+        let attempts = (0..ATTEMPTS).map(|_| Box::pin(resources_of(api, &spec)));
+        let answer = select_ok(attempts).await.map(|(resources, _)| resources);
+        match &answer {
+            Ok(resources) => api
+                .extensions
+                .0
+                .lock()
+                .insert(object.metadata.uid.clone(), resources.clone()),
+            Err(_) => api.extensions.0.lock().remove(&object.metadata.uid),
+        };
+        let term = *leadership.borrow_and_update();
+        let mut is_done = answer.is_ok();
+        if let Some(term) = term {
+            is_done &= report(api, term, key, &object, &condition(&spec, &answer)).await;
+            if let Ok(resources) = &answer {
+                is_done &= deleted.empty(api, &spec, resources).await;
+            }
+        } else {
+            deleted.forget_removed(&api.replica.snapshot());
+        }
+        let delay = if is_done { PERIOD } else { retry };
+        retry = if is_done { FIRST_RETRY } else { PERIOD.min(retry * 2) };
+        tokio::select! {
+            () = tokio::time::sleep(delay) => {}
+            Ok(()) = leadership.changed() => {}
+            changed = next_change(&mut changes, key, &spec, deleted) => {
+                changed?;
+                retry = FIRST_RETRY;
+            }
+        }
+    }
+}
+
+/// Returns the APIResourceList of an extension server.
+async fn resources_of(api: &ApiServer, spec: &Spec) -> Result<Bytes, WebhookError> {
+    let list = proxy::ask(api, spec, "GET", format!("/apis/{}", spec.api_version())).await?;
+    match serde_json::from_slice::<Value>(&list) {
+        Ok(parsed) if parsed.is_object() => Ok(list),
+        _ => Err(WebhookError::Answer("it is not an APIResourceList in JSON".to_owned())),
+    }
+}
+
+/// Returns the condition for the result of a check, with Kubernetes' reasons.
+fn condition(spec: &Spec, answer: &Result<Bytes, WebhookError>) -> Condition {
+    let reason = match answer {
+        Ok(_) => "Passed",
+        Err(WebhookError::NoService(_)) => "ServiceNotFound",
+        Err(WebhookError::NoPort(..)) => "ServicePortError",
+        Err(WebhookError::NoEndpoints(_)) => "MissingEndpoints",
+        Err(_) => "FailedDiscoveryCheck",
+    };
+    let message = match answer {
+        Ok(_) => "all checks passed".to_owned(),
+        Err(error) => format!(
+            "{}/apis/{}: {error}",
+            spec.client_config().address(),
+            spec.api_version()
+        ),
+    };
+    Condition {
+        kind: AVAILABLE,
+        holds: answer.is_ok(),
+        reason,
+        message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
+    }
+}
+
+/// Writes the condition, unless the APIService has another spec by now. Returns false if that fails.
+async fn report(api: &ApiServer, term: u64, key: &Key, checked: &Object, condition: &Condition) -> bool {
+    let identity = |object: &Object| (object.metadata.uid.clone(), object.metadata.generation);
+    let now = api
+        .replica
+        .snapshot()
+        .get(key)
+        .filter(|now| identity(now) == identity(checked));
+    let Some(write) = now.and_then(|now| condition.write(key, &now)) else {
+        return true;
+    };
+    let results = api.replica.commit_in(term, vec![write.into()]).await;
+    results.is_ok_and(|results| results.iter().all(Result::is_ok))
+}
+
+/// Waits for a change that calls for another check. Cancel safe.
+async fn next_change(
+    changes: &mut Changes,
+    key: &Key,
+    spec: &Spec,
+    deleted: &mut DeletedNamespaces,
+) -> Result<(), ApiError> {
+    while let Some(batch) = changes.next().await {
+        let mut is_due = false;
+        for event in &batch.events {
+            is_due |= deleted.note(event) || concerns(event, key, spec);
+        }
+        if is_due {
+            return Ok(());
+        }
+    }
+    Err(ApiError::unavailable("changes of the state were missed"))
+}
+
+fn concerns(event: &Event, key: &Key, spec: &Spec) -> bool {
+    let is_service = |name: &str| {
+        let service = spec.service.as_ref();
+        service.is_some_and(|service| service.name == name && service.namespace == *event.key.namespace)
+    };
+    let meta = &event.object.metadata;
+    match &*event.key.resource {
+        "services" => is_service(&event.key.name),
+        SLICES => meta
+            .labels
+            .get("kubernetes.io/service-name")
+            .is_some_and(|name| is_service(name)),
+        _ if event.key != *key => false,
+        // The leader's own writes are no reason, but a client's write that removes the condition is.
+        _ => {
+            let has_same_spec = |previous: &Arc<Object>| previous.metadata.generation == meta.generation;
+            !event.previous.as_ref().is_some_and(has_same_spec) || conditions::find(&event.object, AVAILABLE).is_null()
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! The gRPC service `Extensions`: authorizes a request, and sends it to an extension server. That knows the servers by their
+//! front-proxy certificate, and the user by the headers `X-Remote-*`.
+use super::{Spec, is_available, key_of};
+use crate::{
+    api_server::{ApiServer, ResponseStream, authorization, caller, request_info::RequestInfo},
+    pki::{Identity, MASTERS},
+    webhooks::WebhookError,
+};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use http::{HeaderMap, header};
+use http_body_util::{BodyExt, Full, Limited};
+use sampan_api::{ApiError, Reason, rpc};
+use std::{sync::Arc, time::Duration};
+use tonic::{Request, Response, Status};
+
+/// Beginnings of the names of the client's headers that are sent on. None of them says who the caller is.
+const REQUEST_HEADERS: [&str; 7] = [
+    "accept",
+    "content-encoding",
+    "content-type",
+    "if-",
+    "kubectl-",
+    "range",
+    "user-agent",
+];
+
+/// Beginnings of the names of the headers that the client gets.
+const RESPONSE_HEADERS: [&str; 9] = [
+    "audit-id",
+    "cache-control",
+    "content-",
+    "etag",
+    "last-modified",
+    "retry-after",
+    "vary",
+    "warning",
+    "x-content-type-options",
+];
+
+/// The user of the servers' own requests, as in Kubernetes.
+const AGGREGATOR: &str = "system:kube-aggregator";
+
+/// Limits of the servers' own requests.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_ANSWER_BYTES: usize = 16 << 20;
+
+/// Implementation of the service `Extensions`.
+pub struct Extensions(pub Arc<ApiServer>);
+
+#[tonic::async_trait]
+impl rpc::extensions_server::Extensions for Extensions {
+    type SendRequestStream = ResponseStream<rpc::ExtensionResponse>;
+
+    async fn send_request(
+        &self,
+        request: Request<rpc::ExtensionRequest>,
+    ) -> Result<Response<Self::SendRequestStream>, Status> {
+        let who = caller(&request)?;
+        Ok(Response::new(send(self.0.clone(), &who, request.into_inner()).await?))
+    }
+}
+
+/// Authorizes a request, and returns the available APIService of its path.
+fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) -> Result<Spec, ApiError> {
+    let (info, state) = (
+        RequestInfo::new(&request.method, &request.target),
+        api.replica.snapshot(),
+    );
+    let segments: Vec<&str> = info
+        .path()
+        .strip_suffix('/')
+        .unwrap_or(info.path())
+        .split('/')
+        .collect();
+    // The extension server must not read another action from the path than this one does.
+    let is_plain = segments
+        .iter()
+        .skip(1)
+        .all(|segment| !matches!(*segment, "" | "." | ".."));
+    let api_version = match segments[..] {
+        ["", "apis", group, version, ..] | ["", "openapi", "v3", "apis", group, version]
+            if is_plain && !request.target.contains('#') =>
+        {
+            format!("{group}/{version}")
+        }
+        _ => {
+            return Err(ApiError::bad_request(
+                "the path must begin with /apis/GROUP/VERSION, and have no empty segment, . or ..",
+            ));
+        }
+    };
+    authorization::check_action(who, &info.action(), &state)?;
+    let key = key_of(&api_version);
+    let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
+    let spec = Spec::of(&object);
+    if spec.service.is_none() {
+        return Err(ApiError::new(
+            Reason::NotFound,
+            format!("{api_version} has no extension server"),
+        ));
+    }
+    if !is_available(&object) {
+        let message = format!(
+            "the server of {api_version} is not available: `kubectl describe apiservice {}` says why",
+            key.name
+        );
+        return Err(ApiError::unavailable(message));
+    }
+    Ok(spec)
+}
+
+async fn send(
+    api: Arc<ApiServer>,
+    who: &Identity,
+    request: rpc::ExtensionRequest,
+) -> Result<ResponseStream<rpc::ExtensionResponse>, ApiError> {
+    let spec = authorized(&api, who, &request)?;
+    let failed = |why: &dyn std::fmt::Display| {
+        ApiError::unavailable(format!(
+            "error trying to reach the server of {}: {why}",
+            spec.api_version()
+        ))
+    };
+    let request = as_user(who, request)
+        .map_err(|error| ApiError::bad_request(format!("the request cannot be sent on: {error}")))?;
+    let config = spec.client_config();
+    let (response, lease) = api
+        .send_to_extension(&config, request)
+        .await
+        .map_err(|error| failed(&error))?;
+    // The client would follow it with its credentials.
+    if response.status().is_redirection() && response.headers().contains_key(header::LOCATION) {
+        return Err(failed(&"it answered with a redirect, which is not permitted"));
+    }
+    let head = rpc::ExtensionResponse {
+        status: response.status().as_u16().into(),
+        headers: passed_back(response.headers()),
+        data: Bytes::new(),
+    };
+    let (serving, replica, token) = (api.serving.clone(), api.replica.clone(), who.token.clone());
+    // A watch ends with its token, as those of other kinds do.
+    let end = serving.run_until_cancelled_owned(async move {
+        match token {
+            Some(token) => drop(token.ended(&replica).await),
+            None => std::future::pending().await,
+        }
+    });
+    let parts = (response.into_body().into_data_stream(), lease, api);
+    let body = stream::try_unfold(parts, |(mut body, lease, api)| async move {
+        match body.next().await {
+            Some(Ok(data)) => {
+                let chunk = rpc::ExtensionResponse {
+                    data,
+                    ..Default::default()
+                };
+                Ok(Some((chunk, (body, lease, api))))
+            }
+            Some(Err(error)) => Err(Status::from(ApiError::unavailable(format!(
+                "the response broke off: {error}"
+            )))),
+            None => {
+                api.webhooks.keep(lease);
+                Ok(None)
+            }
+        }
+    });
+    Ok(Box::pin(stream::iter([Ok(head)]).chain(body).take_until(end)))
+}
+
+fn passed_back(headers: &HeaderMap) -> Vec<rpc::Header> {
+    let is_passed =
+        |name: &str| name != "content-length" && RESPONSE_HEADERS.iter().any(|start| name.starts_with(start));
+    let passed = headers.iter().filter(|(name, _)| is_passed(name.as_str()));
+    passed
+        .map(|(name, value)| rpc::Header {
+            name: name.as_str().to_owned(),
+            value: Bytes::copy_from_slice(value.as_bytes()),
+        })
+        .collect()
+}
+
+/// Returns a request with the headers that name its user.
+fn as_user(who: &Identity, request: rpc::ExtensionRequest) -> http::Result<http::Request<Full<Bytes>>> {
+    let mut next = http::Request::builder()
+        .method(request.method.as_str())
+        .uri(request.target);
+    for rpc::Header { name, value } in request.headers {
+        if REQUEST_HEADERS.iter().any(|start| name.starts_with(start)) {
+            next = next.header(name, &value[..]);
+        }
+    }
+    next = next.header("x-remote-user", who.user.as_bytes());
+    if !who.uid.is_empty() {
+        next = next.header("x-remote-uid", who.uid.as_bytes());
+    }
+    for group in &who.groups {
+        next = next.header("x-remote-group", group.as_bytes());
+    }
+    for (key, values) in &who.extra {
+        let key: String = url::form_urlencoded::byte_serialize(key.as_bytes()).collect();
+        for value in values {
+            next = next.header(format!("x-remote-extra-{}", key.replace('+', "%20")), value.as_bytes());
+        }
+    }
+    next.body(Full::new(request.body))
+}
+
+/// Sends a request of the servers' own, and returns the body of its successful response.
+pub async fn ask(api: &ApiServer, spec: &Spec, method: &str, target: String) -> Result<Bytes, WebhookError> {
+    let request = rpc::ExtensionRequest {
+        method: method.to_owned(),
+        target,
+        headers: vec![rpc::Header {
+            name: "accept".to_owned(),
+            value: Bytes::from_static(b"application/json"),
+        }],
+        body: Bytes::new(),
+    };
+    let request = as_user(&Identity::new(AGGREGATOR.to_owned(), vec![MASTERS.to_owned()]), request);
+    let request = request.map_err(|error| WebhookError::Config(error.to_string()))?;
+    let config = spec.client_config();
+    let exchange = async {
+        let (response, lease) = api.send_to_extension(&config, request).await?;
+        if !response.status().is_success() {
+            return Err(WebhookError::Status(response.status()));
+        }
+        let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
+        let body = body.map_err(|error| WebhookError::Answer(error.to_string()))?;
+        api.webhooks.keep(lease);
+        Ok(body.to_bytes())
+    };
+    let answer = tokio::time::timeout(TIMEOUT, exchange).await;
+    answer.map_err(|_| WebhookError::Timeout(TIMEOUT))?
+}

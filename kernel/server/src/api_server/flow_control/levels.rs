@@ -1,0 +1,279 @@
+//! The seats and queues of the priority levels.
+//!
+//! A level that has used its own seats borrows those that others may lend and do not use. A lender never waits for its own
+//! seats: until the borrowers have finished, the server then has more requests than seats.
+use parking_lot::Mutex;
+use rand::{SeedableRng, rngs::StdRng, seq::index};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+use tokio::sync::oneshot;
+
+/// The seats of a server, as in Kubernetes by default.
+const CONCURRENCY_LIMIT: usize = 600;
+
+#[derive(Clone, Copy, Default)]
+pub struct Limits {
+    is_exempt: bool,
+    nominal: usize,
+    lendable: usize,
+    borrowable: usize,
+    /// `None` if requests are rejected and not queued.
+    queuing: Option<Queuing>,
+}
+
+#[derive(Clone, Copy)]
+struct Queuing {
+    queues: usize,
+    hand: usize,
+    length: usize,
+}
+
+fn number(value: &Value) -> Option<usize> {
+    value.as_u64()?.try_into().ok()
+}
+
+impl Limits {
+    /// Divides the seats among levels, which are given by uid and spec.
+    pub fn of_all(levels: Vec<(Arc<str>, Value)>) -> BTreeMap<Arc<str>, Limits> {
+        let settings = |spec: &Value| if spec["type"] == "Exempt" { "exempt" } else { "limited" };
+        let shares = |spec: &Value| number(&spec[settings(spec)]["nominalConcurrencyShares"]).unwrap_or(0);
+        let sum: usize = levels.iter().map(|(_, spec)| shares(spec)).sum();
+        let limits = |spec: &Value| {
+            let (own, nominal) = (
+                &spec[settings(spec)],
+                (CONCURRENCY_LIMIT * shares(spec)).div_ceil(sum.max(1)),
+            );
+            let part = |percent: &str| number(&own[percent]).map(|percent| (nominal * percent + 50) / 100);
+            let queuing = &own["limitResponse"]["queuing"];
+            let at_least_one = |name: &str| number(&queuing[name]).unwrap_or(0).max(1);
+            Limits {
+                is_exempt: spec["type"] == "Exempt",
+                nominal,
+                lendable: part("lendablePercent").unwrap_or(0),
+                borrowable: part("borrowingLimitPercent").unwrap_or(usize::MAX),
+                queuing: queuing.is_object().then(|| Queuing {
+                    queues: at_least_one("queues"),
+                    hand: at_least_one("handSize").min(at_least_one("queues")),
+                    length: at_least_one("queueLengthLimit"),
+                }),
+            }
+        };
+        levels.into_iter().map(|(uid, spec)| (uid, limits(&spec))).collect()
+    }
+}
+
+#[derive(Default)]
+struct Level {
+    limits: Limits,
+    used: usize,
+    /// The queues that are not empty, with the number of each waiting request.
+    queues: BTreeMap<usize, VecDeque<(u64, oneshot::Sender<()>)>>,
+    /// The queue whose turn is next, or the first after it.
+    turn: usize,
+}
+
+impl Level {
+    fn borrowed(&self) -> usize {
+        if self.limits.is_exempt {
+            0
+        } else {
+            self.used.saturating_sub(self.limits.nominal)
+        }
+    }
+
+    /// Gives a seat to the first request of the next queue. Returns false if none waits.
+    fn seat_next(&mut self) -> bool {
+        let next = self.queues.range(self.turn..).next();
+        let Some((&at, queue)) = next.or(self.queues.first_key_value()) else {
+            return false;
+        };
+        let first = queue.front().map(|(number, _)| *number);
+        if let Some(waiter) = first.and_then(|number| self.leave(at, number)) {
+            self.used += 1;
+            // If the request has ended, its `Seat` is about to be dropped, which frees the seat.
+            let _ = waiter.send(());
+        }
+        self.turn = at + 1;
+        true
+    }
+
+    /// Removes a request from a queue, if it still waits there.
+    fn leave(&mut self, at: usize, number: u64) -> Option<oneshot::Sender<()>> {
+        let queue = self.queues.get_mut(&at)?;
+        let (_, waiter) = queue.remove(queue.iter().position(|(known, _)| *known == number)?)?;
+        if queue.is_empty() {
+            self.queues.remove(&at);
+        }
+        Some(waiter)
+    }
+}
+
+#[derive(Default)]
+struct LevelTable {
+    by_uid: BTreeMap<Arc<str>, Level>,
+    /// The number of the last request that was queued.
+    queued: u64,
+}
+
+impl LevelTable {
+    fn has_seat(&self, level: &Level) -> bool {
+        let offered = |one: &Level| one.limits.lendable.min(one.limits.nominal.saturating_sub(one.used));
+        let sum = |of: &dyn Fn(&Level) -> usize| self.by_uid.values().map(of).sum::<usize>();
+        level.limits.is_exempt
+            || level.used < level.limits.nominal
+            || (level.borrowed() < level.limits.borrowable && sum(&Level::borrowed) < sum(&offered))
+    }
+
+    /// Gives free seats to waiting requests. Of several levels, the one that has borrowed least goes first.
+    fn dispatch(&mut self) {
+        loop {
+            let waiting = self
+                .by_uid
+                .iter()
+                .filter(|(_, level)| !level.queues.is_empty() && self.has_seat(level));
+            let next = waiting
+                .min_by_key(|(_, level)| level.borrowed())
+                .map(|(uid, _)| uid.clone());
+            if !next
+                .and_then(|uid| self.by_uid.get_mut(&uid))
+                .is_some_and(Level::seat_next)
+            {
+                return;
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct PriorityLevels(Mutex<LevelTable>);
+
+/// A seat, or a place in a queue that becomes one. Dropping it gives up either.
+pub struct Seat {
+    all: Arc<PriorityLevels>,
+    level: Arc<str>,
+    /// The queue and the number of a request that had to wait.
+    place: Option<(usize, u64)>,
+}
+
+impl PriorityLevels {
+    /// Sets the levels. One that stays keeps its requests, and those of the others stop waiting.
+    pub fn configure(&self, limits: BTreeMap<Arc<str>, Limits>) {
+        let mut levels = self.0.lock();
+        levels.by_uid.retain(|uid, _| limits.contains_key(uid));
+        for (uid, limits) in limits {
+            levels.by_uid.entry(uid).or_default().limits = limits;
+        }
+        levels.dispatch();
+    }
+
+    /// Takes a seat of a level. If none is free, the request joins the shortest of the queues that its flow may use, and has
+    /// the seat once the receiver is ready.
+    ///
+    /// # Errors
+    /// The reason of a rejection.
+    pub fn take(
+        self: &Arc<Self>,
+        uid: &Arc<str>,
+        flow: impl FnOnce() -> u64,
+    ) -> Result<(Seat, Option<oneshot::Receiver<()>>), &'static str> {
+        let seat = |place| Seat {
+            all: self.clone(),
+            level: uid.clone(),
+            place,
+        };
+        let levels = &mut *self.0.lock();
+        let is_free = levels.by_uid.get(uid).is_some_and(|level| levels.has_seat(level));
+        let Some(level) = levels.by_uid.get_mut(uid) else {
+            return Ok((seat(None), None));
+        };
+        if is_free {
+            level.used += 1;
+            return Ok((seat(None), None));
+        }
+        let queuing = level.limits.queuing.ok_or("concurrency-limit")?;
+        let hand = index::sample(&mut StdRng::seed_from_u64(flow()), queuing.queues, queuing.hand);
+        let lengths = hand
+            .into_iter()
+            .map(|at| (level.queues.get(&at).map_or(0, VecDeque::len), at));
+        let (_, at) = lengths
+            .min()
+            .filter(|(length, _)| *length < queuing.length)
+            .ok_or("queue-full")?;
+        let (waiter, turn) = oneshot::channel();
+        levels.queued += 1;
+        level.queues.entry(at).or_default().push_back((levels.queued, waiter));
+        Ok((seat(Some((at, levels.queued))), Some(turn)))
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut levels = self.all.0.lock();
+        let Some(level) = levels.by_uid.get_mut(&self.level) else {
+            return;
+        };
+        if self.place.and_then(|(at, number)| level.leave(at, number)).is_none() {
+            level.used = level.used.saturating_sub(1);
+            levels.dispatch();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Returns seats of which the level `a` has one, and the level `b` the others.
+    fn seats(a: &Value, lendable_percent: u32) -> Arc<PriorityLevels> {
+        let mut a = json!({"limited": a});
+        a["limited"]["nominalConcurrencyShares"] = json!(1);
+        let b = json!({"limited": {"nominalConcurrencyShares": CONCURRENCY_LIMIT - 1, "lendablePercent": lendable_percent}});
+        let seats = Arc::<PriorityLevels>::default();
+        seats.configure(Limits::of_all(vec![("a".into(), a), ("b".into(), b)]));
+        seats
+    }
+
+    fn fill(seats: &Arc<PriorityLevels>, level: &str) -> Vec<Seat> {
+        std::iter::from_fn(|| Some(seats.take(&level.into(), || 0).ok()?.0)).collect()
+    }
+
+    #[test]
+    fn a_level_borrows_what_others_offer_and_they_get_it_back_at_once() {
+        assert_eq!(fill(&seats(&json!({}), 0), "a").len(), 1);
+        assert_eq!(fill(&seats(&json!({"borrowingLimitPercent": 200}), 50), "a").len(), 3);
+        let seats = seats(&json!({}), 50);
+        let borrowing = fill(&seats, "a");
+        assert_eq!(borrowing.len(), 1 + CONCURRENCY_LIMIT / 2);
+        let own = fill(&seats, "b");
+        assert_eq!(own.len(), CONCURRENCY_LIMIT - 1);
+        drop(borrowing);
+        assert_eq!(fill(&seats, "a").len(), 1);
+    }
+
+    #[test]
+    fn a_flow_with_full_queues_does_not_hold_up_another() {
+        let queuing = json!({"queues": 1000, "handSize": 2, "queueLengthLimit": 5});
+        let (seats, level) = (seats(&json!({"limitResponse": {"queuing": queuing}}), 0), "a".into());
+        let (running, _) = seats.take(&level, || 1).unwrap();
+        let mut waiting = Vec::from_iter((0..10).map(|_| seats.take(&level, || 1).unwrap()));
+        assert_eq!(seats.take(&level, || 1).err(), Some("queue-full"));
+        drop(waiting.pop());
+        waiting.push(seats.take(&level, || 1).unwrap());
+        waiting.push(seats.take(&level, || 2).unwrap());
+        let mut waiting = Vec::from_iter(waiting.into_iter().enumerate());
+        drop(running);
+        let mut order = Vec::new();
+        while let Some(at) = waiting
+            .iter_mut()
+            .position(|(_, (_, turn))| turn.as_mut().unwrap().try_recv().is_ok())
+        {
+            order.push(waiting.remove(at).0);
+        }
+        assert!(order.len() == 11 && order[..3].contains(&10), "{order:?}");
+        assert!(seats.take(&level, || 1).unwrap().1.is_none());
+    }
+}
