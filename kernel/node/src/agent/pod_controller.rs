@@ -10,7 +10,7 @@ use crate::{
     reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State, StopCause},
     runtime::{self, ShimClient},
 };
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use sampan_api::{Key, Object, kinds};
 use sampan_client::{NodeEvent, ObjectReference, WatchEvent};
 use std::{
@@ -201,7 +201,7 @@ impl PodController {
                     if before.labels != after.labels || before.annotations != after.annotations {
                         entry.actual.volumes.expedite();
                     }
-                    if was_called_unready(&desired) {
+                    if was_called_unready(&desired, entry.shown.as_ref()) {
                         entry.shown = None;
                     }
                     entry.desired = desired;
@@ -381,15 +381,23 @@ impl PodController {
     }
 }
 
-/// Returns whether the control plane marked the pod as not ready because it considered this node dead. The agent then
-/// sends the status again.
-fn was_called_unready(desired: &Desired) -> bool {
-    let status = desired.pod.status.as_ref();
-    let mut conditions = status
-        .and_then(|status| status.conditions.as_ref())
-        .into_iter()
-        .flatten();
-    conditions.any(|condition| condition.type_ == "Ready" && condition.reason.as_deref() == Some("NodeNotReady"))
+/// Returns whether another writer has marked the pod as not ready, such as the control plane when it considered this node
+/// dead. The agent then sends the status again.
+fn was_called_unready(desired: &Desired, shown: Option<&PodStatus>) -> bool {
+    fn ready(status: &PodStatus) -> Option<(&str, Option<&str>)> {
+        let found = status.conditions.iter().flatten().find(|one| one.type_ == "Ready")?;
+        Some((found.status.as_str(), found.reason.as_deref()))
+    }
+    let Some(stored) = &desired.pod.status else {
+        return false;
+    };
+    let is_ready = |status: &PodStatus| matches!(ready(status), Some(("True", _)));
+    // An earlier status of this agent, which the watch may still deliver, has a container that is not ready.
+    let has_ready_containers = |list: &[ContainerStatus]| list.iter().all(|container| container.ready);
+    let is_contradicted = |shown: &PodStatus| {
+        is_ready(shown) && !is_ready(stored) && stored.container_statuses.as_deref().is_some_and(has_ready_containers)
+    };
+    matches!(ready(stored), Some((_, Some("NodeNotReady")))) || shown.is_some_and(is_contradicted)
 }
 
 /// Returns the key of a pod's object.

@@ -1,5 +1,5 @@
-//! Completes a Node's taints, and validates its pod ranges against those of the other nodes: if two overlap, a packet has
-//! two destinations.
+//! Completes a Node's taints and extended resources, and validates its pod ranges against those of the other nodes: if two
+//! overlap, a packet has two destinations.
 use crate::{clock, membership::pod_range, ranges};
 use sampan_api::{
     ApiError, Cause, Object, Selection,
@@ -9,12 +9,15 @@ use sampan_api::{
 use sampan_state::Snapshot;
 use serde_json::Value;
 
-/// Completes the taints of a node, and checks its pod ranges, if they have changed.
+/// Completes the taints and the extended resources of a node, and checks its pod ranges, if they have changed.
 ///
 /// # Errors
 /// `Invalid`, with the node whose range overlaps, or with the rule of the cluster that the range breaks.
 pub fn check(node: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Result<(), ApiError> {
     date_taints(node, stored);
+    if let Some(stored) = stored {
+        offer_extended_resources(node, stored);
+    }
     let text = pod_range::text_of(node);
     if text.is_empty() || stored.is_some_and(|stored| pod_range::text_of(stored) == text) {
         return Ok(());
@@ -42,6 +45,28 @@ pub fn check(node: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
             )))
         }
     }
+}
+
+/// Copies changes of extended resources from `capacity`, where administrators advertise them, to `allocatable`, which the
+/// scheduler reads. In Kubernetes the kubelet does this.
+fn offer_extended_resources(node: &mut Object, stored: &Object) {
+    let (before, mut status) = (stored.field_value("status"), node.field_value("status"));
+    let [was, is] = [&before, &status].map(|status| status["capacity"].as_object().cloned().unwrap_or_default());
+    let names = was.keys().chain(is.keys());
+    let mut changed = names
+        .filter(|name| name.contains('/') && was.get(*name) != is.get(*name))
+        .peekable();
+    let allocatable = status.get_mut("allocatable").and_then(Value::as_object_mut);
+    let Some(allocatable) = allocatable.filter(|_| changed.peek().is_some()) else {
+        return;
+    };
+    for name in changed {
+        match is.get(name) {
+            Some(amount) => allocatable.insert(name.clone(), amount.clone()),
+            None => allocatable.remove(name),
+        };
+    }
+    node.set_field("status", &status);
 }
 
 /// Sets `timeAdded` of taints with the effect `NoExecute`, from which the `tolerationSeconds` of pods count. A taint that the
