@@ -4,6 +4,7 @@ pub mod autoscaling;
 mod certificates;
 mod custom;
 mod drivers;
+mod gateway;
 mod limits;
 mod network;
 mod pod;
@@ -215,6 +216,9 @@ pub fn of(kind: &KindInfo) -> &'static [Column] {
         "PodGroup" => scheduling::POD_GROUPS,
         "PodDisruptionBudget" => scheduling::DISRUPTION_BUDGETS,
         "CustomResourceDefinition" => DEFINITIONS,
+        "APIService" => gateway::API_SERVICES,
+        "FlowSchema" => gateway::FLOW_SCHEMAS,
+        "PriorityLevelConfiguration" => gateway::PRIORITY_LEVELS,
         "ConfigMap" => CONFIG_MAPS,
         "Secret" => SECRETS,
         "Namespace" => NAMESPACES,
