@@ -161,6 +161,8 @@ pub enum Feature {
     StatusManagers,
     /// Other finalizers than `kubernetes` in the spec of a namespace. The garbage collector of level 9 does not wait for them.
     NamespaceFinalizers,
+    /// Writes of a ResourceQuota's `status.hard`. A server of level 9 ignores them, so its state would diverge.
+    QuotaStatus,
     /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
     Autoscaling,
     /// `minReplicas: 0`. A server of level 8 does not wake a workload.
@@ -219,6 +221,7 @@ impl Feature {
             Feature::NamespaceFinalizers => 10,
             Feature::JobSelectors => sampan_state::JOB_SELECTORS_LEVEL,
             Feature::OverduePods => 10,
+            Feature::QuotaStatus => sampan_state::QUOTA_STATUS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,
             Feature::ScaleToZero => 9,

@@ -23,6 +23,7 @@ mod pod_metrics;
 mod pod_references;
 pub mod policies;
 mod quorum;
+mod quota_status;
 pub mod ranges;
 pub mod replica;
 mod restart_on_change;

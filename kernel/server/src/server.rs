@@ -368,6 +368,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         system_objects::LOOP,
         crate::service_addresses::LOOP,
         restart_on_change::LOOP,
+        crate::quota_status::LOOP,
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
     }

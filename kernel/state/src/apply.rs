@@ -10,7 +10,7 @@ pub use admission::would_admit;
 pub use bind::{CORDON_LEVEL, RESIZE_LEVEL};
 pub use delete::FINALIZERS_LEVEL;
 pub use jobs::JOB_SELECTORS_LEVEL;
-pub use limits::{LIMIT_RANGES, QUOTAS, remove_excess_creations};
+pub use limits::{LIMIT_RANGES, QUOTA_STATUS_LEVEL, QUOTAS, remove_excess_creations};
 
 use crate::{
     claims::{self, Claim},

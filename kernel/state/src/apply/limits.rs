@@ -14,6 +14,9 @@ pub const LIMIT_RANGES: &str = "limitranges";
 pub const QUOTAS: &str = "resourcequotas";
 const CLAIMS: &str = "persistentvolumeclaims";
 
+/// The feature level from which a quota keeps the `status.hard` that a writer of its status gives it.
+pub const QUOTA_STATUS_LEVEL: u32 = 10;
+
 /// Removes from a plan the creations of pods and claims that the limits of their namespace forbid. Returns the first refusal.
 pub fn remove_excess_creations(state: &Snapshot, writes: &mut Vec<Write>, now_ms: u64) -> Option<ApiError> {
     let mut draft = Draft::new(state, 0, state.revision() + 1, now_ms);
@@ -86,7 +89,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Sets the status of a quota from the objects of its namespace, whatever status its writer gave it.
+    /// Sets the status of a quota from the objects of its namespace, whatever usage its writer gave it.
     fn recount(&self, key: &Key, object: &mut Object) {
         let mut quota = Quota::of(object);
         quota.recount(|resource| {
@@ -94,7 +97,14 @@ impl Draft<'_> {
             objects.extend((resource == QUOTAS).then_some(&*object));
             objects
         });
-        object.set_field("status", &quota.status());
+        let (mut status, written) = (quota.status(), object.field_value("status")["hard"].clone());
+        // As in Kubernetes, such a write is stored and then undone. Only the spec limits anything.
+        let is_changed = |before: &Object| before.field_value("status")["hard"] != written;
+        if written.is_object() && self.now(key).is_some_and(is_changed) && self.level() >= u64::from(QUOTA_STATUS_LEVEL)
+        {
+            status["hard"] = written;
+        }
+        object.set_field("status", &status);
     }
 
     /// Returns the other objects of a resource in the namespace of a key, including this plan's earlier writes.

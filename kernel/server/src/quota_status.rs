@@ -1,0 +1,28 @@
+//! Restores the `status.hard` of a ResourceQuota after a client has overwritten it.
+use crate::leader_loop::LeaderLoop;
+use sampan_api::{ApiError, Object, Operation, Plan, Selection, Write};
+use sampan_state::{QUOTAS, Snapshot};
+use serde_json::json;
+use std::time::Duration;
+
+pub const LOOP: LeaderLoop = LeaderLoop {
+    name: "status of quotas",
+    resources: &[QUOTAS],
+    is_relevant: |event| is_overwritten(&event.object),
+    debounce: Duration::from_millis(100),
+    plans,
+};
+
+fn is_overwritten(quota: &Object) -> bool {
+    quota.field_value("status")["hard"] != quota.field_value("spec")["hard"]
+}
+
+fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
+    let quotas = Selection::of(QUOTAS);
+    let overwritten = state.list(&quotas).filter(|(_, quota)| is_overwritten(quota));
+    // The state fills in what a status lacks.
+    let reset = || Operation::MergeStatus(json!({"status": {"hard": null}}));
+    Ok(overwritten
+        .map(|(key, _)| Plan::from(Write::new(key, reset())))
+        .collect())
+}
