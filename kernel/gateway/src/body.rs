@@ -75,8 +75,18 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
     }
     let options = crate::yaml::options(MAX_BYTES, MAX_NODES);
     let text = std::str::from_utf8(&body).map_err(|_| Failure::bad_request("the body is not in UTF-8"))?;
-    let value: Value = serde_saphyr::from_str_with_options(text, options)
-        .map_err(|error| Failure::bad_request(format!("error decoding YAML: {}", error.without_snippet())))?;
+    let value: Value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        let why = match error.without_snippet() {
+            serde_saphyr::Error::DuplicateMappingKey {
+                key: Some(key),
+                location,
+            } => {
+                format!("line {}: key {key:?} already set in map", location.line())
+            }
+            other => other.to_string(),
+        };
+        Failure::bad_request(format!("error decoding YAML: {why}"))
+    })?;
     Ok(value.to_string().into())
 }
 

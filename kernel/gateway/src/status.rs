@@ -5,7 +5,7 @@ use sampan_api::{ApiError, Cause, Reason};
 use serde_json::{Value, json};
 
 /// Beginnings of the messages of invalid fields, with the type of cause that each stands for.
-const FIELD_ERRORS: [(&str, &str); 8] = [
+const FIELD_ERRORS: [(&str, &str); 9] = [
     ("Required value", "FieldValueRequired"),
     ("Invalid value", "FieldValueInvalid"),
     ("Unsupported value", "FieldValueNotSupported"),
@@ -14,6 +14,7 @@ const FIELD_ERRORS: [(&str, &str); 8] = [
     ("Not found", "FieldValueNotFound"),
     ("Too long", "FieldValueTooLong"),
     ("Too many", "FieldValueTooMany"),
+    ("field not declared", "FieldValueInvalid"),
 ];
 
 /// A refused request.

@@ -8,9 +8,13 @@ use crate::{
 };
 use bytes::Bytes;
 use http::StatusCode;
-use sampan_api::rpc::{self, FieldValidation, PatchType, write_response::Outcome};
+use sampan_api::{
+    kinds,
+    rpc::{self, FieldValidation, PatchType, write_response::Outcome},
+    schema,
+};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The resources whose objects a PUT creates if they are missing.
 const CREATED_BY_UPDATE: [&str; 10] = [
@@ -104,12 +108,22 @@ fn check_duplicates(call: &Call, options: &str, json: &[u8]) -> Result<Vec<Strin
     }
     let found = duplicates::find(json);
     if validation == FieldValidation::Strict && !found.is_empty() {
-        return Err(Failure::bad_request(format!(
-            "strict decoding error: {}",
-            found.join(", ")
-        )));
+        let all = [unknown_fields(json), found].concat().join(", ");
+        return Err(Failure::bad_request(format!("strict decoding error: {all}")));
     }
     Ok(found)
+}
+
+/// Returns a message for each unknown field of a built-in kind's object. The server finds them in the objects that reach it.
+fn unknown_fields(json: &[u8]) -> Vec<String> {
+    let object: Value = serde_json::from_slice(json).unwrap_or_default();
+    let text = |field: &str| object[field].as_str().unwrap_or_default();
+    let report = kinds::of_manifest(text("apiVersion"), text("kind")).map(|kind| schema::check(kind, &object));
+    let fields = report.unwrap_or_default().unknown;
+    fields
+        .iter()
+        .map(|field| format!("unknown field \"{field}\""))
+        .collect()
 }
 
 fn respond(call: &Call, written: rpc::WriteResponse, mut warnings: Vec<String>) -> Result<Response, Failure> {

@@ -13,6 +13,13 @@ use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
+
+/// The fields that every custom object has. Tests of `kubectl explain` match on the first words of their descriptions.
+const HEADER: [(&str, &str); 3] = [
+    ("apiVersion", "APIVersion defines the group and version of the kind."),
+    ("kind", "The kind of the object."),
+    ("metadata", "Standard object's metadata: its name, labels and so on."),
+];
 pub const KIND_EXTENSION: &str = "x-kubernetes-group-version-kind";
 
 /// Collects the definitions of a document, each of them once.
@@ -113,12 +120,15 @@ impl Definitions {
     pub fn header(&mut self) -> Map<String, Value> {
         let pod = Schema::get().types().iter().find(|of| of.name == "Pod");
         let message = Table::get().find("v1", "Pod");
-        let fields = ["apiVersion", "kind", "metadata"]
-            .into_iter()
-            .filter_map(|name| pod?.field(name));
-        fields
-            .map(|field| (field.name.to_owned(), self.field(field, message, META)))
-            .collect()
+        let mut header = Map::new();
+        for (name, description) in HEADER {
+            if let Some(field) = pod.and_then(|pod| pod.field(name)) {
+                let mut schema = self.field(field, message, META);
+                schema["description"] = description.into();
+                header.insert(name.to_owned(), schema);
+            }
+        }
+        header
     }
 
     /// Adds the definition of a list of the kind `item`, and returns a reference to it.

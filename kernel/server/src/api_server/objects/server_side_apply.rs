@@ -150,7 +150,7 @@ fn read(
         schema::check(object.kind_info()?, &value)
     };
     let unknown = report.unknown.into_iter().map(|field| sampan_api::Cause {
-        field,
+        field: format!(".{field}"),
         message: "field not declared in schema".to_owned(),
     });
     let causes: Vec<_> = unknown.chain(report.wrong_types).chain(report.refused).collect();
