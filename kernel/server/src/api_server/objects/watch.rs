@@ -3,7 +3,9 @@ mod encoding;
 
 pub use encoding::RecentJson;
 
-use super::{super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, read::selected};
+use super::{
+    super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, past::Listing, read::selected,
+};
 use crate::{
     custom::KindVersion,
     pki::{Identity, MASTERS},
@@ -203,10 +205,10 @@ impl Watcher {
     async fn all(&self, state: Snapshot) -> Result<(), Gone> {
         let mut viewed = Vec::new();
         if let Some((custom, api)) = &self.custom {
-            let custom = custom.renewed(&state);
+            let (custom, listing) = (custom.renewed(&state), Listing::of(state.clone()));
             viewed = self
                 .or_end(
-                    api.list_custom(&custom, &state, &self.selection, None, usize::MAX)
+                    api.list_custom(&custom, &listing, &self.selection, None, usize::MAX)
                         .await,
                 )
                 .await?;
