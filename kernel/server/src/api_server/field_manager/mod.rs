@@ -143,6 +143,11 @@ pub fn record_update(
     if recorded.is_empty() {
         return Ok(());
     }
+    // Most writes change only the status, and must not pay for the record.
+    if (given.is_empty() || given == *recorded) && has_same_owned_fields(custom, stored, next) {
+        next.metadata.managed_fields.clone_from(recorded);
+        return Ok(());
+    }
     let mut owners = Owners::of(if given.is_empty() { recorded } else { &given });
     if owners.0.is_empty() {
         return Ok(());
@@ -156,6 +161,15 @@ pub fn record_update(
     }
     owners.store(next);
     Ok(())
+}
+
+/// Returns whether two versions of an object agree in all that an update can own.
+fn has_same_owned_fields(custom: Option<&KindVersion>, one: &Object, other: &Object) -> bool {
+    let owns_status = custom.is_some_and(|custom| !custom.has_status());
+    let (before, after) = (&one.metadata, &other.metadata);
+    (&before.labels, &before.annotations) == (&after.labels, &after.annotations)
+        && (&before.finalizers, &before.owner_references) == (&after.finalizers, &after.owner_references)
+        && one.fields.same(&other.fields, |name| owns_status || name != "status")
 }
 
 fn shape_of<'a>(custom: Option<&'a KindVersion>, object: &Object) -> Result<Shape<'a>, ApiError> {
