@@ -1,4 +1,5 @@
 """Fixtures of the conformance tests. `kernel/cli/tests/kubernetes_api/conformance.rs` starts the cluster."""
+
 import os
 import secrets
 import subprocess

@@ -1,4 +1,5 @@
 """Reads, writes and watches objects as plain dicts through the official client, and makes manifests of pods."""
+
 import contextlib
 import json
 import os
@@ -152,7 +153,9 @@ class Resource:
         known = {item["metadata"]["uid"]: item for item in first["items"]}
         if _holds(predicate, [*known.values()]):
             return [*known.values()]
-        for kind, item in self.watch(resourceVersion=first["metadata"]["resourceVersion"], timeoutSeconds=TIMEOUT, **query):
+        for kind, item in self.watch(
+            resourceVersion=first["metadata"]["resourceVersion"], timeoutSeconds=TIMEOUT, **query
+        ):
             assert kind != "ERROR", item
             if kind == "DELETED":
                 known.pop(item["metadata"]["uid"], None)
@@ -225,7 +228,10 @@ def ready(pod):
 def template(labels, script=SLEEP, container=None, **spec):
     """Returns a pod template whose container `main` runs a script; `container` has further fields of it."""
     main = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], **(container or {})}
-    return {"metadata": {"labels": dict(labels)}, "spec": {"containers": [main], "terminationGracePeriodSeconds": 0, **spec}}
+    return {
+        "metadata": {"labels": dict(labels)},
+        "spec": {"containers": [main], "terminationGracePeriodSeconds": 0, **spec},
+    }
 
 
 def pod(name, script=SLEEP, container=None, labels=None, **spec):
