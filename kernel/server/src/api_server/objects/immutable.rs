@@ -190,7 +190,7 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
         fixed("spec.schedulingGates", ": only deletion is allowed");
     }
     if stored["nodeName"].as_str().is_none_or(str::is_empty) {
-        return;
+        return unbound_pod(stored, next, fixed);
     }
     let tolerations = |spec: &Value| {
         let mut list = spec["tolerations"].as_array().cloned().unwrap_or_default();
@@ -218,6 +218,18 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
                 ": only images, activeDeadlineSeconds and additional tolerations of a bound pod can change, and \
                  resources through the subresource resize",
             );
+        }
+    }
+}
+
+/// Checks an update of a pod without a node, which may change all but the resources of its containers.
+fn unbound_pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
+    for list in ["containers", "initContainers"] {
+        let [before, after] = [stored, next].map(|spec| spec[list].as_array().into_iter().flatten());
+        for (at, (old, new)) in before.zip(after).enumerate() {
+            if old["name"] == new["name"] && old["resources"] != new["resources"] {
+                fixed(&format!("spec.{list}[{at}].resources"), ": use the subresource resize");
+            }
         }
     }
 }
