@@ -10,9 +10,9 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use sampan_api::rest::RestRequest;
-use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, TlsIncoming};
+use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, Socket, TlsIncoming};
 use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -72,7 +72,7 @@ impl Gateway {
     }
 }
 
-async fn serve(stream: TlsStream<TcpStream>, config: Arc<GatewayConfig>) {
+async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     let (socket, session) = stream.get_ref();
     let peer = socket.peer_addr().ok();
     let is_http2 = session.alpn_protocol() == Some(b"h2");

@@ -3,6 +3,7 @@
 //!
 //! Endpoints that use it have the scheme `http`: the channel does not see the TLS.
 use crate::{
+    Socket,
     credentials::{CredentialsError, NoClientCertificate, client_config, host_name, trust},
     verify_error::CertificateRejected,
 };
@@ -57,14 +58,14 @@ impl<C> Dialer<C> {
     }
 }
 
-type Dialling = Pin<Box<dyn Future<Output = Result<TokioIo<TlsStream<TcpStream>>, DialError>> + Send>>;
+type Dialling = Pin<Box<dyn Future<Output = Result<TokioIo<TlsStream<Socket>>, DialError>> + Send>>;
 
 impl<C> Service<Uri> for Dialer<C>
 where
     C: Service<Uri, Response = TokioIo<TcpStream>, Error = io::Error>,
     C::Future: Send + 'static,
 {
-    type Response = TokioIo<TlsStream<TcpStream>>;
+    type Response = TokioIo<TlsStream<Socket>>;
     type Error = DialError;
     type Future = Dialling;
 
@@ -77,7 +78,7 @@ where
         let (config, host) = (self.config.clone(), self.host.clone());
         Box::pin(async move {
             let stream = connecting.await.map_err(DialError::Io)?.into_inner();
-            let stream = TlsConnector::from(config).connect(host, stream).await;
+            let stream = TlsConnector::from(config).connect(host, Socket::new(stream)).await;
             stream.map(TokioIo::new).map_err(DialError::of)
         })
     }

@@ -14,6 +14,7 @@ pub mod lifetimes;
 mod listen;
 mod renewal;
 mod request;
+mod socket;
 mod unverified;
 mod verify_error;
 
@@ -25,5 +26,6 @@ pub use lifetimes::Lifetimes;
 pub use listen::{ClientCertificate, Clients, TlsIncoming};
 pub use renewal::{RenewalRequests, Renewer, keep_fresh, renewer};
 pub use request::Request;
+pub use socket::Socket;
 pub use unverified::unverified;
 pub use verify_error::{CertificateRejected, RejectReason, alert, origin, refused};

@@ -1,5 +1,8 @@
 //! TLS listener: a stream of connections that have completed their handshakes.
-use crate::credentials::{Credentials, CredentialsError};
+use crate::{
+    Socket,
+    credentials::{Credentials, CredentialsError},
+};
 use rustls::pki_types::CertificateDer;
 use std::{
     io,
@@ -43,7 +46,7 @@ pub struct ClientCertificate(pub Arc<CertificateDer<'static>>);
 pub struct TlsIncoming<S> {
     incoming: S,
     acceptor: TlsAcceptor,
-    under_way: JoinSet<io::Result<TlsStream<TcpStream>>>,
+    under_way: JoinSet<io::Result<TlsStream<Socket>>>,
 }
 
 impl<S> TlsIncoming<S> {
@@ -71,7 +74,7 @@ impl<S> TlsIncoming<S> {
 }
 
 impl<S: Stream<Item = io::Result<TcpStream>> + Unpin> Stream for TlsIncoming<S> {
-    type Item = io::Result<TlsStream<TcpStream>>;
+    type Item = io::Result<TlsStream<Socket>>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
@@ -96,8 +99,8 @@ impl<S: Stream<Item = io::Result<TcpStream>> + Unpin> Stream for TlsIncoming<S> 
     }
 }
 
-async fn shake_hands(acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-    let greeting = acceptor.accept(stream).into_fallible();
+async fn shake_hands(acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<TlsStream<Socket>> {
+    let greeting = acceptor.accept(Socket::new(stream)).into_fallible();
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, greeting).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err((error, mut stream))) => {

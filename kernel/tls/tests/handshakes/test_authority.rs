@@ -2,11 +2,11 @@
 use hyper_util::rt::TokioIo;
 use jiff::{Span, Timestamp};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer};
-use sampan_tls::{Certificate, Clients, Credentials, DialError, KeyPair, Tcp, TlsIncoming};
+use sampan_tls::{Certificate, Clients, Credentials, DialError, KeyPair, Socket, Tcp, TlsIncoming};
 use std::{net::SocketAddr, sync::Arc};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
 };
 use tokio_rustls::client::TlsStream;
 use tokio_stream::{StreamExt, wrappers::TcpListenerStream};
@@ -83,7 +83,7 @@ pub async fn echo(credentials: &Arc<Credentials>) -> SocketAddr {
 
 /// A connection, and the certificates of both sides.
 pub struct Client {
-    pub stream: TlsStream<TcpStream>,
+    pub stream: TlsStream<Socket>,
     /// The listener's certificate.
     pub listener: Certificate,
     /// The user that the listener saw.
