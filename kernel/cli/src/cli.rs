@@ -174,7 +174,11 @@ pub enum Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    let cli = match command_line::parse(std::env::args_os().collect()) {
+    let words: Vec<_> = std::env::args_os().collect();
+    if let Some(args) = commands::wasm::WasmArgs::of_node(&words) {
+        return commands::wasm::run(&args);
+    }
+    let cli = match command_line::parse(words) {
         Ok(cli) => cli,
         Err(error) => return command_line::refuse(&error),
     };

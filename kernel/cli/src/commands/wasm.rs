@@ -1,7 +1,7 @@
 //! `__wasm`: runs one Wasm workload in this process. The shim starts it in the pod's network namespace and cgroup, so
 //! logs, signals, limits and exit codes work as for containers.
 use clap::Args;
-use std::{fs::File, io::Read, path::PathBuf, process::ExitCode};
+use std::{ffi::OsString, fs::File, io::Read, path::PathBuf, process::ExitCode};
 
 /// Maximum size of the specification. Bytes.
 const MAX_SPEC: u64 = 4 << 20;
@@ -14,6 +14,16 @@ pub struct WasmArgs {
     /// File with the specification of the workload
     #[arg(long)]
     spec: PathBuf,
+}
+
+impl WasmArgs {
+    /// Recognizes the command line that nodes use. Building the parser of all commands would delay each start by milliseconds.
+    pub fn of_node(words: &[OsString]) -> Option<Self> {
+        match words {
+            [_, command, flag, spec] if command == "__wasm" && flag == "--spec" => Some(WasmArgs { spec: spec.into() }),
+            _ => None,
+        }
+    }
 }
 
 pub fn run(args: &WasmArgs) -> ExitCode {
