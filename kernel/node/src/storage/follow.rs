@@ -52,6 +52,7 @@ impl Storage {
             while let Some(change) = receiver.recv().await {
                 match change {
                     WatchEvent::Applied(object) => {
+                        self.announce_binding(&object);
                         let meta = &object.metadata;
                         let target = meta.annotations.get(storage::MODIFY_TO).cloned();
                         let request = (meta.generation, is_discarded(&object), target);
@@ -82,6 +83,15 @@ impl Storage {
             }
         };
         tokio::join!(list_and_watch(self.plane.clone(), selection, changes), dispatch);
+    }
+
+    /// Wakes the pods that wait for the claim of a volume, if that is bound.
+    fn announce_binding(&self, volume: &Object) {
+        if self.bindings.receiver_count() > 0 && volume.field_value("status")["phase"] == "Bound" {
+            let claim = volume.field_value("spec")["claimRef"].take();
+            let [namespace, name] = ["namespace", "name"].map(|field| claim[field].as_str().unwrap_or_default());
+            let _ = self.bindings.send(Key::new(storage::CLAIMS, namespace, name));
+        }
     }
 
     async fn keep(self: Arc<Self>, key: Key, mut requests: watch::Receiver<Request>) {

@@ -28,7 +28,7 @@ mod usage;
 use crate::AgentConfig;
 use drivers::Drivers;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Object, Write};
+use sampan_api::{ApiError, Key, Object, Write};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use std::{
     collections::HashMap,
@@ -38,10 +38,12 @@ use std::{
     time::Duration,
 };
 use store::Store;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, broadcast};
 
 /// A node that stops waits this long for the control plane to note that it has detached its volumes.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
+
+const MAX_QUEUED_BINDINGS: usize = 128;
 
 #[derive(Debug, thiserror::Error)]
 enum StorageError {
@@ -76,6 +78,8 @@ pub struct Storage {
     pods_dir: PathBuf,
     /// By the name of a remote volume.
     attachment_locks: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    /// The claims of this node's volumes, as they are bound.
+    bindings: broadcast::Sender<Key>,
     published: Notify,
     unpublished: Notify,
     room_changed: Notify,
@@ -95,6 +99,7 @@ impl Storage {
             pods_dir: config.pods_dir(),
             writer: writer.clone(),
             attachment_locks: Mutex::default(),
+            bindings: broadcast::Sender::new(MAX_QUEUED_BINDINGS),
             published: Notify::new(),
             unpublished: Notify::new(),
             room_changed: Notify::new(),

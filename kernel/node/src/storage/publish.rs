@@ -20,8 +20,9 @@ use std::{
     time::Duration,
 };
 
-/// A pod reaches its node before its new volume is bound. It polls with delays that grow by half, for about 4 s.
-const FIRST_POLL_DELAY: Duration = Duration::from_millis(4);
+/// A pod reaches its node before its new volume is bound. The node watches only its own volumes; for others it polls with
+/// delays that grow by half, for about 4 s.
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(40);
 const LAST_POLL_DELAY: Duration = Duration::from_millis(1500);
 
 /// One use of a volume by a pod.
@@ -120,12 +121,16 @@ impl Storage {
 
     async fn bound(&self, key: &Key) -> Result<Object, StorageError> {
         let mut delay = FIRST_POLL_DELAY;
+        let mut bindings = self.bindings.subscribe();
         loop {
             match self.plane.get(key).await? {
                 Some(claim) if claim.field_value("status")["phase"] == "Bound" => return Ok(claim),
                 _ if delay > LAST_POLL_DELAY => return Err(StorageError::Unbound(key.name.to_string())),
-                _ => tokio::time::sleep(delay).await,
+                _ => {}
             }
+            // A receiver that lags may have missed it.
+            let binding = async { while bindings.recv().await.is_ok_and(|claim| claim != *key) {} };
+            let _ = tokio::time::timeout(delay, binding).await;
             delay += delay / 2;
         }
     }

@@ -1,12 +1,16 @@
 //! The time that claims and snapshots take.
-use super::{claim, delete, pod, programs, until, until_phase, watch};
+use super::{TIMEOUT, claim, delete, pod, programs, until, until_phase, watch};
 use crate::figure::{Figure, percentile};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use sampan_api::storage::{CLAIMS, SNAPSHOTS};
 use sampan_cli::session::{Session, WriteOptions};
 use serde_json::json;
-use std::{collections::HashSet, time::Instant};
+use std::{
+    collections::HashSet,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 const CLAIMS_IN_TURN: usize = 100;
 const CLAIMS_AT_ONCE: usize = 300;
@@ -17,24 +21,30 @@ fn millis(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1e3
 }
 
-/// Measures the time from a new claim to its binding, and to its running pod.
-pub async fn latencies(session: &Session, class: &str) -> Result<Vec<Figure>> {
+/// Measures the time from a new claim to its binding, to its mount for a pod, and to the running pod.
+pub async fn latencies(session: &Session, class: &str, pods_dir: &Path) -> Result<Vec<Figure>> {
     let (mut claims, mut pods) = (watch(session, CLAIMS), watch(session, "pods"));
-    let (mut bound, mut running) = (Vec::new(), Vec::new());
+    let (mut bound, mut mounted, mut running) = (Vec::new(), Vec::new(), Vec::new());
     for number in 0..CLAIMS_IN_TURN {
         let (name, started) = (format!("{class}-{number}"), Instant::now());
         session
             .apply(&claim(&name, class, "64Mi"), WriteOptions::default())
             .await?;
-        session.apply(&pod(&name), WriteOptions::default()).await?;
+        let created = session.apply(&pod(&name), WriteOptions::default()).await?;
+        let created = created.object.context("the pod was not returned")?;
+        let uid = created.value["metadata"]["uid"].as_str().unwrap_or_default();
+        // The node writes this record when it has mounted the volume.
+        let record = pods_dir.join(uid).join("volumes/data.claim");
+        let mount = tokio::task::spawn_blocking(move || until_exists(&record).map(|()| millis(started)));
         until_phase(&mut claims, &name, &["Bound"]).await?;
         bound.push(millis(started));
         until_phase(&mut pods, &name, &["Running"]).await?;
         running.push(millis(started));
+        mounted.push(mount.await??);
         delete(session, "pods", &name).await?;
     }
     let mut figures = Vec::new();
-    for (end, mut samples) in [("bound", bound), ("mounted in a running pod", running)] {
+    for (end, mut samples) in [("bound", bound), ("mounted", mounted), ("a running pod", running)] {
         for (share, name) in [(0.5, "p50"), (0.99, "p99")] {
             let mut figure = Figure::new(
                 "storage",
@@ -42,11 +52,20 @@ pub async fn latencies(session: &Session, class: &str) -> Result<Vec<Figure>> {
                 percentile(&mut samples, share),
                 "ms",
             );
-            figure.target = (class == "local").then_some(TARGET_LOCAL_MS);
+            figure.target = (class == "local" && end != "a running pod").then_some(TARGET_LOCAL_MS);
             figures.push(figure);
         }
     }
     Ok(figures)
+}
+
+fn until_exists(file: &Path) -> Result<()> {
+    let started = Instant::now();
+    while !file.exists() {
+        ensure!(started.elapsed() < TIMEOUT, "{} does not appear", file.display());
+        std::thread::sleep(Duration::from_micros(500));
+    }
+    Ok(())
 }
 
 pub async fn throughput(session: &Session) -> Result<Figure> {

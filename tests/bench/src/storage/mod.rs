@@ -45,7 +45,7 @@ async fn measure(cluster: &Cluster, home: &Path, case: &str) -> Result<Vec<Figur
     }
     if "claims".contains(case) {
         for class in ["local", "image", "memory"] {
-            figures.extend(claims::latencies(&session, class).await?);
+            figures.extend(claims::latencies(&session, class, &home.join("data/node/pods")).await?);
         }
         figures.push(claims::throughput(&session).await?);
     }
