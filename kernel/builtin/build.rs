@@ -173,7 +173,7 @@ fn main() -> Result<()> {
 }
 
 /// Compiles plugins for common processors of this architecture, so that their first start compiles nothing. On other
-/// processors they are compiled then. Returns a table of digests and code as Rust source.
+/// processors they are compiled then. Returns a table of digests, Wasm and code as Rust source.
 #[allow(unsafe_code)] // Wasmtime has no safe function to select a processor's features.
 fn precompile(out: &Path, names: &[&str]) -> Result<String> {
     let mut config = plugin_config::plugin_config();
@@ -193,7 +193,7 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
     engine.precompile_compatibility_hash().hash(&mut hasher);
     let compatible = hasher.finish();
     let mut rows = String::new();
-    for name in names {
+    for (index, name) in names.iter().enumerate() {
         let component = fs::read(out.join(format!("{name}.wasm")))?;
         let digest: String = Sha256::digest(&component)
             .iter()
@@ -206,7 +206,7 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
                 &engine.precompile_component(&component).map_err(refused)?,
             )?;
         }
-        rows += &format!("(\"sha256:{digest}\", code!(\"/{file}\")),");
+        rows += &format!("(\"sha256:{digest}\", PLUGINS[{index}].1, code!(\"/{file}\")),");
     }
     Ok(format!("&[{rows}]"))
 }

@@ -20,8 +20,9 @@ macro_rules! code {
     }};
 }
 
-/// Machine code of [`PLUGINS`] by digest, compiled by Wasmtime for common processors. Each piece is aligned to 64 KiB.
-pub static PRECOMPILED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/precompiled.rs"));
+/// Digest, Wasm and machine code of [`PLUGINS`]. Wasmtime compiled the code for common processors, and it is aligned to
+/// 64 KiB.
+pub static PRECOMPILED: &[(&str, &[u8], &[u8])] = include!(concat!(env!("OUT_DIR"), "/precompiled.rs"));
 
 /// Plugins that misbehave, for the demo and for tests.
 pub static HOSTILE: &[Component] = include!(concat!(env!("OUT_DIR"), "/hostile.rs"));

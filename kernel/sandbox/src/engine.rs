@@ -2,7 +2,7 @@
 use crate::{
     CallError, Compiler, Description, LoadError, Precompiled,
     admission::{AdmissionPlugin, AdmissionWorld, Rule},
-    cache::{Cache, digest_of},
+    cache::Cache,
     compiler::{CompileError, Purpose},
     controller::{ControllerLog, ControllerPlugin, ControllerWorld},
     conversion::{ConversionPlugin, ConversionWorld},
@@ -106,9 +106,14 @@ impl PluginEngine {
         &self.ticker
     }
 
+    /// Returns the components that the binary contains.
+    pub fn precompiled(&self) -> Precompiled {
+        self.precompiled
+    }
+
     /// Returns a component from the binary or the cache, or compiles it.
     pub(crate) fn component(&self, bytes: &[u8]) -> Result<Component, CompileError> {
-        let digest = digest_of(bytes);
+        let digest = self.precompiled.digest_of(bytes);
         match self.precompiled.component(&self.engine, &digest) {
             Some(component) => Ok(component),
             None => self.cache.get(&self.engine, bytes, &digest),

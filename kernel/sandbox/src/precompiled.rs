@@ -10,20 +10,34 @@ use wasmtime::{CustomCodeMemory, Engine, component::Component};
 /// Largest page size in bytes of the supported processors.
 const MAX_PAGE_SIZE: usize = 1 << 16;
 
-/// Machine code of components, by the digest of their Wasm.
+/// The digest of a component, its Wasm, and its machine code.
+type Row = (&'static str, &'static [u8], &'static [u8]);
+
+/// The components that the binary contains.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Precompiled(&'static [(&'static str, &'static [u8])]);
+pub struct Precompiled(&'static [Row]);
 
 impl Precompiled {
     /// # Safety
-    /// Wasmtime compiled each code from the component of its digest. Each code is aligned to 64 KiB and never written.
-    pub const unsafe fn new(table: &'static [(&'static str, &'static [u8])]) -> Self {
+    /// Wasmtime compiled each code from the Wasm beside it. Each code is aligned to 64 KiB and never written.
+    pub const unsafe fn new(table: &'static [Row]) -> Self {
         Precompiled(table)
+    }
+
+    /// Returns the Wasm of a digest, if it is in the table.
+    pub fn wasm(&self, digest: &str) -> Option<&'static [u8]> {
+        self.0.iter().find(|row| row.0 == digest).map(|row| row.1)
+    }
+
+    /// Returns the digest of any Wasm. That of the table's own bytes is not calculated.
+    pub fn digest_of(&self, wasm: &[u8]) -> String {
+        let known = self.0.iter().find(|row| std::ptr::eq(row.1, wasm));
+        known.map_or_else(|| crate::digest_of(wasm), |row| row.0.to_owned())
     }
 
     /// Returns the component of a digest, if its code is in the table and supports this processor.
     pub(crate) fn component(&self, engine: &Engine, digest: &str) -> Option<Component> {
-        let (digest, code) = self.0.iter().find(|(known, _)| *known == digest)?;
+        let (digest, _, code) = self.0.iter().find(|row| row.0 == digest)?;
         match component(engine, digest, code) {
             Ok(component) => Some(component),
             Err(error) => {

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this time a server that has joined starts without the cluster's state.
 const STATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates missing objects.
+/// Creates missing objects. Precompiled plugins load from the binary, so [`store_plugins`] may follow while they do.
 ///
 /// # Errors
 /// If they cannot be written.
@@ -29,7 +29,11 @@ pub async fn bootstrap(
     own: &LocalMember,
     tokens: &AccountTokens,
 ) -> Result<(), ApiError> {
-    let digests = builtins::upload(replica, &config.builtin_plugins).await?;
+    let precompiled = config.compiler.precompiled();
+    let digests = builtins::digests(&config.builtin_plugins, precompiled);
+    if digests.iter().any(|digest| precompiled.wasm(digest).is_none()) {
+        builtins::upload(replica, &config.builtin_plugins, &digests).await?;
+    }
     let state = replica.snapshot();
     let mut plans = Vec::new();
     for name in [sampan_api::DEFAULT_NAMESPACE, crate::SYSTEM_NAMESPACE] {
@@ -84,6 +88,15 @@ pub async fn bootstrap(
         tracing::warn!(%error, "cannot create the system's objects yet");
     }
     Ok(())
+}
+
+/// Stores the bytes of the built-in plugins, for other builds and for backups. Call it before clients are served.
+///
+/// # Errors
+/// If they cannot be written.
+pub async fn store_plugins(replica: &ReplicaHandle, config: &ServerConfig) -> Result<(), ApiError> {
+    let digests = builtins::digests(&config.builtin_plugins, config.compiler.precompiled());
+    builtins::upload(replica, &config.builtin_plugins, &digests).await
 }
 
 /// Waits until this server has a state. One that has just joined has none yet, and would answer as a cluster without ranges

@@ -14,7 +14,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write, kinds,
     plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, PluginStatus, World},
 };
-use sampan_sandbox::PluginEngine;
+use sampan_sandbox::{PluginEngine, Precompiled};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -68,13 +68,27 @@ impl BuiltinPlugin {
     }
 }
 
-/// Uploads the plugins' bytes and returns their digests, in order.
+/// Returns the digests of the plugins, in order.
+pub fn digests(builtins: &[BuiltinPlugin], precompiled: Precompiled) -> Vec<String> {
+    let digest = |builtin: &BuiltinPlugin| precompiled.digest_of(builtin.bytes);
+    builtins.iter().map(digest).collect()
+}
+
+/// Stores the bytes that the state lacks, in one entry of the log.
 ///
 /// # Errors
 /// If they cannot be written.
-pub async fn upload(replica: &ReplicaHandle, builtins: &[BuiltinPlugin]) -> Result<Vec<String>, ApiError> {
-    let upload = |plugin: &BuiltinPlugin| replica.put_blob(Bytes::from_static(plugin.bytes));
-    futures::future::try_join_all(builtins.iter().map(upload)).await
+pub async fn upload(replica: &ReplicaHandle, builtins: &[BuiltinPlugin], digests: &[String]) -> Result<(), ApiError> {
+    let state = replica.snapshot();
+    let missing = builtins
+        .iter()
+        .zip(digests)
+        .filter(|(_, digest)| state.blob(digest).is_none());
+    let missing: Vec<Bytes> = missing.map(|(builtin, _)| Bytes::from_static(builtin.bytes)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    replica.put_blobs(missing).await
 }
 
 /// Returns the plans that create missing built-in plugins and update the others. [`keep`] updates those with a configuration,
@@ -163,10 +177,7 @@ async fn renew(
     engine: &Arc<PluginEngine>,
     events: &EventRecorder,
 ) -> Result<(), ApiError> {
-    let digests: Vec<String> = builtins
-        .iter()
-        .map(|builtin| sampan_state::digest_of(builtin.bytes))
-        .collect();
+    let digests = digests(builtins, engine.precompiled());
     let state = replica.snapshot();
     if outdated(&state, builtins, &digests)?.is_empty() {
         return Ok(());
@@ -175,7 +186,7 @@ async fn renew(
     for feature in builtins.iter().filter_map(|builtin| Feature::of_world(builtin.world)) {
         features::require(&state, feature)?;
     }
-    upload(replica, builtins).await?;
+    upload(replica, builtins, &digests).await?;
     let state = replica.snapshot();
     let (mut plans, mut messages, mut untested) = (Vec::new(), Vec::new(), Ok(()));
     for (builtin, mut plan) in outdated(&state, builtins, &digests)? {
@@ -321,7 +332,8 @@ mod tests {
                 .map(|name| BuiltinPlugin::named(name, name.as_bytes()).unwrap())
                 .collect();
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-            let digests = runtime.block_on(upload(&replica, &builtins)).unwrap();
+            let digests = digests(&builtins, Precompiled::default());
+            runtime.block_on(upload(&replica, &builtins, &digests)).unwrap();
             let plans = plans(&replica.snapshot(), &builtins, &digests).unwrap();
             for result in replica.commit_blocking(plans).unwrap() {
                 result.unwrap();

@@ -38,7 +38,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tokio::task::JoinHandle;
+use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 /// Connections that are still open after this time are closed.
@@ -149,7 +149,9 @@ impl Server {
         let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
         let renewer = certificate.renewer().clone();
         let mut tasks = vec![tokio::spawn(members), tokio::spawn(certificate.keep(closing.clone()))];
-        create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
+        if bootstraps(&replica, &config) {
+            create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
+        }
         let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
@@ -183,14 +185,7 @@ impl Server {
         });
         api.policies.review_by(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
-        let running = match serve(api.clone(), listener).await {
-            Ok(running) => running,
-            Err(error) => {
-                closing.cancel();
-                tokio::join!(stop_policies(&api.policies), replica.shutdown());
-                return Err(error.into());
-            }
-        };
+        let running = serve_clients(&api, &config, listener).await?;
         tasks.extend(spawn_background_tasks(&api, &config));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
@@ -283,17 +278,38 @@ impl Server {
     }
 }
 
-/// Creates missing objects, unless there may be no leader yet: of several voters, the leader creates them.
+/// Completes the bootstrap, and starts to serve. If that fails, the policies and the replica are stopped.
+async fn serve_clients(
+    api: &Arc<ApiServer>,
+    config: &ServerConfig,
+    listener: TcpListener,
+) -> Result<RunningServer, StartError> {
+    let started = async {
+        if bootstraps(&api.replica, config) {
+            let stored = bootstrap::store_plugins(&api.replica, config).await;
+            stored.map_err(StartError::Bootstrap)?;
+        }
+        Ok(serve(api.clone(), listener).await?)
+    };
+    let started = started.await;
+    if started.is_err() {
+        api.closing.cancel();
+        tokio::join!(stop_policies(&api.policies), api.replica.shutdown());
+    }
+    started
+}
+
+/// Returns whether this server creates missing objects at its start. Of several voters, the leader creates them later.
+fn bootstraps(replica: &ReplicaHandle, config: &ServerConfig) -> bool {
+    (config.enrolled.is_none() || config.alone) && replica.status().voters.len() == 1
+}
+
 async fn create_first_objects(
     replica: &ReplicaHandle,
     config: &ServerConfig,
     peers: &Peers,
     tokens: &AccountTokens,
 ) -> Result<(), StartError> {
-    let is_first = config.enrolled.is_none() || config.alone;
-    if !is_first || replica.status().voters.len() != 1 {
-        return Ok(());
-    }
     bootstrap(replica, config, peers.own(), tokens)
         .await
         .map_err(StartError::Bootstrap)?;

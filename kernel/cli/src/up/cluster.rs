@@ -89,7 +89,11 @@ impl Cluster {
         let mut config = settings.server_config(enrolled);
         config.kube_api = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let listening = listener.zip(config.kube_api);
-        let server = Server::launch(config).await.context("the control plane cannot start")?;
+        // Written beside the server's start. The agent's start tries again, and reports a failure.
+        let data = settings.agent.then(|| settings.data.clone());
+        let shim = tokio::task::spawn_blocking(move || data.map(|data| data_dir::install_shim(&data)));
+        let (server, _) = tokio::join!(Server::launch(config), shim);
+        let server = server.context("the control plane cannot start")?;
         if !joined {
             // The flags need not repeat the ranges of an existing cluster.
             settings.ranges = Some(server.ranges());

@@ -1,12 +1,13 @@
 //! Loads the plugins that the cluster specifies for nodes: fetches them from the servers and compiles them, outside of
 //! the network controller's thread.
 use super::{controller::ControllerEvent, objects::ObjectIndex, slot::LoadedPlugin};
+use bytes::Bytes;
 use sampan_api::{
     ApiError,
     plugin::{self, Mode, PluginSpec, World},
 };
 use sampan_client::ControlPlane;
-use sampan_sandbox::{Limits, Loaded, PluginEngine, digest_of};
+use sampan_sandbox::{Limits, Loaded, PluginEngine};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -145,10 +146,13 @@ impl PluginRegistry {
     fn load_in_background(&self, name: String, plugin_key: PluginKey, config: Value, wanted: Weak<()>) {
         let (engine, plane, inputs) = (self.engine.clone(), self.plane.clone(), self.inputs.clone());
         self.runtime.spawn(async move {
-            let Some(bytes) = fetch_while(&wanted, &plane, &name, &plugin_key).await else {
-                return;
+            let bytes = match engine.precompiled().wasm(&plugin_key.digest) {
+                Some(built_in) => Bytes::from_static(built_in),
+                None => match fetch_while(&wanted, &plane, &name, &plugin_key).await {
+                    Some(fetched) => fetched.into(),
+                    None => return,
+                },
             };
-            let bytes: Arc<[u8]> = bytes.into();
             while wanted.strong_count() > 0 {
                 let (engine, of, bytes, config) = (engine.clone(), plugin_key.clone(), bytes.clone(), config.clone());
                 let load = move || load(&engine, &of, &bytes, &config);
@@ -255,7 +259,7 @@ pub fn load(
     config: &Value,
 ) -> Result<Loaded, LoadError> {
     let digest = &plugin_key.digest;
-    if digest_of(bytes) != *digest {
+    if engine.precompiled().digest_of(bytes) != *digest {
         let why = format!("the received bytes do not have the digest {digest}");
         return Err(LoadError::Invalid(why));
     }

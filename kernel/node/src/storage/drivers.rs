@@ -8,6 +8,7 @@ pub use calls::{Driver, Staging};
 
 use super::StorageError;
 use crate::AgentConfig;
+use bytes::Bytes;
 use facts::Machine;
 use parking_lot::Mutex;
 use sampan_api::{
@@ -17,7 +18,7 @@ use sampan_api::{
 };
 use sampan_client::{BatchWriter, ControlPlane, ObjectReference};
 use sampan_sandbox::{
-    Compiler, Limits, Loaded, PluginEngine, digest_of,
+    Compiler, Limits, Loaded, PluginEngine,
     storage::{AccessMode, Volume},
 };
 use serde_json::Value;
@@ -144,8 +145,12 @@ impl Drivers {
 
     async fn load(&self, spec: &PluginSpec) -> Result<Arc<Loaded>, StorageError> {
         let limits = Limits::for_world(World::Storage);
-        let bytes = self.plane.fetch_plugin(&spec.digest, limits.component).await?;
-        if digest_of(&bytes) != spec.digest {
+        let precompiled = self.compiler.precompiled();
+        let bytes = match precompiled.wasm(&spec.digest) {
+            Some(built_in) => Bytes::from_static(built_in),
+            None => self.plane.fetch_plugin(&spec.digest, limits.component).await?.into(),
+        };
+        if precompiled.digest_of(&bytes) != spec.digest {
             return Err(
                 ApiError::internal(format!("the received plugin does not have the digest {}", spec.digest)).into(),
             );

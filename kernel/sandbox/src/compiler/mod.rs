@@ -147,7 +147,8 @@ impl Compiler {
         self
     }
 
-    pub(crate) fn precompiled(&self) -> Precompiled {
+    /// Returns the components that need no compilation.
+    pub fn precompiled(&self) -> Precompiled {
         match self {
             Compiler::Here(precompiled) => *precompiled,
             Compiler::ChildProcess(apart) => apart.precompiled,

@@ -12,6 +12,7 @@ pub use failures::FailureAction;
 
 use super::{comparison::Comparison, events::EventRecorder};
 use crate::replica::ReplicaHandle;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection,
@@ -231,7 +232,8 @@ impl PluginRegistry {
                 passes,
             }
         };
-        let bytes = self.replica.snapshot().blob(&spec.digest);
+        let built_in = self.engine.precompiled().wasm(&spec.digest).map(Bytes::from_static);
+        let bytes = built_in.or_else(|| self.replica.snapshot().blob(&spec.digest));
         let bytes =
             bytes.ok_or_else(|| unfit(format!("its component ({}) is not in the state", spec.digest), false))?;
         let started = Instant::now();

@@ -170,14 +170,22 @@ impl ReplicaHandle {
     pub async fn put_blob(&self, bytes: Bytes) -> Result<String, ApiError> {
         let digest = sampan_state::digest_of(&bytes);
         if self.snapshot().blob(&digest).is_none() {
-            self.send_and_wait(|reply| Request::Blobs {
-                keep: vec![bytes],
-                forget: Vec::new(),
-                reply,
-            })
-            .await?;
+            self.put_blobs(vec![bytes]).await?;
         }
         Ok(digest)
+    }
+
+    /// Stores blobs in the state.
+    ///
+    /// # Errors
+    /// As [`ReplicaHandle::commit`].
+    pub async fn put_blobs(&self, keep: Vec<Bytes>) -> Result<(), ApiError> {
+        self.send_and_wait(|reply| Request::Blobs {
+            keep,
+            forget: Vec::new(),
+            reply,
+        })
+        .await
     }
 
     /// Removes blobs from the state.
