@@ -1,5 +1,6 @@
 //! Tests of commits: plans are atomic, and a repeated key commits once.
 use crate::test_server::{Client, TestServer, config_map, key, pod};
+use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{
     Reason,
     rpc::{self, objects_client::ObjectsClient, write::Operation},
@@ -123,5 +124,42 @@ async fn a_patch_is_checked_against_the_object_that_an_earlier_plan_creates() {
         let stored = client.get(resource, "a").await.unwrap();
         assert_eq!(stored["metadata"]["labels"], json!({"a": "good"}));
     }
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_plan_neither_creates_nor_approves_a_signing_request() {
+    let bench = TestServer::start().await;
+    let mut client = bench.objects();
+    let pem = sampan_tls::Request::new().unwrap().csr_pem;
+    let spec = json!({"request": STANDARD.encode(pem), "signerName": "example.com/a", "usages": ["client auth"]});
+    let mut request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
+        "metadata": {"name": "a"}, "spec": spec});
+    client.create(request.clone()).await.unwrap();
+    request["status"] = json!({"conditions": [{"type": "Approved", "status": "True"}]});
+    let writes = [
+        Operation::Create,
+        Operation::Replace,
+        Operation::ReplaceStatus,
+        Operation::Merge,
+        Operation::MergeStatus,
+    ];
+    let mut operations = Vec::from(writes.map(|write| write(request.to_string().into())));
+    operations.push(Operation::Merge(r#"{"metadata": {"labels": {"a": "b"}}}"#.into()));
+    let plans = operations.into_iter().map(|operation| {
+        let key = rpc::Key {
+            namespace: String::new(),
+            ..key("certificatesigningrequests.certificates.k8s.io", "a")
+        };
+        plan(vec![rpc::Write {
+            key: Some(key),
+            operation: Some(operation),
+            expect: 0,
+        }])
+    });
+    let results = client.commit(plans.collect(), "").await.unwrap();
+    let reasons = Vec::from_iter(results.into_iter().map(|result| result.err().map(|error| error.reason)));
+    assert_eq!(reasons[..5], [Some(Reason::Forbidden); 5]);
+    assert_eq!(reasons[5], None);
     bench.stop().await;
 }
