@@ -1,4 +1,5 @@
 //! `proxy` of pods, Services and nodes: sends a request on, over a connection that `Runtime.PortForward` carries.
+mod closing;
 mod headers;
 mod links;
 
@@ -55,7 +56,8 @@ pub async fn serve(api: Backend, target: &Target, mut request: http::Request<Inc
     headers::prepare_request(request.headers_mut(), &original);
     let host = request.headers().get(header::HOST).cloned();
     let mut response = if is_tls {
-        send(secure(socket).await?, request).await?
+        let (reads, writes) = tokio::io::split(secure(socket).await?);
+        send(tokio::io::join(closing::AnyEnd(reads), writes), request).await?
     } else {
         send(socket, request).await?
     };
