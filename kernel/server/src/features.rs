@@ -151,6 +151,8 @@ pub enum Feature {
     GeneratedNames,
     /// Selectors of Jobs. A server of level 9 generates none, so its state would diverge.
     JobSelectors,
+    /// Events keep their generation. A server of level 9 raises it, so its state would diverge.
+    EventGenerations,
     /// Pods beyond their grace period hold no quota. A server of level 9 counts them, so its state would diverge.
     OverduePods,
     /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
@@ -220,6 +222,7 @@ impl Feature {
             Feature::StatusManagers => 9,
             Feature::NamespaceFinalizers => 10,
             Feature::JobSelectors => sampan_state::JOB_SELECTORS_LEVEL,
+            Feature::EventGenerations => sampan_state::EVENT_GENERATION_LEVEL,
             Feature::OverduePods => 10,
             Feature::QuotaStatus => sampan_state::QUOTA_STATUS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,

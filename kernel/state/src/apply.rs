@@ -29,6 +29,10 @@ use std::{collections::BTreeMap, sync::Arc};
 /// The feature level from which objects keep `metadata.managedFields`.
 pub const MANAGED_FIELDS_LEVEL: u32 = 8;
 
+/// The feature level from which on the generation of an event stays 1. Clients compare an event that they have changed with the
+/// stored one, and Kubernetes' events have no generation.
+pub const EVENT_GENERATION_LEVEL: u32 = 10;
+
 /// Attempts to find a free generated name.
 const ATTEMPTS: u64 = 16;
 
@@ -322,7 +326,8 @@ impl<'a> Draft<'a> {
             next.fields.take_from(&stored.fields, "status");
         }
         let same = stored.fields.same(&next.fields, |name| has_status || name != "status");
-        next.metadata.generation = kept.generation + i64::from(!same);
+        let counts_changes = &*key.resource != "events" || self.level() < u64::from(EVENT_GENERATION_LEVEL);
+        next.metadata.generation = kept.generation + i64::from(!same && counts_changes);
         if !same && &*key.resource == "pods" {
             check_node(&key, &stored, &next)?;
             self.check_growth(&key, &stored, &next)?;
