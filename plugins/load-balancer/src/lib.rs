@@ -104,7 +104,7 @@ impl LoadBalancer {
         if service.spec()["type"] != "LoadBalancer" {
             // The Service had the type LoadBalancer before.
             if !known.is_empty() {
-                plan.patch_status(service, json!({"loadBalancer": null}));
+                plan.patch_status(service, json!({"loadBalancer": {"ingress": null}}));
                 self.wake_waiting(plan, &service.key, snapshot);
             }
             return;
@@ -147,7 +147,7 @@ impl LoadBalancer {
             Err(why) => {
                 plan.warning(service, "AllocationFailed", why);
                 if !known.is_empty() {
-                    plan.patch_status(service, json!({"loadBalancer": null}));
+                    plan.patch_status(service, json!({"loadBalancer": {"ingress": null}}));
                 }
             }
         }

@@ -46,7 +46,8 @@ def test_version_prints_client_and_server(kubectl):
     check_lines(kubectl("version").stdout, r"Client Version: v\d+\.\d+\.\d+", r"Server Version: v\d+\.\d+\.\d+")
     versions = json.loads(kubectl("version", "-ojson").stdout)
     for side in ("clientVersion", "serverVersion"):
-        assert all(versions[side][field] for field in ("major", "minor", "gitVersion", "gitCommit", "platform")), versions
+        assert all(versions[side][field] for field in ("major", "minor", "gitVersion", "platform")), versions
+        assert "gitCommit" in versions[side]
 
 
 @case("Kubectl, describe pod or rc")

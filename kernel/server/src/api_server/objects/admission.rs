@@ -18,7 +18,7 @@ use sampan_api::{
     schema, validate,
 };
 use sampan_state::{Snapshot, claims, priority};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::borrow::Cow;
 
 /// Maximum nesting depth of JSON.
@@ -172,6 +172,12 @@ pub fn as_new(object: &mut Object) {
     }
     object.fields.remove("status");
     storage::as_new(object);
+    // Clients read these without looking whether they exist.
+    match object.kind.as_str() {
+        "Service" | "Ingress" => object.set_field("status", &json!({"loadBalancer": {}})),
+        "CertificateSigningRequest" => object.set_field("status", &json!({})),
+        _ => {}
+    }
     if object.kind == "Namespace" {
         namespaces::as_new(object);
         label_with_name(object);
@@ -401,7 +407,6 @@ mod tests {
     use super::*;
     use crate::features::Build;
     use sampan_api::Plan;
-    use serde_json::json;
 
     #[test]
     fn a_template_that_only_lacks_defaults_keeps_its_form() {
