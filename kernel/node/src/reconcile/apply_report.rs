@@ -303,7 +303,11 @@ fn not_created(
     // The image is rarely the cause, but it may have been removed here or mended in its registry.
     let asks_again = container.create_tries.is_multiple_of(TRIES_PER_PULL);
     container.pull = if asks_again { Pull::Unknown } else { Pull::Ready };
-    step.event(Some(index), true, "Failed", format!("Error: {message}"));
+    if reason == "FailedMount" {
+        step.event(None, true, "FailedMount", message.clone());
+    } else {
+        step.event(Some(index), true, "Failed", format!("Error: {message}"));
+    }
     container.state = State::Waiting(Waiting {
         reason: reason.to_owned(),
         message,

@@ -1,5 +1,5 @@
 //! Warnings about objects that the servers store, but that nothing in Sampan acts on.
-use sampan_api::{Object, runtime_class::Handler};
+use sampan_api::{Object, runtime_class::Handler, storage};
 
 /// Returns the warning for a write of an object.
 pub fn warning(object: &Object) -> Option<String> {
@@ -10,6 +10,13 @@ pub fn warning(object: &Object) -> Option<String> {
         }
         ("storage.k8s.io/v1", "CSIStorageCapacity") => "the scheduler uses the free space that nodes report instead",
         ("resource.k8s.io/v1", _) => "Sampan allocates no devices, and refuses pods with resourceClaims",
+        ("v1" | "apps/v1", "PersistentVolume" | "Pod" | "DaemonSet" | "Deployment" | "StatefulSet")
+            if has_csi_volume(object) =>
+        {
+            return Some(
+                "pods with a volume of a CSI driver will not start: use a claim of a storage plugin".to_owned(),
+            );
+        }
         ("node.k8s.io/v1", "RuntimeClass") => {
             let error = Handler::named(object.field_value("handler").as_str()?).err()?;
             return Some(format!("pods of this RuntimeClass will not start: {error}"));
@@ -17,4 +24,21 @@ pub fn warning(object: &Object) -> Option<String> {
         _ => return None,
     };
     Some(format!("the {kind} is stored, but has no effect: {lack}"))
+}
+
+fn has_csi_volume(object: &Object) -> bool {
+    // Most objects have none, and are not parsed.
+    if !object
+        .fields
+        .get("spec")
+        .is_some_and(|spec| spec.get().contains("\"csi\""))
+    {
+        return false;
+    }
+    let spec = object.field_value("spec");
+    let volumes = spec["volumes"]
+        .as_array()
+        .or(spec["template"]["spec"]["volumes"].as_array());
+    volumes.into_iter().flatten().any(|volume| volume["csi"].is_object())
+        || (spec["csi"].is_object() && !storage::has_driver(object))
 }
