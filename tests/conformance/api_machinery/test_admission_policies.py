@@ -28,7 +28,10 @@ def enforce(api, ns, create):
 
 @case("ValidatingAdmissionPolicy")
 def test_a_deployment_is_validated(api, ns, enforce):
-    variables = [{"name": "count", "expression": "object.spec.replicas"}, {"name": "odd", "expression": "variables.count % 2 == 1"}]
+    variables = [
+        {"name": "count", "expression": "object.spec.replicas"},
+        {"name": "odd", "expression": "variables.count % 2 == 1"},
+    ]
     validations = [
         # The message cannot be evaluated, which must not change the verdict.
         {"expression": "object.spec.replicas > 1", "messageExpression": "'too few: ' + object.spec.replicas"},

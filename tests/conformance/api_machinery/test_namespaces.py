@@ -1,8 +1,8 @@
 """Changes of namespaces, and their deletion."""
 import pytest
 
-from api_machinery.objects import config_map
-from harness import case, pod, refused
+from api_machinery.objects import config_map, workload
+from harness import case, pod, ready, refused, template
 
 FINALIZER = "example.com/hold"
 
@@ -51,6 +51,15 @@ def test_pods_go_with_their_namespace(ns, namespaces, pods):
     recreate(namespaces, ns)
     with refused(404):
         pods.get("p")
+
+
+def test_controllers_do_not_hold_up_a_namespace(api, ns, namespaces, pods):
+    api("apps/v1", "deployments", ns).create(workload("Deployment", "d", 1))
+    job = {"template": template({}, restartPolicy="Never")}
+    api("batch/v1", "jobs", ns).create({"metadata": {"name": "j"}, "spec": job})
+    pods.until_list(lambda items: len(items) == 2 and all(map(ready, items)))
+    namespaces.delete(ns)
+    namespaces.until_gone(ns)
 
 
 @case("namespace-deletion-removes-services")

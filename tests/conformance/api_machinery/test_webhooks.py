@@ -76,7 +76,9 @@ def is_admitted(maps, of_type, name):
 INTERFERING = {"Validating": deny, "Mutating": add_after("start", "first")}
 
 
-@pytest.mark.parametrize("of_type", ["Validating", pytest.param("Mutating", marks=case("Admission webhook, list mutating webhooks"))])
+@pytest.mark.parametrize(
+    "of_type", ["Validating", pytest.param("Mutating", marks=case("Admission webhook, list mutating webhooks"))]
+)
 def test_configurations_are_listed_and_deleted_by_label(api, ns, hook, register, maps, of_type):
     made = [register(of_type, hook(INTERFERING[of_type])) for _ in range(10)]
     assert names(configurations(api, of_type).list(labelSelector=f"test={ns}")["items"]) == sorted(made)
@@ -169,8 +171,8 @@ def test_creations_and_updates_are_denied(hook, register, maps):
 @case("Admission webhook, deny custom resource create and delete")
 def test_writes_of_custom_objects_are_denied(hook, register, define):
     def deny_marked(request):
-        subject = request["oldObject" if request["operation"] == "DELETE" else "object"]
-        return deny(request) if subject["data"]["deny"] == ("delete" if request["operation"] == "DELETE" else "write") else ALLOWED
+        field, mark = ("oldObject", "delete") if request["operation"] == "DELETE" else ("object", "write")
+        return deny(request) if request[field]["data"]["deny"] == mark else ALLOWED
 
     kind = define()
     register("Validating", hook(deny_marked, [kind.plural], ["CREATE", "UPDATE", "DELETE"], kind.group))
