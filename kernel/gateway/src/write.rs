@@ -48,8 +48,9 @@ struct Names {
     namespace: Option<String>,
 }
 
-/// Checks that a body is an object for this target. Returns it in the stored version, with apiVersion and kind.
-fn object_for(target: &Target, json: Bytes) -> Result<Bytes, Failure> {
+/// Checks that a body is an object for this target. Returns it in the stored version, with apiVersion and kind. The body
+/// of an apply may leave its name to the path.
+fn object_for(target: &Target, json: Bytes, is_apply: bool) -> Result<Bytes, Failure> {
     let (api_version, kind) = target.body_kind();
     let unfit = |why: String| Err(Failure::bad_request(why));
     let head: Head = match serde_json::from_slice(&json) {
@@ -79,7 +80,12 @@ fn object_for(target: &Target, json: Bytes) -> Result<Bytes, Failure> {
             "the namespace of the provided object does not match the namespace sent on the request".to_owned(),
         );
     }
-    if !target.name.is_empty() && name != target.name && (!name.is_empty() || target.subresource.is_empty()) {
+    let adds_name = is_apply && name.is_empty();
+    if !adds_name
+        && !target.name.is_empty()
+        && name != target.name
+        && (!name.is_empty() || target.subresource.is_empty())
+    {
         return unfit(format!(
             "the name of the object ({name}) does not match the name on the URL ({})",
             target.name
@@ -87,11 +93,14 @@ fn object_for(target: &Target, json: Bytes) -> Result<Bytes, Failure> {
     }
     let is_autoscaler = autoscalers::is_translated(&target.kind);
     let is_translated = is_autoscaler || events::is_translated(&target.kind);
-    if !given_version.is_empty() && !given_kind.is_empty() && !is_translated {
+    if !given_version.is_empty() && !given_kind.is_empty() && !is_translated && !adds_name {
         return Ok(json);
     }
     let mut object = body::parse(&json)?;
     (object["apiVersion"], object["kind"]) = (api_version.into(), kind.into());
+    if adds_name && matches!(object["metadata"], Value::Null | Value::Object(_)) {
+        object["metadata"]["name"] = target.name.as_str().into();
+    }
     if is_autoscaler {
         autoscalers::to_stored(&mut object)?;
     } else if is_translated {
@@ -149,7 +158,7 @@ pub fn success(code: StatusCode) -> Response {
 pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let json = body::to_json(&call.content_type, body)?;
     let warnings = check_duplicates(call, "CreateOptions", &json)?;
-    let written = create_object(call, object_for(&call.target, json)?).await?;
+    let written = create_object(call, object_for(&call.target, json, false)?).await?;
     respond(call, written, warnings)
 }
 
@@ -170,7 +179,7 @@ pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let (target, options) = (&call.target, "UpdateOptions");
     let json = body::to_json(&call.content_type, body)?;
     let warnings = check_duplicates(call, options, &json)?;
-    let json = object_for(target, json)?;
+    let json = object_for(target, json, false)?;
     let request = rpc::ReplaceRequest {
         json: json.clone(),
         default_namespace: target.namespace.clone(),
@@ -236,7 +245,7 @@ async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let json = body::yaml_to_json(body)?;
     let warnings = check_duplicates(call, options, &json)?;
     let request = rpc::ServerSideApplyRequest {
-        json: object_for(target, json)?,
+        json: object_for(target, json, true)?,
         default_namespace: target.namespace.clone(),
         dry_run: call.query.dry_run(options)?,
         field_manager,

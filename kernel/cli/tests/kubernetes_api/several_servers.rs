@@ -98,6 +98,14 @@ fn tokens_and_custom_kinds_work_at_every_server() {
     let resumed = clients[2].watch(&format!("{SHELVES}?watch=true&resourceVersion={revision}"), &[]);
     let objects = resumed.take(2).map(|mut event| event["object"].take());
     assert_eq!(Vec::from_iter(objects), [patched, second]);
+    // Controllers on that crate apply a status without a name.
+    let status = json!({"apiVersion": "example.com/v1", "kind": "Shelf", "status": {"label": "l"}});
+    let applied = balanced.patch(
+        &format!("{SHELVES}/a/status?fieldManager=m"),
+        "apply-patch+yaml",
+        &status,
+    );
+    assert_eq!(applied.is(200)["status"], status["status"]);
     clients[1].ok("delete serviceaccount robot");
     clients[2].until("get serviceaccounts -o name", |names| !names.contains("robot"));
     create(&clients[2], "c").is(401);
