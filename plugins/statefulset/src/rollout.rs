@@ -165,17 +165,23 @@ impl<'a> Rollout<'a> {
     }
 
     fn scale_down(&self, plan: &mut Plan) {
-        let at_once = if self.is_ordered {
-            usize::from(self.unavailable() == 0)
-        } else {
-            usize::MAX
-        };
         let surplus = self
             .pods
             .iter()
             .rev()
             .filter(|(ordinal, _)| !self.ordinals.contains(ordinal));
-        surplus.take(at_once).for_each(|(_, pod)| self.delete(pod, plan));
+        let mut surplus = surplus.map(|(_, pod)| pod);
+        if !self.is_ordered {
+            return surplus.for_each(|pod| self.delete(pod, plan));
+        }
+        let is_available = |pod: &Object| self.availability.is_available(pod);
+        // As in Kubernetes, a pod that is not available goes only if it is the only such one.
+        if let Some(highest) = surplus.next()
+            && self.unavailable() == 0
+            && (is_available(highest) || surplus.all(is_available))
+        {
+            self.delete(highest, plan);
+        }
     }
 
     /// Deletes pods of older revisions, as far as `maxUnavailable` allows. The deletion of an unready pod costs no
