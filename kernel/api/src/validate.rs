@@ -65,9 +65,6 @@ pub fn object_of(object: &Object, json: &[u8], unknown: FieldValidation) -> Resu
     }
     conclude(object, causes)?;
     let mut warnings = unknown_fields(object, report.unknown, unknown)?;
-    if let Some((path, spec)) = pod_spec(kind, holder_of_pods(kind, &value)) {
-        csi::add_warnings(path, spec, &mut warnings);
-    }
     if kind.kind == "NetworkPolicy" {
         network::add_warnings(&value["spec"], &mut warnings);
     }

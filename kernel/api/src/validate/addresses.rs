@@ -1,8 +1,8 @@
 //! Rules of ServiceCIDRs and IPAddresses.
 use super::{add, list};
 use crate::{Cause, Object, ranges};
+use core::net::IpAddr;
 use serde_json::Value;
-use std::net::IpAddr;
 
 pub(super) fn service_cidr(spec: &Value, causes: &mut Vec<Cause>) {
     if spec["cidrs"][0].is_null() {

@@ -1,4 +1,4 @@
-//! Rules of the kinds that describe CSI drivers and their work, and the warning about CSI volumes in pods.
+//! Rules of the kinds that describe CSI drivers and their work.
 use super::{
     add, amount, exactly_one, list,
     names::{MAX_LABEL_BYTES, is_name, required_name},
@@ -99,14 +99,5 @@ fn node(spec: &Value, causes: &mut Vec<Cause>) {
             &driver["allocatable"]["count"],
             causes,
         );
-    }
-}
-
-/// Warns about the first CSI volume in a pod's spec; `path` is its position in the object.
-pub(super) fn add_warnings(path: &str, spec: &Value, warnings: &mut Vec<String>) {
-    if let Some((at, _)) = list(&spec["volumes"]).find(|(_, volume)| volume["csi"].is_object()) {
-        warnings.push(format!(
-            "{path}.volumes[{at}].csi: nodes have no CSI drivers, so the pod will not start: use an ephemeral volume"
-        ));
     }
 }

@@ -18,6 +18,7 @@ pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {
     page.field(0, "Namespace", doc.namespace());
     page.field(0, "Priority", doc.at("/spec/priority").as_i64().unwrap_or(0));
     page.field_if(0, "Priority Class Name", doc.text("/spec/priorityClassName"));
+    page.field_if(0, "Runtime Class Name", doc.text("/spec/runtimeClassName"));
     let account = or_else(doc.text("/spec/serviceAccountName"), "default");
     page.field(0, "Service Account", account);
     let node = match (doc.text("/spec/nodeName"), doc.text("/status/hostIP")) {

@@ -22,7 +22,12 @@ pub fn admit(key: &Key, pod: &mut Object, state: &Snapshot) -> Result<(), ApiErr
         return Ok(());
     };
     features::require(state, Feature::RuntimeClasses)?;
-    let forbidden = |why: String| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
+    let named = if key.name.is_empty() {
+        key.sibling(&pod.metadata.generate_name)
+    } else {
+        key.clone()
+    };
+    let forbidden = |why: String| ApiError::new(Reason::Forbidden, format!("{named} is forbidden: {why}"));
     let class = state.get(&Key::new(RESOURCE, "", name));
     let class = class.ok_or_else(|| forbidden(format!("pod rejected: RuntimeClass \"{name}\" not found")))?;
     set_overhead(&mut spec, &class.field_value("overhead")["podFixed"]).map_err(forbidden)?;

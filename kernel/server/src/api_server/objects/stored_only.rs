@@ -10,9 +10,7 @@ pub fn warning(object: &Object) -> Option<String> {
         }
         ("storage.k8s.io/v1", "CSIStorageCapacity") => "the scheduler uses the free space that nodes report instead",
         ("resource.k8s.io/v1", _) => "Sampan allocates no devices, and refuses pods with resourceClaims",
-        ("v1" | "apps/v1", "PersistentVolume" | "Pod" | "DaemonSet" | "Deployment" | "StatefulSet")
-            if has_csi_volume(object) =>
-        {
+        ("v1" | "apps/v1" | "batch/v1", _) if has_csi_volume(object) => {
             return Some(
                 "pods with a volume of a CSI driver will not start: use a claim of a storage plugin".to_owned(),
             );
@@ -26,19 +24,24 @@ pub fn warning(object: &Object) -> Option<String> {
     Some(format!("the {kind} is stored, but has no effect: {lack}"))
 }
 
+/// Returns true for a volume of a CSI driver, and for a pod or a template with one.
 fn has_csi_volume(object: &Object) -> bool {
+    let field = if object.kind == "PodTemplate" {
+        "template"
+    } else {
+        "spec"
+    };
     // Most objects have none, and are not parsed.
     if !object
         .fields
-        .get("spec")
-        .is_some_and(|spec| spec.get().contains("\"csi\""))
+        .get(field)
+        .is_some_and(|raw| raw.get().contains("\"csi\""))
     {
         return false;
     }
-    let spec = object.field_value("spec");
-    let volumes = spec["volumes"]
-        .as_array()
-        .or(spec["template"]["spec"]["volumes"].as_array());
+    let value = object.field_value(field);
+    let pods = ["", "/spec", "/template/spec", "/jobTemplate/spec/template/spec"];
+    let volumes = pods.iter().find_map(|pod| value.pointer(pod)?["volumes"].as_array());
     volumes.into_iter().flatten().any(|volume| volume["csi"].is_object())
-        || (spec["csi"].is_object() && !storage::has_driver(object))
+        || (value["csi"].is_object() && !storage::has_driver(object))
 }
