@@ -106,3 +106,15 @@ async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
     );
     test.stop().await;
 }
+
+#[tokio::test]
+async fn a_patch_changes_the_resources_of_a_pod_without_a_node() {
+    let server = TestServer::start().await;
+    let mut objects = server.objects();
+    objects.create(pod("p", "")).await.unwrap();
+    let name = objects.get("pods", "p").await.unwrap()["spec"]["containers"][0]["name"].take();
+    let spec = json!({"containers": [{"name": name, "resources": {"requests": {"cpu": "2"}}}]});
+    patch(&mut objects, "", spec).await.unwrap();
+    let pod = objects.get("pods", "p").await.unwrap();
+    assert_eq!(pod["spec"]["containers"][0]["resources"]["requests"]["cpu"], "2");
+}

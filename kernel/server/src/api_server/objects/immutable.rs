@@ -53,7 +53,14 @@ pub fn changed(stored: &Object, next: &Object) -> Result<(), ApiError> {
                 fixed("preemptionPolicy", "");
             }
         }
-        "Pod" => pod(&spec(stored), &spec(next), &mut fixed),
+        "Pod" => {
+            let (before, after) = (spec(stored), spec(next));
+            pod(&before, &after, &mut fixed);
+            // The Kubernetes API records managers. Clients of gRPC could always change a pod without a node.
+            if !is_bound(&before) && !stored.metadata.managed_fields.is_empty() {
+                unbound_pod(&before, &after, &mut fixed);
+            }
+        }
         "Secret" | "ConfigMap" if stored.field_value("immutable") == true => {
             for field in ["data", "binaryData", "immutable"] {
                 if stored.field_value(field) != next.field_value(field) {
@@ -189,8 +196,8 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
     if gates(next).iter().any(|gate| !were.contains(gate)) {
         fixed("spec.schedulingGates", ": only deletion is allowed");
     }
-    if stored["nodeName"].as_str().is_none_or(str::is_empty) {
-        return unbound_pod(stored, next, fixed);
+    if !is_bound(stored) {
+        return;
     }
     let tolerations = |spec: &Value| {
         let mut list = spec["tolerations"].as_array().cloned().unwrap_or_default();
@@ -220,6 +227,10 @@ fn pod(stored: &Value, next: &Value, fixed: &mut impl FnMut(&str, &str)) {
             );
         }
     }
+}
+
+fn is_bound(spec: &Value) -> bool {
+    spec["nodeName"].as_str().is_some_and(|name| !name.is_empty())
 }
 
 /// Checks an update of a pod without a node, which may change all but the resources of its containers.
