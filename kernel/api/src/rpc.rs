@@ -14,8 +14,11 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/sampan.
 pub const STDIN_WINDOW: usize = 2 << 20;
 
 /// Largest HTTP/2 frame that servers and nodes accept, in bytes. With the default of 16 KiB, a stream of stdin or of an image
-/// needs many more system calls.
-pub const MAX_FRAME_SIZE: u32 = 512 << 10;
+/// needs many more system calls; tonic copies the first frame of a message twice.
+pub const MAX_FRAME_SIZE: u32 = 60_000;
+
+/// The HTTP/2 window of the requests on a connection to a server or a node, in bytes. It holds the whole [`STDIN_WINDOW`].
+pub const REQUEST_WINDOW: u32 = 4 << 20;
 
 impl From<exec_request::Input> for ExecRequest {
     fn from(input: exec_request::Input) -> Self {

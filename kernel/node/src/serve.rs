@@ -88,6 +88,8 @@ fn on(node: Arc<Node>, listener: TcpListener) -> Result<ServeFuture, StartError>
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .max_frame_size(rpc::MAX_FRAME_SIZE)
+        .initial_stream_window_size(rpc::REQUEST_WINDOW)
+        .initial_connection_window_size(rpc::REQUEST_WINDOW)
         .add_service(OwnCertificateServer::new(certificate::OwnCertificateService {
             node: node.clone(),
         }))

@@ -95,6 +95,8 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .http2_max_header_list_size(MAX_HEADERS)
         .max_frame_size(rpc::MAX_FRAME_SIZE)
+        .initial_stream_window_size(rpc::REQUEST_WINDOW)
+        .initial_connection_window_size(rpc::REQUEST_WINDOW)
         .max_concurrent_streams(MAX_STREAMS)
         .concurrency_limit_per_connection(MAX_CALLS)
         .layer(authentication)
