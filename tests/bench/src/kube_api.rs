@@ -1,6 +1,6 @@
 //! Benchmark of the Kubernetes API over HTTP/2 and TLS, compared with kube-apiserver on etcd.
 use crate::{
-    baseline::{Store, kubernetes::Kubernetes, sampan::Sampan},
+    baseline::{Store, TIMEOUT, kubernetes::Kubernetes, sampan::Sampan},
     figure::{Figure, percentile, perhaps_beside},
 };
 use anyhow::{Context, Result, ensure};
@@ -9,6 +9,7 @@ use http::{Method, header};
 use http_body_util::{BodyExt, Full};
 use serde_json::{Value, json};
 use std::time::Instant;
+use tokio::time::timeout;
 use tonic::{
     body::Body,
     codegen::{Bytes, Service},
@@ -59,7 +60,8 @@ impl Api<'_> {
         let body = body.map_or_else(Body::empty, |body| Body::new(Full::new(Bytes::from(body.to_string()))));
         let mut channel = self.channel.clone();
         std::future::poll_fn(|context| channel.poll_ready(context)).await?;
-        let response = channel.call(request.body(body)?).await?;
+        let response = timeout(TIMEOUT, channel.call(request.body(body)?)).await;
+        let response = response.with_context(|| format!("{path} has no response"))??;
         ensure!(response.status().is_success(), "{path}: {}", response.status());
         Ok(response.into_body())
     }
@@ -159,7 +161,8 @@ impl Api<'_> {
 
 async fn next_event(watch: &mut Body) -> Result<()> {
     loop {
-        let frame = watch.frame().await.context("a watch has ended")??;
+        let frame = timeout(TIMEOUT, watch.frame()).await.context("a watch has no event")?;
+        let frame = frame.context("a watch has ended")??;
         if frame.data_ref().is_some_and(|data| data.ends_with(b"\n")) {
             return Ok(());
         }
