@@ -297,11 +297,14 @@ fn template(object: &Object) -> Value {
     object.field_value("spec")["template"].clone()
 }
 
-/// Keeps the form of a template that only lacked its defaults: the controller of a Deployment would take the completed one for
+/// Keeps the form of a template that only lacked its defaults: the controller of a workload would take the completed one for
 /// another, and replace all pods. `completed` is the stored object with its defaults. A new ReplicaSet keeps the form that
 /// its Deployment has.
 fn keep_template(stored: &Object, completed: &Object, next: &mut Object) {
-    let has_template = matches!(stored.kind.as_str(), "Deployment" | "ReplicaSet");
+    let has_template = matches!(
+        stored.kind.as_str(),
+        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet"
+    );
     if !has_template || stored.fields.same(&completed.fields, |name| name == "spec") {
         return;
     }
@@ -434,6 +437,26 @@ mod tests {
         );
         let changed = checked(deployment(1, "c:2"));
         assert_eq!(changed["template"]["spec"]["restartPolicy"], "Always");
+    }
+
+    #[test]
+    fn a_set_without_empty_resources_keeps_its_revision() {
+        let first = features::first(&Build::this(), &Default::default()).unwrap();
+        let state = Snapshot::default().after(&Plan::from(first), 0).unwrap();
+        for kind in ["StatefulSet", "DaemonSet"] {
+            let pods =
+                json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "c:1"}]}});
+            let set = |seconds: i64| {
+                let spec =
+                    json!({"minReadySeconds": seconds, "selector": {"matchLabels": {"a": "b"}}, "template": pods});
+                let metadata = json!({"name": "a", "namespace": "default"});
+                Object::from_value(&json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec}))
+                    .unwrap()
+            };
+            let (stored, mut next) = (set(1), set(2));
+            check(&stored.key().unwrap(), Some(&stored), &mut next, &state).unwrap();
+            assert_eq!(template(&next), pods, "{kind}");
+        }
     }
 
     #[test]
