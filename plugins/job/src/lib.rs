@@ -96,6 +96,25 @@ sampan_sdk::export_controller!(Job);
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use sampan_sdk::{controller::FakeSnapshot, serde_json::json};
+
+    #[test]
+    fn a_job_keeps_pods_that_its_manual_selector_cannot_match() {
+        let labels = json!({"controller-uid": "former"});
+        for selector in [json!(null), json!({"matchLabels": labels})] {
+            let spec =
+                json!({"manualSelector": true, "selector": selector, "template": {"metadata": {"labels": labels}}});
+            let metadata = json!({"name": "a", "namespace": "default", "uid": "a"});
+            let manifest = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
+            let job = Object::new(Key::new("jobs.batch", "default", "a"), 1, manifest);
+            let pod = Object::new(Key::new("pods", "default", "a-1"), 1, pod::of(&job, None, None));
+            let (state, mut plan) = (FakeSnapshot::new(vec![job.clone(), pod]), Plan::default());
+            let pods = tracking::claim(&job, POD, &state, &mut plan);
+            assert_eq!((pods.map(|pods| pods.len()), plan.writes.len()), (Some(1), 0));
+        }
+    }
+
     #[test]
     fn golden() {
         sampan_sdk::testing::golden::<super::Job>(concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));

@@ -56,6 +56,16 @@ pub fn owned(job: &Object, fields: &'static [&'static str], snapshot: &dyn Snaps
     pods
 }
 
+/// Returns whether the selector of a Job matches the pods that it creates. If not, it would release and replace them without
+/// end. The Jobs of older servers have no selector, or an unchecked one.
+fn selects_own_pods(job: &Object) -> bool {
+    let selector = &job.spec()["selector"];
+    if job.spec()["manualSelector"] != true {
+        return selector["matchLabels"][JOB_UID] == job.uid();
+    }
+    Object::new(Key::default(), 0, crate::pod::of(job, None, None)).matches(selector)
+}
+
 /// Adopts and releases pods by the Job's selector, in an empty plan. Returns the Job's pods if there are no such changes.
 pub fn claim(
     job: &Object,
@@ -63,8 +73,7 @@ pub fn claim(
     snapshot: &dyn Snapshot,
     plan: &mut Plan,
 ) -> Option<Vec<Object>> {
-    // The Jobs of older servers have no selector.
-    if job.spec()["manualSelector"] != true && job.spec()["selector"]["matchLabels"][JOB_UID] != job.uid() {
+    if !selects_own_pods(job) {
         return Some(owned(job, fields, snapshot));
     }
     let dependents = Dependents {
