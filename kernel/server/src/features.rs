@@ -223,7 +223,7 @@ impl Feature {
             Feature::NamespaceFinalizers => 10,
             Feature::JobSelectors => sampan_state::JOB_SELECTORS_LEVEL,
             Feature::EventGenerations => sampan_state::EVENT_GENERATION_LEVEL,
-            Feature::OverduePods => 10,
+            Feature::OverduePods => sampan_state::OVERDUE_LEVEL,
             Feature::QuotaStatus => sampan_state::QUOTA_STATUS_LEVEL,
             Feature::PodFinalizers => sampan_state::FINALIZERS_LEVEL,
             Feature::Autoscaling => 8,

@@ -144,6 +144,7 @@ fn quota_holders(state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
     if !features::enabled(state, Feature::OverduePods) {
         return holders;
     }
+    let level = u64::from(features::in_force(state));
     for namespace in namespaces {
         let pods = Selection {
             namespace,
@@ -152,7 +153,7 @@ fn quota_holders(state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
         holders.extend(
             state
                 .list(&pods)
-                .filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some() && holds_quota(pod)),
+                .filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some() && holds_quota(pod, level)),
         );
     }
     holders

@@ -149,14 +149,19 @@ pub fn is_finished(pod: &Object) -> bool {
 /// The condition that the leader gives a pod that is still there after its grace period.
 pub const OVERDUE: &str = "TerminationOverdue";
 
-/// Returns whether a pod counts towards quotas. One on a lost node never ends, and would keep its replacement out.
-pub fn holds_quota(pod: &Object) -> bool {
+/// The feature level from which on a pod with that condition holds no quota.
+pub const OVERDUE_LEVEL: u32 = 10;
+
+/// Returns whether a pod counts towards quotas at a feature level. One on a lost node never ends, and would keep its
+/// replacement out.
+pub fn holds_quota(pod: &Object, level: u64) -> bool {
     let is_overdue = || {
         let status = pod.field_value("status");
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         conditions.any(|condition| condition["type"] == OVERDUE)
     };
-    !is_finished(pod) && (pod.metadata.deletion_timestamp.is_none() || !is_overdue())
+    !is_finished(pod)
+        && (pod.metadata.deletion_timestamp.is_none() || level < u64::from(OVERDUE_LEVEL) || !is_overdue())
 }
 
 fn field<'a, T: Deserialize<'a> + Default>(object: &'a Object, name: &str) -> T {

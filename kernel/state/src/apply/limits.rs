@@ -54,7 +54,7 @@ impl Draft<'_> {
             self.recount(key, object);
         }
         let before = self.now(key);
-        if before.is_some_and(|before| counts_the_same(before, object)) {
+        if before.is_some_and(|before| counts_the_same(before, object, self.level())) {
             return Ok(());
         }
         let forbidden = |why: String| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
@@ -77,7 +77,7 @@ impl Draft<'_> {
     fn charge(&mut self, key: &Key, after: Option<&Object>) -> Result<(), String> {
         let mut changed = Vec::new();
         for stored in self.others(QUOTAS, key) {
-            let mut quota = Quota::of(stored);
+            let mut quota = Quota::of(stored, self.level());
             if quota.charge(&key.resource, self.now(key), after)? {
                 changed.push(stored.clone().with_field("status", &quota.status()));
             }
@@ -91,7 +91,7 @@ impl Draft<'_> {
 
     /// Sets the status of a quota from the objects of its namespace, whatever usage its writer gave it.
     fn recount(&self, key: &Key, object: &mut Object) {
-        let mut quota = Quota::of(object);
+        let mut quota = Quota::of(object, self.level());
         quota.recount(|resource| {
             let mut objects = self.others(resource, key);
             objects.extend((resource == QUOTAS).then_some(&*object));
@@ -123,7 +123,7 @@ impl Draft<'_> {
 }
 
 /// Returns true if an update cannot matter to any limit, as most updates of a status.
-fn counts_the_same(before: &Object, after: &Object) -> bool {
+fn counts_the_same(before: &Object, after: &Object, level: u64) -> bool {
     let [old, new] = [before, after].map(|object| object.fields.get("spec").map(|spec| spec.get()));
-    old == new && (after.kind != "Pod" || holds_quota(before) == holds_quota(after))
+    old == new && (after.kind != "Pod" || holds_quota(before, level) == holds_quota(after, level))
 }

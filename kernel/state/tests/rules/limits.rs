@@ -62,6 +62,24 @@ fn one_of_two_writers_gets_the_last_of_a_quota() {
 }
 
 #[test]
+fn an_overdue_pod_holds_no_quota_from_level_10_on() {
+    for (level, expected) in [(9, "1"), (10, "0")] {
+        let mut world = World::at_level(level);
+        world.create(manifest("ResourceQuota", json!({"hard": {"pods": "9"}})));
+        world.create(asking("a", "1"));
+        let overdue = json!({"type": sampan_state::OVERDUE, "status": "True"});
+        for operation in [
+            Operation::Merge(json!({"metadata": {"finalizers": ["example.com/hold"]}})),
+            Operation::Delete(Deletion::default()),
+            Operation::MergeStatus(json!({"status": {"conditions": [overdue]}})),
+        ] {
+            world.write(&key("pods", "a"), operation).unwrap();
+        }
+        assert_eq!(used(&world), json!({"pods": expected}));
+    }
+}
+
+#[test]
 fn a_scope_selects_the_pods_that_count() {
     let class = json!({"scopeName": "PriorityClass", "operator": "In", "values": ["system-node-critical"]});
     let affinity = json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"namespaces": ["b"]}]}});

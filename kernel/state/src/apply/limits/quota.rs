@@ -15,16 +15,19 @@ pub struct Quota {
     name: String,
     spec: Value,
     used: Usage,
+    /// The feature level in force.
+    level: u64,
 }
 
 impl Quota {
-    pub fn of(quota: &Object) -> Self {
+    pub fn of(quota: &Object, level: u64) -> Self {
         let status = quota.field_value("status");
         let used = entries(&status["used"]).map(|(name, used)| (name.clone(), millis(used).unwrap_or(0)));
         Quota {
             name: quota.metadata.name.clone(),
             spec: quota.field_value("spec"),
             used: used.collect(),
+            level,
         }
     }
 
@@ -112,7 +115,7 @@ impl Quota {
             .measures()
             .filter(|(_, measure)| is_covered && measure.resource() == resource);
         measures
-            .map(|(name, measure)| (name.clone(), measured(measure, object, &spec)))
+            .map(|(name, measure)| (name.clone(), measured(measure, object, &spec, self.level)))
             .collect()
     }
 }
@@ -121,9 +124,9 @@ fn get(usage: &Usage, name: &str) -> i64 {
     usage.get(name).copied().unwrap_or(0)
 }
 
-fn measured(measure: Measure<'_>, object: &Object, spec: &Value) -> i64 {
+fn measured(measure: Measure<'_>, object: &Object, spec: &Value, level: u64) -> i64 {
     match measure {
-        Measure::Pods | Measure::Compute { .. } if !holds_quota(object) => 0,
+        Measure::Pods | Measure::Compute { .. } if !holds_quota(object, level) => 0,
         Measure::Claims { class } | Measure::Storage { class: Some(class) } if spec["storageClassName"] != class => 0,
         Measure::LoadBalancers if spec["type"] != "LoadBalancer" => 0,
         Measure::Objects(_) | Measure::Pods | Measure::Claims { .. } | Measure::LoadBalancers => ONE,
