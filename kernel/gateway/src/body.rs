@@ -1,8 +1,8 @@
 //! Reads the body of a request within limits, and converts it to JSON.
 use crate::{backend::Backend, status::Failure};
 use bytes::Bytes;
-use http::{HeaderMap, header};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http::{HeaderMap, Request, header};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::BoxBody};
 use hyper::body::{Body, Incoming};
 use sampan_api::{ApiError, Reason};
 use serde_json::Value;
@@ -21,6 +21,8 @@ const MAX_NODES: usize = 1_000_000;
 
 const MEDIA_TYPES: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
+pub type RequestBody = BoxBody<Bytes, hyper::Error>;
+
 pub fn content_type(headers: &HeaderMap) -> &str {
     let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     value
@@ -29,13 +31,28 @@ pub fn content_type(headers: &HeaderMap) -> &str {
         .trim()
 }
 
-pub async fn read(api: &Backend, content_type: &str, body: Incoming) -> Result<Bytes, Failure> {
-    let too_large = || {
-        ApiError::new(
-            Reason::TooLarge,
-            format!("Request entity too large: limit is {MAX_BYTES}"),
-        )
+/// Waits for the body of a request, if it is small. A response before its end resets the stream in HTTP/2, which curl reports in
+/// place of that response.
+pub async fn receive_small(request: Request<Incoming>) -> Result<Request<RequestBody>, Failure> {
+    let (head, incoming) = request.into_parts();
+    let body = match incoming.size_hint().exact() {
+        Some(1..=MAX_UNAUTHENTICATED_BYTES) => {
+            let whole = Full::new(collect(RequestBody::new(incoming)).await?);
+            RequestBody::new(whole.map_err(|never| match never {}))
+        }
+        _ => RequestBody::new(incoming),
     };
+    Ok(Request::from_parts(head, body))
+}
+
+fn too_large() -> ApiError {
+    ApiError::new(
+        Reason::TooLarge,
+        format!("Request entity too large: limit is {MAX_BYTES}"),
+    )
+}
+
+pub async fn read(api: &Backend, content_type: &str, body: RequestBody) -> Result<Bytes, Failure> {
     let size = body.size_hint();
     if size.lower() > MAX_BYTES as u64 {
         return Err(too_large().into());
@@ -51,6 +68,10 @@ pub async fn read(api: &Backend, content_type: &str, body: Incoming) -> Result<B
             return Err(error.into());
         }
     }
+    collect(body).await
+}
+
+async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
     match tokio::time::timeout(READ_TIMEOUT, Limited::new(body, MAX_BYTES).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large().into()),

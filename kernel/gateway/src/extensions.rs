@@ -1,9 +1,14 @@
 //! The versions of API groups that extension servers answer for: their requests, and their part of discovery.
-use crate::{backend::Backend, body, response::Response, status::Failure};
+use crate::{
+    backend::Backend,
+    body::{self, RequestBody},
+    response::Response,
+    status::Failure,
+};
 use futures::TryStreamExt;
 use http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use sampan_api::{ApiError, rpc};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, io};
@@ -17,7 +22,7 @@ pub async fn has_server(api: &Backend, api_version: &str) -> Result<bool, Failur
 }
 
 /// Sends a request to the extension server of its path.
-pub async fn serve(api: &Backend, request: Request<Incoming>) -> Result<Response, Failure> {
+pub async fn serve(api: &Backend, request: Request<RequestBody>) -> Result<Response, Failure> {
     let (head, incoming) = request.into_parts();
     if head.headers.contains_key(header::UPGRADE) {
         return Err(Failure::bad_request(

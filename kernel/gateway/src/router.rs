@@ -1,7 +1,8 @@
 //! Finds the handler of a request by its path and method.
 use crate::{
     backend::Backend,
-    body, delete, discovery, extensions, openapi,
+    body::{self, RequestBody},
+    delete, discovery, extensions, openapi,
     output::Output,
     query::Query,
     read,
@@ -31,6 +32,7 @@ pub async fn route(
     is_ready: &(dyn Fn() -> bool + Sync),
     request: Request<Incoming>,
 ) -> Result<Response, Failure> {
+    let request = body::receive_small(request).await?;
     let uri = request.uri().clone();
     let mut path = uri.path();
     let is_get = request.method() == Method::GET;
@@ -85,7 +87,7 @@ async fn within_version(
     api: Backend,
     api_version: &str,
     path: &str,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
 ) -> Result<Response, Failure> {
     let failure = match path {
         "" | "/" if request.method() != Method::GET => return Err(Failure::method_not_allowed()),
@@ -146,7 +148,7 @@ fn verb_of(method: &Method, target: &Target, query: &Query) -> Option<&'static s
     is_served.then_some(verb)
 }
 
-async fn resource(api: Backend, target: Target, request: Request<Incoming>) -> Result<Response, Failure> {
+async fn resource(api: Backend, target: Target, request: Request<RequestBody>) -> Result<Response, Failure> {
     let query = Query::of(request.uri());
     let verb = verb_of(request.method(), &target, &query).ok_or_else(Failure::method_not_allowed)?;
     let (head, incoming) = request.into_parts();

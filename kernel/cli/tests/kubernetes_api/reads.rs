@@ -45,6 +45,17 @@ fn only_health_and_version_need_no_credentials() {
 }
 
 #[test]
+fn a_small_body_is_read_before_a_refusal() {
+    let Some((_server, api)) = control_plane() else { return };
+    let mut curl = api.anonymous_curl(MAPS);
+    curl.arg("--http1.1");
+    // The server answers this header when it begins to read.
+    let reply = send(curl, "POST", &["Expect: 100-continue"], b"{}");
+    assert_eq!(reply.code, 100);
+    assert!(reply.body.starts_with("HTTP/1.1 401"), "{}", reply.body);
+}
+
+#[test]
 fn the_next_start_keeps_the_address() {
     let address = TcpListener::bind("127.0.0.62:0").unwrap().local_addr().unwrap();
     let flags = ["--no-agent", "--kube-api", &address.to_string()];

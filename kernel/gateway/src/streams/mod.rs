@@ -8,10 +8,9 @@ mod port_forward;
 mod proxy;
 mod spdy;
 
-use crate::{backend::Backend, response::Response, status::Failure, target::Target};
+use crate::{backend::Backend, body::RequestBody, response::Response, status::Failure, target::Target};
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Empty};
-use hyper::body::Incoming;
 
 pub const SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
@@ -19,7 +18,7 @@ pub const SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforward", "pr
 ///
 /// # Errors
 /// For bad parameters, a missing upgrade, and whatever the server or the node refuses.
-pub async fn serve(api: Backend, target: &Target, request: http::Request<Incoming>) -> Result<Response, Failure> {
+pub async fn serve(api: Backend, target: &Target, request: http::Request<RequestBody>) -> Result<Response, Failure> {
     let response = match (target.subresource.as_str(), request.method().clone()) {
         ("log", Method::GET) => logs::serve(api, target, request).await,
         ("exec" | "attach", Method::GET | Method::POST) => exec::serve(api, target, request).await,

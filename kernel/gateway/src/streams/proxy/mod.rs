@@ -8,7 +8,7 @@ use super::{
     empty,
     port_forward::Requests,
 };
-use crate::{backend::Backend, response::Response, target::Target};
+use crate::{backend::Backend, body::RequestBody, response::Response, target::Target};
 use futures::{StreamExt, TryStreamExt, future::ready, stream};
 use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 use http_body_util::{BodyExt, StreamBody};
@@ -23,7 +23,11 @@ use tokio_util::sync::CancellationToken;
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(30);
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub async fn serve(api: Backend, target: &Target, mut request: http::Request<Incoming>) -> Result<Response, ApiError> {
+pub async fn serve(
+    api: Backend,
+    target: &Target,
+    mut request: http::Request<RequestBody>,
+) -> Result<Response, ApiError> {
     let (is_tls, name, port) = split_name(&target.name)?;
     let original = request.uri().clone();
     let path = target.path.as_str();
@@ -132,7 +136,7 @@ async fn secure(socket: DuplexStream) -> Result<tokio_rustls::client::TlsStream<
 
 async fn send(
     socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: http::Request<Incoming>,
+    request: http::Request<RequestBody>,
 ) -> Result<http::Response<Incoming>, ApiError> {
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
     let (mut sender, connection) = handshake.await.map_err(unreachable_service)?;
