@@ -122,6 +122,7 @@ async fn send(
             spec.api_version()
         ))
     };
+    check_names(who)?;
     let request = as_user(who, request)
         .map_err(|error| ApiError::bad_request(format!("the request cannot be sent on: {error}")))?;
     let config = spec.client_config();
@@ -180,6 +181,19 @@ fn passed_back(headers: &HeaderMap) -> Vec<rpc::Header> {
         .collect()
 }
 
+/// Refuses a user that the extension server would read as another. HTTP drops the white space around the value of a header, so
+/// the group " system:masters" would arrive as `system:masters`.
+fn check_names(who: &Identity) -> Result<(), ApiError> {
+    let mut names = who.groups.iter().chain([&who.user]);
+    match names.find(|name| name.trim() != name.as_str()) {
+        Some(name) => Err(ApiError::new(
+            Reason::Forbidden,
+            format!("{name:?} cannot be named to an extension server: use a name without white space around it"),
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Returns a request with the headers that name its user.
 fn as_user(who: &Identity, request: rpc::ExtensionRequest) -> http::Result<http::Request<Full<Bytes>>> {
     let mut next = http::Request::builder()
@@ -232,4 +246,22 @@ pub async fn ask(api: &ApiServer, spec: &Spec, method: &str, target: String) -> 
     };
     let answer = tokio::time::timeout(TIMEOUT, exchange).await;
     answer.map_err(|_| WebhookError::Timeout(TIMEOUT))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_a_header_would_change_is_refused() {
+        let check = |user: &str, group: &str| check_names(&Identity::new(user.to_owned(), vec![group.to_owned()]));
+        assert_eq!(check("Anna Berg", "team one"), Ok(()));
+        for (user, group) in [
+            ("anna", " system:masters"),
+            ("\tsystem:node:a", "team"),
+            ("admin ", "team"),
+        ] {
+            assert_eq!(check(user, group).unwrap_err().reason, Reason::Forbidden);
+        }
+    }
 }
