@@ -41,6 +41,9 @@ const RESPONSE_HEADERS: [&str; 9] = [
 /// The user of the servers' own requests, as in Kubernetes.
 const AGGREGATOR: &str = "system:kube-aggregator";
 
+/// Time until the response to a user's request begins. The request holds a seat of flow control that long.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Limits of the servers' own requests.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ANSWER_BYTES: usize = 16 << 20;
@@ -126,10 +129,9 @@ async fn send(
     let request = as_user(who, request)
         .map_err(|error| ApiError::bad_request(format!("the request cannot be sent on: {error}")))?;
     let config = spec.client_config();
-    let (response, lease) = api
-        .send_to_extension(&config, request)
-        .await
-        .map_err(|error| failed(&error))?;
+    let sent = tokio::time::timeout(RESPONSE_TIMEOUT, api.send_to_extension(&config, request)).await;
+    let sent = sent.map_err(|_| failed(&WebhookError::Timeout(RESPONSE_TIMEOUT)))?;
+    let (response, lease) = sent.map_err(|error| failed(&error))?;
     // The client would follow it with its credentials.
     if response.status().is_redirection() && response.headers().contains_key(header::LOCATION) {
         return Err(failed(&"it answered with a redirect, which is not permitted"));
