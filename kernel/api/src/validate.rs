@@ -123,7 +123,11 @@ fn parsed(object: &Object, json: &[u8]) -> Result<(&'static KindInfo, Value), Ap
 }
 
 /// Returns the error with these causes, if there are any.
-fn conclude(object: &Object, causes: Vec<Cause>) -> Result<(), ApiError> {
+/// Ends a validation.
+///
+/// # Errors
+/// As [`invalid`], if there are causes.
+pub fn conclude(object: &Object, causes: Vec<Cause>) -> Result<(), ApiError> {
     if causes.is_empty() {
         Ok(())
     } else {

@@ -72,11 +72,7 @@ pub fn admit(stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Re
             }
         }
     }
-    if report.causes.is_empty() {
-        Ok(())
-    } else {
-        Err(validate::invalid(next, report.causes))
-    }
+    validate::conclude(next, report.causes)
 }
 
 fn complete_names(spec: &mut Value) {

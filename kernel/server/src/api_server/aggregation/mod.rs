@@ -160,9 +160,5 @@ pub fn check(key: &Key, next: &Object) -> Result<(), ApiError> {
             "local APIServices may have neither caBundle nor insecureSkipTLSVerify",
         );
     }
-    if report.causes.is_empty() {
-        Ok(())
-    } else {
-        Err(validate::invalid(next, report.causes))
-    }
+    validate::conclude(next, report.causes)
 }

@@ -61,11 +61,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), Ap
             format_args!("the spec of '{name}' is fixed: create another object"),
         );
     }
-    if report.causes.is_empty() {
-        Ok(())
-    } else {
-        Err(validate::invalid(next, report.causes))
-    }
+    validate::conclude(next, report.causes)
 }
 
 fn items(list: &Value) -> &[Value] {

@@ -241,11 +241,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
             .into_iter()
             .flat_map(|error| error.causes),
     );
-    if report.causes.is_empty() {
-        Ok(())
-    } else {
-        Err(validate::invalid(next, report.causes))
-    }
+    validate::conclude(next, report.causes)
 }
 
 /// Returns the value at a path such as `.spec.replicas`; null if there is none.

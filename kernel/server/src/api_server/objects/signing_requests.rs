@@ -61,13 +61,6 @@ fn forbidden(key: &Key, why: &str) -> ApiError {
     )
 }
 
-fn unless_invalid(next: &Object, causes: Vec<Cause>) -> Result<(), ApiError> {
-    if causes.is_empty() {
-        return Ok(());
-    }
-    Err(validate::invalid(next, causes))
-}
-
 /// Returns the spec of an object with the requester's fields of `source`.
 fn spec_with_requester(object: &Object, source: &Value) -> Value {
     let mut spec = object.field_value("spec").as_object().cloned().unwrap_or_default();
@@ -84,7 +77,7 @@ fn admit_new(request: &Request<'_>, next: &mut Object) -> Result<(), ApiError> {
     let spec = spec_with_requester(next, &request.who.user_info());
     next.set_field("spec", &spec);
     let parsed = SigningRequest::parse(&request_pem(&spec));
-    unless_invalid(next, validation::of_spec(&spec, parsed.as_ref().err()))?;
+    validate::conclude(next, validation::of_spec(&spec, parsed.as_ref().err()))?;
     match parsed.and_then(|parsed| parsed.check_for_client()) {
         Err(error @ RequestError::Reserved { .. }) if spec["signerName"] == CLIENT_SIGNER => Err(forbidden(
             request.key,
@@ -143,7 +136,7 @@ fn admit_status(request: &Request<'_>, stored: &Object, next: &mut Object, state
     if !issued.is_empty() {
         status["certificate"] = issued.into();
     }
-    unless_invalid(next, validation::of_status(&before, &status))?;
+    validate::conclude(next, validation::of_status(&before, &status))?;
     next.fields.take_from(&stored.fields, "spec");
     if is_changed {
         next.set_field("status", &status);

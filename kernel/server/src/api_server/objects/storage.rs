@@ -94,11 +94,7 @@ pub fn check(next: &mut Object, stored: Option<&Object>, state: &Snapshot) -> Re
             refuse(&format!("metadata.annotations.{}", storage::MOVE_TO), message);
         }
     }
-    if causes.is_empty() {
-        Ok(())
-    } else {
-        Err(validate::invalid(stored, causes))
-    }
+    validate::conclude(stored, causes)
 }
 
 /// Returns the volume that a snapshot copies, and its node.
