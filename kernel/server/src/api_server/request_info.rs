@@ -82,12 +82,12 @@ impl<'a> RequestInfo<'a> {
     }
 }
 
-/// Decodes a path as the value of a query parameter, in which only `+` and `&` mean something else.
-fn decoded(path: &str) -> Cow<'_, str> {
-    if !path.contains('%') {
-        return Cow::Borrowed(path);
+/// Removes percent-encoding. The text is read as the value of a query parameter, in which only `+` and `&` mean something else.
+pub fn decoded(text: &str) -> Cow<'_, str> {
+    if !text.contains('%') {
+        return Cow::Borrowed(text);
     }
-    let pair = format!("path={}", path.replace('+', "%2B").replace('&', "%26"));
+    let pair = format!("text={}", text.replace('+', "%2B").replace('&', "%26"));
     Cow::Owned(
         form_urlencoded::parse(pair.as_bytes())
             .map(|(_, value)| value)

@@ -1,7 +1,7 @@
 //! Lets a caller act as another user, by Kubernetes' headers `Impersonate-*` and under the verb `impersonate`.
 use super::account_tokens;
 use crate::{
-    api_server::authorization,
+    api_server::{authorization, request_info::decoded},
     pki::{AUTHENTICATED, Identity},
 };
 use http::HeaderMap;
@@ -96,7 +96,7 @@ fn read(headers: &HeaderMap) -> Result<Option<Identity>, ApiError> {
             ("user", _) if other.user.is_empty() => other.user = value,
             ("uid", _) if other.uid.is_empty() => other.uid = value,
             ("group", _) => other.groups.push(value),
-            (_, Some(key)) => other.extra.entry(unescaped(key)).or_default().push(value),
+            (_, Some(key)) => other.extra.entry(decoded(key).into_owned()).or_default().push(value),
             _ => return Err(wrong("is unknown or repeated")),
         }
     }
@@ -106,12 +106,4 @@ fn read(headers: &HeaderMap) -> Result<Option<Identity>, ApiError> {
         ));
     }
     Ok(other)
-}
-
-/// Decodes the percent-encoding in the name of a header, which can have `+` and `&`, but no `=`.
-fn unescaped(key: &str) -> String {
-    let escaped = key.replace('+', "%2B").replace('&', "%26");
-    url::form_urlencoded::parse(escaped.as_bytes())
-        .map(|(key, _)| key)
-        .collect()
 }
