@@ -6,6 +6,7 @@ pub mod dual_stack;
 pub mod error;
 pub mod fields;
 pub mod ingress_annotations;
+pub mod json;
 pub mod key;
 pub mod kinds;
 pub mod meta;

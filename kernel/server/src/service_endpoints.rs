@@ -1,5 +1,5 @@
 //! Finds the ready endpoints of a Service's port, for the connections that a server makes itself.
-use sampan_api::{LabelSelector, Object, Selection};
+use sampan_api::{LabelSelector, Object, Selection, json::items};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -16,6 +16,7 @@ pub struct Endpoint {
 pub fn ready(state: &Snapshot, service: &Object, is_wanted: impl Fn(&str, u16) -> bool) -> Option<Vec<Endpoint>> {
     let spec = service.field_value("spec");
     let served = items(&spec["ports"])
+        .iter()
         .filter(|port| matches!(text(&port["protocol"]), "" | "TCP"))
         .find(|port| number(port).is_some_and(|number| is_wanted(text(&port["name"]), number)))?;
     let meta = &service.metadata;
@@ -27,11 +28,16 @@ pub fn ready(state: &Snapshot, service: &Object, is_wanted: impl Fn(&str, u16) -
     let mut found = Vec::new();
     for (_, slice) in state.list(&slices) {
         let (ports, endpoints) = (slice.field_value("ports"), slice.field_value("endpoints"));
-        let port = items(&ports).find(|port| text(&port["name"]) == text(&served["name"]));
+        let port = items(&ports)
+            .iter()
+            .find(|port| text(&port["name"]) == text(&served["name"]));
         let Some(port) = port.and_then(number) else {
             continue;
         };
-        for endpoint in items(&endpoints).filter(|endpoint| endpoint["conditions"]["ready"] != false) {
+        for endpoint in items(&endpoints)
+            .iter()
+            .filter(|endpoint| endpoint["conditions"]["ready"] != false)
+        {
             let target = &endpoint["targetRef"];
             let is_own_pod = target["kind"] == "Pod" && ["", &meta.namespace].contains(&text(&target["namespace"]));
             found.push(Endpoint {
@@ -50,8 +56,4 @@ fn number(port: &Value) -> Option<u16> {
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }

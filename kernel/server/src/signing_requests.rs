@@ -6,7 +6,7 @@ use crate::{
     replica::{ReplicaHandle, leads},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::{Object, Operation, Plan, Selection, Write, plan::Deletion, time::Timestamp};
+use sampan_api::{Object, Operation, Plan, Selection, Write, json::items, plan::Deletion, time::Timestamp};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -36,7 +36,7 @@ const MAX_BATCH: usize = 5000;
 
 /// Returns the conditions of a status.
 pub fn conditions(status: &Value) -> &[Value] {
-    status["conditions"].as_array().map(Vec::as_slice).unwrap_or_default()
+    items(&status["conditions"])
 }
 
 pub fn has_condition(status: &Value, name: &str) -> bool {

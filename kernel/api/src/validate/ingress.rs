@@ -3,6 +3,7 @@ use super::is_name;
 use crate::{
     Cause, Object,
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
+    json::items,
 };
 use ::core::net::IpAddr;
 use serde_json::Value;
@@ -82,10 +83,6 @@ fn annotations(object: &Object, causes: &mut Causes<'_>) {
     if let Some(Err(message)) = annotations.get(TIMEOUT).map(|text| timeout(text)) {
         causes.add(format!("metadata.annotations.{TIMEOUT}"), message);
     }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn host(field: String, name: &str, causes: &mut Causes<'_>) {

@@ -3,6 +3,7 @@ use super::{LEVELS, SCHEMAS};
 use crate::custom::schema::report::Report;
 use sampan_api::{
     ApiError, Key, Object,
+    json::items,
     validate::{self, is_name},
 };
 use serde_json::Value;
@@ -62,10 +63,6 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), Ap
         );
     }
     validate::conclude(next, report.causes)
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn within(path: &str, of: &Value, field: &str, range: RangeInclusive<i64>, report: &mut Report) {

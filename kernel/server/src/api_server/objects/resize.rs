@@ -2,7 +2,7 @@
 //!
 //! The state checks the new amounts against the node, the quotas and the LimitRanges when it applies the write.
 use crate::features::{self, Feature};
-use sampan_api::{ApiError, Cause, Object, quantity, schema, validate};
+use sampan_api::{ApiError, Cause, Object, json::items, quantity, schema, validate};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -127,10 +127,6 @@ fn amount(value: &Value) -> Option<i64> {
 
 fn is_set(value: &Value) -> bool {
     amount(value).is_some()
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn cause(field: String, message: &str) -> Cause {

@@ -10,7 +10,7 @@ use crate::{
 };
 use http::Method;
 use rand::seq::IteratorRandom;
-use sampan_api::{ApiError, Key, Object, rpc};
+use sampan_api::{ApiError, Key, Object, json::items, rpc};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -80,10 +80,6 @@ fn verbs(method: Option<&Method>) -> &'static [Verb] {
         Some("DELETE") => &[Verb::Delete],
         _ => &[Verb::Get, Verb::Create, Verb::Update, Verb::Patch, Verb::Delete],
     }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn number(value: &Value) -> Option<u32> {

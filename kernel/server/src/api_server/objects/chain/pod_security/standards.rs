@@ -1,6 +1,7 @@
 //! The Pod Security Standards, in each version of Kubernetes.
 //!
 //! Source: <https://kubernetes.io/docs/concepts/security/pod-security-standards/>
+use sampan_api::json::items;
 use serde_json::Value;
 use std::fmt;
 
@@ -128,10 +129,6 @@ pub fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
         .flat_map(move |field| items(&spec[field]))
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
@@ -202,12 +199,15 @@ impl Checks<'_> {
             .filter(|field| self.spec[field] == true);
         let shared: Vec<String> = shared.map(|field| format!("{field}=true")).collect();
         self.add("host namespaces", &shared.join(", "), "");
-        let volumes = named("volume", items(&self.spec["volumes"]), |volume| {
+        let volumes = named("volume", items(&self.spec["volumes"]).iter(), |volume| {
             !volume["hostPath"].is_null()
         });
         self.add("hostPath volumes", &volumes, "");
-        let has_port =
-            |container: &Value| items(&container["ports"]).any(|port| port["hostPort"].as_i64().unwrap_or(0) != 0);
+        let has_port = |container: &Value| {
+            items(&container["ports"])
+                .iter()
+                .any(|port| port["hostPort"].as_i64().unwrap_or(0) != 0)
+        };
         self.add("hostPort", &self.containers(has_port), "must not use a hostPort");
         let names_host = |container: &Value| {
             let mut handlers = HANDLERS.iter().filter_map(|pointer| container.pointer(pointer));
@@ -234,7 +234,9 @@ impl Checks<'_> {
             "must not set securityContext.privileged=true",
         );
         let adding = self.contexts(|context| {
-            items(&context["capabilities"]["add"]).any(|name| !BASELINE_CAPABILITIES.contains(&text(name)))
+            items(&context["capabilities"]["add"])
+                .iter()
+                .any(|name| !BASELINE_CAPABILITIES.contains(&text(name)))
         });
         self.add(
             "non-default capabilities",
@@ -252,7 +254,9 @@ impl Checks<'_> {
             "must not set securityContext.windowsOptions.hostProcess=true",
         );
         let is_safe = |name: &str| SYSCTLS.iter().any(|(safe, since)| *safe == name && *since <= version);
-        let sysctls = items(&self.spec["securityContext"]["sysctls"]).map(|sysctl| text(&sysctl["name"]));
+        let sysctls = items(&self.spec["securityContext"]["sysctls"])
+            .iter()
+            .map(|sysctl| text(&sysctl["name"]));
         self.add(
             "forbidden sysctls",
             &sysctls.filter(|name| !is_safe(name)).collect::<Vec<_>>().join(", "),
@@ -304,14 +308,18 @@ impl Checks<'_> {
             );
         }
         if self.version >= 22 {
-            let keeping = self.contexts(|context| !items(&context["capabilities"]["drop"]).any(|name| name == "ALL"));
+            let keeping =
+                self.contexts(|context| !items(&context["capabilities"]["drop"]).iter().any(|name| name == "ALL"));
             self.add(
                 "unrestricted capabilities",
                 &keeping,
                 "must set securityContext.capabilities.drop=[\"ALL\"]",
             );
-            let adding =
-                self.contexts(|context| items(&context["capabilities"]["add"]).any(|name| name != "NET_BIND_SERVICE"));
+            let adding = self.contexts(|context| {
+                items(&context["capabilities"]["add"])
+                    .iter()
+                    .any(|name| name != "NET_BIND_SERVICE")
+            });
             self.add(
                 "unrestricted capabilities",
                 &adding,
@@ -325,7 +333,7 @@ impl Checks<'_> {
         };
         self.add(
             "restricted volume types",
-            &named("volume", items(&self.spec["volumes"]), is_restricted),
+            &named("volume", items(&self.spec["volumes"]).iter(), is_restricted),
             "must not use a restricted volume type",
         );
         if self.version < 35 || self.spec["hostUsers"] != false {
