@@ -2,14 +2,13 @@
 //!
 //! The state's own claims decide which Service has an address. These objects follow them, so no write waits for one.
 use crate::{
-    clock,
+    conditions::{self, Condition},
     features::{self, Feature},
     leader_loop::LeaderLoop,
     new_object, ranges,
 };
 use sampan_api::{
-    ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, plan::Deletion, ranges::covers, time::Timestamp,
-    validate,
+    ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, plan::Deletion, ranges::covers, validate,
 };
 use sampan_state::{
     Event, Snapshot,
@@ -96,25 +95,22 @@ fn spec_for(service: &Key) -> Value {
 
 /// Returns the writes that create the default ServiceCIDR, and give the others the condition `Ready`.
 fn cidrs(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
-    let now = Timestamp::from_millis(clock::now_millis()).to_string();
-    let ready = json!({"type": "Ready", "status": "True", "reason": "InUse", "lastTransitionTime": now,
-        "message": "Services get addresses of these ranges"});
+    let ready = Condition {
+        kind: "Ready",
+        holds: true,
+        reason: "InUse",
+        message: "Services get addresses of these ranges".to_owned(),
+    };
     let (mut writes, key) = (Vec::new(), Key::new(CIDRS, "", DEFAULT_CIDR));
     if state.get(&key).is_none() {
         let cidr = new_object(CIDRS, DEFAULT_CIDR)?
             .with_field("spec", &json!({"cidrs": ranges::of(state).services.texts()}))
-            .with_field("status", &json!({"conditions": [&ready]}));
+            .with_field("status", &json!({"conditions": [ready.to_value()]}));
         writes.push(Write::new(key, Operation::Create(cidr)));
     }
     for (key, cidr) in state.list(&Selection::of(CIDRS)) {
-        let mut conditions = cidr.field_value("status")["conditions"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
-        if !conditions.iter().any(|condition| condition["type"] == "Ready") {
-            conditions.push(ready.clone());
-            let status = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
-            writes.push(Write::new(key, status).expecting(cidr.metadata.resource_version));
+        if conditions::find(&cidr, ready.kind).is_null() {
+            writes.extend(ready.write(&key, &cidr));
         }
     }
     Ok(writes)
