@@ -15,6 +15,7 @@ use crate::{
         failures,
         informers::{Informers, ServiceIndex, WatchSubscribers},
         ipam::Ipam,
+        isolation::{Isolation, Rules},
         listeners::Listeners,
         objects::ObjectIndex,
         persist::{self, NetworkPersister},
@@ -56,6 +57,9 @@ const PLUGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// compiled.
 const FIRST_PLUGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time that a pod of a namespace with NetworkPolicies waits in addition, before its sandbox fails.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
+
 const DNS_PORT: u16 = 53;
 
 /// The network before any server is contacted.
@@ -72,6 +76,7 @@ pub struct Network {
     thread: Mutex<Option<JoinHandle<()>>>,
     comparer: PluginComparer,
     ipam: Arc<Ipam>,
+    isolation: Isolation,
     services: Arc<ServiceIndex>,
     ready_pods: watch::Receiver<Arc<BTreeSet<String>>>,
     dns: Option<Arc<Dns>>,
@@ -187,6 +192,7 @@ impl PreparedNetwork {
             tell: failures::tell(writer.clone()),
             failures: BTreeMap::new(),
             waiting: Vec::new(),
+            isolation: Isolation::default(),
             looks: Vec::new(),
             established: self.established.clone(),
             adopting: true,
@@ -194,11 +200,10 @@ impl PreparedNetwork {
             listeners: Listeners::new(plane, &node_address.listening),
         };
         forward_address_changes(node_address.changes(), inputs.clone());
-        let thread = std::thread::Builder::new().name("network".to_owned());
-        let thread = thread.spawn(|| controller.run()).map_err(|error| error.to_string())?;
         Ok(Network {
             inputs,
-            thread: Mutex::new(Some(thread)),
+            isolation: controller.isolation.clone(),
+            thread: Mutex::new(Some(controller.spawn().map_err(|error| error.to_string())?)),
             comparer,
             ipam,
             services,
@@ -253,19 +258,28 @@ impl Network {
     }
 
     /// Adds a pod whose interface exists. Returns when the plugins' plans for it are applied, or after a timeout.
-    pub async fn pod_up(&self, pod: LocalPod) {
-        let (ready, wait) = oneshot::channel();
-        let name = pod.name.clone();
-        let up = ControllerEvent::PodUp {
-            pod,
-            ready: Some(ready),
-        };
-        if self.inputs.send(up).is_ok() && tokio::time::timeout(self.plugin_timeout(), wait).await.is_err() {
-            tracing::warn!(
-                pod = name,
+    ///
+    /// # Errors
+    /// A message for users, if the plans are not applied in time and the pod's namespace has NetworkPolicies.
+    pub async fn pod_up(&self, pod: LocalPod) -> Result<(), String> {
+        let (ready, applied) = oneshot::channel();
+        let (key, ready) = (pod.key(), Some(ready));
+        // If the controller has stopped, the wait ends at once.
+        let _ = self.inputs.send(ControllerEvent::PodUp { pod, ready });
+        let timeouts = (self.plugin_timeout(), POLICY_TIMEOUT);
+        match self.isolation.wait(&key.namespace, applied, timeouts).await {
+            Rules::Applied => {}
+            Rules::Late => tracing::warn!(
+                pod = &*key.name,
                 "timed out waiting for the network plugins: the pod starts without their rules"
-            );
+            ),
+            Rules::Missing => {
+                let message = "the node has not applied the namespace's NetworkPolicies to the pod: \
+                    `sampan plugin list` and the node's log say why";
+                return Err(message.to_owned());
+            }
         }
+        Ok(())
     }
 
     /// Returns the maximum time that a pod waits for the plugins.

@@ -5,6 +5,7 @@ use super::{
     failures::{FailureReporter, PluginFailure},
     informers::Informers,
     ipam::Ipam,
+    isolation::Isolation,
     listeners::Listeners,
     objects::ObjectIndex,
     peers::Peers,
@@ -31,11 +32,13 @@ use sampan_sandbox::{
 };
 use std::{
     collections::BTreeMap,
+    io,
     net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         mpsc::{Receiver, RecvTimeoutError},
     },
+    thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 use tokio::sync::{oneshot, watch};
@@ -129,6 +132,7 @@ pub struct NetworkController {
     pub failures: BTreeMap<String, u64>,
     /// Pods that wait for their rules.
     pub waiting: Vec<(LocalPod, oneshot::Sender<()>)>,
+    pub isolation: Isolation,
     pub looks: Vec<Inspection>,
     /// True once there are plans of plugins.
     pub established: watch::Sender<bool>,
@@ -140,8 +144,12 @@ pub struct NetworkController {
 }
 
 impl NetworkController {
-    /// Runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
-    pub fn run(mut self) {
+    /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
+    pub fn spawn(self) -> io::Result<JoinHandle<()>> {
+        thread::Builder::new().name("network".to_owned()).spawn(|| self.run())
+    }
+
+    fn run(mut self) {
         let mut look = Instant::now() + VERIFY_INTERVAL;
         loop {
             let wake = if self.host_network.has_pending_work() && !self.adopting {
@@ -195,6 +203,7 @@ impl NetworkController {
                     self.filter_plugins.update(&change);
                     self.health_checks.update(&change);
                     self.waking.update(&change);
+                    self.isolation.update(&change);
                     self.resuming |= self.ingress_options.update(&change);
                 }
             }

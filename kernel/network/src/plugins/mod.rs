@@ -12,8 +12,8 @@
 //! Invariants:
 //! - if a plugin fails or is missing, its last plan remains in force;
 //! - a replacement plugin only changes what differs, and existing connections continue;
-//! - a pod's containers start when the plugins' plans for it are applied, or after a timeout, which is longer until
-//!   there is a first plan.
+//! - a pod's containers start when the plugins' plans for it are applied. Only in a namespace without NetworkPolicies do
+//!   they also start after a timeout (`isolation`).
 mod activation;
 pub(crate) mod backoff;
 pub(crate) mod cluster_bounds;
@@ -24,6 +24,7 @@ pub(crate) mod failover;
 pub(crate) mod failures;
 pub(crate) mod informers;
 pub(crate) mod ipam;
+pub(crate) mod isolation;
 pub(crate) mod listeners;
 pub(crate) mod objects;
 pub(crate) mod peers;

@@ -81,7 +81,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         veth.connect(namespace).await.map_err(|error| error.to_string())?;
         if let Some(network) = &node.network {
             let pod = node.local_pod(desired, addresses);
-            network.pod_up(pod).await;
+            network.pod_up(pod).await?;
         }
         Ok(())
     };
