@@ -7,6 +7,7 @@
 //! - any other write takes over the fields that it changes.
 mod field_set;
 mod merge;
+mod owners;
 mod scale;
 mod shape;
 mod status;
@@ -15,13 +16,13 @@ mod tests;
 
 use crate::custom::KindVersion;
 use field_set::FieldSet;
+use owners::Owners;
 use sampan_api::{
-    ApiError, Cause, MAX_OBJECT_BYTES, Object, Reason,
-    meta::{ManagedFieldsEntry, ManagedOperation},
+    ApiError, MAX_OBJECT_BYTES, Object,
+    meta::ManagedOperation,
     schema::{self, Schema},
     time::Timestamp,
 };
-use serde_json::Value;
 use shape::Shape;
 
 /// Annotation with the manifest of the last client-side apply; kubectl's, so that both can be used on one object.
@@ -30,14 +31,8 @@ pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration
 /// The manager of a client-side apply.
 pub const CLIENT_SIDE_APPLY: &str = "sampan-client-side-apply";
 
-/// The manager of the fields that an object had before its record began.
-const BEFORE_FIRST_APPLY: &str = "before-first-apply";
-
 /// The default managers of the command line tools, which inherit the fields of a client-side apply.
 const COMMAND_LINE_MANAGERS: [&str; 2] = ["sampan", "kubectl"];
-
-/// Limit of the conflicts in an error, which must fit into the trailers of a response.
-const MAX_CONFLICTS: usize = 16;
 
 /// A server-side apply.
 pub struct Apply<'a> {
@@ -184,139 +179,4 @@ fn shape_of<'a>(custom: Option<&'a KindVersion>, object: &Object) -> Result<Shap
 fn completed(mut object: Object) -> Object {
     schema::complete(&mut object);
     object
-}
-
-/// A manager with its fields.
-struct Owner {
-    manager: String,
-    operation: ManagedOperation,
-    subresource: String,
-    time: Option<Timestamp>,
-    fields: FieldSet,
-}
-
-impl Owner {
-    fn set(&mut self, fields: FieldSet, time: Timestamp) {
-        self.fields = fields;
-        // JSON has whole seconds, and the order of the managers must be the same after a restart.
-        self.time = Some(Timestamp::from_millis(time.as_millis() / 1000 * 1000));
-    }
-}
-
-/// The managers of an object.
-#[derive(Default)]
-struct Owners(Vec<Owner>);
-
-impl Owners {
-    fn of(entries: &[ManagedFieldsEntry]) -> Self {
-        let owner = |entry: &ManagedFieldsEntry| Owner {
-            manager: entry.manager.clone(),
-            operation: entry.operation,
-            subresource: entry.subresource.clone(),
-            time: entry.time,
-            fields: FieldSet::from_json(&serde_json::from_str(&entry.fields_v1).unwrap_or_default()),
-        };
-        let owners = entries.iter().map(owner);
-        Owners(owners.filter(|owner| !owner.fields.is_empty()).collect())
-    }
-
-    /// Returns the managers of an object. If it has no record, one begins with `all` of its fields.
-    fn before_apply(stored: &Object, all: impl FnOnce() -> FieldSet, now: Timestamp) -> Self {
-        let mut owners = Owners::of(&stored.metadata.managed_fields);
-        if owners.0.is_empty() {
-            owners
-                .entry(BEFORE_FIRST_APPLY, ManagedOperation::Update)
-                .set(all(), now);
-        }
-        owners
-    }
-
-    fn entry(&mut self, manager: &str, operation: ManagedOperation) -> &mut Owner {
-        self.entry_of(manager, operation, "")
-    }
-
-    fn entry_of(&mut self, manager: &str, operation: ManagedOperation, subresource: &str) -> &mut Owner {
-        let is_it = |owner: &Owner| {
-            owner.manager == manager && owner.operation == operation && owner.subresource == subresource
-        };
-        let at = self.0.iter().position(is_it).unwrap_or_else(|| {
-            self.0.push(Owner {
-                manager: manager.to_owned(),
-                operation,
-                subresource: subresource.to_owned(),
-                time: None,
-                fields: FieldSet::default(),
-            });
-            self.0.len() - 1
-        });
-        &mut self.0[at]
-    }
-
-    /// Removes and returns the fields that still have the values of the last client-side apply.
-    fn take_client_side(&mut self, shape: Shape<'_>, last_applied: &str, live: &Value) -> FieldSet {
-        let mut taken = FieldSet::default();
-        let Ok(last) = Object::from_json(last_applied.as_bytes()) else {
-            return taken;
-        };
-        let last = completed(last).to_value();
-        let mut unchanged = FieldSet::all(shape, &last);
-        unchanged.subtract(&FieldSet::changed(shape, Some(live), &last));
-        for owner in &mut self.0 {
-            if owner.operation == ManagedOperation::Update {
-                taken.extend(&owner.fields.intersection(&unchanged));
-                owner.fields.subtract(&unchanged);
-            }
-        }
-        taken
-    }
-
-    /// Checks that no manager owns one of these fields.
-    fn check(&self, changed: &FieldSet) -> Result<(), ApiError> {
-        let mut causes = Vec::new();
-        for owner in &self.0 {
-            let mut paths = Vec::new();
-            let contested = owner.fields.intersection(changed);
-            contested.list("", MAX_CONFLICTS - causes.len(), &mut paths);
-            causes.extend(paths.into_iter().map(|field| Cause {
-                field,
-                message: format!("conflict with {:?}", owner.manager),
-            }));
-        }
-        let message = match causes.len() {
-            0 => return Ok(()),
-            1 => "Apply failed with 1 conflict".to_owned(),
-            MAX_CONFLICTS => format!("Apply failed with {MAX_CONFLICTS} or more conflicts"),
-            count => format!("Apply failed with {count} conflicts"),
-        };
-        Err(ApiError {
-            causes,
-            ..ApiError::new(Reason::Conflict, message)
-        })
-    }
-
-    /// Takes the fields that a write adds, changes or removes from all managers. Returns the added and changed ones.
-    fn release_changed(&mut self, shape: Shape<'_>, before: &Value, after: &Value) -> FieldSet {
-        let changed = FieldSet::changed(shape, Some(before), after);
-        let removed = FieldSet::changed(shape, Some(after), before);
-        for owner in &mut self.0 {
-            owner.fields.subtract(&changed);
-            owner.fields.subtract(&removed);
-        }
-        changed
-    }
-
-    fn store(mut self, object: &mut Object) {
-        self.0.retain(|owner| !owner.fields.is_empty());
-        self.0.sort_by_key(|owner| (owner.operation, owner.time));
-        let entry = |owner: Owner| ManagedFieldsEntry {
-            manager: owner.manager,
-            operation: owner.operation,
-            subresource: owner.subresource,
-            api_version: object.api_version.clone(),
-            time: owner.time,
-            fields_type: "FieldsV1".to_owned(),
-            fields_v1: owner.fields.to_json().to_string(),
-        };
-        object.metadata.managed_fields = self.0.into_iter().map(entry).collect();
-    }
 }

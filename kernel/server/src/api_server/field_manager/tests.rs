@@ -1,7 +1,8 @@
 //! Tests of the ownership of fields.
 use super::*;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use serde_json::json;
+use sampan_api::meta::ManagedFieldsEntry;
+use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Returns a later time with each call.
@@ -146,4 +147,24 @@ fn a_list_has_the_items_of_all_managers_and_a_repeated_apply_changes_nothing() {
         found.retain(|variable| applied[manager].iter().any(|name| variable["name"] == *name));
         assert_eq!(found, variables);
     }
+}
+
+#[test]
+fn the_oldest_of_more_than_ten_updates_are_merged() {
+    let mut object = apply(None, "a", json!([{"name": "c"}]), false).unwrap();
+    for number in 0..15 {
+        let mut next = object.clone();
+        next.metadata.labels.insert(format!("l{number}"), String::new());
+        record_update(None, &object, &mut next, &format!("m{number}"), now()).unwrap();
+        object = next;
+    }
+    assert_eq!(
+        managers(&object).join(" "),
+        "a ancient-changes m6 m7 m8 m9 m10 m11 m12 m13 m14"
+    );
+    let merged = &object.metadata.managed_fields[1].fields_v1;
+    assert!(
+        (0..6).all(|number| merged.contains(&format!("\"f:l{number}\""))),
+        "{merged}"
+    );
 }
