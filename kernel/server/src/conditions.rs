@@ -10,7 +10,8 @@ pub struct Condition {
     pub message: String,
 }
 
-fn all(object: &Object) -> Vec<Value> {
+/// Returns the conditions of an object.
+pub fn all(object: &Object) -> Vec<Value> {
     let status = object.field_value("status");
     status["conditions"].as_array().cloned().unwrap_or_default()
 }

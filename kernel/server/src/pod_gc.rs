@@ -162,10 +162,7 @@ fn quota_holders(state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
 /// Returns the plan that frees the quota of a deleted pod, once its grace period is over.
 fn overdue(key: &Key, pod: &Object, now: Timestamp) -> Option<Plan> {
     pod.metadata.deletion_timestamp.filter(|end| *end < now)?;
-    let mut conditions = pod.field_value("status")["conditions"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default();
+    let mut conditions = crate::conditions::all(pod);
     conditions.push(json!({"type": OVERDUE, "status": "True", "reason": "GracePeriodOver",
         "message": "the pod no longer counts towards quotas", "lastTransitionTime": now.to_string()}));
     let write = Write::new(
@@ -187,10 +184,7 @@ fn remove(key: Key, pod: &Object) -> Write {
 
 /// Returns the write that tells the failure policy of a Job why its pod has failed.
 fn disrupt(key: &Key, pod: &Object, now: Timestamp) -> Write {
-    let mut conditions = pod.field_value("status")["conditions"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default();
+    let mut conditions = crate::conditions::all(pod);
     conditions.retain(|condition: &Value| condition["type"] != "DisruptionTarget");
     conditions.push(
         json!({"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",

@@ -1,11 +1,15 @@
 //! Reads changes of the state, each once and in order, from the history in snapshots. A slow reader blocks nobody.
 use super::{
+    ReplicaHandle,
     listeners::{EVERY, Listener},
     published::Published,
 };
 use sampan_api::{Key, Revision};
-use sampan_state::Event;
-use std::sync::Arc;
+use sampan_state::{Event, Snapshot};
+use std::{sync::Arc, time::Duration};
+
+/// Delay after a watch could not be opened.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The matching changes up to a revision.
 #[derive(Clone, Debug)]
@@ -67,5 +71,20 @@ impl Changes {
     fn is_of_interest(&self, event: &Event) -> bool {
         let wanted = |resource: &String| resource == EVERY || **resource == *event.key.resource;
         self.resources.iter().any(wanted)
+    }
+}
+
+impl ReplicaHandle {
+    /// Waits until one of these resources has changed since a snapshot, or may have.
+    pub async fn changed_since(&self, state: Snapshot, resources: &[&str]) {
+        let changes = self.watch_only(
+            state.revision(),
+            resources.iter().map(|&name| name.to_owned()).collect(),
+        );
+        drop(state);
+        match changes {
+            Ok(mut changes) => drop(changes.next().await),
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+        }
     }
 }

@@ -42,12 +42,7 @@ pub async fn follow(api: Arc<ApiServer>) {
             }
             drop(former);
             api.extensions.0.lock().retain(|uid, _| tasks.contains_key(uid));
-            let changes = api.replica.watch_only(state.revision(), vec![RESOURCE.to_owned()]);
-            drop(state);
-            match changes {
-                Ok(mut changes) => drop(changes.next().await),
-                Err(_) => tokio::time::sleep(FIRST_RETRY).await,
-            }
+            api.replica.changed_since(state, &[RESOURCE]).await;
         }
     };
     api.closing.run_until_cancelled(following).await;

@@ -95,13 +95,7 @@ pub async fn follow(api: Arc<ApiServer>) {
         loop {
             let state = api.replica.snapshot();
             api.flow_control.configure(&state);
-            let resources = vec![SCHEMAS.to_owned(), LEVELS.to_owned()];
-            let changes = api.replica.watch_only(state.revision(), resources);
-            drop(state);
-            match changes {
-                Ok(mut changes) => drop(changes.next().await),
-                Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
-            }
+            api.replica.changed_since(state, &[SCHEMAS, LEVELS]).await;
         }
     };
     api.closing.run_until_cancelled(following).await;

@@ -105,8 +105,7 @@ impl ControllerLoop {
         if !matches!(&*key.resource, "replicasets.apps" | "replicationcontrollers") {
             return None;
         }
-        let status = self.replica.snapshot().get(key)?.field_value("status");
-        let mut conditions = status["conditions"].as_array().cloned().unwrap_or_default();
+        let mut conditions = crate::conditions::all(&*self.replica.snapshot().get(key)?);
         if conditions.iter().any(|known| known["type"] == "ReplicaFailure") {
             return None;
         }
