@@ -27,7 +27,7 @@ pub(super) fn open(dir: &Path) -> ReplicaHandle {
     .unwrap()
 }
 
-fn commit(replica: &ReplicaHandle, object: Object) {
+pub(super) fn commit(replica: &ReplicaHandle, object: Object) {
     commit_write(replica, Write::new(object.key().unwrap(), Operation::Create(object)));
 }
 

@@ -4,6 +4,7 @@
 //! A key is reconciled on a snapshot that has everything this controller has committed, so a plan never repeats earlier
 //! writes. Plans of different keys go into one Raft entry, and each succeeds or fails by itself.
 mod discovery;
+mod released_slices;
 mod reviews;
 mod selector_index;
 mod shadow;
@@ -268,6 +269,7 @@ impl ControllerLoop {
                     self.plan_refused(key, error);
                     return None;
                 }
+                released_slices::replace_current(&mut plan.writes, state);
                 Some(plan)
             }
             Ok(Err(words)) => {
