@@ -21,6 +21,10 @@ use super::image::ImageFile;
 use crate::pod::volumes::claimed::ClaimedVolume;
 use mounts::{detach, is_mount_point};
 use parking_lot::{Condvar, Mutex};
+use rustix::{
+    fs::{Mode, OFlags, ResolveFlags, openat2},
+    io::Errno,
+};
 use sampan_sandbox::storage::{Backing, Image, Layout, MountFlag};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -165,13 +169,30 @@ impl Store {
         Ok(used.collect())
     }
 
-    /// Returns the names of the entries with this file. It is looked for in a listing, since a mount may not answer `stat`.
+    /// Returns the names of the entries with this file. No lookup enters a mount, which may not answer.
     fn having(&self, file: &str) -> Vec<String> {
-        let list = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-        let entries = list(&self.root).filter(|entry| list(&entry.path()).any(|one| one.file_name() == file));
-        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        names.collect()
+        let Ok(root) = File::open(&self.root) else {
+            return Vec::new();
+        };
+        let has_file = |name: &String| {
+            let (path, flags) = (
+                format!("{name}/{file}"),
+                OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+            );
+            match openat2(&root, path, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
+                Ok(_) => true,
+                // The file is a mount point, or the entry's directory is one.
+                Err(Errno::XDEV) => list(&self.root.join(name)).any(|one| one.file_name() == file),
+                Err(_) => false,
+            }
+        };
+        let names = list(&self.root).filter_map(|entry| entry.file_name().into_string().ok());
+        names.filter(has_file).collect()
     }
+}
+
+fn list(dir: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten()
 }
 
 impl Drop for Entry<'_> {
