@@ -13,7 +13,7 @@ const TARGET_MICROS: f64 = 1000.0;
 const VERSION: &str = "admissionregistration.k8s.io/v1";
 
 pub async fn run() -> Result<Vec<Figure>> {
-    let (cache, mut figures) = (tempfile::tempdir()?, Vec::new());
+    let (cache, mut figures, mut bare) = (tempfile::tempdir()?, Vec::new(), None);
     for case in ["no policy", "20 plugins", "20 CEL policies"] {
         let plane = ControlPlane::start(cache.path()).await;
         for number in 0..POLICIES {
@@ -35,13 +35,16 @@ pub async fn run() -> Result<Vec<Figure>> {
             objects.create(request.clone()).await?;
             micros.push(started.elapsed().as_secs_f64() * 1e6);
         }
-        for (name, share) in [("p50", 0.5), ("p99", 0.99)] {
-            let value = percentile(&mut micros[WARM_UP..], share);
-            let target = (name == "p99").then_some(TARGET_MICROS);
-            figures.push(Figure {
-                target,
-                ..Figure::new("admission", &format!("whole call, {case}, {name}"), value, "µs")
-            });
+        let [p50, p99] = [0.5, 0.99].map(|share| percentile(&mut micros[WARM_UP..], share));
+        let figure = |what: &str, value| Figure::new("admission", &format!("{case}, {what}"), value, "µs");
+        figures.extend([figure("whole call, p50", p50), figure("whole call, p99", p99)]);
+        match bare {
+            None => bare = Some(p50),
+            // An upper bound, since the variation of the call itself counts as admission.
+            Some(bare) => figures.push(Figure {
+                target: Some(TARGET_MICROS),
+                ..figure("p99 beyond the median without policies", p99 - bare)
+            }),
         }
         plane.server.shutdown().await;
     }

@@ -7,14 +7,17 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use std::{
     fs,
-    io::Write,
+    io::{self, Read, Write},
+    net::{TcpListener, TcpStream},
     process::{Command, Stdio},
+    thread::{self, JoinHandle},
     time::Instant,
 };
 
 const ROUNDS: usize = 100;
 const INPUT_ROUNDS: usize = 5;
 const INPUT_MIB: usize = 512;
+const RELAY_CHUNK: usize = 256 << 10;
 
 /// Name of the pod, and of runc's container.
 const NAME: &str = "exec";
@@ -85,7 +88,52 @@ fn measure(testbed: &Testbed, runc: Option<&Runc>) -> Result<Vec<Figure>> {
     let case = format!("{INPUT_MIB} MiB from a pipe to stdin, median of {INPUT_ROUNDS}");
     let mut throughput = figure(&case, &long, 0.5, "MiB/s", |seconds| INPUT_MIB as f64 / seconds);
     throughput.lower_is_better = false;
+    let mut relayed = (0..INPUT_ROUNDS).map(|_| relay()).collect::<Result<Vec<_>>>()?;
+    throughput.floor = Some(INPUT_MIB as f64 / percentile(&mut relayed, 0.5));
     Ok(vec![latency("median", 0.5), latency("p99", 0.99), throughput])
+}
+
+/// Returns the seconds that the input takes on the way of a session, without TLS and gRPC: through a pipe, two TCP
+/// connections and another pipe.
+fn relay() -> Result<f64> {
+    let connection = || {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let sender = TcpStream::connect(listener.local_addr()?)?;
+        anyhow::Ok((listener.accept()?.0, sender))
+    };
+    let pipe = || {
+        let (receiver, sender) = io::pipe()?;
+        rustix::pipe::fcntl_setpipe_size(&sender, RELAY_CHUNK)?;
+        anyhow::Ok((receiver, sender))
+    };
+    let (client, server, node, process) = (pipe()?, connection()?, connection()?, pipe()?);
+    let started = Instant::now();
+    let copies = [
+        copy(client.0, server.1),
+        copy(server.0, node.1),
+        copy(node.0, process.1),
+        copy(process.0, io::sink()),
+    ];
+    let (mut stdin, chunk) = (client.1, vec![b'x'; 1 << 20]);
+    (0..INPUT_MIB).try_for_each(|_| stdin.write_all(&chunk))?;
+    drop(stdin);
+    for copy in copies {
+        copy.join().ok().context("a relay has panicked")??;
+    }
+    Ok(started.elapsed().as_secs_f64())
+}
+
+/// Copies on a thread, through its memory. `io::copy` would splice, which no relay with TLS can.
+fn copy(mut from: impl Read + Send + 'static, mut to: impl Write + Send + 'static) -> JoinHandle<io::Result<()>> {
+    thread::spawn(move || {
+        let mut buffer = vec![0; RELAY_CHUNK];
+        loop {
+            match from.read(&mut buffer)? {
+                0 => return Ok(()),
+                length => to.write_all(&buffer[..length])?,
+            }
+        }
+    })
 }
 
 /// Runs a command with this many MiB of input, and returns the seconds that it took.

@@ -1,7 +1,7 @@
 //! fio and pgbench in a pod's volume and in a directory of the node. Pods mount the node's programs, so both run the same.
 use super::{claim, pod, until_phase, watch};
 use crate::{
-    figure::{Figure, beside, missing},
+    figure::{Figure, beside, missing, percentile},
     testbed::said,
 };
 use anyhow::{Context, Result};
@@ -14,12 +14,18 @@ use std::{
     path::Path,
     process::Command,
 };
+use tokio::task::spawn_blocking;
 
 /// The user `nobody`: PostgreSQL refuses to run as root.
 const USER: u32 = 65534;
 
 /// The share of the node's own speed that a volume is to reach.
 const TARGET_SHARE: f64 = 0.95;
+
+const ROUNDS: usize = 5;
+
+/// Where a program runs: in a directory of the node, on a plain loop device, which is the limit of `image`, and in volumes.
+const PLACES: [&str; 4] = ["node", "local", "loop", "image"];
 
 const NODE_PATHS: [&str; 5] = ["/usr", "/bin", "/lib", "/lib64", "/etc/passwd"];
 
@@ -70,20 +76,37 @@ impl Program {
                 ..Figure::new("storage", self.name, f64::NAN, "")
             }]);
         }
-        let (script, mut figures) = (self.script, Vec::new());
-        let own = self.results(&tokio::task::spawn_blocking(move || on_node(script)).await??)?;
-        for class in ["local", "image"] {
-            let name = format!("{}-{class}", self.name);
-            session
-                .apply(&claim(&name, class, "1Gi"), WriteOptions::default())
-                .await?;
-            let values = self.results(&in_pod(session, &name, &name, self.script).await?)?;
-            for (((case, unit), value), own) in self.cases.iter().zip(values).zip(&own) {
+        // The places take turns, since the pace of a disk changes from minute to minute.
+        let (script, mut runs) = (self.script, PLACES.map(|_| Vec::new()));
+        for round in 0..ROUNDS {
+            for (place, runs) in PLACES.into_iter().zip(&mut runs) {
+                let output = match place {
+                    "node" => spawn_blocking(move || on_node(script)).await??,
+                    "loop" => spawn_blocking(move || on_loop_device(script)).await??,
+                    class => {
+                        let name = format!("{}-{class}-{round}", self.name);
+                        session
+                            .apply(&claim(&name, class, "1Gi"), WriteOptions::default())
+                            .await?;
+                        in_pod(session, &name, &name, script).await?
+                    }
+                };
+                runs.push(self.results(&output)?);
+            }
+        }
+        let mut figures = Vec::new();
+        for (at, (case, unit)) in self.cases.iter().enumerate() {
+            let median =
+                |runs: &Vec<Vec<f64>>| percentile(&mut runs.iter().map(|run| run[at]).collect::<Vec<_>>(), 0.5);
+            let [own, local, looped, image] = runs.each_ref().map(median);
+            for (class, value, floor) in [("local", local, None), ("image", image, Some(looped))] {
+                let case = format!("{class}: {}, {case}, median of {ROUNDS}", self.name);
                 figures.push(Figure {
                     lower_is_better: false,
-                    peer: beside("the node's file system", *own),
+                    peer: beside("the node's file system", own),
+                    floor,
                     target: Some(own * TARGET_SHARE),
-                    ..Figure::new("storage", &format!("{class}: {}, {case}", self.name), value, unit)
+                    ..Figure::new("storage", &case, value, unit)
                 });
             }
         }
@@ -107,6 +130,20 @@ fn on_node(script: &str) -> Result<String> {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-ec", script]).env_clear().env("PATH", "/usr/bin:/bin");
     said(shell.current_dir(&dir).uid(USER).gid(USER))
+}
+
+/// Runs a script on ext4 in a file. The mount and its device go with the mount namespace.
+fn on_loop_device(script: &str) -> Result<String> {
+    let dir = tempfile::tempdir()?;
+    fs::set_permissions(&dir, fs::Permissions::from_mode(0o755))?;
+    let set_up = format!(
+        r#"truncate -s 1G disk; mkfs.ext4 -q -b4096 -Elazy_itable_init=0 disk; mkdir files
+        mount -o loop disk files; losetup --direct-io=on "$(findmnt -no SOURCE files)"; chmod 777 files; cd files
+        exec setpriv --reuid {USER} --regid {USER} --clear-groups sh -ec "$0""#
+    );
+    let mut shell = Command::new("unshare");
+    shell.args(["--mount", "sh", "-ec", &set_up, script]).env_clear();
+    said(shell.env("PATH", "/usr/bin:/bin:/usr/sbin:/sbin").current_dir(&dir))
 }
 
 /// Runs a script in the volume of a claim, and returns its output.
