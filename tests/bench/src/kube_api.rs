@@ -59,7 +59,8 @@ impl Api<'_> {
         }
         let body = body.map_or_else(Body::empty, |body| Body::new(Full::new(Bytes::from(body.to_string()))));
         let mut channel = self.channel.clone();
-        std::future::poll_fn(|context| channel.poll_ready(context)).await?;
+        let ready = timeout(TIMEOUT, std::future::poll_fn(|context| channel.poll_ready(context))).await;
+        ready.context("the connection takes no request")??;
         let response = timeout(TIMEOUT, channel.call(request.body(body)?)).await;
         let response = response.with_context(|| format!("{path} has no response"))??;
         ensure!(response.status().is_success(), "{path}: {}", response.status());
@@ -68,7 +69,13 @@ impl Api<'_> {
 
     async fn send(&self, method: Method, path: String, accept: &str, body: Option<Value>) -> Result<()> {
         let mut body = self.open(method, &path, accept, body.as_ref()).await?;
-        while body.frame().await.transpose()?.is_some() {}
+        let stalled = || format!("the response to {path} has stalled");
+        while timeout(TIMEOUT, body.frame())
+            .await
+            .with_context(stalled)?
+            .transpose()?
+            .is_some()
+        {}
         Ok(())
     }
 
