@@ -43,7 +43,8 @@ def test_scaling_is_ordered_and_waits_for_unhealthy_pods(sets, pods):
         set_health(pods, name, False)
     scale(sets, 0)
     assert live(pods) == names
-    for name in reversed(names):
+    # The unhealthy pod with the lowest ordinal is deleted without recovering.
+    for name in reversed(names[1:]):
         pods.exec(name, "rm /tmp/sick")
     seen = []
     while len(seen) < 6:
