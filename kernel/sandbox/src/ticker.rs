@@ -5,29 +5,8 @@ use wasmtime::Engine;
 
 #[derive(Default)]
 struct Shared {
-    state: Mutex<State>,
+    calls: Mutex<Option<usize>>,
     wake: Condvar,
-}
-
-#[derive(Default)]
-struct State {
-    /// Timed calls that are under way.
-    calls: usize,
-    /// A call has begun since the last tick. The thread then goes on, so that a series of short calls wakes it only once.
-    has_begun: bool,
-    is_stopped: bool,
-}
-
-impl Shared {
-    /// Waits until a tick is needed. Returns false if the ticker is stopped.
-    fn wait(&self) -> bool {
-        let mut state = self.state.lock();
-        while state.calls == 0 && !state.has_begun && !state.is_stopped {
-            self.wake.wait(&mut state);
-        }
-        state.has_begun = false;
-        !state.is_stopped
-    }
 }
 
 /// Increments an engine's epoch until it is dropped.
@@ -49,10 +28,22 @@ impl Ticker {
     /// # Errors
     /// If the thread cannot be started.
     pub fn start(engine: &Engine) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared {
+            calls: Mutex::new(Some(0)),
+            wake: Condvar::new(),
+        });
         let (for_thread, engine) = (shared.clone(), engine.weak());
         std::thread::Builder::new().name("epochs".to_owned()).spawn(move || {
-            while for_thread.wait() {
+            loop {
+                let mut calls = for_thread.calls.lock();
+                match *calls {
+                    None => return,
+                    Some(0) => {
+                        for_thread.wake.wait(&mut calls);
+                        continue;
+                    }
+                    Some(_) => drop(calls),
+                }
                 std::thread::sleep(Ticker::TICK);
                 match engine.upgrade() {
                     Some(engine) => engine.increment_epoch(),
@@ -65,10 +56,9 @@ impl Ticker {
 
     /// Ticks until the returned guard is dropped.
     pub fn time(&self) -> Timed<'_> {
-        let mut state = self.shared.state.lock();
-        state.calls += 1;
-        state.has_begun = true;
-        drop(state);
+        if let Some(calls) = self.shared.calls.lock().as_mut() {
+            *calls += 1;
+        }
         self.shared.wake.notify_one();
         Timed { ticker: self }
     }
@@ -81,13 +71,15 @@ impl Ticker {
 
 impl Drop for Ticker {
     fn drop(&mut self) {
-        self.shared.state.lock().is_stopped = true;
+        *self.shared.calls.lock() = None;
         self.shared.wake.notify_one();
     }
 }
 
 impl Drop for Timed<'_> {
     fn drop(&mut self) {
-        self.ticker.shared.state.lock().calls -= 1;
+        if let Some(calls) = self.ticker.shared.calls.lock().as_mut() {
+            *calls -= 1;
+        }
     }
 }
