@@ -7,6 +7,7 @@ use sampan_sdk::{
     check_keys,
     serde_json::from_value,
 };
+use serde::Deserialize;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -56,8 +57,12 @@ impl Admission for Guardrails {
 
     /// An image that the pod has already passes, so that the finalizers of older pods can be removed.
     fn validate(&self, request: &Request) -> Verdict {
-        let is_new = |image: &str| !images(&request.old_object).any(|known| known == image);
-        match images(&request.object).find(|image| !self.allows(image) && is_new(image)) {
+        let (pod, old) = match (request.object.read::<Pod>(), request.old_object.read::<Option<Pod>>()) {
+            (Ok(pod), Ok(old)) => (pod, old),
+            (Err(error), _) | (_, Err(error)) => return Verdict::deny(format!("cannot read the pod: {error}")),
+        };
+        let is_new = |image: &str| !images(old.as_ref()).any(|known| known == image);
+        match images(Some(&pod)).find(|image| !self.allows(image) && is_new(image)) {
             Some(image) => Verdict::deny(format!(
                 "the image {image} must be from {}",
                 self.registries.join(" or ")
@@ -67,10 +72,53 @@ impl Admission for Guardrails {
     }
 }
 
-fn images(pod: &Value) -> impl Iterator<Item = &str> {
-    let lists = ["initContainers", "containers", "ephemeralContainers"].into_iter();
-    let containers = lists.filter_map(move |list| pod["spec"][list].as_array()).flatten();
-    containers.filter_map(|container| container["image"].as_str())
+/// The fields of a pod that name images.
+#[derive(Deserialize)]
+struct Pod {
+    spec: PodSpec,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodSpec {
+    init_containers: Option<Vec<Container>>,
+    containers: Option<Vec<Container>>,
+    ephemeral_containers: Option<Vec<Container>>,
+}
+
+#[derive(Deserialize)]
+struct Container {
+    image: Option<String>,
+}
+
+fn images(pod: Option<&Pod>) -> impl Iterator<Item = &str> {
+    let lists = pod
+        .into_iter()
+        .flat_map(|Pod { spec }| [&spec.init_containers, &spec.containers, &spec.ephemeral_containers]);
+    let containers = lists.flatten().flatten();
+    containers.filter_map(|container| container.image.as_deref())
 }
 
 sampan_sdk::export_admission!(Guardrails);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::serde_json::json;
+
+    #[test]
+    fn new_images_of_every_kind_of_container_are_checked() {
+        let mut policy = Guardrails::default();
+        policy.configure(&json!({"registries": ["example.com"]})).unwrap();
+        for list in ["initContainers", "containers", "ephemeralContainers"] {
+            let pod = json!({"spec": {list: [{"image": "example.com/a"}, {}, {"image": "example.com.evil/b"}]}});
+            let mut request = Request::creating("pods", pod.clone());
+            let denial = Verdict::deny("the image example.com.evil/b must be from example.com");
+            assert_eq!(policy.validate(&request), denial, "{list}");
+            request.old_object = pod.into();
+            assert_eq!(policy.validate(&request), Verdict::allow(), "{list}");
+        }
+        let unreadable = Request::creating("pods", json!({"spec": {"containers": "a"}}));
+        assert!(policy.validate(&unreadable).denial.is_some());
+    }
+}

@@ -18,13 +18,17 @@
 //!         vec![writes(&["deployments.apps"])]
 //!     }
 //!     fn validate(&self, request: &Request) -> Verdict {
-//!         if request.object["spec"]["replicas"] == 1 { Verdict::deny("use two replicas or more") } else { Verdict::allow() }
+//!         let replicas = request.object.at(&["spec", "replicas"]);
+//!         if replicas == 1 { Verdict::deny("use two replicas or more") } else { Verdict::allow() }
 //!     }
 //! }
 //!
 //! sampan_sdk::export_admission!(Redundant);
 //! ```
-pub use crate::scheduler::{Description, description};
+pub use crate::{
+    document::Document,
+    scheduler::{Description, description},
+};
 
 /// The generated bindings, for policies that implement the contract directly.
 #[doc(hidden)]
@@ -85,17 +89,18 @@ pub fn mutated_creations(resources: &[&str]) -> Rule {
 }
 
 /// Sets the field at a path if it is missing, and creates the objects above it.
-pub fn set_default(object: &mut Value, path: &[&str], default: impl Into<Value>) {
-    let mut field = object;
+pub fn set_default(object: &mut Document, path: &[&str], default: impl Into<Value>) {
+    if !object.at(path).is_null() {
+        return;
+    }
+    let mut field: &mut Value = object;
     for name in path {
         if !field.is_null() && !field.is_object() {
             return;
         }
         field = &mut field[*name];
     }
-    if field.is_null() {
-        *field = default.into();
-    }
+    *field = default.into();
 }
 
 /// A request, as `wit/admission` describes it.
@@ -111,9 +116,9 @@ pub struct Request {
     pub groups: Vec<String>,
     pub dry_run: bool,
     /// Null for a deletion.
-    pub object: Value,
+    pub object: Document,
     /// Null for a creation.
-    pub old_object: Value,
+    pub old_object: Document,
 }
 
 impl Request {
@@ -129,18 +134,14 @@ impl Request {
             user: "tester".to_owned(),
             groups: Vec::new(),
             dry_run: false,
-            object,
-            old_object: Value::Null,
+            object: object.into(),
+            old_object: Value::Null.into(),
         }
     }
 }
 
 impl From<contract::Request> for Request {
     fn from(request: contract::Request) -> Self {
-        let parsed = |json: Option<String>| {
-            json.and_then(|json| serde_json::from_str(&json).ok())
-                .unwrap_or_default()
-        };
         Request {
             operation: request.operation,
             resource: request.resource,
@@ -151,8 +152,8 @@ impl From<contract::Request> for Request {
             user: request.user,
             groups: request.groups,
             dry_run: request.dry_run,
-            object: parsed(request.object),
-            old_object: parsed(request.old_object),
+            object: Document::new(request.object),
+            old_object: Document::new(request.old_object),
         }
     }
 }

@@ -26,6 +26,7 @@ pub mod admission;
 mod config;
 pub mod controller;
 pub mod conversion;
+mod document;
 mod index;
 pub mod ingress;
 pub mod ipam;

@@ -22,7 +22,7 @@ impl Admission for PolicyName {
     }
 
     fn validate(&self, request: &Request) -> Verdict {
-        if request.object["metadata"]["labels"]["team"].is_null() {
+        if request.object.at(&["metadata", "labels", "team"]).is_null() {
             return Verdict::deny("add the label team to the Deployment or to its namespace");
         }
         Verdict::allow()
