@@ -9,16 +9,22 @@ use std::time::Instant;
 const POLICIES: usize = 20;
 const WARM_UP: usize = 50;
 const REQUESTS: usize = if cfg!(debug_assertions) { 200 } else { 5000 };
-const TARGET_MICROS: f64 = 1000.0;
 const VERSION: &str = "admissionregistration.k8s.io/v1";
 
 pub async fn run() -> Result<Vec<Figure>> {
-    let (cache, mut figures, mut bare) = (tempfile::tempdir()?, Vec::new(), None);
-    for case in ["no policy", "20 plugins", "20 CEL policies"] {
+    let (cache, mut figures) = (tempfile::tempdir()?, Vec::new());
+    for case in [
+        "no policy",
+        "20 plugins",
+        "20 plugins that also mutate",
+        "20 CEL policies",
+    ] {
         let plane = ControlPlane::start(cache.path()).await;
         for number in 0..POLICIES {
             match case {
-                "20 plugins" => add_plugin(&plane, &format!("p{number}")).await?,
+                "20 plugins" => add_plugin(&plane, number, json!({})).await?,
+                // The first adds the label, and the others find it.
+                "20 plugins that also mutate" => add_plugin(&plane, number, json!({"team": "none"})).await?,
                 "20 CEL policies" => add_policy(&plane, &format!("p{number}")).await,
                 _ => {}
             }
@@ -29,26 +35,54 @@ pub async fn run() -> Result<Vec<Figure>> {
             is_refused == (case != "no policy"),
             "{case}: the policies are not in force"
         );
-        let (request, mut micros) = (dry_run("example.com/web:1"), Vec::new());
-        for _ in 0..WARM_UP + REQUESTS {
-            let started = Instant::now();
-            objects.create(request.clone()).await?;
-            micros.push(started.elapsed().as_secs_f64() * 1e6);
-        }
-        let [p50, p99] = [0.5, 0.99].map(|share| percentile(&mut micros[WARM_UP..], share));
-        let figure = |what: &str, value| Figure::new("admission", &format!("{case}, {what}"), value, "µs");
-        figures.extend([figure("whole call, p50", p50), figure("whole call, p99", p99)]);
-        match bare {
-            None => bare = Some(p50),
-            // An upper bound, since the variation of the call itself counts as admission.
-            Some(bare) => figures.push(Figure {
-                target: Some(TARGET_MICROS),
-                ..figure("p99 beyond the median without policies", p99 - bare)
-            }),
-        }
+        figures.extend(measure(&plane, case).await?);
         plane.server.shutdown().await;
     }
     Ok(figures)
+}
+
+async fn measure(plane: &ControlPlane, case: &str) -> Result<Vec<Figure>> {
+    let (mut objects, request, mut micros) = (plane.objects(), dry_run("example.com/web:1"), Vec::new());
+    for _ in 0..WARM_UP {
+        objects.create(request.clone()).await?;
+    }
+    let before = reviews();
+    for _ in 0..REQUESTS {
+        let started = Instant::now();
+        objects.create(request.clone()).await?;
+        micros.push(started.elapsed().as_secs_f64() * 1e6);
+    }
+    let after = reviews();
+    let [count, seconds, in_time] = std::array::from_fn(|at| after[at] - before[at]);
+    let figure = |what: &str, value, unit| Figure::new("admission", &format!("{case}, {what}"), value, unit);
+    let mut figures = vec![
+        figure("whole call, p50", percentile(&mut micros, 0.5), "µs"),
+        figure("whole call, p99", percentile(&mut micros, 0.99), "µs"),
+    ];
+    if case != "no policy" {
+        ensure!(count >= REQUESTS as f64, "{case}: the server has timed {count} reviews");
+        figures.push(figure("admission, mean", seconds / count * 1e6, "µs"));
+        figures.push(Figure {
+            // The 99th percentile is then below 1 ms.
+            target: Some(1.0),
+            ..figure(
+                "admission, over 1 ms",
+                (1.0 - in_time / count) * 100.0,
+                "% of the calls",
+            )
+        });
+    }
+    Ok(figures)
+}
+
+/// Returns the server's number of reviews so far, their seconds, and the number of those that took up to 1 ms.
+fn reviews() -> [f64; 3] {
+    let text = sampan_server::metrics::text();
+    ["count", "sum", r#"bucket{le="0.001"}"#].map(|series| {
+        let name = format!("sampan_admission_seconds_{series} ");
+        let value = text.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok());
+        value.unwrap_or_default()
+    })
 }
 
 fn dry_run(image: &str) -> rpc::CreateRequest {
@@ -64,9 +98,10 @@ fn dry_run(image: &str) -> rpc::CreateRequest {
     }
 }
 
-async fn add_plugin(plane: &ControlPlane, name: &str) -> Result<()> {
+async fn add_plugin(plane: &ControlPlane, number: usize, labels: Value) -> Result<()> {
+    let name = &format!("p{number}");
     let bytes = sampan_builtin::component(sampan_builtin::OTHERS, "guardrails").context("guardrails is built in")?;
-    let config = json!({"registries": ["example.com"]}).to_string();
+    let config = json!({"registries": ["example.com"], "labels": labels}).to_string();
     let header = rpc::PluginHeader {
         name: name.to_owned(),
         config,

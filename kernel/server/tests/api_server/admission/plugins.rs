@@ -31,6 +31,14 @@ async fn load(server: &TestServer, name: &str, config: Option<Value>) {
         .unwrap();
 }
 
+fn timed_reviews() -> u64 {
+    let text = sampan_server::metrics::text();
+    let count = text
+        .lines()
+        .find_map(|line| line.strip_prefix("sampan_admission_seconds_count "));
+    count.unwrap().parse().unwrap()
+}
+
 async fn until_active(server: &TestServer, name: &str) {
     let is_active = |plugin: &Value| plugin["status"]["conditions"][0]["status"] == "True";
     server.objects().until("plugins.sampan.dev", name, is_active).await;
@@ -76,7 +84,9 @@ async fn a_plugin_decides_is_shadowed_and_outlasts_a_restart() {
     activate(&server, "strict").await;
     let words =
         "pods \"b\" is forbidden: admission plugin \"strict\" denied the request: the image i must be from example.com";
+    let before = timed_reviews();
     assert_refused(client.create(pod("b", "")).await, words);
+    assert!(timed_reviews() > before);
     drop((client, plugins));
     server.restart().await.unwrap();
     assert_refused(server.objects().create(pod("b", "")).await, words);

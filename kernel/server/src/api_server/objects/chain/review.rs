@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use std::{
     borrow::Cow,
     sync::{Arc, OnceLock},
+    time::Instant,
 };
 
 /// Limits of the warnings of a request: their number, and the characters of each.
@@ -27,6 +28,17 @@ pub struct Review<'a> {
     pub warnings: Vec<String>,
     pub namespace: Option<Arc<Object>>,
     view: OnceLock<View>,
+    _timer: Timer,
+}
+
+/// Records the duration of a review when it is dropped, so also after a refusal.
+struct Timer(Instant);
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        let seconds = self.0.elapsed().as_secs_f64();
+        crate::metrics::observe("sampan_admission_seconds", &[], seconds);
+    }
 }
 
 /// The request in one version of its resource, as expressions and webhooks see it.
@@ -50,6 +62,7 @@ impl<'a> Review<'a> {
             warnings: Vec::new(),
             namespace: state.get(&Key::new("namespaces", "", &request.key.namespace)),
             view: OnceLock::new(),
+            _timer: Timer(Instant::now()),
         }
     }
 
