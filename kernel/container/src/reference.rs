@@ -1,4 +1,5 @@
 //! Image names, parsed as by Docker: the default registry, `library/` and `:latest` are added.
+mod common;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,6 +7,7 @@ use std::str::FromStr;
 
 use oci_spec::distribution::{ParseError, Reference as Parsed};
 
+use self::common::DEFAULT_REGISTRY;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result};
 
@@ -50,8 +52,8 @@ impl Reference {
     /// Returns the short form, without the default registry and its `library/`.
     pub fn familiar(&self) -> String {
         let whole = self.to_string();
-        match default_registry().and_then(|registry| whole.strip_prefix(&format!("{registry}/")).map(str::to_owned)) {
-            Some(rest) => rest.strip_prefix("library/").unwrap_or(&rest).to_owned(),
+        match whole.strip_prefix(&format!("{DEFAULT_REGISTRY}/")) {
+            Some(rest) => rest.strip_prefix("library/").unwrap_or(rest).to_owned(),
             None => whole,
         }
     }
@@ -62,11 +64,6 @@ impl Reference {
         let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
     }
-}
-
-/// Returns the registry that the parser adds to short names.
-fn default_registry() -> Option<String> {
-    "x".parse::<Parsed>().ok().map(|parsed| parsed.registry().to_owned())
 }
 
 impl FromStr for Reference {
@@ -85,6 +82,9 @@ impl FromStr for Reference {
         }
         if name.contains("://") {
             return Err(invalid("write it without a scheme, as registry/repository:tag"));
+        }
+        if let Some(parsed) = common::parse(name) {
+            return Ok(Self(parsed));
         }
         let parsed = Parsed::try_from(name).map_err(|error| invalid(&reason(name, &error)))?;
         if parsed.digest().is_some_and(|digest| digest.parse::<Digest>().is_err()) {
@@ -147,7 +147,7 @@ mod tests {
             (nginx.repository(), nginx.tag(), nginx.digest()),
             ("library/nginx", Some("latest"), None)
         );
-        assert_eq!(nginx.registry(), default_registry().unwrap());
+        assert_eq!(nginx.registry(), DEFAULT_REGISTRY);
         assert_eq!(nginx.familiar(), "nginx:latest");
         assert_eq!(parse("grafana/loki:3").familiar(), "grafana/loki:3");
         assert_eq!(parse("registry.example/app").to_string(), "registry.example/app:latest");
