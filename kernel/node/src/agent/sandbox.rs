@@ -1,10 +1,11 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
-use super::{node::Node, pod_controller::AgentEvent, record::PodRecord};
+use super::{node::Node, pod_controller::AgentEvent, record::PodRecord, tokens};
 use crate::{
     pod::{runtime_class, volumes},
     reconcile::{Desired, Report},
     runtime::{self, ShimClient},
 };
+use futures::FutureExt;
 use k8s_openapi::api::core::v1 as core;
 use sampan_network::{dns, interfaces};
 use sampan_shim::{PodSpec, Request};
@@ -53,6 +54,23 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid)).map_err(|error| error.message)?;
     }
     mount_volumes(node, desired).await?;
+    // The sandbox does not wait for the token, since no server may answer.
+    let token = tokens::prefetch(node, desired, addresses.texts()).then(|_| std::future::pending());
+    tokio::select! {
+        biased;
+        never = token => never,
+        started = start_shim(node, desired, addresses, bandwidth) => started.map(|()| addresses.texts()),
+    }
+}
+
+/// Starts the pod's shim, and connects it to the agent and to the node's network.
+async fn start_shim(
+    node: &Arc<Node>,
+    desired: &Desired,
+    addresses: interfaces::Addresses,
+    bandwidth: interfaces::Bandwidth,
+) -> Result<(), String> {
+    let (uid, host_network) = (&desired.uid, desired.is_on_host());
     let asks = |asked: fn(&core::PodSpec) -> Option<bool>| desired.pod.spec.as_ref().and_then(asked) == Some(true);
     let spec = PodSpec {
         hostname: dns::hostname(&desired.pod, &node.dns),
@@ -95,7 +113,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         uid: uid.clone(),
         link: link.0,
     });
-    Ok(addresses.texts())
+    Ok(())
 }
 
 /// Mounts the pod's images and the volumes of its claims, before its shim copies the node's mounts.

@@ -5,6 +5,7 @@ use crate::{
     pod::{
         ConfigError, Sources,
         api_access::{self, IMPLICIT_VOLUME},
+        volumes,
     },
     reconcile::Desired,
 };
@@ -73,7 +74,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
             .iter()
             .flat_map(|projected| projected.sources.iter().flatten());
         for wanted in parts.filter_map(|part| part.service_account_token.as_ref()) {
-            let kept = crate::pod::volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path));
+            let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path));
             let fetched = match &kept {
                 Some((token, Age::Fresh)) => Ok(token.clone()),
                 _ => request_in_time(node, desired, wanted).await,
@@ -103,6 +104,23 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
         }
     }
     Ok(tokens)
+}
+
+/// Writes the automatic volume ahead of a pod's first container, whose start then finds the token there. That start reports
+/// failures.
+pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Option<()> {
+    let mut tokens = fetch(node, desired, true)
+        .await
+        .ok()
+        .filter(|tokens| tokens.is_complete)?;
+    let mut sources = Sources {
+        namespace: desired.namespace.clone(),
+        ..Sources::default()
+    };
+    tokens.add_to(&mut sources, node);
+    let (facts, dir) = (node.facts(ips), node.volumes_dir(&desired.uid));
+    let work = move || volumes::set_up_automatic(&tokens.pod, &facts, &sources, &dir);
+    tokio::task::spawn_blocking(work).await.ok()?.ok()
 }
 
 fn may_pass(error: &ApiError) -> bool {

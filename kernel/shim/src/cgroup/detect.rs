@@ -89,6 +89,13 @@ impl Hierarchy {
         Hierarchy { mounts }
     }
 
+    /// Creates a pod's cgroup ahead of its containers. Their starts try again, and report a failure.
+    pub fn prepare(&self, pod: &str) {
+        for mount in self.mounts.iter().filter(|mount| !mount.is_privileged()) {
+            let _ = mount.make(pod);
+        }
+    }
+
     /// Checks for missing controllers: an error if a limit needs one, otherwise warnings.
     pub(super) fn missing(&self, limits: &Limits) -> Result<Vec<String>, SetupError> {
         let mut warnings = Vec::new();
