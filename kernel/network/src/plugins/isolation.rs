@@ -1,4 +1,4 @@
-//! Decides how long a new pod waits for its rules. A pod that a NetworkPolicy may select never starts without them.
+//! Decides how long a new pod waits for its rules. A pod that a NetworkPolicy may select does not start because of a timeout.
 use super::objects::ObjectChange;
 use parking_lot::Mutex;
 use std::{
@@ -8,7 +8,7 @@ use std::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
-const NETWORK_POLICIES: &str = "networkpolicies.networking.k8s.io";
+pub const NETWORK_POLICIES: &str = "networkpolicies.networking.k8s.io";
 
 /// The names of the NetworkPolicies in each namespace. They are shared, since the controller's thread cannot answer while
 /// it is the cause of a delay.

@@ -2,13 +2,14 @@
 //! not name their policy. But if a packet is refused, no policy that isolates the pod allows it, so all of these are
 //! named.
 use super::{Packet, TraceContext, TraceStep, Verdict, step};
-use crate::{host_network::LocalPod, plugins::objects::ObjectIndex};
+use crate::{
+    host_network::LocalPod,
+    plugins::{isolation::NETWORK_POLICIES, objects::ObjectIndex},
+};
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
 use sampan_api::{Key, LabelSelector};
 use sampan_sandbox::network::{Address, Entry, EntryKey, PodKey, PodRules, Rule};
 use std::net::IpAddr;
-
-const RESOURCE: &str = "networkpolicies.networking.k8s.io";
 
 /// Maximum number of policies named in a refusal.
 const MAX_NAMED_POLICIES: usize = 8;
@@ -89,7 +90,9 @@ pub fn isolating(objects: &ObjectIndex, pod: &Key, direction: Direction) -> Vec<
     let Some(labels) = objects.get(pod).map(|pod| &pod.metadata.labels) else {
         return Vec::new();
     };
-    let within = objects.of(RESOURCE).filter(|(key, _)| key.namespace == pod.namespace);
+    let within = objects
+        .of(NETWORK_POLICIES)
+        .filter(|(key, _)| key.namespace == pod.namespace);
     let takes = |spec: &NetworkPolicySpec| {
         let selector = spec.pod_selector.as_ref().map(LabelSelector::from_json);
         let selector = selector.unwrap_or_else(|| Ok(LabelSelector::default()));
