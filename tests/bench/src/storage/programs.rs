@@ -22,10 +22,11 @@ const USER: u32 = 65534;
 /// The share of the node's own speed that a volume is to reach.
 const TARGET_SHARE: f64 = 0.95;
 
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 10;
 
-/// Where a program runs: in a directory of the node, on a plain loop device, which is the limit of `image`, and in volumes.
-const PLACES: [&str; 4] = ["node", "local", "loop", "image"];
+/// Where a program runs: in a directory of the node, twice to show the noise; on a plain loop device, which is the limit of
+/// `image`; and in volumes.
+const PLACES: [&str; 5] = ["node", "control", "local", "loop", "image"];
 
 const NODE_PATHS: [&str; 5] = ["/usr", "/bin", "/lib", "/lib64", "/etc/passwd"];
 
@@ -76,41 +77,56 @@ impl Program {
                 ..Figure::new("storage", self.name, f64::NAN, "")
             }]);
         }
-        // The places take turns, since the pace of a disk changes from minute to minute.
-        let (script, mut runs) = (self.script, PLACES.map(|_| Vec::new()));
+        // Files stay until the end: the disk discards the blocks of a deleted file while the next program runs.
+        let dirs = tempfile::tempdir()?;
+        fs::set_permissions(&dirs, fs::Permissions::from_mode(0o755))?;
+        let mut runs = PLACES.map(|_| Vec::new());
         for round in 0..ROUNDS {
-            for (place, runs) in PLACES.into_iter().zip(&mut runs) {
-                let output = match place {
-                    "node" => spawn_blocking(move || on_node(script)).await??,
-                    "loop" => spawn_blocking(move || on_loop_device(script)).await??,
-                    class => {
-                        let name = format!("{}-{class}-{round}", self.name);
-                        session
-                            .apply(&claim(&name, class, "1Gi"), WriteOptions::default())
-                            .await?;
-                        in_pod(session, &name, &name, script).await?
-                    }
-                };
-                runs.push(self.results(&output)?);
+            // The pace of a disk changes from minute to minute, so the places take turns, and each round begins with another.
+            for at in (round..round + PLACES.len()).map(|at| at % PLACES.len()) {
+                let name = format!("{}-{}-{round}", self.name, PLACES[at]);
+                let output = self.run(session, PLACES[at], &name, dirs.path()).await?;
+                runs[at].push(self.results(&output)?);
             }
         }
         let mut figures = Vec::new();
         for (at, (case, unit)) in self.cases.iter().enumerate() {
             let median =
                 |runs: &Vec<Vec<f64>>| percentile(&mut runs.iter().map(|run| run[at]).collect::<Vec<_>>(), 0.5);
-            let [own, local, looped, image] = runs.each_ref().map(median);
-            for (class, value, floor) in [("local", local, None), ("image", image, Some(looped))] {
-                let case = format!("{class}: {}, {case}, median of {ROUNDS}", self.name);
+            let [own, control, local, looped, image] = runs.each_ref().map(median);
+            let target = Some(own * TARGET_SHARE);
+            for (place, value, floor, target) in [
+                ("the node again", control, None, None),
+                ("local", local, None, target),
+                ("image", image, Some(looped), target),
+            ] {
+                let case = format!("{place}: {}, {case}, median of {ROUNDS}", self.name);
                 figures.push(Figure {
                     lower_is_better: false,
                     peer: beside("the node's file system", own),
                     floor,
-                    target: Some(own * TARGET_SHARE),
+                    target,
                     ..Figure::new("storage", &case, value, unit)
                 });
             }
         }
         Ok(figures)
+    }
+
+    /// Runs the script in a new directory in `dirs` or in a new claim, once the writes of earlier runs have reached the disk.
+    async fn run(&self, session: &Session, place: &str, name: &str, dirs: &Path) -> Result<String> {
+        spawn_blocking(rustix::fs::sync).await?;
+        let (script, dir) = (self.script, dirs.join(name));
+        match place {
+            "node" | "control" => spawn_blocking(move || on_node(script, &dir)).await?,
+            "loop" => spawn_blocking(move || on_loop_device(script, &dir)).await?,
+            class => {
+                session
+                    .apply(&claim(name, class, "1Gi"), WriteOptions::default())
+                    .await?;
+                in_pod(session, name, name, script).await
+            }
+        }
     }
 
     fn results(&self, output: &str) -> Result<Vec<f64>> {
@@ -124,18 +140,18 @@ impl Program {
     }
 }
 
-fn on_node(script: &str) -> Result<String> {
-    let dir = tempfile::tempdir()?;
-    fs::set_permissions(&dir, fs::Permissions::from_mode(0o777))?;
+fn on_node(script: &str, dir: &Path) -> Result<String> {
+    fs::create_dir(dir)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o777))?;
     let mut shell = Command::new("/bin/sh");
     shell.args(["-ec", script]).env_clear().env("PATH", "/usr/bin:/bin");
-    said(shell.current_dir(&dir).uid(USER).gid(USER))
+    said(shell.current_dir(dir).uid(USER).gid(USER))
 }
 
 /// Runs a script on ext4 in a file. The mount and its device go with the mount namespace.
-fn on_loop_device(script: &str) -> Result<String> {
-    let dir = tempfile::tempdir()?;
-    fs::set_permissions(&dir, fs::Permissions::from_mode(0o755))?;
+fn on_loop_device(script: &str, dir: &Path) -> Result<String> {
+    fs::create_dir(dir)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
     let set_up = format!(
         r#"truncate -s 1G disk; mkfs.ext4 -q -b4096 -Elazy_itable_init=0 disk; mkdir files
         mount -o loop disk files; losetup --direct-io=on "$(findmnt -no SOURCE files)"; chmod 777 files; cd files
@@ -143,7 +159,7 @@ fn on_loop_device(script: &str) -> Result<String> {
     );
     let mut shell = Command::new("unshare");
     shell.args(["--mount", "sh", "-ec", &set_up, script]).env_clear();
-    said(shell.env("PATH", "/usr/bin:/bin:/usr/sbin:/sbin").current_dir(&dir))
+    said(shell.env("PATH", "/usr/bin:/bin:/usr/sbin:/sbin").current_dir(dir))
 }
 
 /// Runs a script in the volume of a claim, and returns its output.
