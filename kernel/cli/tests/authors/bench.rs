@@ -35,6 +35,7 @@ pub fn clean(program: &str) -> Command {
         let text = name.to_string_lossy();
         let keep = text == "CARGO_HOME"
             || text == "CARGO_INCREMENTAL"
+            || text == "CARGO_PROFILE_DEV_DEBUG"
             || text.starts_with("CARGO_NET")
             || text.starts_with("CARGO_HTTP")
             || text.starts_with("CARGO_REGISTR");
