@@ -1,5 +1,5 @@
 //! Image names, parsed as by Docker: the default registry, `library/` and `:latest` are added.
-mod common;
+mod fast_path;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use oci_spec::distribution::{ParseError, Reference as Parsed};
 
-use self::common::DEFAULT_REGISTRY;
+use self::fast_path::DEFAULT_REGISTRY;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result};
 
@@ -83,7 +83,7 @@ impl FromStr for Reference {
         if name.contains("://") {
             return Err(invalid("write it without a scheme, as registry/repository:tag"));
         }
-        if let Some(parsed) = common::parse(name) {
+        if let Some(parsed) = fast_path::parse(name) {
             return Ok(Self(parsed));
         }
         let parsed = Parsed::try_from(name).map_err(|error| invalid(&reason(name, &error)))?;

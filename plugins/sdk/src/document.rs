@@ -12,7 +12,7 @@ use std::{
 };
 
 /// An object of a request. [`Document::at`] and [`Document::read`] parse only what they return. It also works as a [`Value`],
-/// which parses all of it and takes several times as long.
+/// which parses all of it and is slower.
 #[derive(Clone, Debug)]
 pub struct Document {
     json: String,
