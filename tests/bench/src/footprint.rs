@@ -66,7 +66,8 @@ pub fn run() -> Result<Vec<Figure>> {
 /// Starts a cluster and waits until it prints that it is ready.
 fn start(sampan: &std::path::Path, home: &std::path::Path) -> Result<Up> {
     let mut child = Command::new(sampan)
-        .args(["up", "--listen", "127.0.0.1:0", "--data-dir"])
+        // Without `--stop-pods` the node's firewall rules outlast it.
+        .args(["up", "--stop-pods", "--listen", "127.0.0.1:0", "--data-dir"])
         .arg(home.join("data"))
         .env("HOME", home)
         .env("SAMPAN_CONFIG", home.join("config"))
