@@ -142,7 +142,8 @@ impl Api<'_> {
             self.time(&format!("list {pods} pods as {form}"), LISTS, list, &mut figures)
                 .await?;
         }
-        let path = format!("{MAP_PATH}?watch=true&fieldSelector=metadata.name%3Dm0");
+        // Without a version, kube-apiserver lets each watch wait until its cache has etcd's latest revision.
+        let path = format!("{MAP_PATH}?watch=true&resourceVersion=0&fieldSelector=metadata.name%3Dm0");
         // The client's HTTP/2 library closes a connection on which many small frames wait unread.
         let mut watches = Vec::new();
         for _ in 0..WATCHES {
