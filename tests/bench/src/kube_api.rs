@@ -142,7 +142,7 @@ impl Api<'_> {
             self.time(&format!("list {pods} pods as {form}"), LISTS, list, &mut figures)
                 .await?;
         }
-        // Without a version, kube-apiserver lets each watch wait until its cache has etcd's latest revision.
+        // Without a version, kube-apiserver may let each watch wait until its cache has etcd's latest revision.
         let path = format!("{MAP_PATH}?watch=true&resourceVersion=0&fieldSelector=metadata.name%3Dm0");
         // The client's HTTP/2 library closes a connection on which many small frames wait unread.
         let mut watches = Vec::new();

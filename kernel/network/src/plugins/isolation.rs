@@ -1,4 +1,4 @@
-//! Decides how long a new pod waits for its rules. A pod that a NetworkPolicy may select does not start because of a timeout.
+//! Decides how long a new pod waits for its rules. If a NetworkPolicy may select the pod, a timeout fails its sandbox.
 use super::objects::ObjectChange;
 use parking_lot::Mutex;
 use std::{

@@ -77,7 +77,7 @@ impl Program {
                 ..Figure::new("storage", self.name, f64::NAN, "")
             }]);
         }
-        // Files stay until the end: the disk discards the blocks of a deleted file while the next program runs.
+        // Files stay until the end: the disk may discard the blocks of a deleted file while the next program runs.
         let dirs = tempfile::tempdir()?;
         fs::set_permissions(&dirs, fs::Permissions::from_mode(0o755))?;
         let mut runs = PLACES.map(|_| Vec::new());
