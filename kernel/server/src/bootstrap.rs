@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this time a server that has joined starts without the cluster's state.
 const STATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates missing objects. Precompiled plugins load from the binary, so [`store_plugins`] may follow while they do.
+/// Creates missing objects.
 ///
 /// # Errors
 /// If they cannot be written.
@@ -31,7 +31,9 @@ pub async fn bootstrap(
 ) -> Result<(), ApiError> {
     let precompiled = config.compiler.precompiled();
     let digests = builtins::digests(&config.builtin_plugins, precompiled);
-    if digests.iter().any(|digest| precompiled.wasm(digest).is_none()) {
+    // See `builtins::components`.
+    let is_new = replica.snapshot().revision() == 0;
+    if !is_new || digests.iter().any(|digest| precompiled.wasm(digest).is_none()) {
         builtins::upload(replica, &config.builtin_plugins, &digests).await?;
     }
     let state = replica.snapshot();
@@ -88,15 +90,6 @@ pub async fn bootstrap(
         tracing::warn!(%error, "cannot create the system's objects yet");
     }
     Ok(())
-}
-
-/// Stores the bytes of the built-in plugins, for other builds and for backups. Call it before clients are served.
-///
-/// # Errors
-/// If they cannot be written.
-pub async fn store_plugins(replica: &ReplicaHandle, config: &ServerConfig) -> Result<(), ApiError> {
-    let digests = builtins::digests(&config.builtin_plugins, config.compiler.precompiled());
-    builtins::upload(replica, &config.builtin_plugins, &digests).await
 }
 
 /// Waits until this server has a state. One that has just joined has none yet, and would answer as a cluster without ranges

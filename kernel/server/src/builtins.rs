@@ -1,5 +1,6 @@
 //! The plugins built into the binary: installs them in a new cluster, and updates them once all servers run the same build,
 //! since any of them may become the leader.
+pub mod components;
 mod configuration;
 
 use crate::{

@@ -185,7 +185,7 @@ impl Server {
         });
         api.policies.review_by(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
-        let running = serve_clients(&api, &config, listener).await?;
+        let running = serve_clients(&api, listener).await?;
         tasks.extend(spawn_background_tasks(&api, &config));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
@@ -278,25 +278,14 @@ impl Server {
     }
 }
 
-/// Completes the bootstrap, and starts to serve. If that fails, the policies and the replica are stopped.
-async fn serve_clients(
-    api: &Arc<ApiServer>,
-    config: &ServerConfig,
-    listener: TcpListener,
-) -> Result<RunningServer, StartError> {
-    let started = async {
-        if bootstraps(&api.replica, config) {
-            let stored = bootstrap::store_plugins(&api.replica, config).await;
-            stored.map_err(StartError::Bootstrap)?;
-        }
-        Ok(serve(api.clone(), listener).await?)
-    };
-    let started = started.await;
+/// Starts to serve. If that fails, the policies and the replica are stopped.
+async fn serve_clients(api: &Arc<ApiServer>, listener: TcpListener) -> Result<RunningServer, StartError> {
+    let started = serve(api.clone(), listener).await;
     if started.is_err() {
         api.closing.cancel();
         tokio::join!(stop_policies(&api.policies), api.replica.shutdown());
     }
-    started
+    Ok(started?)
 }
 
 /// Returns whether this server creates missing objects at its start. Of several voters, the leader creates them later.
@@ -374,6 +363,9 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         api.events.of("plugins"),
         closing,
     )));
+    let (_, replica, closing) = parts();
+    let storing = builtins::components::store_later(replica, api.engine.precompiled(), closing);
+    tasks.push(tokio::spawn(storing));
     let (_, replica, closing) = parts();
     let events = api.events.of("ingress");
     tasks.push(tokio::spawn(ingress_events::report_problems(replica, events, closing)));

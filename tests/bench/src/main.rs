@@ -10,6 +10,7 @@ mod drivers;
 mod exec;
 mod failover;
 mod figure;
+mod first_start;
 mod footprint;
 mod kube_api;
 mod overlay;
@@ -49,6 +50,8 @@ enum Bench {
     Swap,
     /// Time from an empty directory to a ready node
     Up,
+    /// Time from `sampan up` on an empty directory to a Deployment's first answer, with its image present (needs root)
+    FirstStart,
     /// Time of a call to a storage driver
     Drivers,
     /// Instantiation and throughput of a Wasm command
@@ -126,6 +129,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Swap => swap::run(args.nodes.unwrap_or(scheduler::NODES)).await?,
         Bench::Storage => storage::run(&args.case).await?,
         Bench::Up => up::run().await?,
+        Bench::FirstStart => tokio::task::spawn_blocking(first_start::run).await??,
         Bench::Drivers => tokio::task::spawn_blocking(drivers::run).await??,
         Bench::Wasm => tokio::task::spawn_blocking(wasm::run).await??,
         Bench::Scheduler => {

@@ -3,6 +3,7 @@
 
 mod applying;
 mod bad_input;
+mod builtin_plugins;
 mod certificates;
 mod cluster_commands;
 mod custom_resources;

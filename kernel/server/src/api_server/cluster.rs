@@ -1,5 +1,6 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
 use super::{ApiServer, ResponseStream, authorization, caller, snapshot};
+use crate::builtins::components;
 use crate::metrics;
 use sampan_api::rpc;
 use std::sync::Arc;
@@ -51,6 +52,8 @@ impl rpc::cluster_server::Cluster for Cluster {
 
     async fn snapshot(&self, request: Request<rpc::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         authorization::check_admin(&caller(&request)?, "take a snapshot, which contains all Secrets")?;
+        // A cluster at its quota must get its snapshot, too. It opens without them.
+        let _ = components::store(&self.0.replica, self.0.engine.precompiled()).await;
         // The snapshot must include everything acknowledged before, on any server.
         self.0.replica.barrier().await?;
         let (header, store) = self.0.replica.state().await?;

@@ -5,6 +5,7 @@ use super::{
     membership::{addresses, check_csr},
 };
 use crate::{
+    builtins::components,
     clock::now_millis,
     features::{self, Build, Feature},
     membership::pod_range,
@@ -121,6 +122,9 @@ impl JoinHandler {
                 Role::Node => self.node(attempt, &state)?,
                 Role::Server => self.server(attempt, &state)?,
             };
+            if attempt.role == Role::Server {
+                components::store(&self.api.replica, self.api.engine.precompiled()).await?;
+            }
             let writes = vec![features::let_in(&state)?, used, create];
             match self.api.replica.commit_one(Plan { writes }).await {
                 Ok(_) => return Ok(self.complete(attempt.role, welcome)),

@@ -11,7 +11,7 @@ use std::{
     future::Future,
     net::TcpListener,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Child, ChildStdout, Command, Stdio},
     time::{Duration, Instant},
 };
 use tokio::sync::mpsc;
@@ -73,6 +73,13 @@ impl Process {
         child
             .map(Process)
             .with_context(|| format!("{} cannot start", command.get_program().display()))
+    }
+
+    /// Starts a process whose output the caller reads.
+    pub fn piped(command: &mut Command) -> Result<(Self, ChildStdout)> {
+        let mut process = Process(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
+        let output = process.0.stdout.take().context("no output")?;
+        Ok((process, output))
     }
 
     pub fn kill(&mut self) -> Result<()> {

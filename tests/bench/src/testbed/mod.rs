@@ -21,6 +21,9 @@ pub const MTU: u16 = 1500;
 /// The hosts' addresses on the link.
 pub const HOSTS: [&str; 2] = ["10.77.0.1", "10.77.0.2"];
 
+/// The image of a web server.
+pub const IMAGE: &str = "bench/web:1";
+
 /// The number of the bridge's namespace.
 const BRIDGE: usize = HOSTS.len();
 
@@ -74,6 +77,14 @@ impl Hosts {
 
     fn name(&self, host: usize) -> String {
         format!("{}-{host}", self.0)
+    }
+
+    /// Returns the network namespace of a host.
+    pub fn place(&self, host: usize) -> Place {
+        Place {
+            namespace: Path::new("/run/netns").join(self.name(host)),
+            address: HOSTS[host].to_owned(),
+        }
     }
 
     /// Returns a command that runs on a host.
@@ -174,12 +185,9 @@ impl Testbed {
 
     /// Like [`Testbed::start`], on these hosts.
     pub fn on(hosts: Hosts) -> Result<Self> {
-        let binary = std::env::current_exe()?.with_file_name("sampan");
-        let built = "run `cargo build --release -p sampan -p bench`";
-        ensure!(binary.exists(), "{} does not exist: {built}", binary.display());
         let mut lab = Testbed {
             nodes: Vec::new(),
-            binary,
+            binary: binary()?,
             hosts,
             home: tempfile::tempdir()?,
         };
@@ -187,7 +195,7 @@ impl Testbed {
         lab.node(0, &["up", "--listen", &listen])?;
         let token = lab.run(&["token", "create"])?;
         lab.node(1, &["join", &listen, "--token", token.trim()])?;
-        lab.image()?;
+        said(lab.sampan(0).args(image_build(&lab.path("web"))?))?;
         Ok(lab)
     }
 
@@ -247,16 +255,6 @@ impl Testbed {
         self.run(&["apply", "-f", &file.to_string_lossy()]).map(drop)
     }
 
-    fn image(&self) -> Result<()> {
-        let root = self.home.path().join("web");
-        fs::create_dir_all(&root)?;
-        fs::write(root.join("web"), sampan_builtin::WEB)?;
-        fs::set_permissions(root.join("web"), fs::Permissions::from_mode(0o755))?;
-        let root = root.to_string_lossy().into_owned();
-        self.run(&["image", "build", &root, "-t", "bench/web:1", "--entrypoint", "/web"])
-            .map(drop)
-    }
-
     /// Starts a pod on a host and waits until it is ready.
     ///
     /// # Errors
@@ -278,10 +276,7 @@ impl Testbed {
 
     /// Returns the network namespace of a host.
     pub fn host(&self, host: usize) -> Place {
-        Place {
-            namespace: Path::new("/run/netns").join(self.hosts.name(host)),
-            address: HOSTS[host].to_owned(),
-        }
+        self.hosts.place(host)
     }
 
     /// Returns a path in the temporary directory.
@@ -297,6 +292,29 @@ impl Drop for Testbed {
             let _ = node.stop();
         }
     }
+}
+
+/// Returns the `sampan` binary beside this one.
+///
+/// # Errors
+/// Fails if it does not exist.
+pub fn binary() -> Result<PathBuf> {
+    let binary = std::env::current_exe()?.with_file_name("sampan");
+    let built = "run `cargo build --release -p sampan -p bench`";
+    ensure!(binary.exists(), "{} does not exist: {built}", binary.display());
+    Ok(binary)
+}
+
+/// Writes the files of [`IMAGE`] to a folder, and returns the arguments of the command that builds it.
+///
+/// # Errors
+/// Fails if they cannot be written.
+pub fn image_build(folder: &Path) -> Result<[String; 7]> {
+    fs::create_dir_all(folder)?;
+    fs::write(folder.join("web"), sampan_builtin::WEB)?;
+    fs::set_permissions(folder.join("web"), fs::Permissions::from_mode(0o755))?;
+    let folder = folder.to_string_lossy();
+    Ok(["image", "build", &folder, "-t", IMAGE, "--entrypoint", "/web"].map(str::to_owned))
 }
 
 /// # Errors

@@ -1,7 +1,10 @@
 //! Validates Plugin objects. One whose bytes or configuration change is also tested before it is written: a configuration that
 //! the plugin refuses would make it fail in its slot.
 use super::ApiServer;
-use crate::features::{self, Feature};
+use crate::{
+    builtins::components,
+    features::{self, Feature},
+};
 use sampan_api::{
     ApiError, Cause, Key, Object, Selection,
     plugin::{self, Mode, PluginSpec, World, access},
@@ -81,6 +84,17 @@ pub fn check(object: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
 }
 
 impl ApiServer {
+    /// Stores the built-in plugins before a Plugin object is written, which may name one of them.
+    ///
+    /// # Errors
+    /// If they cannot be written.
+    pub(super) async fn store_builtins_for(&self, key: &Key) -> Result<(), ApiError> {
+        if &*key.resource != plugin::RESOURCE {
+            return Ok(());
+        }
+        components::store(&self.replica, self.engine.precompiled()).await
+    }
+
     /// Tests the plugin in a changed Plugin object; objects of other kinds pass.
     ///
     /// # Errors

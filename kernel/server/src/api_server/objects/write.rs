@@ -74,6 +74,7 @@ impl ApiServer {
             mut warnings,
         } = manifest;
         let custom = self.kind_of_manifest(&object).await?;
+        self.store_builtins_for(&key).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
@@ -199,6 +200,7 @@ impl ApiServer {
             ..
         } = change;
         let (key, custom) = (change.key.clone(), change.custom.as_ref());
+        self.store_builtins_for(&key).await?;
         let mut attempt = 0;
         loop {
             attempt += 1;

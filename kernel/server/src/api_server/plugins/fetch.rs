@@ -35,8 +35,9 @@ impl Plugins {
             );
             return Err(ApiError::new(Reason::NotFound, message));
         }
-        let bytes = state
-            .blob(digest)
+        let built_in = self.api.engine.precompiled().wasm(digest).map(Bytes::from_static);
+        let bytes = built_in
+            .or_else(|| state.blob(digest))
             .ok_or_else(|| ApiError::internal(format!("the bytes of {digest} are not in the state")))?;
         Ok(Box::pin(stream::iter(chunks(bytes))))
     }
