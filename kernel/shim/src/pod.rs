@@ -12,8 +12,9 @@ use rustix::{
     fs::{CWD, Mode, OFlags, openat},
     mount::{MountPropagationFlags, mount_change},
     process::{chdir, getpid, set_child_subreaper, setsid, umask},
-    stdio::{dup2_stdin, dup2_stdout},
+    stdio::{dup2_stdin, dup2_stdout, stdin},
     system::sethostname,
+    thread::{LinkNameSpaceType, move_into_link_name_space},
 };
 use std::{
     fs,
@@ -95,7 +96,7 @@ fn refuse_second(dir: &Path) -> Result<(), SetupError> {
 fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
     let mut flags = libc::CLONE_NEWNS | libc::CLONE_NEWUTS;
     for (shared, flag) in [
-        (pod.host_network, libc::CLONE_NEWNET),
+        (pod.host_network || pod.network_on_stdin, libc::CLONE_NEWNET),
         (pod.host_ipc, libc::CLONE_NEWIPC),
     ] {
         if !shared {
@@ -103,6 +104,10 @@ fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
         }
     }
     sys::unshare(flags).doing(|| "cannot make the pod's namespaces".to_owned())?;
+    if pod.network_on_stdin {
+        let entered = move_into_link_name_space(stdin(), Some(LinkNameSpaceType::Network));
+        entered.doing(|| "cannot enter the pod's network namespace".to_owned())?;
+    }
     let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     mount_change("/", propagation).doing(|| "cannot separate the pod's mounts".to_owned())?;
     if !pod.hostname.is_empty() {

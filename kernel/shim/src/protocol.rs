@@ -32,6 +32,8 @@ pub struct PodSpec {
     pub namespaces: bool,
     /// Use the node's network namespace.
     pub host_network: bool,
+    /// The shim's stdin is a handle of the pod's network namespace. Otherwise the shim creates one.
+    pub network_on_stdin: bool,
     /// Use the node's IPC namespace.
     pub host_ipc: bool,
     /// Containers use the node's process namespace.

@@ -123,10 +123,6 @@ impl Server {
 
     /// Runs until a shutdown is done.
     pub fn serve(mut self) -> io::Result<()> {
-        // The agent connects the pod's network meanwhile.
-        if let Some(cgroup) = &self.context.pod.cgroup {
-            self.context.hierarchy.prepare(cgroup);
-        }
         let mut events = Vec::with_capacity(64);
         loop {
             self.tidy();

@@ -18,6 +18,6 @@ pub use bandwidth::Bandwidth;
 pub use error::InterfaceError;
 pub use gateway::Gateway;
 pub use ipv6::{available as has_ipv6, beside};
-pub use namespace::enter_new_namespace;
+pub use namespace::{create_namespace, enter_new_namespace};
 pub use overlap::{check_overlap as check_host_overlap, check_service_range};
 pub use veth::{VethPair, mtu, owned_name, pod_prefix, sweep};

@@ -4,6 +4,7 @@ use super::{
     bandwidth::{self, Bandwidth},
     error::{ErrorContext, InterfaceError},
     ipv6,
+    namespace::on_own_thread,
     netlink::{CREATE, Netlink},
 };
 use rtnetlink::packet_route::{
@@ -84,14 +85,7 @@ impl VethPair {
     /// # Errors
     /// The step that was refused. Nothing remains then, except what is deleted together with the namespace.
     pub async fn connect(self, namespace: File) -> Result<(), InterfaceError> {
-        let (done, wait) = tokio::sync::oneshot::channel();
-        // A thread that has changed its namespace cannot be used for anything else, so this needs a separate one.
-        let thread = std::thread::Builder::new().name("wire".to_owned());
-        let spawned = thread.spawn(move || {
-            let _ = done.send(self.connect_here(&namespace));
-        });
-        spawned.context("start a thread")?;
-        wait.await.map_err(io::Error::other).context("finish")?
+        on_own_thread("veth", move || self.connect_here(&namespace)).await
     }
 
     fn connect_here(&self, namespace: &File) -> Result<(), InterfaceError> {

@@ -44,6 +44,8 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     }
     let annotations = desired.pod.metadata.annotations.clone().unwrap_or_default();
     let bandwidth = interfaces::Bandwidth::of(&annotations)?;
+    // The kernel creates it beside the next steps.
+    let namespace = (!node.config.rootless && !host_network).then(interfaces::create_namespace);
     let addresses = if host_network {
         node_addresses(node)
     } else {
@@ -54,66 +56,76 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid)).map_err(|error| error.message)?;
     }
     mount_volumes(node, desired).await?;
+    let started = async {
+        let Some(namespace) = namespace else {
+            return start_shim(node, desired, None).await;
+        };
+        let veth = interfaces::VethPair {
+            bandwidth,
+            ..node.veth(uid, addresses)
+        };
+        let namespace = namespace.await.map_err(|error| error.to_string())?;
+        start_with_network(node, desired, namespace, veth).await
+    };
     // The sandbox does not wait for the token, since no server may answer.
     let token = tokens::prefetch(node, desired, addresses.texts()).then(|_| std::future::pending());
-    tokio::select! {
+    let link = tokio::select! {
         biased;
         never = token => never,
-        started = start_shim(node, desired, addresses, bandwidth) => started.map(|()| addresses.texts()),
-    }
+        started = started => started?,
+    };
+    let uid = uid.clone();
+    let _ = node.inputs.send(AgentEvent::ShimConnected { uid, link });
+    Ok(addresses.texts())
 }
 
-/// Starts the pod's shim, and connects it to the agent and to the node's network.
-async fn start_shim(
+/// Starts the pod's shim in a network namespace, and connects that to the node's network.
+async fn start_with_network(
     node: &Arc<Node>,
     desired: &Desired,
-    addresses: interfaces::Addresses,
-    bandwidth: interfaces::Bandwidth,
-) -> Result<(), String> {
-    let (uid, host_network) = (&desired.uid, desired.is_on_host());
+    namespace: fs::File,
+    veth: interfaces::VethPair,
+) -> Result<ShimClient, String> {
+    let for_shim = namespace.try_clone().map_err(|error| error.to_string())?;
+    let shim = start_shim(node, desired, Some(for_shim));
+    let pod = node.local_pod(desired, veth.addresses);
+    let network = async {
+        veth.connect(namespace).await.map_err(|error| error.to_string())?;
+        match &node.network {
+            Some(network) => network.pod_up(pod).await,
+            None => Ok(()),
+        }
+    };
+    if !sysctls(desired).is_empty() {
+        // An interface takes the defaults that are set when it is created.
+        let link = shim.await?;
+        return network.await.map(|()| link);
+    }
+    // Both must end before a failure removes the sandbox.
+    let (connected, link) = futures::join!(network, shim);
+    connected.and(link)
+}
+
+/// Starts the pod's shim, and connects to it.
+async fn start_shim(node: &Arc<Node>, desired: &Desired, network: Option<fs::File>) -> Result<ShimClient, String> {
+    let uid = &desired.uid;
     let asks = |asked: fn(&core::PodSpec) -> Option<bool>| desired.pod.spec.as_ref().and_then(asked) == Some(true);
     let spec = PodSpec {
         hostname: dns::hostname(&desired.pod, &node.dns),
         namespaces: !node.config.rootless,
-        host_network,
+        host_network: desired.is_on_host(),
+        network_on_stdin: network.is_some(),
         host_ipc: asks(|spec| spec.host_ipc),
         host_pid: asks(|spec| spec.host_pid),
         share_processes: asks(|spec| spec.share_process_namespace),
         cgroup: (!node.config.rootless).then(|| node.cgroup(uid)),
         sysctls: sysctls(desired),
     };
-    let shim_dir = node.shim_dir(uid);
-    let info = runtime::launch(&node.config.shim, &shim_dir, &spec)
-        .await
-        .map_err(|error| error.to_string())?;
-    let veth = async {
-        if node.config.rootless || host_network {
-            return Ok(());
-        }
-        let namespace =
-            fs::File::open(format!("/proc/{}/ns/net", info.pid)).map_err(|e| format!("the shim is gone: {e}"))?;
-        let veth = interfaces::VethPair {
-            bandwidth,
-            ..node.veth(uid, addresses)
-        };
-        veth.connect(namespace).await.map_err(|error| error.to_string())?;
-        if let Some(network) = &node.network {
-            let pod = node.local_pod(desired, addresses);
-            network.pod_up(pod).await?;
-        }
-        Ok(())
-    };
-    let link = async {
-        connect(node, uid, &shim_dir)
-            .await
-            .map_err(|error| format!("the pod's shim: {error}"))
-    };
-    let (link, ()) = futures::try_join!(link, veth)?;
-    let _ = node.inputs.send(AgentEvent::ShimConnected {
-        uid: uid.clone(),
-        link: link.0,
-    });
-    Ok(())
+    let dir = node.shim_dir(uid);
+    let launched = runtime::launch(&node.config.shim, &dir, &spec, network).await;
+    launched.map_err(|error| error.to_string())?;
+    let connected = connect(node, uid, &dir).await;
+    Ok(connected.map_err(|error| format!("the pod's shim: {error}"))?.0)
 }
 
 /// Mounts the pod's images and the volumes of its claims, before its shim copies the node's mounts.

@@ -109,7 +109,14 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
 /// Writes the automatic volume ahead of a pod's first container, whose start then finds the token there. That start reports
 /// failures.
 pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Option<()> {
-    let mut tokens = fetch(node, desired, true)
+    let mut desired = desired.clone();
+    let volumes = Arc::make_mut(&mut desired.pod)
+        .spec
+        .as_mut()?
+        .volumes
+        .get_or_insert_default();
+    volumes.retain(api_access::is_automatic);
+    let mut tokens = fetch(node, &desired, true)
         .await
         .ok()
         .filter(|tokens| tokens.is_complete)?;
@@ -119,7 +126,11 @@ pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Optio
     };
     tokens.add_to(&mut sources, node);
     let (facts, dir) = (node.facts(ips), node.volumes_dir(&desired.uid));
-    let work = move || volumes::set_up_automatic(&tokens.pod, &facts, &sources, &dir);
+    let work = move || {
+        // It may exist. Another failure shows in the next step.
+        let _ = std::fs::create_dir(&dir);
+        volumes::update(&tokens.pod, &facts, &sources, &dir)
+    };
     tokio::task::spawn_blocking(work).await.ok()?.ok()
 }
 

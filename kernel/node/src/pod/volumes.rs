@@ -75,25 +75,6 @@ pub fn update(pod: &Pod, facts: &DownwardApiContext, sources: &Sources, dir: &Pa
     Ok(())
 }
 
-/// Sets up only the volume with the token of the ServiceAccount, and `dir` if its parent exists. Blocks.
-///
-/// # Errors
-/// Those of [`set_up`].
-pub fn set_up_automatic(
-    pod: &Pod,
-    facts: &DownwardApiContext,
-    sources: &Sources,
-    dir: &Path,
-) -> Result<(), ConfigError> {
-    // A failure shows in the next step.
-    let _ = fs::create_dir(dir);
-    let _lock = lock(dir).map_err(|error| cannot_lock(dir, &error))?;
-    for volume in volumes_of(pod).filter(|volume| super::api_access::is_automatic(volume)) {
-        set_up_one(pod, facts, sources, dir, volume)?;
-    }
-    Ok(())
-}
-
 /// Lets others wait who change the volumes of this pod, until the returned file is closed.
 fn lock(dir: &Path) -> io::Result<fs::File> {
     let opened = fs::File::open(dir)?;

@@ -5,6 +5,7 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
+    process::Stdio,
     time::Duration,
 };
 use tokio::{
@@ -31,11 +32,17 @@ pub enum LaunchError {
     Shim(#[from] client::ClientError),
 }
 
-/// Creates `dir` anew, starts a shim for it, and waits until it accepts connections.
+/// Creates `dir` anew, starts a shim for it, and waits until it accepts connections. `network` is the namespace for
+/// [`PodSpec::network_on_stdin`].
 ///
 /// # Errors
 /// Why it could not be started, with the shim's message if there is one.
-pub async fn launch(binary: &Path, dir: &Path, spec: &PodSpec) -> Result<ShimInfo, LaunchError> {
+pub async fn launch(
+    binary: &Path,
+    dir: &Path,
+    spec: &PodSpec,
+    network: Option<fs::File>,
+) -> Result<ShimInfo, LaunchError> {
     write_spec(dir, spec).map_err(|source| LaunchError::Write {
         path: dir.to_owned(),
         source,
@@ -47,6 +54,7 @@ pub async fn launch(binary: &Path, dir: &Path, spec: &PodSpec) -> Result<ShimInf
     // No code runs between fork and exec, so the start takes equally long for an agent of any size. The shim leaves the
     // session by itself. Its errors go to a file, since a pipe would break when the agent ends.
     let mut child = Command::from(client::command(binary, dir).map_err(failed)?)
+        .stdin(network.map_or_else(Stdio::null, Stdio::from))
         .spawn()
         .map_err(failed)?;
     let output = child

@@ -20,6 +20,7 @@ use rustix::{
     pipe::{PipeFlags, pipe_with},
 };
 use std::{
+    cell::OnceCell,
     collections::BTreeMap,
     ffi::CString,
     fs,
@@ -32,7 +33,7 @@ pub struct PodContext {
     /// The pod's directory.
     pub dir: PathBuf,
     pub pod: PodSpec,
-    pub hierarchy: Hierarchy,
+    hierarchy: OnceCell<Hierarchy>,
     /// System call filters by capability mask.
     filters: BTreeMap<u64, Rc<Filter>>,
     /// First process of the namespace that the containers share, once there is one.
@@ -41,18 +42,24 @@ pub struct PodContext {
 
 impl PodContext {
     pub fn new(dir: PathBuf, pod: PodSpec) -> PodContext {
-        let hierarchy = if pod.cgroup.is_some() {
-            Hierarchy::detect()
-        } else {
-            Hierarchy::default()
-        };
         PodContext {
             dir,
             pod,
-            hierarchy,
+            hierarchy: OnceCell::new(),
             filters: BTreeMap::new(),
             first_process: None,
         }
+    }
+
+    /// Returns the pod's cgroup, if it has one, with the hierarchies. The first call creates it.
+    pub fn cgroup(&self) -> Option<(&str, &Hierarchy)> {
+        let name = self.pod.cgroup.as_deref()?;
+        let hierarchy = self.hierarchy.get_or_init(|| {
+            let hierarchy = Hierarchy::detect();
+            hierarchy.prepare(name);
+            hierarchy
+        });
+        Some((name, hierarchy))
     }
 
     /// Notes the end of a process that belongs to no container.
@@ -218,9 +225,9 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
 }
 
 fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<String>), SetupError> {
-    match &context.pod.cgroup {
-        Some(pod) => Cgroup::create(
-            &context.hierarchy,
+    match context.cgroup() {
+        Some((pod, hierarchy)) => Cgroup::create(
+            hierarchy,
             &format!("{pod}/{}", spec.name),
             &spec.limits,
             spec.privileged,

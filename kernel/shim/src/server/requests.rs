@@ -37,7 +37,10 @@ impl Server {
                 if let Some(peer) = self.peers.get_mut(&peer) {
                     peer.watches = true;
                 }
-                Ok(self.state())
+                self.reply(peer, id, Ok(self.state()));
+                // Created now, while the agent prepares the first container.
+                self.context.cgroup();
+                return;
             }
             Request::Shutdown => return self.shut_down(Some((peer, id))),
         };
