@@ -1,6 +1,7 @@
 //! Converts custom objects between the version of a request and the version in which they are stored.
 use super::{KindVersion, plugin, webhook};
 use crate::api_server::ApiServer;
+use futures::FutureExt;
 use sampan_api::{ApiError, Object, validate};
 use serde_json::Value;
 use std::sync::Arc;
@@ -45,8 +46,8 @@ impl KindVersion {
     /// Converts objects of other versions to this one.
     async fn convert(&self, api: &ApiServer, mut objects: Vec<&mut Object>) -> Result<(), ApiError> {
         match self.strategy() {
-            "Webhook" => Box::pin(webhook::convert(api, self, &mut objects)).await?,
-            "Plugin" => Box::pin(plugin::convert(api, self, &mut objects)).await?,
+            "Webhook" => webhook::convert(api, self, &mut objects).boxed().await?,
+            "Plugin" => plugin::convert(api, self, &mut objects).boxed().await?,
             _ => return objects.iter_mut().try_for_each(|object| self.convert_in_place(object)),
         }
         objects

@@ -5,6 +5,7 @@ use super::{
 };
 use crate::api_server::ApiServer;
 use bytes::Bytes;
+use futures::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     body::Incoming,
@@ -129,7 +130,7 @@ impl ApiServer {
         review: &Value,
         timeout: Duration,
     ) -> Result<Value, WebhookError> {
-        let call = Box::pin(self.post(config, review.to_string().into(), timeout));
+        let call = self.post(config, review.to_string().into(), timeout).boxed();
         let answer = tokio::time::timeout(timeout, call).await;
         let answer = answer.map_err(|_| WebhookError::Timeout(timeout))??;
         serde_json::from_slice(&answer).map_err(|error| WebhookError::Answer(error.to_string()))
@@ -166,7 +167,7 @@ impl ApiServer {
             Target::of(config, &self.replica.snapshot())?,
             request.method().is_safe(),
         );
-        self.exchange(config, &target, request, may_repeat).await
+        self.exchange(config, &target, request, may_repeat).boxed().await
     }
 
     /// Sends a request on an idle connection or a new one. The other side may close an idle one at any moment: a request that

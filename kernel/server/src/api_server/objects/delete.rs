@@ -9,6 +9,7 @@ use crate::{
     api_server::authorization::{self, Verb},
     pki::Identity,
 };
+use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     plan::Deletion,
@@ -70,7 +71,7 @@ impl ApiServer {
             for object in objects {
                 let key = Key::from(&object.key.clone().unwrap_or_default());
                 hide_secret(who, &key, object, &state)?;
-                deletions.push(Box::pin(self.delete_object(who, key, &options, &state)));
+                deletions.push(self.delete_object(who, key, &options, &state).boxed());
             }
             let results = futures::future::join_all(deletions).await;
             let mut errors = results.into_iter().filter_map(Result::err);

@@ -9,6 +9,7 @@ use crate::{
     features::{self, Feature},
     pki::Identity,
 };
+use futures::FutureExt;
 use sampan_api::{ApiError, Object, Reason, rpc, schema, time::Timestamp, validate};
 
 /// Limit of a manager's name in bytes, as in Kubernetes.
@@ -23,7 +24,7 @@ impl ApiServer {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
         let object = parse(request)?;
         if request.subresource == "scale" {
-            return Box::pin(self.apply_scale(who, request, &object)).await;
+            return self.apply_scale(who, request, &object).boxed().await;
         }
         let custom = self.kind_of_manifest(&object).await?;
         let admission::Manifest { key, object, warnings } = read(request, object, custom.as_ref())?;

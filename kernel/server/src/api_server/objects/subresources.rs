@@ -14,6 +14,7 @@ use crate::{
     custom::KindVersion,
     pki::Identity,
 };
+use futures::FutureExt;
 use sampan_api::{
     ApiError, Cause, Key, LabelSelector, Meta, Object, Operation, Reason, Write,
     definition::ScalePaths,
@@ -212,7 +213,7 @@ impl ApiServer {
         who: &Identity,
         mut change: Change<'_>,
         name: &str,
-        given: impl Fn(&Object) -> Result<Object, ApiError>,
+        given: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = (change.key.clone(), change.custom.clone());
         let subresource = Subresource::named(name, &key, custom.as_ref())?;
@@ -230,7 +231,7 @@ impl ApiServer {
         &self,
         who: &Identity,
         change: Change<'_>,
-        next: impl Fn(&Object) -> Result<Object, ApiError>,
+        next: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom, subresource) = (change.key.clone(), change.custom.clone(), change.subresource);
         let mut written = self.change(who, change, next).await?;
@@ -253,7 +254,7 @@ impl ApiServer {
         let key = key_of(request.key.as_ref())?;
         admission::check_depth(&request.json)?;
         match (&*key.resource, request.subresource.as_str()) {
-            ("serviceaccounts", "token") => Box::pin(self.request_token(who, key, request)).await,
+            ("serviceaccounts", "token") => self.request_token(who, key, request).boxed().await,
             ("pods", "binding") => self.bind(who, key, request).await,
             (_, name) => Err(missing(name, &key)),
         }

@@ -12,6 +12,7 @@ use super::{
     subresources::manager_or,
 };
 use crate::{custom::KindVersion, pki::Identity};
+use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Write,
     rpc::{self, write_response::Outcome},
@@ -46,7 +47,7 @@ impl ApiServer {
             return self.create_subresource(who, request).await;
         }
         if let Some(review) = super::reviews::read(request) {
-            return Box::pin(self.review(who, review)).await;
+            return self.review(who, review).boxed().await;
         }
         let mut manifest = self
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
@@ -191,7 +192,17 @@ impl ApiServer {
         &self,
         who: &Identity,
         change: Change<'_>,
-        next: impl Fn(&Object) -> Result<Object, ApiError>,
+        next: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
+    ) -> Result<rpc::WriteResponse, ApiError> {
+        // Without its types, the large future is compiled and checked once, not for each caller.
+        self.change_by(who, change, &next).boxed().await
+    }
+
+    async fn change_by(
+        &self,
+        who: &Identity,
+        change: Change<'_>,
+        next: &(dyn Fn(&Object) -> Result<Object, ApiError> + Sync),
     ) -> Result<rpc::WriteResponse, ApiError> {
         let Change {
             manager,

@@ -1,6 +1,7 @@
 //! Requests without an object to store: deletions, evictions, bindings, and connections to pods.
 use super::{Chain, Operation, Request, review::Review};
 use crate::{api_server::ApiServer, pki::Identity};
+use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Object,
     plan::Deletion,
@@ -19,8 +20,8 @@ impl Chain<'_> {
             return Ok(Vec::new());
         }
         let mut review = Review::new(self, request, object());
-        Box::pin(self.mutate(&mut review)).await?;
-        Box::pin(self.validate(&mut review)).await?;
+        self.mutate(&mut review).boxed().await?;
+        self.validate(&mut review).boxed().await?;
         Ok(review.warnings)
     }
 

@@ -22,6 +22,7 @@ pub use request::{Operation, Request};
 use super::{ApiServer, admission, signing_requests, subresources::Subresource};
 use crate::{custom::KindVersion, policies::AdmissionSlots};
 use configuration::Configuration;
+use futures::FutureExt;
 use review::Review;
 use sampan_api::{ApiError, Key, Object, validate};
 use sampan_state::{Snapshot, names};
@@ -121,14 +122,14 @@ impl Chain<'_> {
         &self,
         request: &Request<'_>,
         next: &mut Object,
-        check: impl Fn(&mut Object) -> Result<(), ApiError>,
+        check: impl Fn(&mut Object) -> Result<(), ApiError> + Sync,
     ) -> Result<Vec<String>, ApiError> {
         let checked = check(next);
         if !self.applies_to(request) {
             return checked.map(|()| Vec::new());
         }
         // Few writes come here, and the futures of all would have the size of a review.
-        Box::pin(self.review(request, next, checked, check)).await
+        self.review(request, next, checked, &check).boxed().await
     }
 
     async fn review(
@@ -136,7 +137,7 @@ impl Chain<'_> {
         request: &Request<'_>,
         next: &mut Object,
         checked: Result<(), ApiError>,
-        check: impl Fn(&mut Object) -> Result<(), ApiError>,
+        check: &(dyn Fn(&mut Object) -> Result<(), ApiError> + Sync),
     ) -> Result<Vec<String>, ApiError> {
         let mut review = Review::new(self, request, Some(next.clone()));
         // An invalid object goes on, since a mutation may supply what it lacks.

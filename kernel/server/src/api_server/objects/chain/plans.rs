@@ -4,6 +4,7 @@ use crate::{
     api_server::{merge::difference, objects::planned::PlanAdmission},
     pki::Identity,
 };
+use futures::FutureExt;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
 use sampan_state::merge_patch;
 use std::collections::HashMap;
@@ -105,7 +106,7 @@ impl Chain<'_> {
             }
             let mut reviews = Vec::new();
             for write in batch {
-                reviews.push(Box::pin(self.admit_write(author, write, &written)));
+                reviews.push(self.admit_write(author, write, &written).boxed());
             }
             let (results, before) = (futures::future::join_all(reviews).await, writes.len());
             for result in results {
