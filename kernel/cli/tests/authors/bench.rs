@@ -1,9 +1,12 @@
 //! Tools of a plugin author: the `sampan` binary, cargo, and compilers of other languages.
+use crate::cargo::{clean, succeeds_or_skips};
 use std::{
-    env,
+    env, fs,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, Output},
     sync::{LazyLock, Mutex, MutexGuard, PoisonError},
+    time::SystemTime,
 };
 
 /// Returns the root of the repository.
@@ -19,31 +22,55 @@ pub fn guests() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("guests")
 }
 
-/// Returns the target directory of projects, and a guard that lets one test at a time use it: cargo does not
-/// distinguish two projects that bundle the SDK, and would overwrite one's artifacts with the other's.
-pub fn projects() -> (PathBuf, MutexGuard<'static, ()>) {
-    static ONE: Mutex<()> = Mutex::new(());
-    let guard = ONE.lock().unwrap_or_else(PoisonError::into_inner);
-    // The built-in plugins have the same dependencies, which are built already.
-    (guests(), guard)
+/// The place where tests make projects, one test at a time: cargo does not distinguish two projects that bundle the SDK, and
+/// would overwrite one's artifacts with the other's. It builds the SDK once for all projects that are at [`Projects::project`]
+/// and were passed to [`Projects::adopt`].
+pub struct Projects {
+    pub dir: PathBuf,
+    _guard: MutexGuard<'static, ()>,
 }
 
-/// Returns a command without the environment variables that cargo set for the host and for these tests.
-pub fn clean(program: &str) -> Command {
-    let mut command = Command::new(program);
-    for (name, _) in env::vars_os() {
-        let text = name.to_string_lossy();
-        let keep = text == "CARGO_HOME"
-            || text == "CARGO_INCREMENTAL"
-            || text == "CARGO_PROFILE_DEV_DEBUG"
-            || text.starts_with("CARGO_NET")
-            || text.starts_with("CARGO_HTTP")
-            || text.starts_with("CARGO_REGISTR");
-        if (text.starts_with("CARGO") && !keep) || text.starts_with("RUSTFLAGS") || text.starts_with("RUSTC_W") {
-            command.env_remove(&name);
+impl Projects {
+    pub fn take() -> Self {
+        static ONE: Mutex<()> = Mutex::new(());
+        static DIR: LazyLock<PathBuf> = LazyLock::new(|| tempfile::tempdir().unwrap().path().to_owned());
+        let _guard = ONE.lock().unwrap_or_else(PoisonError::into_inner);
+        fs::create_dir(&*DIR).unwrap();
+        Projects {
+            dir: DIR.clone(),
+            _guard,
         }
     }
-    command
+
+    /// Returns the path that the tutorial's project has.
+    pub fn project(&self) -> PathBuf {
+        self.dir.join("thrifty")
+    }
+
+    /// Gives a new project the target directory of the built-in plugins, whose dependencies it has.
+    pub fn adopt(project: &Path) {
+        age(&project.join("vendor"));
+        fs::create_dir_all(guests()).unwrap();
+        symlink(guests(), project.join("target")).unwrap();
+    }
+}
+
+impl Drop for Projects {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.dir);
+    }
+}
+
+/// Makes the files of a folder older than any build.
+fn age(dir: &Path) {
+    for entry in fs::read_dir(dir).unwrap().flatten() {
+        if entry.file_type().unwrap().is_dir() {
+            age(&entry.path());
+        } else {
+            let file = fs::File::options().append(true).open(entry.path()).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+    }
 }
 
 /// Returns the path of a program on the PATH.
@@ -75,35 +102,14 @@ pub fn ok(command: &mut Command) -> String {
 /// Checks whether the crates of projects are available or can be downloaded, and prints why a test is skipped if not.
 /// All worlds have the same lock file.
 pub fn has_crates() -> bool {
-    static FETCHED: LazyLock<Result<(), String>> = LazyLock::new(|| {
-        let dir = tempfile::tempdir().unwrap();
-        ok(sampan("plugin new probe").current_dir(dir.path()));
-        let rustc = ok(clean("rustc").current_dir(dir.path().join("probe")).arg("-vV"));
-        let host = rustc.lines().find_map(|line| line.strip_prefix("host: "));
-        let mut cargo = clean("cargo");
-        cargo.current_dir(dir.path().join("probe")).args(["fetch", "--target"]);
-        cargo.args([host.unwrap(), "--target", "wasm32-unknown-unknown"]);
-        let output = run(&mut cargo);
-        if output.status.success() {
-            Ok(())
-        } else {
-            Err(String::from_utf8_lossy(&output.stderr).into_owned())
-        }
-    });
-    let Err(said) = &*FETCHED else { return true };
-    // If cargo fails for another reason, the test fails.
-    assert!(NO_WAY_THERE.iter().any(|words| said.contains(words)), "{said}");
-    eprintln!("SKIPPED: needs the crates of the SDK, from the network or in CARGO_HOME:\n{said}");
-    false
+    let dir = tempfile::tempdir().unwrap();
+    ok(sampan("plugin new probe").current_dir(dir.path()));
+    let rustc = ok(clean("rustc").current_dir(dir.path().join("probe")).arg("-vV"));
+    let host = rustc.lines().find_map(|line| line.strip_prefix("host: "));
+    let mut cargo = clean("cargo");
+    cargo.current_dir(dir.path().join("probe")).args(["fetch", "--target"]);
+    succeeds_or_skips(cargo.args([host.unwrap(), "--target", "wasm32-unknown-unknown"]))
 }
-
-/// Parts of cargo's messages when it does not reach the registry.
-const NO_WAY_THERE: [&str; 4] = [
-    "failed to download",
-    "failed to query replaced source",
-    "Unable to update",
-    "offline",
-];
 
 /// Returns a `sampan` command with these arguments.
 pub fn sampan(words: &str) -> Command {

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A panic here is the test failing.
 
 mod bench;
+mod cargo;
 mod policies;
 mod projects;
 #[path = "../commands/test_server.rs"]

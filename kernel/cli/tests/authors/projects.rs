@@ -1,19 +1,10 @@
 //! Test of `plugin new`: the project of each world builds, passes its own tests, and loads.
-use crate::bench::{clean, has_crates, ok, projects, run, sampan};
-use crate::test_server::TestServer;
-use std::{fs, path::Path, time::SystemTime};
-
-/// Makes the files of a folder older than any build.
-fn age(dir: &Path) {
-    for entry in fs::read_dir(dir).unwrap().flatten() {
-        if entry.file_type().unwrap().is_dir() {
-            age(&entry.path());
-        } else {
-            let file = fs::File::options().append(true).open(entry.path()).unwrap();
-            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
-        }
-    }
-}
+use crate::{
+    bench::{Projects, has_crates, ok, run, sampan},
+    cargo::clean,
+    test_server::TestServer,
+};
+use std::fs;
 
 #[test]
 fn a_project_of_each_world_builds_tests_and_loads() {
@@ -21,8 +12,9 @@ fn a_project_of_each_world_builds_tests_and_loads() {
         return;
     }
     let stage = TestServer::new();
-    let dir = tempfile::tempdir().unwrap();
-    let (target, _guard) = projects();
+    let projects = Projects::take();
+    let (dir, project) = (&projects.dir, projects.project());
+    let target = project.join("target");
     for world in [
         "scheduler",
         "controller",
@@ -34,21 +26,15 @@ fn a_project_of_each_world_builds_tests_and_loads() {
         "conversion",
     ] {
         let name = format!("my-{world}");
-        let said = ok(sampan(&format!("plugin new {name} --world {world}")).current_dir(dir.path()));
+        let said = ok(sampan(&format!("plugin new {name} --world {world}")).current_dir(dir));
         assert!(
             said.contains(&format!("{name} created with a plugin of the world {world}")),
             "{said}"
         );
-        // All projects vendor the same SDK. At the same path, and unchanged since the last build, it is built once.
-        let project = dir.path().join("project");
         let _ = fs::remove_dir_all(&project);
-        fs::rename(dir.path().join(&name), &project).unwrap();
-        age(&project.join("vendor"));
-        let cargo = |words: &[&str]| {
-            let mut cargo = clean("cargo");
-            cargo.current_dir(&project).args(words).arg("--target-dir").arg(&target);
-            ok(&mut cargo)
-        };
+        fs::rename(dir.join(&name), &project).unwrap();
+        Projects::adopt(&project);
+        let cargo = |words: &[&str]| ok(clean("cargo").current_dir(&project).args(words));
         let tested = cargo(&["test"]);
         assert!(tested.contains("test result: ok. "), "{tested}");
         cargo(&["build", "--release", "--target", "wasm32-unknown-unknown"]);
@@ -73,8 +59,8 @@ fn a_project_of_each_world_builds_tests_and_loads() {
         }
     }
     // An existing directory is not overwritten.
-    fs::create_dir(dir.path().join("my-scheduler")).unwrap();
-    let again = run(sampan("plugin new my-scheduler").current_dir(dir.path()));
+    fs::create_dir(dir.join("my-scheduler")).unwrap();
+    let again = run(sampan("plugin new my-scheduler").current_dir(dir));
     assert!(!again.status.success());
     let said = String::from_utf8_lossy(&again.stderr).into_owned();
     assert!(said.contains("cannot create my-scheduler"), "{said}");

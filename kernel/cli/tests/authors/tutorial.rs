@@ -1,6 +1,7 @@
 //! Runs `docs/writing-a-scheduler.md`: its commands are run, its files written, and its shown output is compared.
 use crate::{
-    bench::{clean, has_crates, projects, root},
+    bench::{Projects, has_crates, root},
+    cargo::clean,
     test_server::TestServer,
 };
 use std::{fs, path::PathBuf, process::Command};
@@ -71,14 +72,12 @@ struct Shell {
     dir: PathBuf,
     path: std::ffi::OsString,
     config: PathBuf,
-    /// The target directory that projects share, so that dependencies are built once.
-    target: PathBuf,
 }
 
 impl Shell {
     /// Runs commands in turn, as a user would type them, until one fails.
     fn run(&mut self, commands: &str) -> String {
-        let left = self.dir.with_file_name("left");
+        let left = self.config.with_file_name("left");
         let script = format!("exec 2>&1\nset -eu\n{commands}\npwd > '{}'\n", left.display());
         let mut bash: Command = clean("bash");
         bash.current_dir(&self.dir)
@@ -91,10 +90,8 @@ impl Shell {
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{commands}\n{printed}");
         self.dir = PathBuf::from(fs::read_to_string(left).unwrap().trim());
-        let target = self.dir.join("target");
-        if self.dir.join("Cargo.toml").exists() && !target.exists() {
-            fs::create_dir_all(&self.target).unwrap();
-            std::os::unix::fs::symlink(&self.target, target).unwrap();
+        if self.dir.join("Cargo.toml").exists() && !self.dir.join("target").exists() {
+            Projects::adopt(&self.dir);
         }
         printed
     }
@@ -107,8 +104,6 @@ fn the_tutorial_works_as_written() {
     }
     let page = fs::read_to_string(root().join("docs/writing-a-scheduler.md")).unwrap();
     let stage = TestServer::new();
-    let work = stage.dir.path().join("work");
-    fs::create_dir(&work).unwrap();
     // The page's `sampan` is the binary under test.
     let bin = PathBuf::from(env!("CARGO_BIN_EXE_sampan")).parent().unwrap().to_owned();
     let path = std::env::join_paths(
@@ -116,10 +111,9 @@ fn the_tutorial_works_as_written() {
             .into_iter()
             .chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),
     );
-    let (target, _guard) = projects();
+    let projects = Projects::take();
     let mut shell = Shell {
-        target,
-        dir: work,
+        dir: projects.dir.clone(),
         path: path.unwrap(),
         config: stage.dir.path().join("config"),
     };

@@ -3,6 +3,8 @@
 
 mod access;
 mod admission;
+#[path = "../authors/cargo.rs"]
+mod cargo;
 mod clients;
 #[allow(dead_code)] // These tests need only a part of it.
 #[path = "../single_node/cluster.rs"]

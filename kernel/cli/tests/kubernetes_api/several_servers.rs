@@ -1,5 +1,6 @@
 //! Three servers: tokens and custom kinds work at each, and a controller on the crate `kube` outlives the one that it uses.
 use crate::{
+    cargo,
     clients::{Clients, Process, send},
     helm::DEFINITION,
     test_server::{TestServer, sampan},
@@ -135,10 +136,13 @@ fn forward(servers: Vec<SocketAddr>) -> SocketAddr {
 
 #[test]
 fn a_controller_on_the_crate_kube_outlives_its_server() {
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../kube/debug/kube-controller");
-    if !program.is_file() {
-        return eprintln!("SKIPPED: needs tests/kube-controller; CONTRIBUTING.md says how to build it");
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("kube");
+    let mut build = cargo::clean(env!("CARGO"));
+    build.current_dir("../../tests/kube-controller");
+    if !cargo::succeeds_or_skips(build.args(["build", "--locked", "--target-dir"]).arg(&target)) {
+        return;
     }
+    let program = target.join("debug/kube-controller");
     let Some(mut servers) = Servers::start() else { return };
     let kubectl = &servers.clients[1];
     let cluster = json!({"server": servers.balancer, "certificate-authority": kubectl.dir.join("ca.pem")});
