@@ -12,7 +12,11 @@ fn all(seeds: impl Iterator<Item = u64>) -> Summary {
 
 #[test]
 fn the_fixed_budget_passes() {
-    let total = all(1000..1000 + BUDGET);
+    let half = |first| all((first..1000 + BUDGET).step_by(2));
+    let total = std::thread::scope(|scope| {
+        let odd = scope.spawn(|| half(1001));
+        half(1000).plus(&odd.join().unwrap())
+    });
     println!("{total:#?}");
     // The budget must include enough events to be meaningful.
     assert!(total.commits > 100 && total.operations > 100);

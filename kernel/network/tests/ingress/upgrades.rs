@@ -107,7 +107,7 @@ async fn a_backend_may_refuse_to_be_upgraded() {
 }
 
 #[tokio::test]
-async fn nobody_is_upgraded_who_did_not_ask() {
+async fn an_upgrade_that_the_client_did_not_request_fails() {
     let odd = Backend::raw(|mut stream| async move {
         let mut some = [0; 1024];
         let _ = stream.read(&mut some).await;
@@ -153,7 +153,7 @@ async fn upgraded_connections_end_when_still_and_when_the_node_stops() {
 
 /// HTTP/2 without TLS, by a client that does not negotiate it.
 #[tokio::test]
-async fn who_begins_with_http2_is_answered_in_it() {
+async fn http2_with_prior_knowledge_is_served() {
     let backend = Backend::named("web").await;
     let ingress = start(config(), all_to(&[&backend]));
     let to = ingress.http_addresses()[0];
@@ -183,6 +183,8 @@ async fn who_begins_with_http2_is_answered_in_it() {
     let mut frame = [0; 9];
     slow.read_exact(&mut frame).await.unwrap();
     assert_eq!(frame[3], 4, "its settings come first: {frame:?}");
+    // The shutdown would wait for this connection.
+    drop(slow);
     // A request that begins similarly is HTTP/1.1.
     let answer = raw(to, "PRINT / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");

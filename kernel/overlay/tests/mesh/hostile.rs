@@ -8,28 +8,33 @@ use sampan_overlay::{Config, Overlay, OverlayError, Reason};
 use std::{net::UdpSocket, thread, time::Duration};
 
 #[test]
-fn only_peers_of_the_same_authority_are_accepted() {
+fn a_peer_of_another_authority_is_refused() {
     or_skip!();
-    let other = Authority::new();
-    let strangers = [
-        ("another authority", Some(other.node("n2"))),
-        ("another node's name", None),
-    ];
-    for (what, credentials) in strangers {
-        let mut lab = Lab::of(2, 1500);
-        lab.hosts[1].credentials = credentials.unwrap_or_else(|| lab.authority.node("n9"));
-        for host in &mut lab.hosts {
-            host.start();
-        }
-        lab.introduce();
-        // Both nodes have dialled more than once.
-        for _ in 0..10 {
-            thread::sleep(Duration::from_millis(300));
-            assert!(!lab.hosts[0].is_connected("n2"), "{what}");
-            assert!(!ping(&lab.hosts[1], lab.hosts[0].address()), "{what}");
-        }
-        assert_eq!(lab.hosts[0].status("n2").received.packets, 0, "{what}");
+    let mut lab = Lab::of(2, 1500);
+    lab.hosts[1].credentials = Authority::new().node("n2");
+    assert_second_host_is_refused(lab);
+}
+
+#[test]
+fn a_peer_with_the_name_of_another_node_is_refused() {
+    or_skip!();
+    let mut lab = Lab::of(2, 1500);
+    lab.hosts[1].credentials = lab.authority.node("n9");
+    assert_second_host_is_refused(lab);
+}
+
+fn assert_second_host_is_refused(mut lab: Lab) {
+    for host in &mut lab.hosts {
+        host.start();
     }
+    lab.introduce();
+    // Both nodes have dialled more than once.
+    for _ in 0..10 {
+        thread::sleep(Duration::from_millis(300));
+        assert!(!lab.hosts[0].is_connected("n2"));
+        assert!(!ping(&lab.hosts[1], lab.hosts[0].address()));
+    }
+    assert_eq!(lab.hosts[0].status("n2").received.packets, 0);
 }
 
 #[test]
