@@ -18,7 +18,7 @@ fn the_command_is_well_formed() {
 }
 
 #[test]
-fn what_users_say_is_understood() {
+fn usual_command_lines_are_parsed() {
     for line in [
         "sampan get po,deploy -A -o wide",
         "sampan get pods -n team -l app=web --sort-by=.metadata.name -w",

@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_private() {
+    fn a_saved_config_is_read_back_and_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("deep/config");
         let mut contexts = Contexts::load(&path).unwrap();

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_said() {
+    fn invalid_targets_are_explained() {
         let error = |args: &str| format!("{:#}", read(args).unwrap_err());
         assert!(
             error("pdos").contains("did you mean \"pods\"") || error("pdos").contains("did you mean \"pod\""),

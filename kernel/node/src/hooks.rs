@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_run_fails() {
+    async fn a_hook_that_cannot_run_fails() {
         let error = hook(json!({"exec": {"command": ["true"]}})).await.unwrap_err();
         assert_eq!(error, "the pod's shim is not connected");
         assert!(hook(json!({})).await.unwrap_err().contains("expected exec"));

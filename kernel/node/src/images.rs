@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_had_says_why() {
+    async fn an_unavailable_image_has_a_reason() {
         let (_dir, images) = images();
         let never = images
             .ensure("web:1", "Never", Vec::new(), || panic!("nothing is pulled"))

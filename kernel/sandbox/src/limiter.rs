@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_has_taken_is_missing_to_the_others_until_it_goes() {
+    fn instances_share_one_budget_until_they_are_dropped() {
         let budget = Budget::of(100);
         let mut one = Limiter::sharing(80, budget.clone());
         let mut other = Limiter::sharing(80, budget);

@@ -106,7 +106,7 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
 }
 
 #[tokio::test]
-async fn what_is_not_whole_is_refused_and_nothing_is_written() {
+async fn an_incomplete_snapshot_is_refused_and_nothing_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let (path, good) = saved(dir.path()).await;
     let data = dir.path().join("new");
@@ -143,7 +143,7 @@ async fn what_is_not_whole_is_refused_and_nothing_is_written() {
 }
 
 #[tokio::test]
-async fn what_needs_a_newer_build_is_not_restored() {
+async fn a_snapshot_that_needs_a_newer_build_is_not_restored() {
     let dir = tempfile::tempdir().unwrap();
     let (path, _) = saved_at(dir.path(), features::LEVEL + 1).await;
     let data = dir.path().join("new");

@@ -316,7 +316,7 @@ mod tests {
 
     /// In a cluster of a build without `scheduler`, the active plugin stays active.
     #[test]
-    fn a_slot_keeps_who_is_active_when_a_newer_build_brings_another() {
+    fn a_slot_keeps_its_active_plugin_when_a_newer_build_brings_another() {
         let dir = tempfile::tempdir().unwrap();
         let replica = ReplicaHandle::open(&ReplicaConfig {
             dir: dir.path().to_owned(),

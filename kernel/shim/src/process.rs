@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_parentheses_misleads_nobody() {
+    fn a_name_with_parentheses_is_parsed() {
         let stat = "7 (a) Z (b) S 1 7 7 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 4242 99 1";
         assert_eq!(parse_stat(stat), Some((4242, true)));
         assert_eq!(parse_stat(&stat.replace(") S", ") Z")), Some((4242, false)));

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_says_is_read() {
+    fn the_fields_of_a_certificate_are_read() {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::new(vec!["n1".to_owned(), "10.0.0.1".to_owned()]).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();

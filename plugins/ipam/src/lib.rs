@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_pods_have_is_not_given_and_what_was_before_it_comes_late() {
+    fn addresses_in_use_are_not_assigned_and_earlier_ones_come_last() {
         let mut node = node(24);
         node.keep("old", "10.42.0.9");
         node.keep("older", "10.42.0.4");

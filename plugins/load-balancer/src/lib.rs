@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pool_is_told_why() {
+    fn an_invalid_pool_is_refused_with_the_reason() {
         for (config, said) in [
             (
                 json!({"pool": "192.0.2.0/28"}),

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_is_told_why() {
+    fn an_invalid_range_is_refused_with_the_reason() {
         for (wrong, said) in [
             ("", "expected one as in 192.0.2.0/28"),
             ("x", "expected one as in 192.0.2.0/28"),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_have_is_found() {
+    fn an_overlap_with_other_addresses_is_found() {
         let pool = Pool::parse(["192.0.2.8/30", "fd42::7:0/112"]).unwrap();
         for (others, clash) in [
             (&["10.96.0.0/12", "fd96::/112"][..], None),

@@ -143,7 +143,7 @@ fn a_mirror_that_is_elsewhere_says_so() {
 }
 
 #[test]
-fn room_is_kept_for_those_who_wait_for_it() {
+fn room_is_kept_for_nominated_pods() {
     let mut engine = Native(Engine::<Spread>::default());
     let mut kernel = sampan_sdk::testing::placing::Kernel::default();
     kernel.put_node(&node("a").pods(1));

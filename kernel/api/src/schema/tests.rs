@@ -152,7 +152,7 @@ fn an_empty_text_has_the_default_and_so_has_a_zero_in_a_probe() {
 }
 
 #[test]
-fn what_no_longer_fits_goes_from_a_complete_object() {
+fn fields_that_no_longer_apply_are_removed_from_a_complete_object() {
     let mut deployment = of(
         "apps/v1",
         "Deployment",

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_lost_needs_a_word() {
+    fn pods_that_would_be_lost_need_a_flag() {
         let pods = || {
             vec![
                 pod("kept", Some("ReplicaSet"), json!({})),

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_input_is_named() {
         let none = deployment(&json!([]));
         let error = |doc: &Doc, flags: &ServiceFlags| service(doc, flags).unwrap_err().to_string();
         assert_eq!(

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_who_keeps_the_level_low() {
+    fn the_servers_that_keep_the_level_low_are_named() {
         assert_eq!(features(2, &[member("s1", 2), member("s2", 2)]), "level 2");
         assert_eq!(features(1, &[member("s1", 2)]), "level 1, about to rise to 2");
         let mixed = [member("s1", 3), member("s2", 2), member("s3", 3)];

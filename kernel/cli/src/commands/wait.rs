@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_observed_before_the_change_does_not_count() {
+    fn a_condition_of_an_older_generation_does_not_count() {
         let mut doc = deployment();
         doc.value["metadata"]["generation"] = 3.into();
         assert!(!Goal::parse("condition=Available").unwrap().reached(&doc));

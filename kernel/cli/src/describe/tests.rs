@@ -199,7 +199,7 @@ fn a_class_of_priority_and_a_budget() {
 }
 
 #[test]
-fn services_and_ingresses_say_who_is_behind_them() {
+fn services_and_ingresses_list_their_backends() {
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "default"},
         "spec": {"clusterIP": "10.96.0.1", "type": "LoadBalancer", "externalTrafficPolicy": "Local", "internalTrafficPolicy": "Cluster",
             "ports": [{"name": "http", "port": 80, "targetPort": 8080, "nodePort": 30080}, {"name": "admin", "port": 81}]},

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_says_where() {
+    fn invalid_text_is_reported_with_its_position() {
         let error = |bytes: &[u8]| decode(bytes.to_vec()).unwrap_err().to_string();
         assert_eq!(error(b"a: 1\nb: \xfcber\n"), "2:4: not UTF-8: save the file as UTF-8");
         // Half of a surrogate pair.

@@ -185,7 +185,7 @@ fn numbers_that_must_be_texts_name_the_field() {
 }
 
 #[test]
-fn what_is_no_object_says_so() {
+fn a_document_that_is_no_object_is_refused() {
     assert_eq!(
         wrong("hello\n"),
         "f.yaml:1:1: expected an object with apiVersion, kind and metadata, found a string"

@@ -22,7 +22,7 @@ fn the_addresses_of_servers_and_cluster_services_are_listed() {
 }
 
 #[test]
-fn users_see_who_they_are_and_what_they_may_do() {
+fn users_see_their_identity_and_their_permissions() {
     let stage = TestServer::new();
     assert_eq!(
         stage.ok("auth whoami"),

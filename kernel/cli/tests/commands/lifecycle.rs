@@ -66,7 +66,7 @@ fn a_start_without_flags_uses_those_of_the_last_start() {
 }
 
 #[test]
-fn a_warning_that_nobody_reads_does_not_end_the_process() {
+fn a_warning_to_a_closed_pipe_does_not_end_the_process() {
     let dir = tempfile::tempdir().unwrap();
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

@@ -62,7 +62,7 @@ fn memory(server: &TestServer) -> usize {
 }
 
 #[tokio::test]
-async fn watches_that_nobody_reads_hold_no_copies_and_miss_nothing() {
+async fn unread_watches_hold_no_copies_and_miss_nothing() {
     const WATCHES: usize = 50;
     const CHANGES: usize = 60;
     const BYTES: usize = 200_000;

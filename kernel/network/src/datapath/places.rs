@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stays_keeps_his_place() {
+    fn a_backend_that_stays_keeps_its_place() {
         let first = places(&[], &[backend(1, 1), backend(2, 1), backend(3, 1)]);
         assert_eq!(lasts(&first), [1, 2, 3]);
         let second = places(&first, &[backend(1, 1), backend(3, 1), backend(4, 1)]);

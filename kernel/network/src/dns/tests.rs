@@ -129,7 +129,7 @@ fn aliases_within_the_cluster_are_followed() {
 }
 
 #[test]
-fn what_is_no_request() {
+fn invalid_requests_get_an_error_or_no_answer() {
     let good = query("web.prod.svc.cluster.local.", RecordType::A).to_vec().unwrap();
     let with = |at: usize, byte: u8| {
         let mut packet = good.clone();

@@ -205,7 +205,7 @@ mod tests {
     ];
 
     #[test]
-    fn who_asked_is_said_by_us_alone() {
+    fn forwarded_headers_are_set_only_by_the_proxy() {
         let said = sent(&[
             ("forwarded", "for=10.0.0.1"),
             ("x-forwarded-for", "10.0.0.1"),

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_two_hosts_or_none_is_refused() {
+    fn a_request_with_two_hosts_or_none_is_refused() {
         for (target, hosts) in [
             ("/", &[][..]),
             ("/", &["a", "b"]),

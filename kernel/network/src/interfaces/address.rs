@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_not_given() {
+    fn a_kept_address_is_not_assigned() {
         let mut pool = pool("10.42.0.0/24");
         pool.keep("old", Ipv4Addr::new(10, 42, 0, 2));
         assert_ne!(pool.claim("new").unwrap().v4, Ipv4Addr::new(10, 42, 0, 2));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_else_chooses_is_checked() {
+    fn an_address_that_a_plugin_chooses_is_checked() {
         let mut pool = pool("10.42.0.0/24");
         pool.keep("old", Ipv4Addr::new(10, 42, 0, 9));
         let check = |pool: &AddressPool, text: &str| pool.check(text.parse().unwrap());

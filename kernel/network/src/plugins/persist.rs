@@ -113,7 +113,7 @@ mod tests {
     use std::{fs, net::IpAddr, os::unix::fs::PermissionsExt};
 
     #[test]
-    fn what_was_kept_comes_back() {
+    fn persisted_plans_are_restored() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("network.json");
         let known = |path: &Path| {

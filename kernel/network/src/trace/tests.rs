@@ -312,7 +312,7 @@ fn a_peer_is_heard_for_those_alone_that_are_reached_through_it() {
 }
 
 #[test]
-fn addresses_of_nodes_are_theirs_and_node_ports_lead_on() {
+fn addresses_of_nodes_end_at_the_node_and_node_ports_lead_on() {
     let ports = [
         "service: 192.0.2.1:30080/tcp is default/web:30080: one of 2 endpoints GoesOn",
         "1 pod: default/a at 10.42.0.2:8080/tcp, interface sp-a Arrives",

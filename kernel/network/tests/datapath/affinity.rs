@@ -51,7 +51,7 @@ fn a_client_stays_with_its_backend_while_that_is_there() {
 }
 
 #[test]
-fn after_its_time_a_client_is_nobodys() {
+fn the_affinity_of_a_client_expires() {
     or_skip!();
     let mut lab = Lab::of(9);
     let all: Vec<_> = lab.pods[1..].iter().map(|pod| pod.address()).collect();

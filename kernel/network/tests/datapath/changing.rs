@@ -165,12 +165,12 @@ fn a_plan_of_which_the_kernel_refuses_a_part_changes_nothing() {
 }
 
 #[test]
-fn what_others_do_is_found_out_and_mended() {
+fn changes_by_other_programs_are_detected_and_repaired() {
     or_skip!();
     let mut lab = Lab::of(3);
     lab.set(&entries([tcp(pool(&[lab.pods[1].address()]))]));
     let Some(whole) = lab.listing() else {
-        eprintln!("SKIPPED what_others_do_is_found_out_and_mended: needs the program nft");
+        eprintln!("SKIPPED changes_by_other_programs_are_detected_and_repaired: needs the program nft");
         return;
     };
     let element = format!("{{ {SERVICE} . tcp . 80 }}");

@@ -35,7 +35,7 @@ fn a_pod_speaks_only_with_its_own_address() {
 }
 
 #[test]
-fn nobody_from_elsewhere_has_an_address_of_a_pod_here() {
+fn a_packet_from_outside_with_a_local_pods_source_is_dropped() {
     or_skip!();
     let mut lab = Lab::with(1, |settings| settings.masquerade = false);
     lab.outside.ip("addr add 10.42.1.99/32 dev eth0");

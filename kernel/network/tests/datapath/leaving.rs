@@ -122,7 +122,7 @@ fn one_that_is_on_its_way_out_keeps_the_sockets_it_has() {
 }
 
 #[test]
-fn what_left_while_the_agent_was_away_is_found_at_its_start() {
+fn backends_that_left_while_the_agent_was_down_are_found_at_its_start() {
     or_skip!();
     let mut lab = Lab::of(3);
     let [one, other] = [1, 2].map(|pod: usize| lab.pods[pod].address());
@@ -146,7 +146,7 @@ fn node_ports(serving: Pool) -> Vec<Frontend> {
 }
 
 #[test]
-fn who_asked_at_a_node_port_before_it_was_there_gets_to_it() {
+fn a_client_that_was_refused_at_a_node_port_reaches_it_once_it_exists() {
     or_skip!();
     let mut lab = Lab::of(3);
     let [one, other] = [1, 2].map(|pod: usize| lab.pods[pod].address());
@@ -160,7 +160,7 @@ fn who_asked_at_a_node_port_before_it_was_there_gets_to_it() {
 }
 
 #[test]
-fn what_the_node_itself_has_answered_stays_with_it() {
+fn a_flow_that_the_node_itself_has_answered_stays_with_it() {
     or_skip!();
     let mut lab = Lab::of(2);
     lab.servers.start(&lab.node, "node", NODE_PORT);
@@ -173,7 +173,7 @@ fn what_the_node_itself_has_answered_stays_with_it() {
 }
 
 #[test]
-fn what_others_translate_is_theirs() {
+fn flows_that_other_programs_translate_are_left_alone() {
     or_skip!();
     let mut lab = Lab::of(3);
     let [one, other] = [1, 2].map(|pod: usize| lab.pods[pod].address());
@@ -183,7 +183,7 @@ fn what_others_translate_is_theirs() {
     lab.outside.ip(&format!("route add {elsewhere}/32 via {NODE}"));
     let hook = "{ type nat hook prerouting priority -110; }";
     if lab.node.nft(&["add", "table", "ip", "theirs"]).is_none() {
-        eprintln!("SKIPPED what_others_translate_is_theirs: needs the program nft");
+        eprintln!("SKIPPED flows_that_other_programs_translate_are_left_alone: needs the program nft");
         return;
     }
     lab.node.nft(&["add", "chain", "ip", "theirs", "c", hook]);

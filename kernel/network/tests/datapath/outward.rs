@@ -16,7 +16,7 @@ fn pods_leave_with_the_nodes_address() {
 }
 
 #[test]
-fn within_the_cluster_they_keep_theirs() {
+fn pods_keep_their_source_within_the_cluster() {
     or_skip!();
     let mut lab = Lab::of(1);
     lab.outside.ip("addr add 10.42.9.9/32 dev eth0");

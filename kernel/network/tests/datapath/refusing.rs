@@ -32,7 +32,7 @@ fn without_backends_connections_are_rejected_or_dropped() {
 }
 
 #[test]
-fn an_address_of_services_that_is_nobodys_is_rejected() {
+fn an_unassigned_service_address_is_rejected() {
     or_skip!();
     let lab = Lab::of(1);
     assert_refused(&lab.pods[0].namespace, "10.96.7.7", 80);

@@ -119,7 +119,7 @@ fn weights_are_shares_of_new_connections() {
 }
 
 #[test]
-fn what_is_removed_is_served_no_more() {
+fn a_removed_frontend_is_no_longer_served() {
     or_skip!();
     let mut lab = Lab::of(2);
     let frontend = tcp(pool(&[lab.pods[1].address()]));

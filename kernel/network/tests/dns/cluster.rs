@@ -48,7 +48,7 @@ async fn answered_without_any_other_server() {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_goes_by_tcp() {
+async fn a_truncated_answer_is_whole_by_tcp() {
     let dns = dns(&[]);
     let server = dns.addresses()[0];
     let of = "db.prod.svc.cluster.local.";
@@ -79,7 +79,7 @@ async fn rubbish_is_survived() {
 }
 
 #[tokio::test]
-async fn nobody_has_all_connections() {
+async fn one_client_cannot_take_all_connections() {
     let dns = dns(&[]);
     let server = dns.addresses()[0];
     let mut held = Vec::new();
@@ -140,7 +140,7 @@ async fn names_outlive_the_agent() {
 }
 
 #[tokio::test]
-async fn what_was_told_can_be_handed_on() {
+async fn a_second_server_answers_from_the_zone_of_the_first() {
     let (first, second) = (dns(&[]), Dns::start(config(&[])).unwrap());
     second.restore(first.snapshot());
     assert_eq!(data(&by_udp(second.addresses()[0], WEB, A).await), ["10.96.0.10"]);

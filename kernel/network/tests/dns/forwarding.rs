@@ -90,7 +90,7 @@ async fn another_server_helps_out() {
 }
 
 #[tokio::test]
-async fn what_all_refuse_is_refused() {
+async fn a_query_that_all_upstreams_refuse_is_refused() {
     let broken = Server::new(|request, _| vec![plain(request, ResponseCode::Refused)]).await;
     let dns = dns(&[broken.address]);
     let answer = by_udp(dns.addresses()[0], "one.example.", A).await;
@@ -98,7 +98,7 @@ async fn what_all_refuse_is_refused() {
 }
 
 #[tokio::test]
-async fn what_was_cut_is_fetched_by_tcp() {
+async fn a_truncated_upstream_answer_is_fetched_by_tcp() {
     let upstream = Server::new(|request, tcp| {
         let mut answer = plain(request, ResponseCode::NoError);
         if tcp {

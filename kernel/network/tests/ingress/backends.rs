@@ -75,7 +75,7 @@ async fn where_none_is_reached_the_answer_says_so() {
 
 /// A request that a backend may have processed is not sent to another one.
 #[tokio::test]
-async fn what_was_sent_is_not_sent_again() {
+async fn a_request_that_was_sent_is_not_retried() {
     let breaks = Backend::raw(|mut stream| async move {
         let mut some = [0; 16];
         let _ = stream.read(&mut some).await;

@@ -91,7 +91,7 @@ async fn a_connection_on_which_nothing_moves_is_closed() {
 }
 
 #[tokio::test]
-async fn what_can_be_understood_in_two_ways_is_refused() {
+async fn ambiguous_requests_are_refused() {
     let backend = Backend::named("web").await;
     let ingress = start(config(), all_to(&[&backend]));
     let to = ingress.http_addresses()[0];
@@ -150,7 +150,7 @@ async fn no_request_is_smuggled() {
 
 /// Requests on an upgraded HTTP/2 connection would bypass the routing table.
 #[tokio::test]
-async fn nobody_upgrades_to_http2() {
+async fn an_upgrade_to_http2_is_ignored() {
     let backend = Backend::named("web").await;
     let ingress = start(config(), all_to(&[&backend]));
     let request = "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade, HTTP2-Settings, close\r\nUpgrade: h2c\r\n\

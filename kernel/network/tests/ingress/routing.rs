@@ -62,7 +62,7 @@ async fn requests_go_to_the_pool_of_their_host_and_path() {
 }
 
 #[tokio::test]
-async fn backends_see_who_asked_and_for_what() {
+async fn backends_see_the_client_and_its_request() {
     let backend = Backend::named("web").await;
     let ingress = start(config(), all_to(&[&backend]));
     let mut client = TestClient::connect(ingress.http_addresses()[0]).await;

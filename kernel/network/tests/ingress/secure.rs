@@ -161,7 +161,7 @@ async fn a_certificate_is_swapped_under_way() {
 }
 
 #[tokio::test]
-async fn http2_is_spoken_with_those_who_can() {
+async fn http2_is_negotiated_with_clients_that_offer_it() {
     let (backend, ingress) = fixtures().await;
     let shop = issue(&["shop.example"]);
     ingress.set_certificates(&shown(&[("shop", &shop)]));

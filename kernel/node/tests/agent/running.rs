@@ -189,7 +189,7 @@ async fn a_limit_of_memory_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_is_waited_for() {
+async fn a_pod_waits_for_missing_objects() {
     let Some(bench) = TestNode::start().await else { return };
     let mut main = container("main", SLEEP);
     main["env"] = json!([{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "late", "key": "k"}}}]);

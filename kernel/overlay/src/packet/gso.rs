@@ -161,7 +161,7 @@ mod tests {
     use rand::{Rng, SeedableRng, rngs::StdRng};
 
     #[test]
-    fn what_fits_stays_as_it_is() {
+    fn a_packet_that_fits_is_not_segmented() {
         let mut packet = Sample::udp(100).made();
         let before = packet.clone();
         let cut = pieces(&mut packet, Offload::default(), 1200).unwrap();

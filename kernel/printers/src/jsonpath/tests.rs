@@ -76,7 +76,7 @@ fn single_paths() {
 }
 
 #[test]
-fn what_is_wrong_says_where() {
+fn an_error_has_its_column() {
     for (template, message, column) in [
         ("{.kind", "unclosed action", 7),
         ("{range .items[*]}x", "range without end", 19),

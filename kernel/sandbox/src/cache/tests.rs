@@ -24,7 +24,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn what_was_compiled_is_kept_and_found_by_its_digest() {
+fn compiled_code_is_cached_by_its_digest() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("cache");
     let engine = Engine::default();

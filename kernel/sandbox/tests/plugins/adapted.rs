@@ -153,7 +153,7 @@ fn requests_are_passed_as_sums_per_node() {
 }
 
 #[test]
-fn what_it_placed_counts_until_it_is_taken_back() {
+fn a_placement_counts_until_it_is_taken_back() {
     let mut plugin = scheduler("bind").scheduler().unwrap();
     let changes = Changes {
         classes: vec![class(1, 100)],

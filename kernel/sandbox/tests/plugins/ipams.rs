@@ -61,7 +61,7 @@ fn claim(plugin: &mut IpamPlugin, name: &str) -> String {
 }
 
 #[test]
-fn it_gives_what_nobody_has_as_it_was_told() {
+fn the_plugin_assigns_free_addresses_by_its_configuration() {
     let mut plugin = plugin("");
     let held = |name, last| Holder {
         pod: pod(name, &[]),

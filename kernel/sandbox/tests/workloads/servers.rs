@@ -122,7 +122,7 @@ fn it_answers_with_a_fresh_instance_each_time() {
 }
 
 #[test]
-fn what_goes_wrong_with_one_request_harms_no_other() {
+fn a_failed_request_harms_no_other() {
     let spec = WorkloadSpec {
         deadline_ms: Some(500),
         memory_limit: Some(32 << 20),

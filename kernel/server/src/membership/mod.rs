@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_named_goes_and_a_leader_hands_over_first() {
+    fn a_voter_without_a_member_object_is_removed_and_a_leader_hands_over_first() {
         assert_eq!(
             next_step(&peers(&[1, 2]), &status(&[1, 2, 3], &[], &[])),
             Some(Step::Remove(3))

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_sent_to_its_own_loopback() {
+    fn a_loopback_address_does_not_replace_a_peers_address() {
         assert!(is_better("10.0.0.2:1", "10.0.0.1:1"));
         assert!(is_better("10.0.0.2:1", "127.0.0.1:1"));
         assert!(is_better("127.0.0.1:2", "127.0.0.1:1"));

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_is_nobody() {
+    fn an_invalid_certificate_has_no_identity() {
         let read = |bytes: &[u8]| Identity::of_certificate(&CertificateDer::from(bytes.to_vec()));
         assert_eq!(read(b""), Err(IdentityError::Unreadable));
         assert_eq!(read(b"rubbish"), Err(IdentityError::Unreadable));

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_about_a_lost_leader_says_whom_the_server_reaches() {
+    fn the_line_about_a_lost_leader_names_the_reachable_servers() {
         let both_vote = ConfState {
             voters: vec![1, 2],
             ..ConfState::default()

@@ -98,7 +98,7 @@ async fn a_certificate_of_another_authority_is_no_good() {
 }
 
 #[tokio::test]
-async fn who_is_in_no_group_may_do_nothing() {
+async fn a_user_without_groups_is_forbidden_everything() {
     let bench = TestServer::start().await;
     let pair = bench.server().authority().issue_client("bob", "devs").unwrap();
     let mut bob = Client(ObjectsClient::new(bench.channel(Some(&pair))));

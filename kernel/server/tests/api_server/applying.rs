@@ -82,7 +82,7 @@ async fn a_manifest_that_is_applied_twice_changes_nothing() {
 }
 
 #[tokio::test]
-async fn what_was_not_applied_before_is_kept_and_said() {
+async fn an_object_that_was_not_applied_before_keeps_its_fields_with_a_warning() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     let mut first = config_map("c", "1");

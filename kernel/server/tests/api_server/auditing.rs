@@ -30,7 +30,7 @@ async fn text_with(path: &Path, word: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_log_says_who_did_what_without_any_content() {
+async fn the_log_has_users_and_actions_but_no_content() {
     let bench = start(1 << 20).await;
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": {"a": "aGlkZGVu"}});
     bench.objects().create(secret).await.unwrap();

@@ -108,7 +108,7 @@ async fn renew(channel: Channel, addresses: &[&str]) -> Result<KeyPair, ApiError
 }
 
 #[tokio::test]
-async fn who_renews_stays_who_he_is() {
+async fn a_renewal_keeps_the_user_and_the_groups() {
     let bench = TestServer::start().await;
     let issue = |user: &str, group: &str| bench.server().authority().issue_client(user, group).unwrap();
     let anna = renew(bench.channel(Some(&issue("anna", MASTERS))), &[]).await.unwrap();
@@ -146,7 +146,7 @@ async fn who_renews_stays_who_he_is() {
 }
 
 #[tokio::test]
-async fn who_cannot_be_asked_is_listed_with_the_reason() {
+async fn an_unreachable_holder_is_listed_with_the_reason() {
     let bench = TestServer::start().await;
     let away = serde_json::json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "away"}, "status": {
         "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}], "daemonEndpoints": {"kubeletEndpoint": {"Port": 1}}}});

@@ -173,7 +173,7 @@ async fn a_budget_that_is_used_up_refuses_and_the_last_one_is_taken_once() {
 }
 
 #[tokio::test]
-async fn who_disturbs_nobody_may_go() {
+async fn a_pod_whose_eviction_disrupts_nothing_is_evicted() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     let all = [

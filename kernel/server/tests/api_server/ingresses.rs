@@ -58,7 +58,7 @@ async fn until_told(client: &mut Client, wanted: &[&str]) {
 }
 
 #[tokio::test]
-async fn what_an_ingress_lacks_is_told_once() {
+async fn each_problem_of_an_ingress_is_reported_once() {
     let mut bench = TestServer::start().await;
     let mut client = bench.objects();
     let pair = bench.server().authority().issue_admin().unwrap();

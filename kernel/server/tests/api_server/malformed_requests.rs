@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test]
-async fn what_is_too_large_or_no_json_is_refused() {
+async fn oversized_objects_and_invalid_json_are_refused() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     let before = bench.server().replica().snapshot().revision();
@@ -98,7 +98,7 @@ async fn bodies_that_are_no_messages_are_refused() {
 }
 
 #[tokio::test]
-async fn noise_on_the_port_hurts_nobody() {
+async fn noise_on_the_port_does_no_harm() {
     let bench = TestServer::start().await;
     let address = bench.server().local_addr();
     for noise in [

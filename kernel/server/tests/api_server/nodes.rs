@@ -94,7 +94,7 @@ async fn silence_is_written_down_and_heartbeats_are_not() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_passed_on_says_why() {
+async fn a_request_that_cannot_be_forwarded_says_why() {
     let bench = TestServer::start().await;
     let mut runtime = RuntimeClient::new(bench.admin());
     let mut client = bench.objects();
@@ -418,7 +418,7 @@ async fn calls_are_passed_on_to_the_right_node() {
 }
 
 #[tokio::test]
-async fn no_node_answers_in_anothers_place() {
+async fn no_node_answers_in_place_of_another() {
     let bench = TestServer::start().await;
     serve_node(&bench, "n1", "n2").await;
     let mut runtime = RuntimeClient::new(bench.admin());

@@ -109,7 +109,7 @@ async fn a_stale_write_conflicts_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_named_and_changes_nothing() {
+async fn an_invalid_object_is_refused_by_field_and_changes_nothing() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     let before = bench.server().replica().snapshot().revision();

@@ -237,7 +237,7 @@ async fn a_newer_binary_brings_newer_plugins_unless_they_are_the_users() {
 }
 
 #[tokio::test]
-async fn what_is_no_plugin_is_not_let_in() {
+async fn a_file_that_is_no_plugin_is_refused() {
     let bench = start(&three(), tempfile::tempdir().unwrap()).await;
     let mut plugins = PluginsClient::new(bench.admin());
     let header = |name: &str| rpc::PluginHeader {
@@ -307,7 +307,7 @@ async fn what_is_no_plugin_is_not_let_in() {
 }
 
 #[tokio::test]
-async fn what_is_too_large_or_made_by_hand_is_not_let_in() {
+async fn oversized_plugins_and_objects_without_a_component_are_refused() {
     let bench = start(&three(), tempfile::tempdir().unwrap()).await;
     let mut plugins = PluginsClient::new(bench.admin());
     let header = |name: &str| rpc::PluginHeader {

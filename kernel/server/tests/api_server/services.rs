@@ -85,7 +85,7 @@ async fn headless_and_external_ones_get_none() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_said_by_field() {
+async fn an_invalid_service_is_refused_by_field() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     for (spec, field, words) in [
@@ -139,7 +139,7 @@ async fn what_cannot_be_is_said_by_field() {
 }
 
 #[tokio::test]
-async fn what_is_of_another_type_goes_with_the_type() {
+async fn a_change_of_type_removes_the_fields_of_the_former_type() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
     let spec = json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": [{"port": 1, "targetPort": 0}]});

@@ -66,7 +66,7 @@ async fn it_ends_at_once() {
 }
 
 #[tokio::test]
-async fn what_stands_in_the_way_is_named() {
+async fn the_cause_of_a_failed_start_is_named() {
     let bench = TestServer::start().await;
     let error = Server::start(config(bench.dir.path())).await.err().unwrap();
     assert!(

@@ -187,7 +187,7 @@ fn much_output_is_rotated_and_whole() {
 }
 
 #[test]
-fn what_cannot_be_started_says_why() {
+fn a_container_that_cannot_start_says_why() {
     let Some(mut pod) = pod() else { return };
     let mut refused = |spec: &sampan_shim::ContainerSpec| match pod.start(spec) {
         Err(ClientError::Refused(error)) => (error.kind, error.message),
@@ -254,7 +254,7 @@ fn containers_of_a_pod_share_its_network_and_its_memory_but_not_their_processes(
 }
 
 #[test]
-fn a_full_disk_loses_lines_and_stops_nobody() {
+fn a_full_disk_loses_lines_and_stops_no_container() {
     let Some(mut pod) = pod() else { return };
     let mut watcher = pod.watcher();
     let mut spec = pod.script("web", "seq 1 200000; exit 6");

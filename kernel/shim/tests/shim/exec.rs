@@ -126,7 +126,7 @@ fn it_ends_when_its_time_is_up_or_its_container_ends() {
 }
 
 #[test]
-fn what_cannot_run_a_command_is_refused() {
+fn a_command_that_cannot_run_is_refused() {
     let Some(mut pod) = pod() else { return };
     assert_eq!(refusal(exec(&mut pod, "web", "true", 1000)).0, ErrorKind::NotFound);
     let mut spec = pod.script("runner", "sleep 1000");

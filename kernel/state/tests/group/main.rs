@@ -25,7 +25,7 @@ fn a_group_of_one_leads_at_once_and_goes_on_after_a_crash() {
 }
 
 #[test]
-fn what_is_committed_survives_any_one_member() {
+fn commits_survive_the_loss_of_any_one_member() {
     for seed in 1..=10 {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         cluster.loss = seed % 4;

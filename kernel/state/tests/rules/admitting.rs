@@ -57,7 +57,7 @@ fn a_class_says_the_priority() {
 }
 
 #[test]
-fn what_contradicts_the_class_is_forbidden() {
+fn a_priority_that_contradicts_the_class_is_forbidden() {
     let mut world = World::at_level(4);
     world.create(class("high", 1000, json!({})));
     for (spec, words) in [

@@ -21,7 +21,7 @@ fn with_node(spec: serde_json::Value) -> World {
 }
 
 #[test]
-fn a_binding_sets_the_node_and_says_who_decided() {
+fn a_binding_sets_the_node_and_names_the_scheduler() {
     let mut world = with_node(json!({}));
     world.create(asking("p", "1500m"));
     let bound = world.write(&key("pods", "p"), to("n")).unwrap().objects[0]

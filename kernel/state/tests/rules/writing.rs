@@ -55,7 +55,7 @@ fn a_write_that_changes_nothing_makes_no_revision_and_no_event() {
 }
 
 #[test]
-fn what_the_kernel_gave_cannot_be_replaced() {
+fn metadata_that_the_kernel_set_cannot_be_replaced() {
     let mut world = World::new();
     let made = world.create(node("n", json!({}), "1", "10"));
     let mut next = object(&node("n", json!({"unschedulable": true}), "99", "99"));
@@ -178,7 +178,7 @@ fn a_stale_revision_is_a_conflict() {
 }
 
 #[test]
-fn what_is_not_there_is_not_found() {
+fn a_write_to_a_missing_object_is_not_found() {
     let mut world = World::new();
     let a = key("configmaps", "a");
     for operation in [

@@ -41,7 +41,7 @@ async fn new_connections_see_the_new_one_and_old_ones_go_on() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_anothers_replaces_nothing() {
+async fn a_key_of_another_certificate_replaces_nothing() {
     let authority = Authority::new("a");
     let (own, other) = (authority.good("s1"), authority.good("s1"));
     let credentials = authority.credentials(&own);
@@ -55,7 +55,7 @@ async fn a_key_that_is_anothers_replaces_nothing() {
 }
 
 #[tokio::test]
-async fn what_lives_for_seconds_is_renewed_again_and_again() {
+async fn a_short_lived_certificate_is_renewed_repeatedly() {
     let authority = Arc::new(Authority::new("a"));
     let backdated = Span::new().seconds(-i64::try_from(BACKDATED.as_secs()).unwrap());
     let issue = move |authority: &Authority| authority.issue("s1", backdated, Span::new().seconds(4));
@@ -93,7 +93,7 @@ async fn what_lives_for_seconds_is_renewed_again_and_again() {
 }
 
 #[tokio::test]
-async fn who_asks_hears_why_it_was_not_renewed() {
+async fn a_requested_renewal_returns_its_error() {
     let authority = Authority::new("a");
     let credentials = authority.credentials(&authority.good("s1"));
     let (renewer, asks) = renewer();

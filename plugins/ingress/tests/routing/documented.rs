@@ -144,7 +144,7 @@ fn annotations_rewrite_and_filter() {
 
 /// Objects from before a validation rule existed may be invalid. They are ignored, and the others still work.
 #[test]
-fn what_cannot_be_is_left_out() {
+fn invalid_routes_are_left_out() {
     let rules = [
         rule("Not A Host", &[("Prefix", "/", "bad")]),
         rule("*.", &[("Prefix", "/", "bad")]),

@@ -210,7 +210,7 @@ fn a_pod_elsewhere_changes_a_set_and_no_rule() {
 }
 
 #[test]
-fn nobody_is_isolated_without_a_policy_and_an_empty_one_isolates_all() {
+fn no_pod_is_isolated_without_a_policy_and_an_empty_one_isolates_all() {
     let mut datapath = Datapath::<NetworkPolicy>::new("here", &Value::Null);
     let own = pod("red", "p", &json!({}), "here", "10.0.0.1", 80);
     assert_eq!(datapath.apply(&[own]), []);

@@ -146,7 +146,7 @@ fn a_cluster_address_goes_to_what_is_ready() {
 }
 
 #[test]
-fn what_serves_on_its_way_out_is_better_than_nothing() {
+fn terminating_endpoints_that_serve_are_used_if_there_is_no_other() {
     let endpoints = [
         ("here", "draining"),
         ("there", "draining"),

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_within_another_goes() {
+    fn a_range_within_another_is_removed() {
         let mixed = ranges(&[
             "10.0.1.0/24",
             "10.0.0.0/8",

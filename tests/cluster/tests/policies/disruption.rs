@@ -40,7 +40,7 @@ fn going(plane: &ControlPlane, name: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn preemption_spares_whom_a_budget_protects_where_there_is_a_choice() {
+async fn preemption_spares_pods_that_a_budget_protects_where_there_is_a_choice() {
     let plane = control_plane().await;
     nodes(&plane, &[("n1", "a"), ("n2", "a")], 1).await;
     until_active(&plane).await;

@@ -79,7 +79,7 @@ async fn a_pod_that_poisons_the_policy_is_put_aside_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_committer_refuses_is_told_and_tried_again() {
+async fn a_refused_binding_is_reported_and_retried() {
     let plane = careless(500).await;
     let cordon = |on: bool| {
         let patch = Operation::Merge(json!({"spec": {"unschedulable": on}}));

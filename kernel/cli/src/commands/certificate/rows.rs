@@ -170,7 +170,7 @@ mod tests {
     use sampan_server::Authority;
 
     #[test]
-    fn each_has_a_line_and_who_is_away_too() {
+    fn each_certificate_has_a_line_even_if_its_holder_is_unreachable() {
         let authority = Authority::make("lab").unwrap();
         let node = authority.issue_node("n1", &["10.0.0.1".to_owned()]).unwrap();
         let node = Certificate::of_pem(&node.cert_pem).unwrap();

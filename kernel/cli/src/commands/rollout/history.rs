@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_older_template_lacks_goes() {
+    fn fields_that_the_older_template_lacks_are_removed() {
         let before =
             json!({"spec": {"hostname": "x", "containers": [{"name": "a"}]}, "metadata": {"labels": {"app": "web"}}});
         let after = json!({"spec": {"containers": [{"name": "b"}]}, "metadata": {"labels": {"app": "web"}}});

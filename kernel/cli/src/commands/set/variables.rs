@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused() {
+    fn invalid_assignments_are_refused() {
         for wrong in ["A", "=1", "-", "A=1 A-"] {
             assert!(changes(wrong).is_err(), "{wrong}");
         }

@@ -80,7 +80,7 @@ fn templates_of_kubectl() {
 }
 
 #[test]
-fn what_is_malformed_or_missing_here_is_named() {
+fn malformed_templates_and_unsupported_functions_are_named() {
     for (template, message, column) in [
         ("{{.kind", "unclosed action", 8),
         ("{{if .kind}}x", "if, with or range without end", 14),
@@ -105,7 +105,7 @@ fn what_is_malformed_or_missing_here_is_named() {
 }
 
 #[test]
-fn what_does_not_fit_the_data_is_an_error() {
+fn a_template_that_does_not_fit_the_data_fails() {
     for (template, message) in [
         ("{{.kind.name}}", "can't get the field name of a text"),
         ("{{range .kind}}{{end}}", "range can't iterate over a text"),

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn a_written_message_is_read_back() {
         let mut bytes = Bytes::default();
         let begin = bytes.message(NFTABLES | 9, F_REQUEST, 7, INET, 0);
         bytes.text(1, "abc");

@@ -308,7 +308,7 @@ fn other_names_and_pods() {
 }
 
 #[test]
-fn what_changes_and_goes() {
+fn records_follow_changes_and_deletions() {
     let mut zone = zone();
     let key = |resource, name: &str| Key::new(resource, "prod", name);
     zone.changed(&service("web", json!({"clusterIP": "10.96.0.12"})))
@@ -351,7 +351,7 @@ fn fed_with_what_another_was() {
 }
 
 #[test]
-fn what_makes_no_sense_changes_nothing() {
+fn an_invalid_object_changes_no_record() {
     let mut zone = zone();
     assert!(zone.changed(&service("web", json!({"ports": "many"}))).is_err());
     assert_eq!(ask(&zone, "web.prod.svc", Type::A), ["10.96.0.10"]);

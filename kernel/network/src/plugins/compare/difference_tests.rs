@@ -115,7 +115,7 @@ fn a_mesh_and_a_hub_differ_in_the_ways_and_in_the_peers() {
 }
 
 #[test]
-fn what_is_the_same_is_counted_and_not_shown() {
+fn equal_entries_are_counted_and_not_shown() {
     let difference = between(mesh(), mesh(), 100);
     assert_eq!(counts(&difference), ["routes 2→2 +0 -0 ~0", "peers 2→2 +0 -0 ~0"]);
     assert_eq!(told(&difference), [""; 0]);

@@ -106,7 +106,7 @@ fn the_downward_api_and_projections() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn a_volume_that_cannot_be_set_up_says_why() {
     let bench = Fixture::new();
     let error = |volume: Value| bench.set_up(volume).unwrap_err();
     let missing = error(json!({"name": "v", "configMap": {"name": "none"}}));

@@ -148,7 +148,7 @@ fn out_of_memory_and_signals_are_told_apart() {
 }
 
 #[test]
-fn what_cannot_be_created_is_tried_again_as_the_same_run() {
+fn a_failed_creation_is_retried_as_the_same_run() {
     let mut fixture = Fixture::new(simple("Always"));
     let reason = "CreateContainerConfigError";
     fixture.turn();
@@ -175,7 +175,7 @@ fn what_cannot_be_created_is_tried_again_as_the_same_run() {
 }
 
 #[test]
-fn what_cannot_be_started_counts_as_a_crash() {
+fn a_failed_start_counts_as_a_crash() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.turn();
     fixture.report(Report::SandboxReady {

@@ -2,7 +2,7 @@
 use super::*;
 
 #[test]
-fn what_was_written_is_remembered() {
+fn the_state_is_restored_from_the_written_status() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.settle();
     fixture.exit(0, 1);

@@ -19,7 +19,7 @@ fn deletion_stops_then_kills_then_forgets() {
 }
 
 #[test]
-fn what_ends_within_its_grace_is_not_killed() {
+fn a_container_that_ends_within_its_grace_period_is_not_killed() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.settle();
     fixture.delete(30);
@@ -86,7 +86,7 @@ fn deleted_while_the_container_is_started() {
 }
 
 #[test]
-fn what_will_not_die_is_cleared_away_with_its_sandbox() {
+fn a_container_that_survives_sigkill_is_removed_with_its_sandbox() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.settle();
     fixture.delete(1);

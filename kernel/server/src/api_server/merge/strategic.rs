@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_the_patch_goes() {
+    fn fields_that_the_patch_does_not_retain_are_removed() {
         let volumes = |volume: Value| json!({"spec": {"volumes": [volume]}});
         for (object, change, expected) in [
             (

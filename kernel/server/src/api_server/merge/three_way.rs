@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_set_stays_and_what_was_withdrawn_goes() {
+    fn fields_of_other_writers_stay_and_withdrawn_ones_are_removed() {
         check(
             json!({"spec": {"replicas": 2, "paused": true}, "metadata": {"labels": {"a": "1", "b": "2"}}}),
             json!({"spec": {"paused": false}, "metadata": {"labels": {"a": "9"}}}),

@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_let_in_before_a_rule_can_still_be_changed() {
+    fn an_object_that_is_older_than_a_rule_can_still_be_changed() {
         let service = |protocol: &str, label: &str| {
             let value = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "9", "labels": {"a": label}},
                 "spec": {"ports": [{"port": 1, "protocol": protocol}]}});

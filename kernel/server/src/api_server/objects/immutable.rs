@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_it_is_immutable_is() {
+    fn an_object_marked_immutable_cannot_be_changed() {
         let data = |value: &str, immutable: bool| json!({"immutable": immutable, "data": {"a": value}});
         assert!(fields("ConfigMap", &data("1", false), &data("2", false)).is_empty());
         assert_eq!(fields("ConfigMap", &data("1", true), &data("2", true)), ["data"]);

@@ -143,7 +143,7 @@ fn a_group_comes_whole_or_not_and_others_stay() {
 }
 
 #[test]
-fn what_is_free_is_fragmented_where_a_large_pod_has_no_room() {
+fn free_capacity_is_fragmented_where_a_large_pod_has_no_room() {
     let state = State::of(&["m", "n", "o"]);
     for n in 0..3 {
         state.pod(&format!("p{n}"), json!({}), json!({"priority": n}));
@@ -164,7 +164,7 @@ fn what_is_free_is_fragmented_where_a_large_pod_has_no_room() {
 }
 
 #[test]
-fn a_policy_that_fails_says_over_whom() {
+fn the_failure_of_a_policy_names_the_pod() {
     let state = State::of(&["n"]);
     state.pod("web", json!({}), json!({}));
     let scenario = state.scenario();

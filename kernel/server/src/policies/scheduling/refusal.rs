@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_helps_against_each_rule() {
+    fn each_rule_names_the_events_that_can_resolve_it() {
         let cpu = hopes(&refusal(2, &[(Rule::Cpu, 2)]));
         assert!(cpu.meets(ClusterEvents::CAPACITY_FREED) && cpu.meets(ClusterEvents::NODE_ADDED));
         assert!(

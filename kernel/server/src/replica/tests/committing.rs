@@ -9,7 +9,7 @@ use std::{
 };
 
 #[test]
-fn what_was_committed_is_there_after_a_restart() {
+fn commits_survive_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let replica = open(dir.path());
     put(&replica, create("a", 10));
@@ -187,7 +187,7 @@ fn median(times: &mut [Duration]) -> Duration {
 }
 
 #[test]
-fn what_was_decided_in_another_term_is_not_committed() {
+fn a_plan_of_another_term_is_not_committed() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(dir.path());
     let term = first.leadership().borrow().expect("the only member leads");

@@ -31,7 +31,7 @@ fn filled(dir: &Path, count: u64) -> PathBuf {
 }
 
 #[test]
-fn what_was_appended_is_there_again() {
+fn appended_entries_are_read_back() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path(), 100);
     assert_eq!(indexes(dir.path()).unwrap(), (1..=100).collect::<Vec<_>>());
@@ -67,7 +67,7 @@ fn damage_in_the_middle_refuses() {
 }
 
 #[test]
-fn what_a_newer_build_wrote_is_left_to_it() {
+fn a_log_of_a_newer_build_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 2);
     let mut bytes = std::fs::read(&path).unwrap();
@@ -164,7 +164,7 @@ fn a_missing_segment_refuses() {
 }
 
 #[test]
-fn what_is_too_large_for_one_record_becomes_several() {
+fn entries_that_are_too_large_for_one_record_become_several() {
     use sampan_state::eraftpb::HardState;
     let dir = tempfile::tempdir().unwrap();
     let mut log = Segments::open(dir.path(), |_| {}).unwrap();

@@ -64,7 +64,7 @@ fn extended_resources_are_counted() {
 }
 
 #[test]
-fn a_cordoned_node_takes_who_tolerates_that() {
+fn a_cordoned_node_takes_pods_that_tolerate_it() {
     let mut case = Case::new(1);
     case.node(1).unschedulable = true;
     let mut class = case.class("web");

@@ -19,7 +19,7 @@ fn affinity_over_a_zone() {
 }
 
 #[test]
-fn nobody_to_be_near_to() {
+fn affinity_without_a_matching_pod_is_refused() {
     let mut case = Case::new(2);
     let mut web = case.class("web");
     web.affinity = vec![case.term(HOST, "db")];
@@ -78,7 +78,7 @@ fn anti_affinity_over_hosts() {
 }
 
 #[test]
-fn a_node_without_the_label_is_near_to_nobody() {
+fn a_node_without_the_topology_label_is_in_no_domain() {
     let mut case = Case::new(3);
     case.zones(&["a", "a"]);
     let mut web = case.class("web");
@@ -89,7 +89,7 @@ fn a_node_without_the_label_is_near_to_nobody() {
 }
 
 #[test]
-fn those_who_are_there_keep_others_away() {
+fn anti_affinity_of_existing_pods_keeps_others_away() {
     let mut case = Case::new(3);
     case.zones(&["a", "a", "b"]);
     let mut alone = case.class("alone");
@@ -148,7 +148,7 @@ fn terms_mean_their_own_namespace_unless_they_say() {
 }
 
 #[test]
-fn a_term_without_a_selector_means_nobody() {
+fn a_term_without_a_selector_matches_no_pod() {
     let mut case = Case::new(2);
     let there = case.class("web");
     let there = case.add(&there);
@@ -208,7 +208,7 @@ fn preferred_terms_pull_and_push() {
 }
 
 #[test]
-fn what_those_who_are_there_want_counts_too() {
+fn preferences_of_existing_pods_count_too() {
     let mut case = Case::new(3);
     let mut fond = case.class("fond");
     fond.affinity = vec![case.term(HOST, "web"), case.term(HOST, "fond")];
@@ -223,7 +223,7 @@ fn what_those_who_are_there_want_counts_too() {
 }
 
 #[test]
-fn labels_of_classes_that_nobody_asks_for_make_no_difference() {
+fn labels_that_no_selector_uses_make_no_difference() {
     let mut case = Case::new(3);
     let mut nodes = Vec::new();
     let mut engine = case.engine("{}");

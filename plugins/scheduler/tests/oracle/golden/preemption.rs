@@ -157,7 +157,7 @@ fn then_the_sum_of_priorities_and_how_many() {
 }
 
 #[test]
-fn then_those_who_started_last() {
+fn then_the_pods_that_started_last() {
     let mut case = Case::new(2);
     let (low, high) = (half(&mut case, "low", 0), half(&mut case, "high", 10));
     let pods = case.there(low, &[1, 1, 2, 2]);
@@ -166,7 +166,7 @@ fn then_those_who_started_last() {
 }
 
 #[test]
-fn room_that_no_end_of_pods_can_make_costs_nobody() {
+fn no_pod_is_preempted_where_that_cannot_make_room() {
     let mut case = Case::new(3);
     let (low, high) = (half(&mut case, "low", 0), half(&mut case, "high", 10));
     case.there(low, &[1, 1, 2, 2, 3, 3]);
@@ -192,7 +192,7 @@ fn anti_affinity_of_the_less_important_is_no_obstacle() {
 }
 
 #[test]
-fn those_who_are_ending_make_room_for_nothing() {
+fn terminating_pods_make_room_without_victims() {
     let mut case = Case::new(2);
     let (low, high) = (half(&mut case, "low", 0), half(&mut case, "high", 10));
     let pods = case.there(low, &[1, 1, 2, 2]);
@@ -215,7 +215,7 @@ fn each_pod_gets_room_of_its_own() {
 }
 
 #[test]
-fn room_is_kept_from_those_who_are_no_more_important() {
+fn nominated_room_is_kept_from_pods_without_a_higher_priority() {
     let mut case = Case::new(1);
     let (low, mid, high) = (
         half(&mut case, "low", 0),

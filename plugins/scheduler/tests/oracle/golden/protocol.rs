@@ -58,7 +58,7 @@ fn changes_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn what_was_assigned_is_counted_at_once_and_taken_back_when_refused() {
+fn an_assignment_is_counted_at_once_and_taken_back_when_refused() {
     let (case, class) = small(1);
     let mut engine = case.engine("{}");
     assert_eq!(
@@ -183,7 +183,7 @@ fn a_text_that_the_config_names_may_come_late() {
 }
 
 #[test]
-fn a_class_nobody_told_of_gets_no_place() {
+fn a_pod_of_an_unknown_class_gets_no_node() {
     let (case, _) = small(1);
     assert_eq!(case.engine("{}").place(&[pod(1, 99)], &[]).nodes, [0]);
 }

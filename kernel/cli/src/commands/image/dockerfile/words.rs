@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_expanded_says_why() {
+    fn a_failed_expansion_says_why() {
         let nested = format!("{}x{}", "${X:-".repeat(100_000), "}".repeat(100_000));
         for (text, reason) in [
             ("'a", "a closing ' is missing"),

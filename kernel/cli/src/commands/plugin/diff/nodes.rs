@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_shown_is_said() {
+    fn omitted_changes_are_counted() {
         let of = |shown, wide| {
             let text = text(&diff(vec![node("a", 70, shown)]), wide);
             text.lines().last().unwrap().to_owned()

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_does_not_come_again_is_nobodys() {
+    fn a_failure_that_does_not_recur_blames_no_pod() {
         let once = std::cell::Cell::new(true);
         let (blamed, fails, placed) = judge(&[1, 2, 3], |_| once.replace(false));
         assert_eq!((blamed, fails, placed), (vec![], 1, vec![1, 2, 3]));

@@ -164,17 +164,17 @@ fn compare(name: &str, plain: bool) {
 }
 
 #[test]
-fn what_it_allows_the_default_policy_allows_and_nothing_else() {
+fn it_allows_exactly_the_nodes_that_the_default_policy_allows() {
     compare("scheduler", false);
 }
 
 #[test]
-fn what_it_allows_a_policy_of_the_first_edition_allows_and_nothing_else() {
+fn it_allows_exactly_the_nodes_that_a_policy_of_the_first_contract_allows() {
     compare("spread", true);
 }
 
 #[test]
-fn what_it_does_not_know_waits_for_a_policy() {
+fn a_pod_with_unsupported_rules_waits_for_a_policy() {
     let mut mirror = Mirror::default();
     let random = &mut StdRng::seed_from_u64(1);
     let mut ready = node(random, "n", true);

@@ -138,7 +138,7 @@ fn pods_that_say_the_same_are_of_one_class_and_services_make_siblings() {
 }
 
 #[test]
-fn what_is_over_the_bounds_has_no_class() {
+fn a_pod_over_the_limits_has_no_class() {
     let mut mirror = Mirror::default();
     let constraint = json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"});
     let constraints: Vec<Value> = (0..17).map(|_| constraint.clone()).collect();

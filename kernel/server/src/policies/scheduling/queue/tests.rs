@@ -157,7 +157,7 @@ fn a_group_is_taken_as_a_whole_once_enough_are_there() {
 }
 
 #[test]
-fn who_is_hurried_waits_out_no_back_off_unless_it_waits_for_something_else() {
+fn a_hurried_pod_skips_its_backoff_unless_it_waits_for_something_else() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     for id in [1, 2, 3] {
         queue.put(id, &info(0, None));

@@ -92,7 +92,7 @@ fn settings() {
 }
 
 #[test]
-fn what_is_not_supported_has_a_remedy() {
+fn an_unsupported_instruction_has_a_remedy() {
     for (line, reason) in [
         ("RUN apt-get update", "RUN is not supported: a build runs no programs"),
         ("run x", "`sampan image load`"),
