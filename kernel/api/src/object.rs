@@ -1,5 +1,5 @@
 //! An object with parsed metadata. All other fields stay JSON.
-use crate::{ApiError, Fields, Key, KindInfo, MAX_OBJECT_BYTES, Meta, Reason, kinds};
+use crate::{ApiError, Cause, Fields, Key, KindInfo, MAX_OBJECT_BYTES, Meta, Reason, decode, kinds};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, MapAccess, Visitor},
@@ -107,17 +107,7 @@ impl Object {
         let Some(raw) = self.fields.get(name) else {
             return Ok(T::default());
         };
-        let reader = &mut serde_json::Deserializer::from_str(raw.get());
-        let value: Option<T> = serde_path_to_error::deserialize(reader).map_err(|e| {
-            let cause = crate::Cause {
-                field: format!("{name}.{}", e.path()),
-                message: e.inner().to_string(),
-            };
-            ApiError::invalid(
-                format!("{} \"{}\" is invalid", self.kind, self.metadata.name),
-                vec![cause],
-            )
-        })?;
+        let value: Option<T> = decode::from_str(name, raw.get()).map_err(|cause| self.invalid(cause))?;
         Ok(value.unwrap_or_default())
     }
 
@@ -148,18 +138,13 @@ impl Object {
     /// # Errors
     /// `Invalid` with the path.
     pub fn typed<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        let json = self.to_json();
-        let reader = &mut serde_json::Deserializer::from_slice(&json);
-        serde_path_to_error::deserialize(reader).map_err(|e| {
-            let cause = crate::Cause {
-                field: e.path().to_string(),
-                message: e.inner().to_string(),
-            };
-            ApiError::invalid(
-                format!("{} \"{}\" is invalid", self.kind, self.metadata.name),
-                vec![cause],
-            )
-        })
+        let json = String::from_utf8(self.to_json()).unwrap_or_default();
+        decode::from_str("", &json).map_err(|cause| self.invalid(cause))
+    }
+
+    fn invalid(&self, cause: Cause) -> ApiError {
+        let message = format!("{} \"{}\" is invalid", self.kind, self.metadata.name);
+        ApiError::invalid(message, vec![cause])
     }
 
     /// Returns the approximate size in memory, in bytes.

@@ -20,7 +20,8 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     if text.len() > MAX {
         return Err(too_large());
     }
-    Ok(serde_json::from_slice(&text)?)
+    let text = str::from_utf8(&text).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    Ok(serde_json::from_str(text)?)
 }
 
 /// Writes a file that only its owner can read.

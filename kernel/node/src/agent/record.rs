@@ -2,7 +2,8 @@
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
 use std::{
-    fs, io,
+    fs,
+    io::{self, Read, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{
@@ -52,25 +53,20 @@ impl PodRecord {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let aside = dir.join(format!("record.json.{}", NEXT.fetch_add(1, Ordering::Relaxed)));
         let mut options = fs::OpenOptions::new();
-        let file = options
+        let mut file = options
             .write(true)
             .create(true)
             .truncate(true)
             .mode(0o600)
             .open(&aside)?;
-        let mut file = io::BufWriter::new(file);
-        serde_json::to_writer(&mut file, self)?;
-        file.into_inner().map_err(io::IntoInnerError::into_error)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
         Ok(aside)
     }
 
     /// Reads the record. Returns `None` if it is missing or invalid.
     pub fn read(dir: &Path) -> Option<Self> {
-        use io::Read;
         let file = fs::File::open(dir.join("record.json")).ok()?;
-        let mut text = Vec::new();
-        file.take(MAX).read_to_end(&mut text).ok()?;
-        serde_json::from_slice(&text).ok()
+        serde_json::from_str(&io::read_to_string(file.take(MAX)).ok()?).ok()
     }
 }
 

@@ -1,6 +1,9 @@
 //! The automatic volume with the token of a pod's ServiceAccount, for pods whose spec does not have it.
 use k8s_openapi::api::core::v1::{self as core, Pod};
-use sampan_api::service_account::{self, MOUNT_PATH, VOLUME_PREFIX};
+use sampan_api::{
+    decode,
+    service_account::{self, MOUNT_PATH, VOLUME_PREFIX},
+};
 use std::path::Path;
 
 /// The name of the volume that the node adds.
@@ -40,7 +43,7 @@ pub fn with_volume(pod: &Pod) -> Option<Pod> {
     let spec = pod.spec.as_mut()?;
     let volumes = spec.volumes.get_or_insert_default();
     if !volumes.iter().any(|volume| volume.name.starts_with(VOLUME_PREFIX)) {
-        volumes.push(serde_json::from_value(service_account::volume(IMPLICIT_VOLUME)).ok()?);
+        volumes.push(decode::from_value(&service_account::volume(IMPLICIT_VOLUME)).ok()?);
     }
     let name = &volumes.iter().find(|volume| is_automatic(volume))?.name;
     let containers = spec.init_containers.iter_mut().flatten().chain(&mut spec.containers);

@@ -96,7 +96,7 @@ impl Storage {
         let source = json!({"claimName": claim.name, "readOnly": true});
         let pod = json!({"metadata": {"name": name, "namespace": claim.namespace, "uid": name},
             "spec": {"containers": [], "volumes": [{"name": "data", "persistentVolumeClaim": source}]}});
-        let pod: Pod = serde_json::from_value(pod).map_err(io::Error::from)?;
+        let pod: Pod = sampan_api::decode::from_value(&pod).map_err(io::Error::from)?;
         let dir = self.pods_dir.join(name);
         let records = dir.join("volumes");
         let result = match self.publish(&pod, &records).await {
