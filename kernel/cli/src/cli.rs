@@ -101,11 +101,11 @@ pub enum Command {
     Net(commands::net::NetArgs),
     /// Forward one or more local ports to a pod
     PortForward(commands::port_forward::PortForwardArgs),
-    /// Set a new size for a deployment or replica set
+    /// Set the number of replicas of a deployment, replica set, stateful set, replication controller or custom resource
     Scale(commands::scale::ScaleArgs),
     /// Create an autoscaler that sets the size of a workload by its load
     Autoscale(commands::autoscale::AutoscaleArgs),
-    /// Manage the rollout of a deployment
+    /// Manage the rollout of a deployment, stateful set or daemon set
     Rollout(commands::rollout::RolloutArgs),
     /// Wait for a specific condition on one or many resources
     Wait(commands::wait::WaitArgs),
@@ -135,8 +135,9 @@ pub enum Command {
     Auth(commands::auth::AuthArgs),
     /// Manage policy plugins: write, test, load, compare, activate, roll back
     ///
-    /// They decide for the cluster. Plugins of kubectl, which add commands, do not work here: write a script that calls
-    /// `sampan`.
+    /// A plugin is a WebAssembly component that the cluster runs, such as a scheduler, a controller or a storage driver.
+    /// Its world is the interface that it implements. Its slot is the role that it fills; each slot has at most one active
+    /// plugin. Plugins of kubectl, which add commands, are not supported: write a script that calls `sampan`.
     Plugin(commands::plugin::PluginArgs),
     /// Manage the images on the nodes, and build images
     Image(commands::image::ImageArgs),

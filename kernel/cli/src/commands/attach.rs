@@ -31,7 +31,7 @@ pub struct AttachArgs {
     target: String,
     #[command(flatten)]
     session: SessionArgs,
-    /// Keys that leave a terminal and let the container run on
+    /// Key sequence that detaches from the container without stopping it
     #[arg(long, value_name = "KEYS", default_value = DETACH_KEYS)]
     detach_keys: DetachKeys,
 }
@@ -114,7 +114,7 @@ pub struct NewContainerArgs {
     /// Wait for the container and attach to it [default: true with --stdin]
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     attach: Option<bool>,
-    /// Keys that leave a terminal and let the container run on
+    /// Key sequence that detaches from the container without stopping it
     #[arg(long, value_name = "KEYS", default_value = DETACH_KEYS)]
     detach_keys: DetachKeys,
     /// Print only the output of the container

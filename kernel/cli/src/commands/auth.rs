@@ -33,7 +33,7 @@ enum AuthCommand {
         #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
         output: Option<Format>,
     },
-    /// Check whether an action is allowed; ends with 1 if it is not
+    /// Check whether an action is allowed; the exit code is 1 if it is not
     CanI(CanIArgs),
 }
 

@@ -40,14 +40,14 @@ struct AutoscalerFlags {
     /// Most replicas
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(i32).range(1..))]
     max: i32,
-    /// Processor time of each pod: a share of its request (60%), or an amount (500m; a plain number is in m) [default:
-    /// 80%, unless --memory is given]
+    /// Target average CPU usage per pod: a percentage of its request (60%) or a quantity (500m; a plain number means
+    /// millicores) [default: 80%, unless --memory is given]
     #[arg(long, value_name = "TARGET", value_parser = |text: &str| target(text, "m"))]
     cpu: Option<Value>,
     /// The same as --cpu=NUMBER%
     #[arg(long, value_name = "NUMBER", conflicts_with = "cpu", value_parser = utilization)]
     cpu_percent: Option<Value>,
-    /// Memory of each pod: a share of its request (60%), or an amount (1Gi; a plain number is in Mi)
+    /// Target average memory usage per pod: a percentage of its request (60%) or a quantity (1Gi; a plain number means Mi)
     #[arg(long, value_name = "TARGET", value_parser = |text: &str| target(text, "Mi"))]
     memory: Option<Value>,
     /// Name of the autoscaler [default: the name of the resource]

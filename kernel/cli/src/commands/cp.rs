@@ -34,7 +34,7 @@ pub struct CpArgs {
     /// A local path, or [NAMESPACE/]POD:PATH
     #[arg(value_parser = FileSpec::parse)]
     source: FileSpec,
-    /// The same; one of both is local
+    /// A local path, or [NAMESPACE/]POD:PATH; exactly one of SOURCE and DESTINATION must be local
     #[arg(value_parser = FileSpec::parse)]
     destination: FileSpec,
     /// Container name; without it, the one in the annotation kubectl.kubernetes.io/default-container, or the first

@@ -38,7 +38,7 @@ pub struct LabelArgs {
     /// Allow existing values to be overwritten
     #[arg(long)]
     overwrite: bool,
-    /// Only update the resource if this is its current resource version
+    /// Only update the resource if this is its current resource version; 0 means no check
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     resource_version: u64,
     /// Display the current labels or annotations

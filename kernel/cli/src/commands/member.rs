@@ -37,7 +37,7 @@ enum MemberCommand {
         #[arg(value_name = "NAME")]
         name: String,
     },
-    /// Remove a server from the cluster; refused if the remaining servers are not a majority
+    /// Remove a server from the cluster; refused unless a majority of the remaining voting servers is running
     #[command(after_help = "Example:\n  sampan member remove s3")]
     Remove {
         /// Name of the server

@@ -40,8 +40,8 @@ Examples:
 
 const RESTORE: &str = "The result is a new cluster with a single server, a new CA and no join tokens; `sampan up` \
     writes a new context for it. Other servers and nodes must join again with new tokens. A node's object stays \
-    NotReady until you delete it, which must happen before the machine joins again under the same name. Stop the \
-    remains of the old cluster first, else its pods run twice.
+    NotReady until you delete it, which must happen before the machine joins again under the same name. First \
+    stop the old cluster's servers, nodes and pods; otherwise its pods run in both clusters.
 
 Examples:
   sampan snapshot restore monday.snap --data-dir /srv/sampan

@@ -25,7 +25,7 @@ use tokio::sync::{Mutex, watch};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  sudo sampan demo\n  sampan demo              # without root: Wasm only")]
 pub struct DemoArgs {
-    /// Run as without root, even if started as root: Wasm workloads only
+    /// Use rootless mode, which runs only Wasm workloads, even when started as root
     #[arg(long)]
     rootless: bool,
 }

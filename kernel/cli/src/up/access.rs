@@ -14,7 +14,7 @@ pub struct AccessArgs {
     /// Write who has done what to this file, as JSON lines
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
-    /// Size in MiB at which the audit log becomes FILE.1, in place of the one before
+    /// Size in MiB at which the audit log is rotated to FILE.1; one old file is kept
     #[arg(long, value_name = "MIB", default_value_t = 100, requires = "audit_log", value_parser = clap::value_parser!(u32).range(1..))]
     audit_log_maxsize: u32,
     /// Accept the ID tokens of this OpenID Connect provider

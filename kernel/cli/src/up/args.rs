@@ -43,13 +43,15 @@ pub struct UpArgs {
     /// 6443 at the IP of --listen, or a free port if that is taken]
     #[arg(long, value_name = "ADDRESS")]
     kube_api: Option<KubeApi>,
-    /// Address at which other machines reach the server [default: as at the last start, else that of --listen]
+    /// Address at which other machines reach the server [default: as at the last start, else that of --listen; for a
+    /// node that joins, its local address toward the server]
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     advertise: String,
     /// Name of this machine as node and as server, which it keeps in its cluster [default: the host name]
     #[arg(long)]
     name: Option<String>,
-    /// Name of the cluster and of its context [default: as at the last start, else sampan]
+    /// Name of the cluster and of its context [default: as at the last start, else sampan, or with `join` the name of the
+    /// joined cluster]
     #[arg(long)]
     cluster_name: Option<String>,
     /// Range of the pod IPs of a new cluster; with an IPv6 range after a comma it is dual-stack [default: 10.42.0.0/16]
@@ -58,8 +60,8 @@ pub struct UpArgs {
     /// Range of the Service IPs of a new cluster, with an IPv6 range for dual-stack [default: 10.96.0.0/12]
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "", hide_default_value = true)]
     service_cidr: String,
-    /// Range of the pod IPs of this node, within --cluster-cidr; `join` assigns one instead [default: the node's own, else
-    /// the first free /24 (and /64) of --cluster-cidr]
+    /// Range of the pod IPs of this node, within --cluster-cidr (`up` only) [default: the range that the node already has,
+    /// else the first free /24 (and /64) of --cluster-cidr]
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "", hide_default_value = true, value_parser = pod_cidr)]
     pub(super) pod_cidr: String,
     /// Image registry to access without TLS, as HOST:PORT
@@ -87,16 +89,17 @@ pub struct UpArgs {
     #[arg(long, value_name = "ADDRESS", value_parser = loopback_address)]
     metrics: Option<SocketAddr>,
     /// Evict pods below these thresholds, as in 'memory.available<500Mi,nodefs.available<10%'; further signals are
-    /// nodefs.inodesFree and pid.available. An empty list turns eviction off
+    /// nodefs.inodesFree and pid.available. An empty list turns eviction off [default: the smaller of 10% and 100Mi
+    /// for memory, 10% and 1Gi for the disk, 5% and 50000 for inodes, 5% and 1000 for PIDs]
     #[arg(long, value_name = "THRESHOLDS")]
     eviction_hard: Option<Thresholds>,
     /// Time that a pressure condition of the node stays true after the shortage
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = age::parse_duration)]
     eviction_pressure_transition_period: Duration,
-    /// Disk usage above which unused pulled images are removed [default: 85, once less than 5Gi are free]
+    /// Disk usage above which unused pulled images are removed [default: 85, and only while less than 5Gi are free]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     image_gc_high_threshold: Option<u8>,
-    /// Run as without root, even if started as root: Wasm workloads only
+    /// Use rootless mode, which runs only Wasm workloads, even when started as root
     #[arg(long)]
     rootless: bool,
     /// Run only the server, without a node
@@ -105,7 +108,7 @@ pub struct UpArgs {
     /// Size of the cluster's state at which the server rejects new objects [default: 8Gi]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     quota: Option<u64>,
-    /// Take automatic backups at full intervals of the clock: 6h means 00:00, 06:00, … UTC
+    /// Interval of automatic backups, at least 1m, aligned to UTC: 6h means 00:00, 06:00, …
     #[arg(long, value_name = "TIME", value_parser = snapshot_interval)]
     snapshot_every: Option<Duration>,
     /// Number of automatic backups to keep
@@ -120,7 +123,7 @@ pub struct UpArgs {
     /// Number of terminated pods above which the oldest are deleted; 0 keeps all
     #[arg(long, value_name = "COUNT", default_value_t = sampan_server::PodGcConfig::default().threshold)]
     terminated_pod_gc_threshold: usize,
-    /// Continue with this server alone, after the permanent loss of a majority of the servers
+    /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
     #[arg(long)]
     pub(super) force_new_cluster: bool,
     /// Terminate the pods when this process ends

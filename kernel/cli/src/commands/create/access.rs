@@ -84,7 +84,7 @@ pub struct TokenArgs {
     /// Lifetime of the token, at least 10m [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
     duration: Option<Duration>,
-    /// Kind of the object with whose deletion the token ends
+    /// Kind of the object to bind the token to; deleting that object invalidates the token
     #[arg(long, value_name = "KIND", value_parser = ["Pod", "Secret", "Node"], requires = "bound_object_name")]
     bound_object_kind: Option<String>,
     /// Name of that object

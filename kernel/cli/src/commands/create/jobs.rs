@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  sampan create job once --image=primes:1 -- 1000000\n  sampan create job now --from=cronjob/nightly"
+    after_help = "Examples:\n  sampan create job once --image=primes:1 -- primes 1000000\n  sampan create job now --from=cronjob/nightly"
 )]
 pub struct JobArgs {
     /// Name of the job

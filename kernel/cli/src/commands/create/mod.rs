@@ -42,7 +42,7 @@ const EXAMPLES: &str = "Examples:
   sampan create secret tls shop-tls --cert=shop.crt --key=shop.key
   sampan create service clusterip web --tcp=80:8080
   sampan create ingress shop --rule='shop.example/*=web:80,tls=shop-tls'
-  sampan create job once --image=primes:1 -- 1000000
+  sampan create job once --image=primes:1 -- primes 1000000
   sampan create deployment web --image=web:1 --dry-run=client -o yaml > web.yaml";
 
 #[derive(Debug, Args)]
@@ -116,7 +116,9 @@ struct NamespaceArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  sampan create deployment web --image=web:1 --replicas=3 --port=8080 -- --verbose")]
+#[command(
+    after_help = "Example:\n  sampan create deployment web --image=web:1 --replicas=3 --port=8080 -- /server --verbose"
+)]
 struct DeploymentArgs {
     /// Name of the deployment
     name: String,

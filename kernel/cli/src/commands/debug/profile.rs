@@ -23,15 +23,15 @@ pub struct ProfileArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Profile {
-    /// SYS_PTRACE in a pod; the namespaces and files of a node
+    /// For a pod: adds SYS_PTRACE. For a node: hostNetwork, hostPID, hostIPC, and its root filesystem at /host
     General,
-    /// No more than any container
+    /// No added privileges
     Baseline,
     /// No root and no capabilities
     Restricted,
-    /// NET_ADMIN and NET_RAW; the namespaces of a node
+    /// Adds NET_ADMIN and NET_RAW; for a node also hostNetwork, hostPID and hostIPC
     Netadmin,
-    /// Privileged; the namespaces and files of a node
+    /// Privileged; for a node also the host access of `general`
     Sysadmin,
 }
 

@@ -26,7 +26,7 @@ const EXAMPLES: &str = "Examples:
   sampan diff -k overlays/test
   KUBECTL_EXTERNAL_DIFF='diff --color -u -N' sampan diff -f web.yaml
 
-Ends with 0 if there are no differences, with 1 if there are some, and with 2 after an error.";
+The exit code is 0 if there are no differences, 1 if there are some, and 2 after an error.";
 
 /// Exit code after an error, since 1 means that there are differences.
 pub const FAILED: u8 = 2;

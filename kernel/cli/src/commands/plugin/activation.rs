@@ -24,10 +24,10 @@ const MAX_NAMED: usize = 5;
 /// Flags of commands that activate a plugin.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ActivationArgs {
-    /// Return at once, while the plugin that was active before may still decide
+    /// Return at once, while the plugin that was active before may still be in use
     #[arg(long)]
     no_wait: bool,
-    /// Time to wait until the plugin decides; 0 means no limit
+    /// Time to wait until the plugin is in use; 0 means no limit
     #[arg(long, value_name = "TIME", value_parser = age::parse_duration, default_value = "60s")]
     timeout: Duration,
 }

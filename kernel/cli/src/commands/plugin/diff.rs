@@ -19,13 +19,13 @@ use serde_json::{Value, json};
 /// Maximum number of decisions without `-o wide`.
 const FEW: usize = 10;
 
-const HELP: &str = "The leader sends each request to the active plugin and to the shadow, carries out the decisions \
-    of the active plugin, and counts how often the two differ. A shadow sees the cluster as the active plugin shapes \
-    it, so its own decisions do not build on each other. To show the resulting cluster, both scheduler plugins also \
-    place all pods again from scratch; --live omits this.
+const HELP: &str = "The leading server sends each request for a decision, such as a pod to schedule, to the active \
+    plugin and to the shadow, and counts how often the two differ. The shadow's decisions are not applied, so it always \
+    sees the state that the active plugin produced. To show the resulting cluster, both scheduler plugins also simulate \
+    scheduling all pods from scratch, in the order of their creation; --live omits this.
 
-Network and ingress plugins run on nodes. Each ready node starts a new instance of the plugin, validates its tables \
-    as if it were active, and compares them with the current ones: added (+), removed (-) and changed (~) entries. \
+Network and ingress plugins run on nodes. Each ready node starts a new instance of the plugin, validates the routes and \
+    rules that it computes, and compares them with the current ones: added (+), removed (-) and changed (~) entries. \
     This changes nothing on the nodes, and the plugin need not be a shadow.";
 
 const EXAMPLES: &str = "Examples:

@@ -5,16 +5,16 @@ use serde_json::{Value, json};
 
 /// Meaning of the figures, for `--help`.
 pub const MEANING: &str =
-    "Figures: all existing pods of the scheduler are placed again from scratch on the existing nodes, in the order of \
-    their creation. Each policy places all of them, so its decisions build on each other. Pods of other schedulers and \
-    terminating pods stay where they are. Preempted pods are placed again at the end.
+    "Figures: each plugin schedules the pods again from scratch, in a simulation on the existing nodes, so its \
+    decisions build on each other. Pods of other schedulers and terminating pods stay where they are. Preempted pods \
+    are scheduled again at the end.
   waiting         pods that fit on no node
-  preempted       preempted pods, and the pods that replaced them
+  preempted       N for M: N pods were preempted to make room for M pods
   refused         decisions that the server would refuse (resources, taints)
   nodes in use    schedulable nodes with pods, of all schedulable nodes
   cpu, memory     requested share of a schedulable node: mean ± deviation
-  fragmented      share of free resources on nodes without room for a large
-                  pod, whose requests are at the 90th percentile
+  fragmented      share of the free CPU or memory that is on nodes where a
+                  large pod (90th percentile of requests) does not fit
   per node, zone  standard deviation of the number of pods";
 
 /// Formats the heading of the table.

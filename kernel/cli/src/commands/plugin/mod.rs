@@ -67,7 +67,7 @@ enum Verb {
     /// Show the world, imports and exports of a component without loading it
     #[command(after_help = "Example:\n  sampan plugin inspect my-policy.wasm")]
     Inspect {
-        /// Path to the component
+        /// Path to the plugin's .wasm file
         file: PathBuf,
         /// Output format: yaml, json, jsonpath=…
         #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
@@ -88,7 +88,7 @@ enum Verb {
         /// Name of the plugin
         name: String,
     },
-    /// Make a plugin the active one of its slot, and wait until it decides
+    /// Make a plugin the active one of its slot, and wait until it is in use
     #[command(
         after_help = "Examples:\n  sampan plugin activate binpack\n  sampan plugin activate binpack --timeout=5m"
     )]
@@ -109,7 +109,7 @@ enum Verb {
     Record(record::RecordArgs),
     /// Replay a recording or a snapshot with a scheduler plugin, on this machine
     Replay(replay::ReplayArgs),
-    /// Roll back to the last good plugin of a slot, and wait until it decides
+    /// Deactivate a plugin, reactivate the last good one of its slot, and wait until that is in use
     #[command(after_help = "Example:\n  sampan plugin rollback mine")]
     Rollback {
         #[command(flatten)]
@@ -126,7 +126,7 @@ enum Verb {
     Remove {
         #[command(flatten)]
         args: NameArgs,
-        /// Remove the plugin even if it is active and its slot has no other plugin
+        /// Remove the plugin even if it is active; its slot is then left without an active plugin
         #[arg(long)]
         force: bool,
     },
@@ -146,21 +146,23 @@ struct NameArgs {
   sampan plugin load my-policy.wasm --name mine --plugin-config '{\"weight\": 3}'
   sampan plugin load my-controller.wasm --slot deployment --activate --grant read:secrets")]
 struct LoadArgs {
-    /// Path to the component
+    /// Path to the plugin's .wasm file
     file: PathBuf,
     /// Name of the plugin [default: the file name]
     #[arg(long)]
     name: Option<String>,
-    /// Slot of the plugin [default: by its world: default-scheduler, ipam, or the plugin's name]
+    /// Role that the plugin fills [default: default-scheduler for a scheduler, ipam for an IPAM plugin, else the plugin's
+    /// name]
     #[arg(long)]
     slot: Option<String>,
-    /// World (contract) of the component [default: detected from its exports]
+    /// Kind of plugin: the WIT interface that it implements [default: detected from its exports]
     #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "filter", "ipam", "storage", "admission", "conversion"])]
     world: Option<String>,
     /// Config of the plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON")]
     plugin_config: Option<String>,
-    /// Let a controller read or write a resource, as in read:secrets, or a storage driver mount, as in mount:nfs
+    /// Permission for the plugin: access to a resource for a controller (read:secrets), or a mount type for a storage
+    /// driver (mount:nfs); can be repeated
     #[arg(long, value_name = "GRANT")]
     grant: Vec<String>,
     /// Grant what the component asks for without confirmation

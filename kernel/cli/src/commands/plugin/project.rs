@@ -65,7 +65,7 @@ const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
 pub struct NewArgs {
     /// Name of the plugin, and of the directory to create
     name: String,
-    /// World (contract) that the plugin implements
+    /// Kind of plugin: the WIT interface that it implements
     #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "ipam", "storage", "admission", "conversion"], default_value = "scheduler")]
     world: String,
     /// Directory to create [default: the name]

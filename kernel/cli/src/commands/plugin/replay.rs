@@ -52,7 +52,7 @@ pub struct ReplayArgs {
     /// Config of the second plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON", requires = "against")]
     against_config: Option<String>,
-    /// Scheduler whose pods of a snapshot are placed
+    /// With a snapshot: schedule the pods that have this schedulerName
     #[arg(long, value_name = "SCHEDULER", default_value = DEFAULT_SCHEDULER)]
     slot: String,
     /// Fail if a decision differs from the recorded one

@@ -24,7 +24,7 @@ const MAX_TRACE: u64 = 1 << 30;
   sampan plugin test my-policy.wasm --write-trace day.jsonl
   sampan plugin test my-policy.wasm --trace day.jsonl --expect answers.txt")]
 pub struct TestArgs {
-    /// Path to the component
+    /// Path to the plugin's .wasm file
     file: PathBuf,
     /// Config of the plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON")]
@@ -47,7 +47,7 @@ pub struct TestArgs {
     /// Write the decision for each pod to this file
     #[arg(long, value_name = "FILE")]
     answers: Option<PathBuf>,
-    /// Fail unless the decisions equal those in this file, which --answers or a native test has written
+    /// Fail unless the decisions equal those in this file, written by --answers or by `cargo test` in the plugin's project
     #[arg(long, value_name = "FILE")]
     expect: Option<PathBuf>,
     /// Number of random clusters to check for decisions that depend on the order of updates

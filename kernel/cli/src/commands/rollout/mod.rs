@@ -51,7 +51,7 @@ enum Verb {
     History {
         #[command(flatten)]
         which: TargetArgs,
-        /// See the pod template of the specified revision
+        /// See the pod template of the specified revision; 0 lists all revisions
         #[arg(long, default_value_t = 0)]
         revision: i64,
     },

@@ -39,7 +39,7 @@ pub struct EnvArgs {
     /// Allow existing values to be overwritten
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     overwrite: bool,
-    /// Print the variables, with the changes but without making them
+    /// Print the resulting variables without changing the resource
     #[arg(long, conflicts_with = "output")]
     list: bool,
     #[command(flatten)]

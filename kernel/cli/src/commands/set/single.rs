@@ -19,7 +19,7 @@ pub struct SelectorArgs {
     args: Vec<String>,
     #[command(flatten)]
     selected: Selected,
-    /// Only update the service if this is its current resource version
+    /// Only update the service if this is its current resource version; 0 means no check
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     resource_version: u64,
     #[command(flatten)]

@@ -65,13 +65,13 @@ struct SelectionArgs {
     /// Selector (label query) to filter on, as in app=web,tier!=db
     #[arg(short = 'l', long, conflicts_with = "name")]
     selector: Option<String>,
-    /// List those first that use most [default: sorted by name]
+    /// Sort by CPU or memory usage, highest first [default: by name]
     #[arg(long, value_enum)]
     sort_by: Option<SortBy>,
     /// Don't print headers
     #[arg(long)]
     no_headers: bool,
-    /// `wide` adds network, disk and pressure
+    /// `wide` adds network and disk usage, and Linux pressure stall information (PSI)
     #[arg(short = 'o', long, value_parser = ["wide"])]
     output: Option<String>,
 }

@@ -33,7 +33,7 @@ const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
 struct ClaimArgs {
     /// The name of a PersistentVolumeClaim
     claim: String,
-    /// The node that mounts the volume, if several can, or that gets the volume of a new claim
+    /// Node through which to access a shared volume, or on which to create the volume of an unbound claim
     #[arg(long)]
     node: Option<String>,
 }
@@ -62,7 +62,8 @@ pub struct BrowseArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Files are read one after the other. For the state of one moment, stop the pods or export a clone.
+    after_help = "Files are read one after the other. For a consistent copy, stop the pods that use the volume, or export \
+a clone of the claim.
 
 Examples:
   sampan volume export data data.tar

@@ -15,8 +15,8 @@ use std::collections::HashMap;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "USED is the size of the files, and unknown for an image that no pod has mounted. ON DISK is what the volume \
-takes of its node's disk.
+    after_help = "USED is the size of the files; it is unknown for an unmounted volume of the storage class `image`. ON \
+DISK is the space that the volume takes on its node's disk.
 
 Examples:
   sampan volume ls
