@@ -28,12 +28,7 @@ impl Drop for Up {
 
 pub fn run() -> Result<Vec<Figure>> {
     let home = tempfile::tempdir()?;
-    let sampan = std::env::current_exe()?.with_file_name("sampan");
-    ensure!(
-        sampan.exists(),
-        "{} does not exist: run `cargo build --release`",
-        sampan.display()
-    );
+    let sampan = crate::testbed::binary()?;
     // The second start is measured, because the first also compiles the plugins.
     drop(start(&sampan, home.path())?);
     let up = start(&sampan, home.path())?;

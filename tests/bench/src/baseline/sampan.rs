@@ -123,15 +123,9 @@ impl Store for Sampan {
     const MAX_BATCH: usize = 500;
 
     async fn start(members: usize) -> Result<Self> {
-        let binary = std::env::current_exe()?.with_file_name("sampan");
-        ensure!(
-            binary.exists(),
-            "{} does not exist: run `cargo build --release`",
-            binary.display()
-        );
         let mut store = Sampan {
             home: tempfile::tempdir()?,
-            binary,
+            binary: crate::testbed::binary()?,
             addresses: ports(members)?.iter().map(|port| format!("127.0.0.1:{port}")).collect(),
             processes: Vec::new(),
             access: Access::default(),
