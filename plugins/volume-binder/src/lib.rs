@@ -3,6 +3,7 @@
 //! An object is written before its data exists, and removed after its data is gone, so a crash leaks nothing. The node
 //! that a label names does the work, and reports in `status.data`. Both sides of a binding are written by one plan.
 mod binding;
+mod capacity;
 mod claim;
 mod modify;
 mod objects;
@@ -10,7 +11,6 @@ mod pod;
 mod provision;
 mod quantity;
 mod remote;
-mod room;
 mod snapshot;
 mod volume;
 

@@ -1,11 +1,11 @@
 //! Requests a new volume for a claim: chooses its node, and writes its PersistentVolume.
 use crate::{
-    Reconciliation,
+    Reconciliation, capacity,
     objects::{
         ATTRIBUTES_CLASSES, NODE, PLUGINS, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES, attributes_class, claim_ref,
         data_bytes, data_source, items, node_of, selector, selects, text,
     },
-    room, snapshot,
+    snapshot,
 };
 use sampan_sdk::controller::{Object, Query};
 use serde_json::{Value, json};
@@ -139,7 +139,7 @@ impl Reconciliation<'_> {
         };
         nodes.into_iter().filter(is_usable).min_by_key(|node| {
             let volumes = Query::all(VOLUMES).matching_labels(&json!({NODE: node.name()}));
-            let is_full = claim.is_some_and(|claim| !room::has_room(node, claim));
+            let is_full = claim.is_some_and(|claim| !capacity::has_room(node, claim));
             (is_full, items(&node.spec()["taints"]).len(), self.state.count(&volumes))
         })
     }

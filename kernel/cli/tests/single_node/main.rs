@@ -19,7 +19,7 @@ mod manifests;
 #[path = "../multi_node/network.rs"]
 mod network;
 mod nginx;
-mod pod_life;
+mod pod_lifecycle;
 mod registry;
 mod resources;
 mod restarts;

@@ -7,8 +7,8 @@ use super::{
     layout::PASS,
     nft::Element,
     registers::{named, number},
+    service_chains::ConnectionOrigin,
     services::{Elements, FrontendState, Frontends, bytes, family},
-    shapes::ConnectionOrigin,
 };
 use imbl::OrdSet;
 use sampan_sandbox::network::{Address, Destination, Family, FrontendKey, Protocol};

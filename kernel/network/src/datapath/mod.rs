@@ -7,7 +7,7 @@
 //! because the kernel checks all jumps of a table again when one is added.
 //!
 //! [`KernelDatapath`] is the entry point. `state` holds the wanted state and computes differences (`frontends`,
-//! `policies`, `pods`); `layout`, `rules` and `shapes` define the table; `nft` accesses nf_tables, `routes`,
+//! `policies`, `pods`); `layout`, `rules` and `service_chains` define the table; `nft` accesses nf_tables, `routes`,
 //! `forwarding` and `connections` the rest of the kernel.
 //!
 //! Invariants:
@@ -35,9 +35,9 @@ mod policies;
 mod registers;
 mod routes;
 mod rules;
+mod service_chains;
 mod services;
 mod settings;
-mod shapes;
 mod state;
 
 pub use error::DatapathError;

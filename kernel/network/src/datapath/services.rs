@@ -7,8 +7,8 @@ use super::{
     nft::{Element, Expression, Socket, Verdict},
     places::{self, Target},
     registers::{FAMILIES, PacketRegisters, named, number, rule, verdict},
+    service_chains::{self, ConnectionOrigin, IdAllocator, Shape, TouchedIds},
     settings::{Settings, octets},
-    shapes::{self, ConnectionOrigin, IdAllocator, Shape, TouchedIds},
 };
 use imbl::{OrdMap, OrdSet};
 use sampan_sandbox::network::{Destination, EntryKey, Fallback, Family, Frontend, FrontendKey, Pool, Protocol};
@@ -324,7 +324,7 @@ impl Frontends {
     }
 
     fn settle(&mut self, before: &Self, used: TouchedEntries, settings: &Settings, changes: &mut Changes) {
-        shapes::settle(self.shapes.settle(&before.shapes, used.shapes), settings, changes);
+        service_chains::settle(self.shapes.settle(&before.shapes, used.shapes), settings, changes);
         let (fresh, gone) = self.sources.settle(&before.sources, used.sources);
         for ((family, list), id) in fresh {
             let name = format!("{}-{id}", named("sources", family));

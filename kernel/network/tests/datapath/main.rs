@@ -11,7 +11,7 @@ mod invalid;
 mod lab;
 mod leaving;
 mod listening;
-mod outward;
+mod masquerade;
 mod policies;
 mod refusing;
 mod serving;

@@ -6,6 +6,7 @@
 mod access;
 mod archive;
 mod attach;
+mod capacity;
 mod compare;
 mod drivers;
 mod fence;
@@ -19,7 +20,6 @@ mod moving;
 mod ownership;
 mod provision;
 mod publish;
-mod room;
 mod share;
 mod store;
 mod stream;

@@ -4,7 +4,7 @@ use super::{
     CHECKPOINTS, OpenError, Publisher, ReplicaConfig, ReplicaStatus,
     checkpoints::{Background, TempFile},
     deliveries::Deliveries,
-    durable, force_new_cluster,
+    dir_sync, force_new_cluster,
     full_disk::NoRoom,
     group_log::GroupLog,
     io_error,
@@ -95,7 +95,7 @@ impl Driver {
         for dir in [&snapshots, &dir] {
             std::fs::create_dir_all(dir).map_err(io_error(dir))?;
         }
-        durable::sync_with_parents(&config.dir).map_err(io_error(&config.dir))?;
+        dir_sync::sync_with_parents(&config.dir).map_err(io_error(&config.dir))?;
         let OnDisk {
             store,
             recovered,

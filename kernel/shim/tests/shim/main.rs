@@ -7,7 +7,7 @@ mod basics;
 mod confinement;
 mod exec;
 mod latency;
-mod life;
+mod lifecycle;
 mod limits;
 mod mounts;
 mod sharing;

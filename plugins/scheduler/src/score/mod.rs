@@ -1,10 +1,10 @@
 //! Kubernetes' scores.
 mod images;
-mod room;
+mod resources;
 mod spread;
 
 pub use images::images;
-pub use room::Scores;
+pub use resources::Scores;
 pub use spread::{ln, spread_norm};
 
 /// The highest normalized score.

@@ -7,7 +7,7 @@
 //! | idempotency | a call that is repeated has the same answer |
 //! | crashes | a new instance between any two calls changes no answer |
 //! | concurrency | the calls of several volumes, interleaved and on several threads, have the answers that they have alone |
-mod life;
+mod lifecycle;
 
 use crate::storage::{AccessMode, Backing, Driver, MIB, Node, Request, Volume};
 use std::cell::RefCell;
@@ -68,17 +68,17 @@ pub fn conformance_with<D: Driver>(config: &crate::Value, parameters: &[(&str, &
     };
     errors(&start(), &request(1 << 30, parameters));
     let requests = requests(parameters);
-    let alone = |request| life::answers(request, &|call| call(&start()));
+    let alone = |request| lifecycle::answers(request, &|call| call(&start()));
     let expected: Vec<_> = requests.iter().map(alone).collect();
     for (request, expected) in requests.iter().zip(&expected) {
         let driver = start();
-        let repeated = life::answers(request, &|call| {
+        let repeated = lifecycle::answers(request, &|call| {
             (0..10).for_each(|_| call(&driver));
         });
         assert_eq!(repeated, *expected, "a repeated call has another answer");
         for crash in 0..expected.len() {
             let state = RefCell::new((0, start()));
-            let answers = life::answers(request, &|call| {
+            let answers = lifecycle::answers(request, &|call| {
                 let (calls, driver) = &mut *state.borrow_mut();
                 if *calls == crash {
                     *driver = start();
@@ -95,8 +95,8 @@ pub fn conformance_with<D: Driver>(config: &crate::Value, parameters: &[(&str, &
             scope.spawn(move || {
                 let driver = start();
                 for (request, expected) in requests.iter().zip(expected) {
-                    let answers = life::answers(request, &|call| {
-                        life::answers(other, &|call| call(&driver));
+                    let answers = lifecycle::answers(request, &|call| {
+                        lifecycle::answers(other, &|call| call(&driver));
                         call(&driver);
                     });
                     assert_eq!(answers, *expected, "calls about another volume change an answer");

@@ -1,7 +1,7 @@
 //! Tests of a pod's life step by step. The test plays the drivers.
 mod endpoints;
 mod hooks;
-mod life;
+mod lifecycle;
 mod periodic;
 mod probes;
 mod restarts;

@@ -1,6 +1,6 @@
 //! Tests of the mesh with a simulated network and clock.
-mod carrying;
 mod connecting;
+mod forwarding;
 mod swapping;
 
 use super::*;

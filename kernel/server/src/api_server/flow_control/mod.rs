@@ -1,12 +1,12 @@
 //! Flow control of the Kubernetes API: the first FlowSchema that matches a request names its priority level, which has a
 //! number of seats. A request holds one until its response begins. Each server has its own seats.
+mod bootstrap;
 mod check;
-mod kept;
 mod levels;
 mod schema;
 
+pub use bootstrap::{LOOP, plans};
 pub use check::check;
-pub use kept::{LOOP, plans};
 
 use super::{ApiServer, request_info::RequestInfo};
 use crate::{metrics, pki::Identity};

@@ -1,8 +1,8 @@
 //! Deletes objects and collections.
 use super::{
-    ApiServer, admission, apply, namespaces,
-    past::Listing,
-    read,
+    ApiServer, admission, apply,
+    list_at_revision::Listing,
+    namespaces, read,
     write::{deleted, response, written},
 };
 use crate::{

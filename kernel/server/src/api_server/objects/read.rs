@@ -1,7 +1,7 @@
 //! Gets and lists objects.
 use super::{
     ApiServer,
-    past::{self, Listing},
+    list_at_revision::{self, Listing},
     subresources::Subresource,
 };
 use crate::{
@@ -107,7 +107,7 @@ impl ApiServer {
         if super::metrics::is_measured(&selection.resource) {
             return self.list_metrics(&selection).await;
         }
-        past::check_reached(&now, request.revision)?;
+        list_at_revision::check_reached(&now, request.revision)?;
         let listing = match &token {
             Some(token) => self.continued(now, &selection, token)?,
             None if request.exact => Listing::at(now, &selection, request.revision)?,

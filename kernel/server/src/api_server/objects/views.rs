@@ -1,6 +1,6 @@
 //! A request works on custom objects in its own version: they are converted when they leave the state, and before they enter
 //! it. Objects of built-in kinds, which have no `KindVersion`, pass unchanged.
-use super::{ApiServer, past::Listing};
+use super::{ApiServer, list_at_revision::Listing};
 use crate::custom::KindVersion;
 use sampan_api::{ApiError, FieldSelector, Key, Object, Selection, rpc};
 use sampan_state::Event;

@@ -4,7 +4,8 @@ mod encoding;
 pub use encoding::RecentJson;
 
 use super::{
-    super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, past::Listing, read::selected,
+    super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, list_at_revision::Listing,
+    read::selected,
 };
 use crate::{
     custom::KindVersion,

@@ -1,5 +1,5 @@
 //! Files of the log's segments. Zeros fill them ahead of their use, so that the sync of a record touches no metadata.
-use crate::replica::durable;
+use crate::replica::dir_sync;
 use std::{
     fs::{File, OpenOptions},
     io,
@@ -38,7 +38,7 @@ pub fn create(path: &Path, content: &[u8], more: u64) -> io::Result<(File, u64)>
         file.write_all_at(content, 0)?;
         let end = content.len() as u64;
         let zeroed = extend(&file, end, end + more)?;
-        durable::rename(&aside, path)?;
+        dir_sync::rename(&aside, path)?;
         Ok((file, zeroed))
     };
     make().inspect_err(|_| drop(std::fs::remove_file(&aside)))
@@ -60,7 +60,7 @@ pub fn rewrite(path: &Path, content: &[u8]) -> io::Result<(File, u64)> {
     file.set_len(content.len() as u64)?;
     file.sync_all()?;
     // An earlier process may have ended between the rename of this file and its sync.
-    path.parent().map_or(Ok(()), durable::sync_dir)?;
+    path.parent().map_or(Ok(()), dir_sync::sync_dir)?;
     Ok((file, content.len() as u64))
 }
 

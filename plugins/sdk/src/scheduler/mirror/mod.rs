@@ -2,12 +2,12 @@
 mod class;
 mod journal;
 mod node;
-mod room;
+mod resources;
 
 pub use class::{Class, PodSelector, Term};
 pub use journal::{Journal, Touched};
 pub use node::Node;
-pub use room::{Demand, Room};
+pub use resources::{Demand, Room};
 
 use crate::scheduler::types::{Budget, Label, Nomination};
 use crate::scheduler::{hashing::Map, names::Names};

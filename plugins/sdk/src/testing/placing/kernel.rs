@@ -1,6 +1,6 @@
 //! Simulates the kernel's side of the contract: it stores the cluster, assigns numbers, and sends changes to a policy.
-mod pieces;
-mod words;
+mod chunks;
+mod symbols;
 
 use super::{NodeShape, PodShape, Subject, check};
 use crate::scheduler::{
@@ -8,7 +8,7 @@ use crate::scheduler::{
     types::{Bound, Changes, Namespace, Node, Nomination, Placement, Pod, PodClass},
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use words::Words;
+use symbols::SymbolTable;
 
 /// A bound pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Placed {
 /// The state of the simulated kernel.
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
-    words: Words,
+    symbols: SymbolTable,
     pub nodes: BTreeMap<u32, Node>,
     numbers: HashMap<String, u32>,
     last_node: u32,
@@ -57,12 +57,12 @@ const STEP: u64 = 1 << 20;
 
 impl Kernel {
     pub fn text(&self, symbol: u32) -> &str {
-        self.words.text(symbol)
+        self.symbols.text(symbol)
     }
 
     /// Returns the symbol of a text. If it has none, the result matches no symbol of a node.
     pub fn known(&self, text: &str) -> u32 {
-        self.words.known(text)
+        self.symbols.known(text)
     }
 
     /// Returns the name of a node, if it exists.
@@ -79,7 +79,7 @@ impl Kernel {
         let id = self.node_number(&shape.name).unwrap_or(self.last_node + 1);
         self.last_node = self.last_node.max(id);
         self.numbers.insert(shape.name.clone(), id);
-        let node = self.words.node(id, shape);
+        let node = self.symbols.node(id, shape);
         self.nodes.insert(id, node);
         self.untold.nodes.insert(id);
         id
@@ -109,7 +109,7 @@ impl Kernel {
 
     /// Returns the class of a pod, which is created if necessary.
     pub fn class(&mut self, shape: &PodShape) -> u32 {
-        let said = self.words.class(shape);
+        let said = self.symbols.class(shape);
         if let Some(id) = self.class_ids.get(&said) {
             return *id;
         }
@@ -196,7 +196,7 @@ impl Kernel {
     pub fn has_changes(&self) -> bool {
         let untold = &self.untold;
         self.revision == 0
-            || untold.symbols < self.words.len()
+            || untold.symbols < self.symbols.len()
             || !(untold.namespaces.is_empty()
                 && untold.classes.is_empty()
                 && untold.classes_gone.is_empty()
@@ -212,7 +212,7 @@ impl Kernel {
     /// Returns the error of the policy.
     pub fn sync(&mut self, subject: &mut impl Subject) -> Result<(), String> {
         let untold = std::mem::take(&mut self.untold);
-        self.untold.symbols = self.words.len();
+        self.untold.symbols = self.symbols.len();
         let base = self.revision;
         self.revision += STEP;
         self.told_nodes.extend(&untold.nodes);
@@ -238,15 +238,15 @@ impl Kernel {
 
     /// Brings a policy from `base` to the current revision, in as many calls as necessary.
     fn send(&self, subject: &mut impl Subject, base: u64, untold: &Untold) -> Result<(), String> {
-        let pieces = pieces::pieces(self.changes(untold));
-        let (before, count, mut base) = (self.revision.saturating_sub(STEP), pieces.len() as u64, base);
-        for (number, piece) in (1..).zip(pieces) {
+        let chunks = chunks::split(self.changes(untold));
+        let (before, count, mut base) = (self.revision.saturating_sub(STEP), chunks.len() as u64, base);
+        for (number, chunk) in (1..).zip(chunks) {
             let next = if number == count {
                 self.revision
             } else {
                 before + number
             };
-            subject.sync(base, next, piece)?;
+            subject.sync(base, next, chunk)?;
             base = next;
         }
         Ok(())
@@ -266,7 +266,7 @@ impl Kernel {
         let ending = |pod: &&u32| self.pods.get(pod).is_some_and(|placed| placed.ending);
         Changes {
             // Symbol 0 is always the empty string.
-            symbols: self.words.from(untold.symbols.max(1)),
+            symbols: self.symbols.from(untold.symbols.max(1)),
             namespaces: untold
                 .namespaces
                 .iter()

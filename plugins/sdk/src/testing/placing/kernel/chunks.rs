@@ -5,23 +5,23 @@ use crate::scheduler::{no_changes, types::Changes};
 const MOST_CHANGES: usize = 16_384;
 
 /// Splits changes into as many calls as necessary, in the same order.
-pub fn pieces(all: Changes) -> Vec<Changes> {
-    let (mut done, mut piece, mut room) = (Vec::new(), no_changes(), MOST_CHANGES);
+pub fn split(all: Changes) -> Vec<Changes> {
+    let (mut done, mut chunk, mut room) = (Vec::new(), no_changes(), MOST_CHANGES);
     macro_rules! deal_out {
         ($($kind:ident)*) => {$(
             for change in all.$kind {
                 if room == 0 {
-                    done.push(std::mem::replace(&mut piece, no_changes()));
+                    done.push(std::mem::replace(&mut chunk, no_changes()));
                     room = MOST_CHANGES;
                 }
                 room -= 1;
-                piece.$kind.push(change);
+                chunk.$kind.push(change);
             }
         )*};
     }
     deal_out!(symbols namespaces namespaces_gone budgets budgets_gone classes nodes_gone nodes);
     deal_out!(released bound ending nominated nominated_no_more classes_gone);
-    done.push(piece);
+    done.push(chunk);
     done
 }
 
@@ -37,13 +37,13 @@ mod tests {
             ending: (0..most).collect(),
             ..no_changes()
         };
-        let pieces = pieces(all);
-        let sizes: Vec<_> = pieces
+        let chunks = split(all);
+        let sizes: Vec<_> = chunks
             .iter()
-            .map(|piece| (piece.released.len(), piece.ending.len()))
+            .map(|chunk| (chunk.released.len(), chunk.ending.len()))
             .collect();
         assert_eq!(sizes, [(MOST_CHANGES, 0), (5, MOST_CHANGES - 5), (0, 5)]);
-        assert_eq!(pieces[1].ending[0], 0, "in their order");
-        assert_eq!(super::pieces(no_changes()).len(), 1, "there is a call even for nothing");
+        assert_eq!(chunks[1].ending[0], 0, "in their order");
+        assert_eq!(super::split(no_changes()).len(), 1, "there is a call even for nothing");
     }
 }

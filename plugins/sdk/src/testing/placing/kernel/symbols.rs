@@ -15,25 +15,25 @@ const FIRST: [&str; 3] = [
 
 /// All texts by symbol, and the reverse.
 #[derive(Clone, Debug)]
-pub struct Words {
+pub struct SymbolTable {
     texts: Vec<String>,
     symbols: HashMap<String, u32>,
 }
 
-impl Default for Words {
+impl Default for SymbolTable {
     fn default() -> Self {
-        let mut words = Words {
+        let mut table = SymbolTable {
             texts: vec![String::new()],
             symbols: HashMap::from([(String::new(), 0)]),
         };
         for text in FIRST {
-            words.symbol(text);
+            table.symbol(text);
         }
-        words
+        table
     }
 }
 
-impl Words {
+impl SymbolTable {
     /// Returns the number of symbols.
     pub fn len(&self) -> usize {
         self.texts.len()
