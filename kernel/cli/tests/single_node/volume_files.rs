@@ -22,7 +22,8 @@ fn users_reach_the_files_of_volumes() {
     if !Path::new("/dev/loop-control").exists() {
         return eprintln!("SKIPPED: needs loop devices");
     }
-    let metrics = TcpListener::bind("127.0.0.1:0")
+    // On 127.0.0.1, another test or a connection could take the port before the node does.
+    let metrics = TcpListener::bind("127.0.0.2:0")
         .unwrap()
         .local_addr()
         .unwrap()
