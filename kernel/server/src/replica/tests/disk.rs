@@ -1,5 +1,5 @@
 //! Tests of a full disk, a damaged one, and checkpoints.
-use super::{close, config, create, has, open, put};
+use super::{close, config, create, has, open, put, relabel};
 use crate::replica::{
     OpenError, ReplicaConfig, ReplicaHandle, ReplicaStatus, driver::Driver, waiters::PendingReply,
     write_ahead_log::faults,
@@ -220,12 +220,14 @@ fn checkpoints_are_written_aside_and_the_log_behind_them_goes() {
     let replica = open(dir.path());
     let mut count = write_much(&replica, dir.path(), 0);
     count = write_much(&replica, dir.path(), count);
-    // The driver checks for a finished checkpoint after each request.
-    std::thread::sleep(Duration::from_millis(200));
+    // The checkpoint has its name before its thread ends, and the driver checks for that end only after a request.
+    let first_segment = dir.path().join("log/0000000000000001.log");
+    wait_for(&replica, "the first segment is removed", |_| {
+        put(&replica, relabel("n0", 0));
+        !first_segment.exists()
+    });
     put(&replica, create("last", 1));
     put(&replica, create("very-last", 1));
-    let segments = files(&dir.path().join("log"), ".log");
-    assert!(!segments[0].ends_with("0000000000000001.log"), "{segments:?}");
     assert_eq!(
         files(&dir.path().join("snap"), "").len(),
         2,
