@@ -120,6 +120,15 @@ impl Changes {
         self.gone_sets.iter().for_each(|name| batch.delete_set(name));
     }
 
+    /// Returns the new chains that have a hook, with their rules.
+    pub(super) fn base_chains(&self) -> impl Iterator<Item = (&str, HookPoint, &Rules)> {
+        self.chains.iter().filter_map(|(_, name, point)| {
+            let point = (*point)?;
+            let (.., rules) = self.rules.iter().find(|(_, chain, ..)| chain == name)?;
+            Some((name.as_str(), point, rules))
+        })
+    }
+
     /// Updates the numbers of rules per chain and of elements per set.
     pub(super) fn count(&self, census: &mut TableCounts) {
         for (_, kind) in &self.sets {

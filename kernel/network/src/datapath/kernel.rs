@@ -4,9 +4,9 @@ use super::{
     changes::Changes,
     connections::Connections,
     forwarding,
-    layout::{FIRST_PRIORITY, PRIORITY_COUNT},
     listeners::Listener,
     nft::{Batch, SendError, Socket},
+    replacement,
     routes::{Routes, Undo},
     state::{Changed, State},
 };
@@ -265,10 +265,10 @@ impl KernelDatapath {
 
     fn make_anew(&mut self, next: State, mut changes: Changes) -> Result<ChangeResult, DatapathError> {
         let undo = self.routes.bring(&next.routes)?;
+        let replaces = self.known.is_some() || !matches!(self.socket.table_handle(&self.settings.table), Ok(None));
         // Without a previous table there are no stale connections.
-        let decided = self.known.is_some() || !matches!(self.socket.table_handle(&self.settings.table), Ok(None));
-        changes.left.any &= decided;
-        match self.submit_whole(&changes) {
+        changes.left.any &= replaces;
+        match self.submit_whole(&changes, replaces) {
             Ok(bytes) => {
                 self.take(next, changes);
                 Ok(ChangeResult { bytes, mended: false })
@@ -288,15 +288,17 @@ impl KernelDatapath {
         self.forget();
     }
 
-    fn submit_whole(&mut self, changes: &Changes) -> Result<usize, SendError> {
+    fn submit_whole(&mut self, changes: &Changes, replaces: bool) -> Result<usize, SendError> {
         for _ in 0..MAX_ATTEMPTS {
             let generation = self.socket.generation().map_err(SendError::Io)?;
             let mut batch = Batch::new(&self.settings.table, Some(generation));
             batch.table();
             batch.delete_table();
             batch.table();
-            batch.later(self.turn().map_err(SendError::Io)?);
             changes.write(&mut batch);
+            if replaces {
+                replacement::add_copies(changes, &mut batch);
+            }
             for map in AFFINITY_MAPS {
                 let noted = self.noted(map);
                 batch.add(map, noted.iter().map(|element| (u32::MAX, element)));
@@ -304,10 +306,12 @@ impl KernelDatapath {
             match self.socket.submit(&mut batch) {
                 Ok(()) => {
                     let handle = self.socket.table_handle(&self.settings.table).map_err(SendError::Io)?;
-                    self.known = handle.map(|handle| TableState {
-                        generation: after(generation),
-                        handle,
-                    });
+                    let mut generation = after(generation);
+                    if replaces {
+                        self.delete_copies(changes);
+                        generation = after(generation);
+                    }
+                    self.known = handle.map(|handle| TableState { generation, handle });
                     return Ok(batch.len());
                 }
                 Err(SendError::Raced | SendError::Unknown) => {}
@@ -317,11 +321,14 @@ impl KernelDatapath {
         Err(SendError::Raced)
     }
 
-    /// Returns the offset of the new table's priorities, so that its chains run after those of the old one.
-    fn turn(&mut self) -> io::Result<i32> {
-        let had = self.socket.priority(&self.settings.table, "spoofing")?;
-        let next = had.map_or(0, |had| had.saturating_sub(FIRST_PRIORITY).saturating_add(1));
-        Ok(if (0..PRIORITY_COUNT).contains(&next) { next } else { 0 })
+    /// Copies that remain change no verdict, and the next check of the table finds them.
+    fn delete_copies(&mut self, changes: &Changes) {
+        let mut batch = Batch::new(&self.settings.table, None);
+        replacement::delete_copies(changes, &mut batch);
+        if let Err(error) = self.socket.submit(&mut batch) {
+            let error = DatapathError::of_batch(error, &[]);
+            tracing::warn!(%error, "cannot delete the temporary chains of a new table");
+        }
     }
 
     /// Returns the recorded session affinity. If it cannot be read, clients get any backend.

@@ -10,14 +10,6 @@ use super::{
 };
 use sampan_sandbox::network::Family;
 
-/// Priority of the first chain, in the first table.
-pub(super) const FIRST_PRIORITY: i32 = -300;
-
-/// Number of priorities of each chain, so that successive tables can use different ones. While a table is replaced, a
-/// packet between two chains of one hook must not skip both tables, so the chains of the new table run after those of
-/// the old one.
-pub(super) const PRIORITY_COUNT: i32 = 40;
-
 /// Maximum number of recorded session affinities, for all Services. Further clients get a random backend.
 const MAX_AFFINITY_ENTRIES: u32 = 262_144;
 
@@ -135,7 +127,7 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), St
     let point = |hook, priority, is_nat| Some(HookPoint { hook, priority, is_nat });
     changes.chain(
         "spoofing",
-        point(Hook::Prerouting, FIRST_PRIORITY, false),
+        point(Hook::Prerouting, -300, false),
         rules::spoofing(settings)?,
     );
     changes.chain("spoofing-pods", None, rules::spoofing_pods());

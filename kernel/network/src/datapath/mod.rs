@@ -33,6 +33,7 @@ mod places;
 mod pods;
 mod policies;
 mod registers;
+mod replacement;
 mod routes;
 mod rules;
 mod service_chains;

@@ -2,7 +2,11 @@
 use crate::{entries::*, lab::*, or_skip, traffic::*};
 use sampan_network::datapath::DatapathError;
 use sampan_sandbox::network::{Entry, EntryKey, Op, Protocol, Route};
-use std::net::SocketAddr;
+use std::{
+    io::ErrorKind,
+    net::{SocketAddr, TcpStream},
+    time::Duration,
+};
 
 fn service() -> SocketAddr {
     SocketAddr::new(SERVICE.parse().unwrap(), 80)
@@ -30,7 +34,7 @@ fn another_endpoint_is_for_new_connections_only() {
 }
 
 #[test]
-fn a_whole_in_place_of_another_drops_no_flow() {
+fn a_replacement_of_the_table_drops_no_flow() {
     or_skip!();
     let mut lab = Lab::of(3);
     lab.outside.ip(&format!("route add 10.96.0.0/12 via {NODE}"));
@@ -52,7 +56,7 @@ fn a_whole_in_place_of_another_drops_no_flow() {
 }
 
 #[test]
-fn no_connection_fails_while_wholes_come_and_go() {
+fn no_connection_fails_while_the_table_is_replaced() {
     or_skip!();
     let mut lab = Lab::of(2);
     let entries = entries([tcp(pool(&[lab.pods[1].address()]))]);
@@ -69,6 +73,42 @@ fn no_connection_fails_while_wholes_come_and_go() {
             lab.act(|datapath| datapath.replace_with(&entries, &pods)).unwrap();
         }
     });
+}
+
+/// A packet is between the two tables in about one of 200 replacements.
+#[test]
+fn no_packet_skips_both_tables_of_a_replacement() {
+    or_skip!();
+    let mut lab = Lab::of(2);
+    // The backend refuses, which is the quickest answer. An untranslated packet finds no route.
+    let mut closed = pool(&[lab.pods[1].address()]);
+    closed.backends[0].port = 9;
+    let entries = entries([tcp(closed)]);
+    lab.set(&entries);
+    let (pods, client) = (lab.links(), &lab.pods[0].namespace.0);
+    let client = std::mem::ManuallyDrop::new(Namespace(client.clone()));
+    let mut refusals = 0;
+    std::thread::scope(|scope| {
+        let replacing = scope.spawn(|| {
+            for _ in 0..800 {
+                lab.act(|datapath| datapath.replace_with(&entries, &pods)).unwrap();
+            }
+        });
+        client.within(|| {
+            while !replacing.is_finished() {
+                let error = TcpStream::connect_timeout(&service(), Duration::from_millis(50)).unwrap_err();
+                match error.kind() {
+                    ErrorKind::ConnectionRefused => refusals += 1,
+                    // The old table drops a packet whose lookups have lost their maps. A client sends it again.
+                    ErrorKind::TimedOut => {}
+                    _ => panic!("{error}"),
+                }
+            }
+        });
+    });
+    assert!(refusals > 800, "{refusals}");
+    assert!(lab.act(|datapath| datapath.is_intact()).unwrap());
+    assert!(!lab.listing().is_some_and(|listing| listing.contains("-copy")));
 }
 
 fn route(to: &str) -> Entry {

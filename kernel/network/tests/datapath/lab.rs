@@ -252,9 +252,6 @@ impl Lab {
 
     /// Returns the table as `nft` lists it, without counters and other state.
     pub fn listing(&self) -> Option<String> {
-        let listing = self.node.nft(&["-s", "list", "ruleset"])?;
-        // The priorities of successive tables differ.
-        let lines = listing.lines().filter(|line| !line.contains(" hook "));
-        Some(lines.collect::<Vec<_>>().join("\n"))
+        self.node.nft(&["-s", "list", "ruleset"])
     }
 }

@@ -46,23 +46,6 @@ impl Socket {
         }
     }
 
-    /// Returns the priority of a chain, if it exists.
-    pub(in crate::datapath) fn priority(&mut self, table: &str, chain: &str) -> io::Result<Option<i32>> {
-        let mut found = None;
-        let fill = |bytes: &mut Bytes| {
-            bytes.text(1, table);
-            bytes.text(3, chain);
-        };
-        let asked = self.ask(GET_CHAIN, 0, fill, |body| {
-            let hook = attribute(body, 4).unwrap_or_default();
-            found = number(hook, 2).map(u32::cast_signed);
-        });
-        match asked {
-            Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(None),
-            asked => asked.map(|()| found),
-        }
-    }
-
     /// Returns the number of rules of a table.
     pub(in crate::datapath) fn count_rules(&mut self, table: &str) -> io::Result<usize> {
         self.again(|socket| {
