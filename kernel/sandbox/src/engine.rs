@@ -25,7 +25,7 @@ use wasmtime::{Engine, component::Component};
 /// Limits of a plugin.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Time limit of one call.
+    /// Processor time of one call. On a busy machine, up to ten times as much may elapse.
     pub deadline: Duration,
     /// Bytes of linear memory.
     pub memory: usize,

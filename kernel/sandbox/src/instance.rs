@@ -1,22 +1,23 @@
 //! Runs plugin instances within limits. Times and counts calls, and classifies failures.
 use crate::{
     CallError, Description, Figures, LoadError,
+    call_timer::CallTimer,
     engine::{Limits, PluginEngine},
     error::bounded,
     figures::Latencies,
     limiter::Limiter,
-    ticker::Ticker,
     trap,
 };
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 use wasmtime::{
     Store, Trap,
     component::{Component, InstancePre, Linker},
 };
 
-/// Data of a store: the limiter and the state of the world's imports.
+/// Data of a store: the limiter, the timer of the current call, and the state of the world's imports.
 pub struct Data<T> {
     pub limiter: Limiter,
+    timer: CallTimer,
     pub imports: T,
 }
 
@@ -140,12 +141,13 @@ impl<T: 'static> LimitedStore<T> {
     pub fn new(engine: &Arc<PluginEngine>, limits: Limits, imports: T) -> Self {
         let data = Data {
             limiter: Limiter::new(limits.memory),
+            timer: CallTimer::start(limits.deadline),
             imports,
         };
         let mut store = Store::new(engine.engine(), data);
         store.limiter(|data| &mut data.limiter);
         store.set_hostcall_fuel(limits.answer);
-        store.epoch_deadline_trap();
+        store.epoch_deadline_callback(|mut store| Ok(store.data_mut().timer.at_tick()));
         LimitedStore {
             engine: engine.clone(),
             store,
@@ -164,14 +166,14 @@ impl<T: 'static> LimitedStore<T> {
         if self.poisoned {
             return Err(CallError::Poisoned);
         }
-        let started = Instant::now();
+        self.store.data_mut().timer = CallTimer::start(self.limits.deadline);
         let result = {
             let _timed = self.engine.ticker().time();
-            self.store.set_epoch_deadline(Ticker::ticks(self.limits.deadline));
+            self.store.set_epoch_deadline(1);
             self.store.data_mut().limiter.forgive();
             call(&mut self.store)
         };
-        self.latencies.record(started.elapsed());
+        self.latencies.record(self.store.data().timer.elapsed());
         result.map_err(|error| self.failed(&error))
     }
 

@@ -5,6 +5,7 @@
 pub mod admission;
 mod breaker;
 mod cache;
+mod call_timer;
 mod compiler;
 pub mod controller;
 pub mod conversion;

@@ -62,11 +62,6 @@ impl Ticker {
         self.shared.wake.notify_one();
         Timed { ticker: self }
     }
-
-    /// Converts a duration to ticks, rounded up, plus one since the next tick may be immediate.
-    pub fn ticks(time: Duration) -> u64 {
-        u64::try_from(time.as_micros().div_ceil(Self::TICK.as_micros())).unwrap_or(u64::MAX / 2) + 1
-    }
 }
 
 impl Drop for Ticker {

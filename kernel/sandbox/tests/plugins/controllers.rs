@@ -61,6 +61,49 @@ fn reconcile(name: &str) -> Result<ControllerPlan, CallError> {
     controller().reconcile(&[key(name)], Arc::new(Two), 1234)
 }
 
+/// Like [`Two`], but the thread has no processor for a while during the first read.
+struct Delayed(Mutex<Duration>);
+
+impl SnapshotReader for Delayed {
+    fn revision(&self) -> u64 {
+        Two.revision()
+    }
+
+    fn get(&self, key: &Key) -> Option<Arc<Object>> {
+        std::thread::sleep(std::mem::take(&mut self.0.lock().unwrap()));
+        Two.get(key)
+    }
+
+    fn list(&self, query: &Query) -> Vec<(Key, Arc<Object>)> {
+        Two.list(query)
+    }
+
+    fn count(&self, query: &Query) -> u32 {
+        Two.count(query)
+    }
+}
+
+fn reconcile_delayed(deadline: Duration, delay: Duration) -> Result<ControllerPlan, CallError> {
+    let limits = Limits {
+        deadline,
+        ..Limits::default()
+    };
+    let loaded = ENGINE.load(World::Controller, &CONTROLLER, &Value::Null, limits);
+    let mut controller = loaded.unwrap().controller().unwrap();
+    controller.reconcile(&[key("copy")], Arc::new(Delayed(Mutex::new(delay))), 1234)
+}
+
+#[test]
+fn time_without_a_processor_does_not_count_against_the_limit() {
+    reconcile_delayed(Duration::from_millis(500), Duration::from_millis(800)).unwrap();
+}
+
+#[test]
+fn a_call_without_a_processor_ends_after_ten_times_the_limit() {
+    let error = reconcile_delayed(Duration::from_millis(200), Duration::from_secs(2)).unwrap_err();
+    assert!(matches!(error, CallError::Deadline(_)), "{error}");
+}
+
 #[test]
 fn it_says_what_it_watches() {
     let mut controller = controller();
