@@ -10,7 +10,7 @@ use std::{
 
 /// A lock, held until it is dropped or the process ends.
 pub struct Lock {
-    _file: File,
+    file: File,
 }
 
 impl Lock {
@@ -44,7 +44,29 @@ impl Lock {
         match write(&mut file) {
             // The lock holds without the number, too.
             Err(error) if !is_full(&error) => Err(io_error(&path)(error)),
-            _ => Ok(Lock { _file: file }),
+            _ => Ok(Lock { file }),
         }
+    }
+}
+
+impl Drop for Lock {
+    /// To close the file is not enough: a child process shares the lock between its fork and its exec.
+    fn drop(&mut self) {
+        let _ = flock(&self.file, FlockOperation::Unlock);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = Lock::take(dir.path()).unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
+        assert!(matches!(Lock::take(dir.path()), Err(OpenError::Locked { .. })));
+        drop(lock);
+        Lock::take(dir.path()).unwrap();
     }
 }
