@@ -147,6 +147,19 @@ mod tests {
     }
 
     #[test]
+    fn a_text_that_ends_early_or_nests_too_deeply_is_refused() {
+        let text = format!("{:#}", spec());
+        for (end, _) in text.char_indices() {
+            let cause = from_str::<PodSpec>("spec", &text[..end]).unwrap_err();
+            assert!(cause.field.starts_with("spec"), "{cause:?}");
+            assert!(cause.message.starts_with("EOF while parsing"), "{cause:?}");
+        }
+        let cause = from_str::<Value>("spec", &"[".repeat(1 << 20)).unwrap_err();
+        assert!(cause.message.starts_with("recursion limit exceeded"), "{cause:?}");
+        assert!(cause.field.len() < 1000, "the path ends where the parser has stopped");
+    }
+
+    #[test]
     fn the_path_starts_with_the_root() {
         let field = |root, json| from_str::<Vec<PodSpec>>(root, json).unwrap_err().field;
         assert_eq!(field("specs", "5"), "specs");
