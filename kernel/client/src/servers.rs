@@ -110,8 +110,7 @@ mod tests {
 
     /// Returns an address that refuses connections.
     fn closed() -> SocketAddr {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap()
+        ports::reserve().unwrap()
     }
 
     async fn listener() -> (TcpListener, SocketAddr) {

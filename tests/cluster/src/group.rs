@@ -12,7 +12,7 @@ use sampan_server::{
     features::Build,
 };
 use std::{
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -44,10 +44,8 @@ pub struct Group {
     admin: (String, String, String),
 }
 
-/// Returns an unused port.
 fn free_port() -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-    listener.local_addr().expect("an address")
+    ports::reserve().expect("a port")
 }
 
 impl Group {
@@ -198,13 +196,19 @@ impl Group {
         }
     }
 
-    /// Returns the number of the leader.
-    pub fn leader(&self) -> usize {
+    /// Returns the number of the leader, once there is one.
+    pub async fn leader(&self) -> usize {
         let leads = |machine: &Machine| {
             let status = machine.server.as_ref().map(|server| server.replica().status());
             status.is_some_and(|status| status.leader == status.member)
         };
-        self.machines.iter().position(leads).expect("a leader")
+        let mut leader = None;
+        self.until("there is a leader", |group| {
+            leader = group.machines.iter().position(leads);
+            leader.is_some()
+        })
+        .await;
+        leader.unwrap_or_default()
     }
 
     /// Stops a server without a transfer of leadership.
@@ -278,7 +282,7 @@ impl Group {
     }
 
     /// Waits until a condition holds.
-    pub async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
+    pub async fn until(&self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
         let started = Instant::now();
         while !holds(self) {
             assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
@@ -331,5 +335,14 @@ impl Group {
         let name = format!("s{number}");
         let answer = self.membership(asked).remove_member(RemoveMemberRequest { name }).await;
         answer.map(drop).map_err(|status| status.message().to_owned())
+    }
+
+    /// Removes a member. Repeats the request while the leader has not heard from a majority of the others lately.
+    pub async fn until_removed(&self, asked: usize, number: usize) {
+        let started = Instant::now();
+        while let Err(why) = self.remove(asked, number).await {
+            assert!(why.contains("not a majority") && started.elapsed() < TIMEOUT, "{why}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
 }

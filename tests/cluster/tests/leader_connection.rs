@@ -25,7 +25,7 @@ async fn connections(client: &mut ClusterClient<Channel>) -> f64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_connection_to_the_leader_is_reused() {
     let group = Group::of(3).await;
-    let follower = (group.leader() + 1) % 3;
+    let follower = (group.leader().await + 1) % 3;
     let channel = group.channel(follower);
     let mut client = ClusterClient::new(channel.clone());
     let ask = StatusRequest::default;

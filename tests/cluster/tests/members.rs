@@ -41,7 +41,7 @@ async fn writes_succeed_at_any_server_and_after_the_leaders_death() {
             assert!(server.replica().snapshot().get(&key(&name)).is_some(), "{name}");
         }
     }
-    let leader = group.leader();
+    let leader = group.leader().await;
     group.kill(leader).await;
     let begun = Instant::now();
     let survivor = group.servers().next().expect("a survivor");
@@ -95,11 +95,11 @@ async fn a_retry_with_the_same_key_is_applied_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_members_keeps_a_quorum() {
     let mut group = Group::of(3).await;
-    let leader = group.leader();
+    let leader = group.leader().await;
     let follower = (leader + 1) % 3;
     let other = (leader + 2) % 3;
     // The leader is removed itself, and transfers leadership first.
-    group.remove(leader, leader).await.expect("removed");
+    group.until_removed(leader, leader).await;
     group
         .until("two voters are left", |group| {
             let status = group.server(follower).replica().status();
@@ -109,7 +109,7 @@ async fn removing_members_keeps_a_quorum() {
     group.kill(leader).await;
     create(group.server(follower), "two").await;
     // One of the remaining two is dead, and its removal cannot be committed without a majority.
-    let (dead, alive) = if group.leader() == other {
+    let (dead, alive) = if group.leader().await == other {
         (follower, other)
     } else {
         (other, follower)
@@ -126,7 +126,7 @@ async fn removing_members_keeps_a_quorum() {
 async fn leadership_is_not_transferred_to_a_dead_server() {
     let mut group = Group::of(3).await;
     // The first of the followers.
-    let dead = usize::from(group.leader() == 0);
+    let dead = usize::from(group.leader().await == 0);
     group.kill(dead).await;
     let id = group.id(dead);
     let noticed = |group: &Group| {
@@ -134,7 +134,7 @@ async fn leadership_is_not_transferred_to_a_dead_server() {
         progress.any(|progress| progress.member == id && !progress.active)
     };
     group.until("the leader has noticed its death", noticed).await;
-    let heir = 3 - dead - group.leader();
+    let heir = 3 - dead - group.leader().await;
     let request = TransferLeadershipRequest { name: String::new() };
     let answer = group.membership(heir).transfer_leadership(request).await;
     let named = answer.expect("it is transferred").into_inner().name;
@@ -147,7 +147,7 @@ async fn leadership_is_not_transferred_to_a_dead_server() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_through_any_server() {
     let mut group = Group::of(3).await;
-    let leader = group.leader();
+    let leader = group.leader().await;
     let (next, asked) = ((leader + 1) % 3, (leader + 2) % 3);
     let lead = async |group: &Group, asked: usize, server: usize| {
         let name = format!("s{server}");
@@ -253,7 +253,7 @@ async fn a_surviving_server_forms_a_new_cluster_that_others_join() {
         create(group.server(number % 3), &format!("kept-{number}")).await;
     }
     // Not the cluster's first server, which has the simpler case.
-    let survivor = if group.leader() == 1 { 2 } else { 1 };
+    let survivor = if group.leader().await == 1 { 2 } else { 1 };
     let dead = 3 - survivor;
     let server = group.server(survivor);
     server.replica().barrier().await.expect("a barrier");
@@ -313,7 +313,7 @@ async fn a_surviving_server_forms_a_new_cluster_that_others_join() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_shows_the_heartbeats_of_other_servers_in_a_nodes_lease() {
     let group = Group::of(2).await;
-    let leader = group.leader();
+    let leader = group.leader().await;
     let node = Object::from_value(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}}));
     let write = Write::new(Key::new("nodes", "", "n"), Operation::Create(node.expect("a node")));
     group

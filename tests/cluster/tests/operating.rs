@@ -231,9 +231,9 @@ async fn until_out(group: &Group, number: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_server_refuses_requests() {
     let mut group = Group::of(3).await;
-    let leader = group.leader();
+    let leader = group.leader().await;
     let follower = (leader + 1) % 3;
-    group.remove(leader, follower).await.expect("removed");
+    group.until_removed(leader, follower).await;
     let why = until_out(&group, follower).await;
     assert!(why.starts_with(&format!("server \"s{follower}\"")), "{why}");
     assert!(why.contains("join again with an empty --data-dir"), "{why}");
@@ -255,12 +255,7 @@ async fn a_removed_server_refuses_requests() {
     let three = |group: &Group| group.server(last).replica().status().voters.len() == 3;
     group.until("the new server is a voter", three).await;
     group.kill(other).await;
-    let until = Instant::now() + TIMEOUT;
-    // The leader may refuse for a moment after it has reset its record of active members.
-    while let Err(why) = group.remove(last, other).await {
-        assert!(why.contains("not a majority") && Instant::now() < until, "{why}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    group.until_removed(last, other).await;
     group.revive(other).await;
     until_out(&group, other).await;
     group.end().await;

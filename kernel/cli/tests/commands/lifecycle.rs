@@ -2,7 +2,6 @@
 use crate::test_server::{TestServer, sampan, up};
 use std::{
     io::{BufRead, BufReader},
-    net::TcpListener,
     os::unix::fs::PermissionsExt,
     path::Path,
     process::Stdio,
@@ -47,10 +46,7 @@ fn ready_message(dir: &Path, flags: &[&str]) -> String {
 #[test]
 fn a_start_without_flags_uses_those_of_the_last_start() {
     let dir = tempfile::tempdir().unwrap();
-    let free = || {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap().to_string()
-    };
+    let free = || ports::reserve().unwrap().to_string();
     let (first, second) = (free(), free());
     let (first, second) = (first.as_str(), second.as_str());
     for (flags, expected) in [

@@ -135,14 +135,10 @@ fn rollouts_are_undone_restarted_paused_and_resumed() {
         second.contains("with revision #2\nPod Template:\n") && second.contains("nginx:1.16.1"),
         "{second}"
     );
-    let status = stage.run(&format!("rollout status {deploy} --timeout=1s"));
-    assert_eq!(status.code, 1, "{status:?}");
-    assert!(
-        status
-            .out
-            .contains("Waiting for deployment \"nginx-deployment\" rollout to finish"),
-        "{status:?}"
-    );
+    let waits = |out: &str| out.contains("Waiting for deployment \"nginx-deployment\" rollout to finish");
+    stage.until(&format!("rollout status {deploy} --watch=false"), waits);
+    let status = stage.run(&format!("rollout status {deploy} --timeout=3s"));
+    assert!(status.code == 1 && waits(&status.out), "{status:?}");
     assert_eq!(
         stage.ok(&format!("rollout undo {deploy}")),
         "deployment.apps/nginx-deployment rolled back\n"

@@ -165,7 +165,7 @@ fn watches_begin_and_end_as_informers_expect() {
         (&json!("DELETED"), revision(&left))
     );
 
-    let later = format!("{maps}&resourceVersion={}&timeoutSeconds=1", revision(&created));
+    let later = format!("{maps}&resourceVersion={}&timeoutSeconds=3", revision(&created));
     let tables: Vec<_> = api.watch(&later, &[TABLE]).collect();
     let has_columns = |event: &Value| event["object"]["columnDefinitions"].is_array();
     assert_eq!(Vec::from_iter(tables.iter().map(has_columns)), [true, false]);

@@ -36,8 +36,7 @@ impl Servers {
         let mut joined = Vec::new();
         for name in ["s1", "s2"] {
             let (dir, token) = (first.dir.path().join(name), first.ok("token create --role server"));
-            let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-            let kube_api = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+            let (listen, kube_api) = (ports::reserve().unwrap(), ports::reserve().unwrap());
             let flags = format!(
                 "join {address} --token {token} --role server --no-agent --name {name} --listen {listen} --kube-api {kube_api}"
             );

@@ -115,13 +115,17 @@ fn status_shows_the_state_of_each_server() {
         ] {
             assert!(text.contains(word), "no {word} in {text}");
         }
-        let all = members(group, asked);
+        let mut all = Vec::new();
+        until(group, "all servers answer", || {
+            all = members(group, asked);
+            all.iter().all(|member| member["reachable"] == true)
+        })
+        .await;
         for member in &all {
             assert!(member["applied"].as_u64().unwrap() > 0, "{member}");
             assert!(member["disk"]["usedBytes"].as_u64().unwrap() > 0, "{member}");
             assert!(member["disk"]["freeBytes"].as_u64().unwrap() > 0, "{member}");
             assert_eq!(member["version"], env!("CARGO_PKG_VERSION"), "{member}");
-            assert_eq!(member["reachable"], true, "{member}");
             assert!(member["lag"].is_u64(), "{member}");
         }
         assert_eq!(all.iter().filter(|member| member["role"] == "leader").count(), 1);

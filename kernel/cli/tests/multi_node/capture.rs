@@ -3,7 +3,7 @@ use crate::{
     endpoint_churn::set_up,
     group::{NODES, with_group},
     network::ip,
-    nodes::ended,
+    nodes::{ended, until},
     steady_clients::{Flow, address, of_pod},
     tools::have,
 };
@@ -98,15 +98,18 @@ fn traffic_between_pods_on_different_hosts_is_encrypted() {
         for _ in 0..10 {
             flow.goes_on("the pods talk");
         }
+        until(group, "frames are captured", || capture.counts().0 > 200).await;
         flow.end();
         let (frames, found) = capture.counts();
         println!("{frames} frames captured, {found} of them in plain text");
-        assert!(frames > 200 && found == 0, "{found} of {frames} frames");
+        assert_eq!(found, 0, "of {frames} frames");
         // The capture finds the text when it is sent outside of the overlay.
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-        socket.send_to(WORDS.as_bytes(), (ip(NODES[0]), 9)).unwrap();
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        assert!(capture.counts().1 > 0, "the capture finds plain text");
+        until(group, "the capture finds plain text", || {
+            socket.send_to(WORDS.as_bytes(), (ip(NODES[0]), 9)).unwrap();
+            capture.counts().1 > 0
+        })
+        .await;
         drop(capture);
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");

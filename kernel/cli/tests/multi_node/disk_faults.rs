@@ -2,6 +2,7 @@
 use crate::{
     group::{Group, TIMEOUT, with_group},
     load::{Load, commit, create},
+    nodes::until,
     server_crashes::MAX_WRITE_GAP,
 };
 use serde_json::json;
@@ -80,8 +81,8 @@ async fn reads_elsewhere(group: &Group, full: usize) {
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let list = group.ok((full + 1) % 3, "member list");
-    assert!(list.contains("no room"), "{list}");
+    let is_listed = || group.ok((full + 1) % 3, "member list").contains("no room");
+    until(group, "the full disk is listed", is_listed).await;
     let selection = sampan_api::rpc::Selection {
         resource: "namespaces".to_owned(),
         ..Default::default()

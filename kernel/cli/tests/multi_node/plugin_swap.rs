@@ -20,7 +20,7 @@ use std::{
 const ALL: [usize; 3] = [NODES[0], NODES[1], HUB];
 
 /// Limit of a request without packet loss. A lost first packet of a connection is sent again only after a second.
-const PROMPT: Duration = Duration::from_millis(500);
+const PROMPT: Duration = Duration::from_millis(950);
 
 /// Writes a built-in component to a file and returns its path.
 fn component(group: &Group, table: &[sampan_builtin::Component], name: &str) -> String {

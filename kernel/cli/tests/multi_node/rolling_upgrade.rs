@@ -156,9 +156,9 @@ fn an_upgrade_loses_no_write_and_restarts_no_pod() {
         let order = (1..=SERVERS).map(|number| (leader + number) % SERVERS);
         for (round, host) in order.chain([leader]).enumerate() {
             tokio::time::sleep(Duration::from_millis(300)).await;
-            let leads = group.leader().await == host;
             let binary = group.dir.path().join(format!("sampan-{round}"));
             fs::copy(env!("CARGO_BIN_EXE_sampan"), &binary).unwrap();
+            let leads = group.leader().await == host;
             let (at, said) = (Instant::now(), group.output(host).len());
             group.stop(host).await;
             let held = load.resumed(at).await;

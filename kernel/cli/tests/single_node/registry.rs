@@ -5,7 +5,7 @@ use crate::{
 };
 use std::{
     fs,
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -55,8 +55,7 @@ impl Registry {
 
     /// `more` continues the configuration within its section `http`.
     fn serve(dir: tempfile::TempDir, more: &str) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let host = format!("127.0.0.1:{port}");
+        let host = ports::reserve().unwrap().to_string();
         let config = dir.path().join("config.yml");
         let text = format!(
             "version: 0.1\nlog: {{level: error, accesslog: {{disabled: true}}}}\n\

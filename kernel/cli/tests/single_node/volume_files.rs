@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::{
     fs,
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     os::unix::fs::symlink,
     path::Path,
 };
@@ -22,12 +22,7 @@ fn users_reach_the_files_of_volumes() {
     if !Path::new("/dev/loop-control").exists() {
         return eprintln!("SKIPPED: needs loop devices");
     }
-    // On 127.0.0.1, another test or a connection could take the port before the node does.
-    let metrics = TcpListener::bind("127.0.0.2:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .to_string();
+    let metrics = ports::reserve().unwrap().to_string();
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--metrics", &metrics]);
     cluster.load_busybox("busybox:1");
     full_backing_disk(&cluster);

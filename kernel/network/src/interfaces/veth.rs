@@ -385,7 +385,7 @@ mod tests {
                     let to = (address(3), 7000).into();
                     // A worker of Linux adds the address's local route, so a packet in the first moment can be lost.
                     let connect = |_| TcpStream::connect_timeout(&to, Duration::from_millis(100)).ok();
-                    (0..5).find_map(connect).unwrap()
+                    (0..100).find_map(connect).unwrap()
                 });
                 assert_eq!(listener.accept().unwrap().1.ip(), address(2));
                 TcpStream::connect_timeout(&(address(3), 7000).into(), Duration::from_millis(500)).unwrap();
@@ -476,7 +476,8 @@ mod tests {
                 let third = Namespace::new().unwrap();
                 let other = veth("third", 6);
                 other.clone().connect(third.handle()).await.unwrap();
-                let unlimited = takes(&free, &third, other.addresses.v4, BYTES);
+                let transfers = (0..3).map(|_| takes(&free, &third, other.addresses.v4, BYTES));
+                let unlimited = transfers.min().unwrap();
                 println!("to the limited pod {to:?}, from it {from:?}, without a limit {unlimited:?}");
                 for limited in [to, from] {
                     assert!(

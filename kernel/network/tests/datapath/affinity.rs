@@ -1,7 +1,11 @@
 //! Session affinity.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
 use sampan_sandbox::network::{Entry, Frontend, Pool};
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{
+    collections::BTreeSet,
+    thread,
+    time::{Duration, Instant},
+};
 
 fn sticky(seconds: u32, inside: Pool) -> Vec<Entry> {
     entries([Frontend {
@@ -57,17 +61,24 @@ fn the_affinity_of_a_client_expires() {
     let all: Vec<_> = lab.pods[1..].iter().map(|pod| pod.address()).collect();
     lab.set(&sticky(1, pool(&all)));
     // The timeout counts from the last connection.
-    let begun = std::time::Instant::now();
+    let (mut begun, mut last) = (Instant::now(), Instant::now());
     let mut seen = BTreeSet::new();
     while begun.elapsed() < Duration::from_millis(2500) {
-        seen.extend(names(&lab, 0, 1));
+        let asked = Instant::now();
+        let backend = names(&lab, 0, 1);
+        // If this thread was delayed, the affinity may have expired rightly.
+        if last.elapsed() > Duration::from_millis(900) {
+            (begun, seen) = (asked, BTreeSet::new());
+        }
+        last = asked;
+        seen.extend(backend);
         thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(seen.len(), 1, "{seen:?}");
-    for _ in 0..5 {
+    // Each draw returns the same one of the eight backends with a probability of 1 in 8.
+    let gets_another = |_| {
         thread::sleep(Duration::from_millis(1300));
-        seen.extend(names(&lab, 0, 1));
-    }
-    // Eight backends are drawn from: the probability that all five draws return the first one is 1 in 32,768.
-    assert!(seen.len() > 1, "{seen:?}");
+        names(&lab, 0, 1) != seen
+    };
+    assert!((0..12).any(gets_another), "{seen:?}");
 }

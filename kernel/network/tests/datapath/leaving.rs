@@ -8,9 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time in which the first packet of a connection reaches its destination.
-const RETRANSMIT_TIME: Duration = Duration::from_millis(200);
-
 /// A fixed port of the client, for which the kernel remembers a backend.
 const PORT: u16 = 40_000;
 
@@ -40,7 +37,7 @@ fn a_connection_that_was_tried_to_a_backend_that_left_is_tried_to_another() {
     let tried = Connection::open_from(&lab.pods[0].namespace, PORT, service(), NO_RESPONSE_TIMEOUT);
     assert_eq!(tried.err().map(|error| error.kind()), Some(io::ErrorKind::TimedOut));
     set(&mut lab, &[tcp(pool(&[other]))]);
-    let again = Connection::open_from(&lab.pods[0].namespace, PORT, service(), NO_RESPONSE_TIMEOUT);
+    let again = Connection::open_from(&lab.pods[0].namespace, PORT, service(), TIMEOUT);
     assert_eq!(again.unwrap().seen.0, "pod4");
     lab.pods[1].namespace.ip(&format!("route del {blackhole}"));
     assert!(stands.is_alive());
@@ -59,7 +56,11 @@ fn a_connection_whose_answer_is_on_its_way_when_the_backend_leaves_stays() {
     let began = Instant::now();
     let opening = || TcpStream::connect_timeout(&service(), TIMEOUT);
     let opened = lab.pods[0].namespace.within(|| thread::spawn(opening));
-    thread::sleep(RETRANSMIT_TIME);
+    let key = tcp(pool(&[one])).key;
+    while lab.act(|datapath| datapath.connections()).unwrap()[&key] == 0 {
+        assert!(began.elapsed() < TIMEOUT, "no first packet");
+        thread::sleep(Duration::from_millis(5));
+    }
     // The first scan finds the connection unanswered, the second one does not.
     lab.set(&entries([tcp(pool(&[other]))]));
     lab.pods[1].namespace.ip(&format!("route del {blackhole}"));
@@ -83,7 +84,7 @@ fn a_socket_that_keeps_sending_moves_with_the_backends() {
         assert_eq!(name(asking.ask(TIMEOUT)), "pod3");
     }
     set(&mut lab, &[udp(pool(&[other]))]);
-    assert_eq!(name(asking.ask(NO_RESPONSE_TIMEOUT)), "pod4");
+    assert_eq!(name(asking.ask(TIMEOUT)), "pod4");
     // There is no backend, or no Service, and then there is one.
     for nobody in [Some(udp(pool(&[]))), None] {
         let op = match nobody {
@@ -97,7 +98,7 @@ fn a_socket_that_keeps_sending_moves_with_the_backends() {
             assert_eq!(kind, Err(io::ErrorKind::ConnectionRefused));
         }
         set(&mut lab, &[udp(pool(&[one]))]);
-        assert_eq!(name(asking.ask(NO_RESPONSE_TIMEOUT)), "pod3");
+        assert_eq!(name(asking.ask(TIMEOUT)), "pod3");
     }
 }
 
@@ -118,7 +119,7 @@ fn one_that_is_on_its_way_out_keeps_the_sockets_it_has() {
     assert_eq!(name(asking.ask(TIMEOUT)), "pod3");
     assert_eq!(ask_udp(&lab.pods[0].namespace, SERVICE, 80).0, "pod4");
     set(&mut lab, &[udp(pool(&[other]))]);
-    assert_eq!(name(asking.ask(NO_RESPONSE_TIMEOUT)), "pod4");
+    assert_eq!(name(asking.ask(TIMEOUT)), "pod4");
 }
 
 #[test]
@@ -136,7 +137,7 @@ fn backends_that_left_while_the_agent_was_down_are_found_at_its_start() {
     let (pods, entries) = (lab.links(), entries([udp(pool(&[other]))]));
     lab.act(|datapath| datapath.replace_with(&entries, &pods)).unwrap();
     lab.settle();
-    assert_eq!(name(asking[0].ask(NO_RESPONSE_TIMEOUT)), "pod4");
+    assert_eq!(name(asking[0].ask(TIMEOUT)), "pod4");
     let kind = asking[1].ask(NO_RESPONSE_TIMEOUT).map_err(|error| error.kind());
     assert_eq!(kind, Err(io::ErrorKind::ConnectionRefused));
 }
@@ -154,9 +155,9 @@ fn a_client_that_was_refused_at_a_node_port_reaches_it_once_it_exists() {
     let kind = asking.ask(NO_RESPONSE_TIMEOUT).map_err(|error| error.kind());
     assert_eq!(kind, Err(io::ErrorKind::ConnectionRefused));
     set(&mut lab, &node_ports(pool(&[one])));
-    assert_eq!(name(asking.ask(NO_RESPONSE_TIMEOUT)), "pod3");
+    assert_eq!(name(asking.ask(TIMEOUT)), "pod3");
     set(&mut lab, &node_ports(pool(&[other])));
-    assert_eq!(name(asking.ask(NO_RESPONSE_TIMEOUT)), "pod4");
+    assert_eq!(name(asking.ask(TIMEOUT)), "pod4");
 }
 
 #[test]

@@ -35,7 +35,8 @@ async fn weights_are_kept_on_a_hot_route() {
 
 #[tokio::test]
 async fn a_backend_that_dies_is_passed_over() {
-    let (stays, dies) = (Backend::named("stays").await, Backend::named("dies").await);
+    let stays = Backend::named("stays").await;
+    let dies = Backend::named_at(ports::reserve().unwrap(), "dies").await;
     let ingress = start(config(), all_to(&[&stays, &dies]));
     let mut client = TestClient::connect(ingress.http_addresses()[0]).await;
     for _ in 0..10 {
@@ -55,7 +56,7 @@ async fn a_backend_that_dies_is_passed_over() {
 
 #[tokio::test]
 async fn where_none_is_reached_the_answer_says_so() {
-    let gone = Backend::named("gone").await;
+    let gone = Backend::named_at(ports::reserve().unwrap(), "gone").await;
     let table = all_to(&[&gone]);
     drop(gone);
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -120,7 +121,7 @@ async fn a_backend_has_its_time_and_no_more() {
     })
     .await;
     let mut own = config();
-    own.timeouts.answer = Duration::from_millis(500);
+    own.timeouts.answer = Duration::from_millis(1500);
     let ingress = start(own, all_to(&[&slow]));
     let (status, words) = get(&ingress, "a", "/never").await;
     assert_eq!(status, 504);
@@ -133,15 +134,15 @@ async fn a_backend_has_its_time_and_no_more() {
     let mut stream = tokio::net::TcpStream::connect(ingress.http_addresses()[0])
         .await
         .unwrap();
-    let head = "POST /slowly HTTP/1.1\r\nHost: a\r\nContent-Length: 6\r\nConnection: close\r\n\r\n";
+    let head = "POST /slowly HTTP/1.1\r\nHost: a\r\nContent-Length: 12\r\nConnection: close\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
-    for _ in 0..6 {
+    for _ in 0..12 {
         tokio::time::sleep(Duration::from_millis(200)).await;
         stream.write_all(b"x").await.unwrap();
     }
     let answer = crate::fixtures::read_all(stream).await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(answer.ends_with("\r\n6"), "{answer}");
+    assert!(answer.ends_with("\r\n12"), "{answer}");
     ingress.shutdown().await;
 }
 

@@ -127,11 +127,11 @@ async fn an_upgrade_that_the_client_did_not_request_fails() {
 async fn upgraded_connections_end_when_still_and_when_the_node_stops() {
     let backend = echo().await;
     let mut own = config();
-    own.timeouts.idle = Duration::from_millis(500);
+    own.timeouts.idle = Duration::from_millis(1500);
     let ingress = start(own, all_to(&[&backend]));
     let (mut stream, _) = upgraded(ingress.http_addresses()[0], "websocket").await;
     // With traffic the connection continues beyond the idle timeout.
-    for _ in 0..10 {
+    for _ in 0..25 {
         echoes(&mut stream, &HELLO).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -5,7 +5,11 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-fn read(spec: Value) -> (Probe, Container) {
+fn read(mut spec: Value) -> (Probe, Container) {
+    // The default of one second is too short for a busy machine.
+    if spec["timeoutSeconds"].is_null() {
+        spec["timeoutSeconds"] = json!(30);
+    }
     let container = json!({"name": "c", "readinessProbe": spec, "ports": [{"name": "web", "containerPort": 80}]});
     let pod = serde_json::from_value(json!({"spec": {"containers": [container]}})).unwrap();
     let desired = Desired::new(Arc::new(pod));
@@ -59,7 +63,7 @@ async fn http_answers_are_judged() {
 
 #[tokio::test]
 async fn silence_and_refusal_are_failures() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = tokio::net::TcpListener::bind(ports::reserve().unwrap()).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let (tcp, container) = read(json!({"tcpSocket": {"port": port}}));
     assert_eq!(ask(&tcp, &container, "127.0.0.1").await, Ok(()));

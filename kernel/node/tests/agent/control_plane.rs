@@ -106,7 +106,7 @@ impl FakeControlPlane {
     pub async fn start() -> Self {
         let authority = Arc::new(Authority::new());
         let identity = authority.issue("server", "system:masters");
-        let address = "127.0.0.1:0".parse().unwrap();
+        let address = ports::reserve().unwrap();
         let (changed, _) = watch::channel(0);
         let mut plane = FakeControlPlane {
             state: Arc::default(),
@@ -162,7 +162,8 @@ impl FakeControlPlane {
     /// Stops serving and closes all connections until it is resumed.
     pub fn pause(&mut self) {
         if let Some(server) = self.server.take() {
-            server.shutdown_background();
+            // A runtime cannot be dropped within another one.
+            std::thread::spawn(move || drop(server)).join().unwrap();
         }
     }
 

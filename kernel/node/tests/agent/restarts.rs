@@ -19,7 +19,7 @@ async fn a_new_agent_finds_its_pods_again() {
         return;
     };
     let stays = bench.create_script("stays", "Always", SLEEP);
-    let ends = bench.create_script("ends", "Never", "sleep 1; exit 4");
+    let (ends, end) = bench.create_gated("ends", "Never", "echo ending; exit 4");
     let goes = bench.create_script("goes", "Always", SLEEP);
     for pod in ["stays", "ends", "goes"] {
         bench.plane.until_phase(pod, "Running").await;
@@ -29,7 +29,9 @@ async fn a_new_agent_finds_its_pods_again() {
 
     // Dropped without a shutdown, as if it had been killed.
     drop(bench.agent.take());
-    tokio::time::sleep(Duration::from_millis(1500)).await;
+    end();
+    bench.until_log(&ends, "ending").await;
+    tokio::time::sleep(Duration::from_millis(500)).await;
     bench.plane.delete("pods", "goes", 0);
     bench.start_agent().await;
 
@@ -105,11 +107,12 @@ async fn pods_run_on_while_the_control_plane_is_away() {
         return;
     };
     bench.create_script("web", "Always", SLEEP);
-    let job = bench.create_script("job", "OnFailure", "sleep 0.5; echo done");
+    let (job, end) = bench.create_gated("job", "OnFailure", "echo done");
     for pod in ["web", "job"] {
         bench.plane.until_phase(pod, "Running").await;
     }
     bench.plane.pause();
+    end();
     bench.until_log(&job, "done").await;
     bench.plane.delete("pods", "web", 5);
     bench.create_script("new", "Never", "echo new");
@@ -203,8 +206,8 @@ async fn an_agent_that_dies_over_an_address_neither_loses_it_nor_gives_it_twice(
     }
     let before = interfaces(&bench);
 
-    drop(bench.agent.take());
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // The records are replaced with those of a crash, so no write of the agent may be pending.
+    bench.agent.take().unwrap().shutdown(false).await;
     for pod in [&wired, &begun] {
         let path = bench.pod_dir(&uid(pod)).join("record.json");
         fs::write(path, json!({"pod": pod, "manifests": []}).to_string()).unwrap();

@@ -24,7 +24,7 @@ async fn a_pod_runs_and_goes_without_a_trace() {
     let pod = bench.create_script(
         "web",
         "Always",
-        &format!("echo hello from $HOSTNAME $FROM_IMAGE; {SLEEP}"),
+        &format!("trap 'exit 0' TERM; echo hello from $HOSTNAME $FROM_IMAGE; {SLEEP}"),
     );
     let running = bench.plane.until_phase("web", "Running").await;
     let status = &running["status"];
@@ -40,14 +40,13 @@ async fn a_pod_runs_and_goes_without_a_trace() {
     );
     assert!(container["state"]["running"]["startedAt"].is_string());
     bench.until_log(&pod, "hello from web yes").await;
-    tokio::time::sleep(Duration::from_millis(400)).await;
-    let events = bench.plane.events("web").join("\n");
     for event in [
         "Pulled: Container image",
         "Created: Created container main",
         "Started: Started container main",
     ] {
-        assert!(events.contains(event), "{event} is not in {events}");
+        let is_recorded = |_: &Value| bench.plane.events("web").join("\n").contains(event);
+        bench.plane.until("pods", "web", is_recorded).await;
     }
 
     bench.plane.delete("pods", "web", 30);

@@ -1,6 +1,7 @@
 //! Tests of requests to the node for logs and images.
 use crate::support::{SLEEP, TestNode};
 use sampan_api::rpc::{self, runtime_client::RuntimeClient};
+use serde_json::Value;
 use std::time::Duration;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
@@ -50,7 +51,8 @@ async fn logs_are_read_and_followed() {
         "OnFailure",
         "for i in 1 2 3; do echo line $i; done; sleep 0.6; echo last; exit 0",
     );
-    bench.plane.until_phase("web", "Running").await;
+    let has_started = |pod: &Value| matches!(pod["status"]["phase"].as_str(), Some("Running" | "Succeeded"));
+    bench.plane.until("pods", "web", has_started).await;
     let follow = read(
         &mut admin.clone(),
         rpc::LogsRequest {

@@ -132,6 +132,20 @@ impl TestNode {
         self.config.data.join("pods").join(uid)
     }
 
+    /// Creates a pod that runs its script once the returned function is called.
+    pub fn create_gated(&self, name: &str, restart: &str, script: &str) -> (Value, impl FnOnce() + use<>) {
+        let gate = tempfile::tempdir().unwrap();
+        let mut main = container(
+            "main",
+            &format!("while [ -e /gate/closed ]; do sleep 0.02; done; {script}"),
+        );
+        main["volumeMounts"] = json!([{"name": "gate", "mountPath": "/gate"}]);
+        let volume = json!({"name": "gate", "hostPath": {"path": gate.path()}});
+        fs::write(gate.path().join("closed"), "").unwrap();
+        let spec = json!({"restartPolicy": restart, "containers": [main], "volumes": [volume]});
+        (self.create_pod(name, spec), move || gate.close().unwrap())
+    }
+
     /// Returns a container's output.
     pub fn log(&self, pod: &Value, attempt: u32) -> String {
         let dir = self.pod_dir(pod["metadata"]["uid"].as_str().unwrap()).join("logs/main");

@@ -13,7 +13,9 @@ fn packets_of_all_kinds_and_sizes_arrive() {
     let lab = Lab::running(3, 1500);
     for (from, to) in [(0, 1), (1, 0), (2, 0)] {
         let (from, to) = (&lab.hosts[from], &lab.hosts[to]);
-        assert!(ping(from, to.address()), "{} to {}", from.name, to.name);
+        until(&format!("{} reaches {}", from.name, to.name), || {
+            ping(from, to.address())
+        });
         for length in [1, 1400, 65_536, 3_000_000] {
             let bytes = pattern(length);
             assert!(tcp_echo(from, to, &bytes) == bytes, "{length} bytes by TCP");
@@ -109,5 +111,5 @@ fn a_stopped_overlay_leaves_nothing() {
     lab.hosts[0].start();
     lab.introduce();
     lab.connected();
-    assert!(ping(&lab.hosts[0], lab.hosts[1].address()));
+    until("it is reached", || ping(&lab.hosts[0], lab.hosts[1].address()));
 }

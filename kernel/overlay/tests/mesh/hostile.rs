@@ -64,7 +64,10 @@ fn a_source_that_is_not_the_senders_is_dropped_and_counted() {
         one.overlay().drops().unwrap().of(Reason::NotOurs) > 0
     });
     let mut buffer = [0; 100];
-    assert!(receiver.recv_from(&mut buffer).is_err(), "nothing of it arrived");
+    // The first datagram is sent again if it is late.
+    while let Ok((length, _)) = receiver.recv_from(&mut buffer) {
+        assert_eq!(&buffer[..length], b"honest", "nothing else arrived");
+    }
     assert!(one.is_connected("n2"));
 }
 
@@ -78,7 +81,7 @@ fn noise_on_the_port_changes_nothing() {
         let bytes: Vec<u8> = (0..length).map(|at| (at * length * 31 + at) as u8).collect();
         let _ = noise.send_to(&bytes, (lab.hosts[0].underlay, PORT));
     }
-    assert!(ping(&lab.hosts[0], lab.hosts[1].address()));
+    until("it is reached", || ping(&lab.hosts[0], lab.hosts[1].address()));
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn a_peer_that_dies_is_noticed_and_comes_back() {
     until("it is noticed", || {
         !lab.hosts[0].is_connected("n2") && !lab.hosts[2].is_connected("n2")
     });
-    assert!(ping(&lab.hosts[0], lab.hosts[2].address()), "the others go on");
+    until("the others go on", || ping(&lab.hosts[0], lab.hosts[2].address()));
     lab.hosts[1].namespace.ip("link set eth0 up");
     lab.hosts[1].start();
     lab.introduce();

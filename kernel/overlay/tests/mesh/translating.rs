@@ -80,7 +80,7 @@ fn a_transfer_lives_through_a_change_of_what_a_router_translates_to() {
             seen_at(other, &shielded.name),
             Some(IpAddr::from([192, 0, 2, SEEN_AS[0]]))
         );
-        assert!(ping(other, shielded.address()), "it is reached from outside");
+        until("it is reached from outside", || ping(other, shielded.address()));
         // Towards the shielded host: it only sends acknowledgements, and those end with the data.
         let transfer = Transfer::begin(other, shielded);
         transfer.goes_on("the transfer begins");

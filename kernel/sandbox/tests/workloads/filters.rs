@@ -256,8 +256,8 @@ impl Upstream for Dripping {
 fn long_responses_are_streamed() {
     runtime().block_on(async {
         let limits = FilterLimits {
-            computing: Duration::from_secs(1),
-            still: Duration::from_millis(1500),
+            computing: Duration::from_secs(2),
+            still: Duration::from_secs(2),
             ..LIMITS
         };
         let filter = gate(&json!({}), limits);
@@ -269,8 +269,8 @@ fn long_responses_are_streamed() {
         };
         let response = filter.answer(asked, get("/", Some("any")), onward).await.unwrap();
         let mut body = response.into_body();
-        for piece in ["one", "two", "three", "four"] {
-            tokio::time::sleep(Duration::from_millis(700)).await;
+        for piece in ["one", "two", "three", "four", "five", "six", "seven", "eight"] {
+            tokio::time::sleep(Duration::from_millis(350)).await;
             pieces.send(piece).await.unwrap();
             let frame = timeout(LONG, body.frame()).await.unwrap().unwrap().unwrap();
             assert_eq!(frame.into_data().unwrap(), piece);

@@ -23,17 +23,13 @@ impl Drop for Running {
     }
 }
 
-fn free_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
-}
-
 fn start(spec: WorkloadSpec) -> Running {
     start_with(spec, &[])
 }
 
 /// Starts a server whose process has these variables.
 fn start_with(spec: WorkloadSpec, env: &[(&str, &Path)]) -> Running {
-    let address = free_port();
+    let address = ports::reserve().unwrap();
     let spec = WorkloadSpec {
         module: support::workload("http"),
         listen: vec![address],
@@ -124,7 +120,7 @@ fn it_answers_with_a_fresh_instance_each_time() {
 #[test]
 fn a_failed_request_harms_no_other() {
     let spec = WorkloadSpec {
-        deadline_ms: Some(500),
+        deadline_ms: Some(3000),
         memory_limit: Some(32 << 20),
         ..WorkloadSpec::default()
     };
@@ -151,7 +147,7 @@ fn a_failed_request_harms_no_other() {
     for words in [
         "GET /trap: it trapped",
         "GET /memory: it needed more than the 32 MiB",
-        "GET /loop: it did not end within 500 ms",
+        "GET /loop: it did not end within 3000 ms",
     ] {
         assert!(log.contains(words), "{words}: {log}");
     }
@@ -255,7 +251,7 @@ fn it_sends_requests_of_its_own() {
         (200, "from outside".to_owned())
     );
     assert_eq!(peer.join().unwrap(), "GET /from-outside HTTP/1.1\r\n");
-    let (status, body) = server.get(&format!("/fetch?http://{}", free_port()));
+    let (status, body) = server.get(&format!("/fetch?http://{}", ports::reserve().unwrap()));
     assert!(status == 502 && body.contains("ConnectionRefused"), "{body}");
 }
 

@@ -208,6 +208,7 @@ mod tests {
 
         fn decide(&mut self, term: u64) {
             self.open = 0;
+            *self.looks.lock().unwrap() = 0;
             self.told.send(format!("decide in {term}")).unwrap();
         }
 
@@ -266,10 +267,8 @@ mod tests {
         assert_eq!(next(&says), "take in");
         assert_eq!(next(&says), "decide in 7");
         // It sleeps while nothing happens.
-        std::thread::sleep(Duration::from_millis(50));
-        let before = *looks.lock().unwrap();
         std::thread::sleep(Duration::from_millis(300));
-        assert_eq!(*looks.lock().unwrap(), before);
+        assert!(*looks.lock().unwrap() <= 1, "it syncs once after a decision");
         // It resyncs once it has kept too much, and continues from there.
         for name in ["c", "d"] {
             replica.commit_blocking(vec![create(name)]).unwrap();

@@ -276,12 +276,7 @@ async fn the_network_is_asked_of_nodes() {
     }
     let mut runtime = RuntimeClient::new(bench.admin());
     // A registered node without a running agent: nothing listens on its port.
-    let port = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
-    register_at(&bench, "n3", port).await;
+    register_at(&bench, "n3", ports::reserve().unwrap().port()).await;
     let peers = runtime.list_peers(rpc::ListPeersRequest::default()).await.unwrap();
     let answer = peers.into_inner();
     assert_eq!(

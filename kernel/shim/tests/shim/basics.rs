@@ -158,11 +158,13 @@ fn output_is_a_log_of_lines_and_parts() {
         );
         seen.push((fields[1], fields[2], fields[3].len()));
     }
-    seen[..2].sort_unstable();
-    assert_eq!(seen[..2], [("stderr", "F", 3), ("stdout", "F", 3)]);
+    // Only the order within a stream is defined.
+    seen.sort_by_key(|(stream, ..)| *stream);
     assert_eq!(
-        seen[2..],
+        seen,
         [
+            ("stderr", "F", 3),
+            ("stdout", "F", 3),
             ("stdout", "P", 16384),
             ("stdout", "F", 20000 - 16384),
             ("stdout", "P", 3)

@@ -91,14 +91,21 @@ fn it_ends_when_its_time_is_up_or_its_container_ends() {
     let spec = pod.script("web", "sleep 1000");
     pod.start(&spec).unwrap();
     let begun = Instant::now();
-    let late = exec(&mut pod, "web", "echo begun; sleep 1000 | cat", 200).unwrap();
+    // On a busy machine, the first limit can pass before the shell has started.
+    let late = [200, 2000, 10_000]
+        .into_iter()
+        .map(|limit| exec(&mut pod, "web", "echo begun; sleep 1000 | cat", limit).unwrap())
+        .find(|late| !late.output.is_empty())
+        .unwrap();
     assert!(
         late.timed_out && late.exit_code == 137 && late.output == "begun\n",
         "{late:?}"
     );
     assert!(begun.elapsed() >= Duration::from_millis(200));
-    let left = exec(&mut pod, "web", "ps -o args | grep -c '^sleep'", 10_000).unwrap();
-    assert_eq!(left.output, "1\n", "only the container's own is left");
+    wait_for("the end of all but the container's own", || {
+        let left = exec(&mut pod, "web", "ps -o args | grep -c '^sleep'", 10_000).unwrap();
+        left.output == "1\n"
+    });
     let mut other = sampan_shim::Client::connect(&pod.dir).unwrap();
     let ended = std::thread::spawn(move || {
         let args = vec!["sleep".to_owned(), "1000".to_owned()];

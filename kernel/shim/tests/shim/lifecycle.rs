@@ -83,33 +83,38 @@ fn with_the_shim_goes_everything() {
 #[test]
 fn a_container_is_set_up_without_the_shims_descriptors() {
     let Some(pod) = pod() else { return };
-    let mut spec = pod.script("web", "sleep 1000");
-    // They take long enough to look at the process meanwhile.
-    let mounts = (0..2000).map(|number| Mount {
-        target: format!("/tmp/{number}"),
-        source: Source::Tmpfs { size: 0 },
-        readonly: false,
-        within: None,
-    });
-    spec.mounts = mounts.collect();
-    let mut other = Client::connect(&pod.dir).unwrap();
-    let starting = std::thread::spawn(move || other.request(Request::Start(Box::new(spec))));
     let shim = pod.launched.info.pid;
     let program = |pid: &str| fs::read_link(format!("/proc/{pid}/exe")).ok();
     let own = program(&shim.to_string());
-    wait_for("a setup without the shim's event queue", || {
-        let children = fs::read_to_string(format!("/proc/{shim}/task/{shim}/children")).unwrap();
-        let Some(pid) = children.split_whitespace().next() else {
-            return false;
-        };
+    let is_setup_without_queue = |pid: &str| {
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         let open: Vec<PathBuf> = descriptors
             .filter_map(|entry| fs::read_link(entry.path()).ok())
             .collect();
         let is_queue = |open: &PathBuf| open.to_string_lossy().contains("eventpoll");
         !open.is_empty() && !open.iter().any(is_queue) && program(pid) == own
-    });
-    starting.join().unwrap().unwrap();
+    };
+    let observe_setup = |attempt: u32| {
+        let mut spec = pod.script(&format!("web{attempt}"), "sleep 1000");
+        // They mostly take long enough to look at the process meanwhile.
+        let mounts = (0..2000).map(|number| Mount {
+            target: format!("/tmp/{number}"),
+            source: Source::Tmpfs { size: 0 },
+            readonly: false,
+            within: None,
+        });
+        spec.mounts = mounts.collect();
+        let mut other = Client::connect(&pod.dir).unwrap();
+        let starting = std::thread::spawn(move || other.request(Request::Start(Box::new(spec))));
+        let mut seen = false;
+        while !seen && !starting.is_finished() {
+            let children = fs::read_to_string(format!("/proc/{shim}/task/{shim}/children")).unwrap();
+            seen = children.split_whitespace().any(is_setup_without_queue);
+        }
+        starting.join().unwrap().unwrap();
+        seen
+    };
+    assert!((0..10).any(observe_setup), "no setup without the shim's event queue");
 }
 
 #[test]

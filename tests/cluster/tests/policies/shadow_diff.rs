@@ -239,7 +239,7 @@ async fn followers_forward_plugin_requests_to_the_leader() {
         let again = group.change_build_with(number, Build::this(), carried.into()).await;
         again.expect("it starts");
     }
-    let follower = 1 - group.leader();
+    let follower = 1 - group.leader().await;
     let mut client = PluginsClient::new(group.channel(follower));
     let commit = async |object: serde_json::Value| {
         let object = Object::from_value(&object).expect("an object");

@@ -57,7 +57,7 @@ fn a_network_plugin_that_traps_once_is_called_again_at_once() {
         }
         println!("called again, and the change applied, after {:?}", begun.elapsed());
         assert!(begun.elapsed().as_secs() < 15, "{:?}", begun.elapsed());
-        assert!(complaints(group, "stumble").0 > 0, "the plugin has trapped");
+        until(group, "the plugin has trapped", || complaints(group, "stumble").0 > 0).await;
         group.ok(0, "plugin activate routes");
         until(group, "all nodes are peers again", || peers(group, NODES[0]).len() == 2).await;
         load.flow.end();

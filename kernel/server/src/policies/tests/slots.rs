@@ -101,7 +101,7 @@ fn failures_of_a_replaced_component_do_not_roll_back_the_new_one() {
 }
 
 #[test]
-fn a_new_term_begins_with_the_line_up_of_its_state() {
+fn a_new_term_begins_with_the_assignment_of_its_state() {
     let dir = tempfile::tempdir().unwrap();
     let replica = open(dir.path());
     let spread = install(&replica, "spread", World::Scheduler, DEFAULT_SCHEDULER);
@@ -109,37 +109,36 @@ fn a_new_term_begins_with_the_line_up_of_its_state() {
     let registry = registry(&replica);
     let mut assignment = registry.assignment(World::Scheduler, DEFAULT_SCHEDULER);
     let controllers = registry.assignment(World::Controller, DEFAULT_SCHEDULER);
-    let follower = std::thread::spawn(move || {
+    let (tell, told) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let mut seen = Vec::new();
         while runtime.block_on(assignment.changed()).is_ok() {
             let now = assignment.borrow_and_update();
-            seen.push((now.term, now.active.as_ref().map(|member| member.digest.clone())));
+            let digest = now.active.as_ref().map(|member| member.digest.clone());
+            tell.send((now.term, digest)).unwrap();
         }
-        seen
     });
+    // The channel of a slot keeps only its latest value, so the test waits for each before it causes the next.
+    let next = || told.recv_timeout(std::time::Duration::from_secs(60)).ok();
     let load = |digest: &str| {
         let patch = Operation::Merge(json!({"spec": {"digest": digest}}));
         let plan = Plan::from(Write::new(Key::new(RESOURCE, "", "spread"), patch));
         replica.commit_blocking(vec![plan]).unwrap().remove(0).unwrap();
     };
     registry.reconcile(Some(1));
+    assert_eq!(next(), Some((Some(1), None)), "no plugin is loaded yet");
+    assert_eq!(next(), Some((Some(1), Some(spread.clone()))));
+    // Within a term the old plugin decides until the new one is loaded.
     load(&binpack);
     registry.reconcile(Some(1));
+    assert_eq!(next(), Some((Some(1), Some(binpack))));
     load(&spread);
     registry.reconcile(Some(2));
+    assert_eq!(next(), Some((Some(2), None)));
+    assert_eq!(next(), Some((Some(2), Some(spread))));
     assert!(controllers.borrow().active.is_none(), "this slot is of another world");
     drop(registry);
-    let expected = [
-        // No plugin is loaded yet.
-        (Some(1), None),
-        (Some(1), Some(spread.clone())),
-        // Within a term the old plugin decides until the new one is loaded.
-        (Some(1), Some(binpack)),
-        (Some(2), None),
-        (Some(2), Some(spread)),
-    ];
-    assert_eq!(follower.join().unwrap(), expected);
+    assert_eq!(next(), None);
 }
 
 #[test]

@@ -54,7 +54,10 @@ fn spawn(dir: &Path, round: usize) -> Child {
 fn nothing_acknowledged_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let mut acknowledged: Vec<String> = Vec::new();
-    for round in 0..ROUNDS {
+    let mut round = 0;
+    // On a slow disk, the children need more rounds and more time to write enough.
+    while round < ROUNDS || acknowledged.len() <= ROUNDS {
+        assert!(round < 10 * ROUNDS, "the children write too little");
         let mut child = spawn(dir.path(), round);
         let out = BufReader::new(child.stdout.take().unwrap());
         let reader = std::thread::spawn(move || {
@@ -63,7 +66,8 @@ fn nothing_acknowledged_is_lost() {
             let names = lines.filter_map(|line| line.split_once("acknowledged ").map(|(_, name)| name.to_owned()));
             names.collect::<Vec<_>>()
         });
-        std::thread::sleep(Duration::from_millis(rand::random_range(20..250)));
+        let lifetime = rand::random_range(20..250) * (1 + round / ROUNDS);
+        std::thread::sleep(Duration::from_millis(lifetime as u64));
         child.kill().unwrap();
         child.wait().unwrap();
         let mut names = reader.join().unwrap();
@@ -75,10 +79,10 @@ fn nothing_acknowledged_is_lost() {
         let (revision, count) = (replica.snapshot().revision(), replica.snapshot().len());
         assert_eq!(usize::try_from(revision).unwrap(), count, "each plan took one revision");
         close(&replica);
+        round += 1;
     }
     println!(
-        "killed {ROUNDS} times, {} acknowledged writes, none lost",
+        "killed {round} times, {} acknowledged writes, none lost",
         acknowledged.len()
     );
-    assert!(acknowledged.len() > ROUNDS, "the children wrote something");
 }
