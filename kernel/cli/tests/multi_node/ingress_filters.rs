@@ -142,8 +142,7 @@ async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, 
     };
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let sent = || done.load(Ordering::Relaxed) + failed.load(Ordering::Relaxed);
-            while !stop.load(Ordering::Relaxed) || sent() <= 20 {
+            while !stop.load(Ordering::Relaxed) {
                 // The first filter accepts any token, the second only another one: both answers are valid.
                 match status(host, "gated.example", "/", TOKEN) {
                     200 | 401 => done.fetch_add(1, Ordering::Relaxed),

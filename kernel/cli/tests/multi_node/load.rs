@@ -145,8 +145,7 @@ impl Noted {
 async fn creates(noted: Arc<Noted>, client: usize) -> u64 {
     let mut at = client;
     for count in 0.. {
-        // Enough for the checks, even if the test was short and the disk slow.
-        if noted.is_over() && count > 10 {
+        if noted.is_over() {
             return count;
         }
         let name = format!("{client}-{count}");

@@ -306,11 +306,11 @@ impl KernelDatapath {
             match self.socket.submit(&mut batch) {
                 Ok(()) => {
                     let handle = self.socket.table_handle(&self.settings.table).map_err(SendError::Io)?;
-                    let mut generation = after(generation);
-                    if replaces {
-                        self.delete_copies(changes);
-                        generation = after(generation);
-                    }
+                    let generation = if replaces {
+                        self.delete_copies(changes, generation)
+                    } else {
+                        after(generation)
+                    };
                     self.known = handle.map(|handle| TableState { generation, handle });
                     return Ok(batch.len());
                 }
@@ -321,14 +321,17 @@ impl KernelDatapath {
         Err(SendError::Raced)
     }
 
-    /// Copies that remain change no verdict, and the next check of the table finds them.
-    fn delete_copies(&mut self, changes: &Changes) {
+    /// Ends a replacement that began at the generation `before`. Returns the generation at which the table is known to be right.
+    fn delete_copies(&mut self, changes: &Changes, before: u32) -> u32 {
         let mut batch = Batch::new(&self.settings.table, None);
         replacement::delete_copies(changes, &mut batch);
-        if let Err(error) = self.socket.submit(&mut batch) {
-            let error = DatapathError::of_batch(error, &[]);
-            tracing::warn!(%error, "cannot delete the temporary chains of a new table");
-        }
+        let Err(error) = self.socket.submit(&mut batch) else {
+            return after(after(before));
+        };
+        let error = DatapathError::of_batch(error, &[]);
+        tracing::warn!(%error, "cannot delete the temporary chains of a new table");
+        // The copies change no verdict. With a past generation, the next check lists the table and finds them.
+        before
     }
 
     /// Returns the recorded session affinity. If it cannot be read, clients get any backend.

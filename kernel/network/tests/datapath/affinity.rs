@@ -63,8 +63,10 @@ fn the_affinity_of_a_client_expires() {
     // The timeout counts from the last connection.
     let (mut begun, mut last) = (Instant::now(), Instant::now());
     let mut seen = BTreeSet::new();
+    let deadline = begun + Duration::from_secs(60);
     while begun.elapsed() < Duration::from_millis(2500) {
         let asked = Instant::now();
+        assert!(asked < deadline, "the connections take too long");
         let backend = names(&lab, 0, 1);
         // If this thread was delayed, the affinity may have expired rightly.
         if last.elapsed() > Duration::from_millis(900) {

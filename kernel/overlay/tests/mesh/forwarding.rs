@@ -2,7 +2,7 @@
 use crate::{
     or_skip,
     stage::{Lab, PORT, TUN, ip, until},
-    traffic::{Listener, pattern, ping, tcp_echo, tcp_echo_at, udp, udp_arrives, udp_at},
+    traffic::{Listener, is_reached, pattern, tcp_echo, tcp_echo_at, udp, udp_arrives, udp_at},
 };
 use sampan_overlay::Reason;
 use std::net::UdpSocket;
@@ -13,9 +13,7 @@ fn packets_of_all_kinds_and_sizes_arrive() {
     let lab = Lab::running(3, 1500);
     for (from, to) in [(0, 1), (1, 0), (2, 0)] {
         let (from, to) = (&lab.hosts[from], &lab.hosts[to]);
-        until(&format!("{} reaches {}", from.name, to.name), || {
-            ping(from, to.address())
-        });
+        assert!(is_reached(from, to.address()), "{} to {}", from.name, to.name);
         for length in [1, 1400, 65_536, 3_000_000] {
             let bytes = pattern(length);
             assert!(tcp_echo(from, to, &bytes) == bytes, "{length} bytes by TCP");
@@ -111,5 +109,5 @@ fn a_stopped_overlay_leaves_nothing() {
     lab.hosts[0].start();
     lab.introduce();
     lab.connected();
-    until("it is reached", || ping(&lab.hosts[0], lab.hosts[1].address()));
+    assert!(is_reached(&lab.hosts[0], lab.hosts[1].address()));
 }

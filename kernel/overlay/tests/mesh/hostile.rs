@@ -2,7 +2,7 @@
 use crate::{
     or_skip,
     stage::{Authority, Lab, PORT, TUN, until},
-    traffic::{ping, udp, udp_arrives},
+    traffic::{is_reached, ping, udp, udp_arrives},
 };
 use sampan_overlay::{Config, Overlay, OverlayError, Reason};
 use std::{net::UdpSocket, thread, time::Duration};
@@ -81,7 +81,7 @@ fn noise_on_the_port_changes_nothing() {
         let bytes: Vec<u8> = (0..length).map(|at| (at * length * 31 + at) as u8).collect();
         let _ = noise.send_to(&bytes, (lab.hosts[0].underlay, PORT));
     }
-    until("it is reached", || ping(&lab.hosts[0], lab.hosts[1].address()));
+    assert!(is_reached(&lab.hosts[0], lab.hosts[1].address()));
 }
 
 #[test]

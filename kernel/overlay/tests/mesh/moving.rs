@@ -2,7 +2,7 @@
 use crate::{
     or_skip,
     stage::{Lab, PORT, until},
-    traffic::{Transfer, ping},
+    traffic::{Transfer, is_reached, ping},
 };
 use std::net::SocketAddr;
 
@@ -51,7 +51,7 @@ fn a_peer_that_dies_is_noticed_and_comes_back() {
     until("it is noticed", || {
         !lab.hosts[0].is_connected("n2") && !lab.hosts[2].is_connected("n2")
     });
-    until("the others go on", || ping(&lab.hosts[0], lab.hosts[2].address()));
+    assert!(is_reached(&lab.hosts[0], lab.hosts[2].address()), "the others go on");
     lab.hosts[1].namespace.ip("link set eth0 up");
     lab.hosts[1].start();
     lab.introduce();

@@ -2,7 +2,7 @@
 use crate::{
     or_skip,
     stage::{Host, Lab, Namespace, until},
-    traffic::{Transfer, ping},
+    traffic::{Transfer, is_reached},
 };
 use std::{
     net::IpAddr,
@@ -80,7 +80,7 @@ fn a_transfer_lives_through_a_change_of_what_a_router_translates_to() {
             seen_at(other, &shielded.name),
             Some(IpAddr::from([192, 0, 2, SEEN_AS[0]]))
         );
-        until("it is reached from outside", || ping(other, shielded.address()));
+        assert!(is_reached(other, shielded.address()), "it is reached from outside");
         // Towards the shielded host: it only sends acknowledgements, and those end with the data.
         let transfer = Transfer::begin(other, shielded);
         transfer.goes_on("the transfer begins");

@@ -6,6 +6,7 @@ use crate::policies::{
 };
 use sampan_api::time::Timestamp;
 use sampan_sandbox::CallError;
+use std::sync::mpsc;
 
 fn registry(replica: &ReplicaHandle) -> Arc<PluginRegistry> {
     let events = EventRecorder::start(replica.clone(), "test");
@@ -109,7 +110,7 @@ fn a_new_term_begins_with_the_assignment_of_its_state() {
     let registry = registry(&replica);
     let mut assignment = registry.assignment(World::Scheduler, DEFAULT_SCHEDULER);
     let controllers = registry.assignment(World::Controller, DEFAULT_SCHEDULER);
-    let (tell, told) = std::sync::mpsc::channel();
+    let (tell, told) = mpsc::channel();
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         while runtime.block_on(assignment.changed()).is_ok() {
@@ -118,8 +119,11 @@ fn a_new_term_begins_with_the_assignment_of_its_state() {
             tell.send((now.term, digest)).unwrap();
         }
     });
-    // The channel of a slot keeps only its latest value, so the test waits for each before it causes the next.
-    let next = || told.recv_timeout(std::time::Duration::from_secs(60)).ok();
+    // The channel of a slot keeps only its latest value. That without a plugin lasts while the plugin is compiled.
+    let next = || match told.recv_timeout(Duration::from_secs(60)) {
+        Err(mpsc::RecvTimeoutError::Disconnected) => None,
+        value => Some(value.unwrap()),
+    };
     let load = |digest: &str| {
         let patch = Operation::Merge(json!({"spec": {"digest": digest}}));
         let plan = Plan::from(Write::new(Key::new(RESOURCE, "", "spread"), patch));
