@@ -1,4 +1,6 @@
 //! The engine of plugins. A loaded plugin is instantiated in microseconds.
+//!
+//! Keeps the invariant P2 of `docs/plugins.md`.
 use crate::{
     CallError, Compiler, Description, LoadError, Precompiled,
     admission::{AdmissionPlugin, AdmissionWorld, Rule},

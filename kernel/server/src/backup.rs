@@ -2,6 +2,8 @@
 //!
 //! A restored cluster has a new id, a new authority, and one member. So servers of the old cluster, should they still run,
 //! and those of the new one refuse each other.
+//!
+//! Keeps the invariant S18 of `docs/backup.md`.
 use crate::{
     features::Build,
     peers::{self, Peer, members},

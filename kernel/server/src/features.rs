@@ -7,6 +7,8 @@
 //!
 //! To add a feature that older servers would get wrong: raise [`LEVEL`] by one, add a [`Feature`] of that level that
 //! documents what an older server would do, and check [`enabled`] before its first use. [`Feature::Standbys`] is an example.
+//!
+//! Keeps the invariant S15 of `docs/state.md`.
 use crate::{
     new_object,
     peers::{self, Peer},

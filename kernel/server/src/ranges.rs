@@ -1,5 +1,7 @@
 //! The cluster's ranges of pod and Service addresses: set when it is created, kept in the Cluster object; absent there if
 //! they are the default ones.
+//!
+//! Keeps the invariant S10 of `docs/state.md`.
 use crate::features;
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_state::Snapshot;

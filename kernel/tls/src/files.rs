@@ -1,4 +1,6 @@
 //! Private files, which are replaced atomically.
+//!
+//! Keeps the invariant C1 of `docs/security.md`.
 use crate::credentials::KeyPair;
 use std::{
     fs::{self, File, OpenOptions},

@@ -253,6 +253,31 @@ pub fn vague_headers(files: &[(PathBuf, String)]) -> Vec<String> {
     vague.map(|(path, _)| path.display().to_string()).collect()
 }
 
+/// Returns modules that the table of invariants in a page of `docs/` names, and whose header does not cite the invariant.
+pub fn uncited_invariants(root: &Path) -> Vec<String> {
+    let pages = fs::read_dir(root.join("docs")).into_iter().flatten().flatten();
+    let text: String = pages.filter_map(|page| fs::read_to_string(page.path()).ok()).collect();
+    let mut found = Vec::new();
+    for (number, modules) in text.lines().filter_map(invariant) {
+        for module in modules.split('`').skip(1).step_by(2) {
+            let read = |end: &&str| fs::read_to_string(root.join(format!("{module}{end}"))).ok();
+            let source = ["", ".rs", "/mod.rs"].iter().find_map(read).unwrap_or_default();
+            let header = source.lines().take_while(|line| line.starts_with("//!"));
+            if !header.flat_map(str::split_whitespace).any(|word| word == number) {
+                found.push(format!("{module}: {number}"));
+            }
+        }
+    }
+    found
+}
+
+/// Reads a row such as `| **S1** | … | modules |`, and returns its number and its last cell.
+fn invariant(row: &str) -> Option<(&str, &str)> {
+    let (number, rest) = row.strip_prefix("| **")?.split_once("** |")?;
+    number.get(1..)?.parse::<u8>().ok()?;
+    Some((number, rest.rsplit('|').nth(1)?))
+}
+
 /// Returns lines of the sans-IO crates that use a clock, randomness, I/O or threads. Code below `#[cfg(test)]` may.
 pub fn not_sans_io(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
     let mut found = Vec::new();

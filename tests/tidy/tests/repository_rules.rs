@@ -29,6 +29,11 @@ fn every_file_has_a_module_header() {
 }
 
 #[test]
+fn modules_cite_the_invariants_that_they_keep() {
+    none("cite these in the header", tidy::uncited_invariants(&tidy::root()));
+}
+
+#[test]
 fn files_are_short() {
     none("split these files", tidy::too_long(&tidy::sources(&tidy::root())));
 }

@@ -1,9 +1,11 @@
-//! Temporary copies of the base chains, so that no packet skips both tables while one replaces the other (N12).
+//! Temporary copies of the base chains, so that no packet skips both tables while one replaces the other.
 //!
 //! A transaction takes effect at one instant, but a packet can be between two chains of a hook then. If it has passed the new
 //! table's chain, which was still empty, the old table's chain is empty when it arrives there: it would be neither translated nor
 //! checked against policies. So the transaction also adds a copy of each new chain that runs after the old one, and a second
 //! transaction deletes the copies.
+//!
+//! Keeps the invariant N12 of `docs/networking.md`.
 use super::{
     changes::Changes,
     nft::{Batch, HookPoint},

@@ -1,6 +1,8 @@
 //! DNS messages: which requests are valid, and how answers are made to fit.
 //!
 //! The header is checked before anything is parsed, so that a request with false record counts costs nothing.
+//!
+//! Keeps the invariant D3 of `docs/networking.md`.
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::{DNSClass, Name, Record, RecordType},

@@ -4,6 +4,8 @@
 //! The active plugin of a slot handles the requests. While its successor is fetched and compiled, the old one
 //! continues. A trap only fails the request that caused it: otherwise any client that can make a filter trap could have
 //! it removed. Failures are reported as events, at a limited rate.
+//!
+//! Keeps the invariant I6 of `docs/ingress.md`.
 mod runtime;
 
 use super::{Body, Filters, Onward, failed_filter};

@@ -1,4 +1,6 @@
 //! Listeners, and the connections that they accept.
+//!
+//! Keeps the invariant I5 of `docs/ingress.md`.
 use super::{
     IngressLimits,
     activity::{ActivityTimer, TrackedStream},

@@ -1,4 +1,6 @@
 //! A routing table with its backends. Backends that the previous table had, too, keep their connections.
+//!
+//! Keeps the invariant I3 of `docs/ingress.md`.
 use super::{table::Table, upstream::Upstream};
 use sampan_sandbox::ingress::Protocol;
 use std::{

@@ -3,6 +3,8 @@
 //! A replacement plugin first computes the whole wanted state afresh. It then takes over, and only the differences to
 //! the previous state are applied. Until then the previous plugin continues. After a failure the wanted state remains,
 //! and a fresh instance is started soon; after three failures within a minute, the last good plugin takes over.
+//!
+//! Keeps the invariant N6 of `docs/networking.md`.
 use super::{
     failover::Failover,
     failures::PluginFailure,

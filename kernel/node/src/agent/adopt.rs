@@ -1,4 +1,6 @@
 //! Adopts the pods of an earlier agent when the agent starts.
+//!
+//! Keeps the invariant N1 of `docs/node.md`.
 use super::{
     node::{Node, ipam_pod, is_uid},
     pod_controller::PodEntry,

@@ -1,4 +1,6 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
+//!
+//! Keeps the invariant N3 of `docs/node.md`.
 use super::{node::Node, pod_controller::AgentEvent, record::PodRecord, tokens};
 use crate::{
     pod::{runtime_class, volumes},

@@ -1,4 +1,6 @@
 //! Renews the node's certificate at any server, and stores it with its key in one file.
+//!
+//! Keeps the invariant C1 of `docs/security.md`.
 use crate::config::AgentConfig;
 use jiff::Timestamp;
 use sampan_api::{ApiError, rpc};

@@ -3,6 +3,8 @@
 //! `status.attachments` of a PersistentVolume has the attached nodes and an epoch that each attachment raises. It is written
 //! at the revision that was read, so a volume for one node never has two. The node notes an attachment on its disk before
 //! that write, and removes the note after the opposite one, so a crash leaves none behind.
+//!
+//! Keeps the invariant V7 of `docs/storage.md`.
 use super::{Storage, StorageError, drivers::Driver};
 use sampan_api::{Key, Object, Operation, Reason, Write, storage};
 use sampan_sandbox::storage::{Backing, Layout};

@@ -1,4 +1,6 @@
 //! Watches the volumes and snapshots of this node, with one task for each, and reports on their data in `status.data`.
+//!
+//! Keeps the invariant V2 of `docs/storage.md`.
 use super::{Storage, StorageError, attach::remote_layout};
 use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};
 use sampan_client::{WatchEvent, list_and_watch};

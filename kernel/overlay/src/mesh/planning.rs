@@ -1,6 +1,8 @@
 //! Peers and routes. A range that moves to another peer keeps its old route for a while: nodes learn of a change at
 //! different times, and packets that others still send the old way must not be lost. A range that no peer has any more
 //! is refused at once.
+//!
+//! Keeps the invariant O3 of `docs/networking.md`.
 use super::{CloseReason, Mesh, Peer, PeerState, Timer};
 use crate::cidr::{Cidr, Table};
 use std::{

@@ -1,6 +1,8 @@
 //! Checks network plans: no packet leaves the ranges that the cluster assigned.
 //!
 //! A plan is checked as a whole, against the node's own knowledge and its datapath, before any operation is applied.
+//!
+//! Keeps the invariant P8 of `docs/plugins.md`.
 use super::{
     Address, Bounds, Datapath, Destination, Entry, EntryKey, Family, Frontend, Op, PeerSet, PodRules, Pool, Range,
     Route, Rule, Scope, Table,

@@ -1,4 +1,6 @@
 //! The gRPC services for certificates: listing those in use, renewing the caller's, and this server's own.
+//!
+//! Keeps the invariants C2 and C3 of `docs/security.md`.
 use super::{
     ApiServer, authorization, caller,
     membership::{addresses, check_csr, member_named},

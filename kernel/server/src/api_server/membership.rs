@@ -1,4 +1,6 @@
 //! The gRPC service for tokens and members; joins are in `join.rs`.
+//!
+//! Keeps the invariant S14 of `docs/state.md`.
 use super::{ApiServer, authorization, caller, join::JoinHandler};
 use crate::{
     clock::now_millis,

@@ -1,4 +1,6 @@
 //! The gRPC service that receives other servers' Raft messages, state and node heartbeats.
+//!
+//! Keeps the invariants S13 and S16 of `docs/state.md`.
 use super::{
     Peers,
     address_book::{Peer, members},

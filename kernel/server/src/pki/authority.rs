@@ -2,6 +2,8 @@
 //!
 //! Only the authority's own key is on disk. The server issues itself a new certificate at each start, so there is no second
 //! key to protect, and new names of the host take effect. Clients trust the authority, so they do not notice.
+//!
+//! Keeps the invariant C2 of `docs/security.md`.
 use super::{
     identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX, member_host},
     request::{self, RequestError, SigningRequest},

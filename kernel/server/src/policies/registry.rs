@@ -4,6 +4,8 @@
 //! and then publishes each slot's assignment; a loop adopts a new assignment between two decisions. Loops report
 //! failures to the registry, whose circuit breaker decides whether to restart a plugin or to roll back to the last good
 //! one. The leader writes a rollback to the state.
+//!
+//! Keeps the invariant P6 of `docs/plugins.md`.
 mod failures;
 pub mod modes;
 mod status;

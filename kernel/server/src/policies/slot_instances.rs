@@ -3,6 +3,8 @@
 //! Creating an instance and sending it the state of a large cluster takes a while, in which nothing is decided. So
 //! instances are kept while they can be of use: the shadow's when the shadow becomes active, and the previous active
 //! one for as long as its plugin is the last good one.
+//!
+//! Keeps the invariant P7 of `docs/plugins.md`.
 use super::registry::{FailureAction, LoadedPlugin, PluginRegistry, SlotAssignment};
 use sampan_api::plugin::World;
 use sampan_sandbox::CallError;

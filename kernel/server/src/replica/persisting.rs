@@ -1,4 +1,6 @@
 //! The driver's writes: Raft's output goes to the log, and what depends on it follows once it is on disk.
+//!
+//! Keeps the invariant S1 of `docs/state.md`.
 use super::{
     checkpoints,
     driver::{Driver, MAX_REQUEST_BYTES},

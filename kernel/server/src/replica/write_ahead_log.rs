@@ -2,6 +2,8 @@
 //!
 //! A record is only begun when the one before is on disk. So a record with a wrong checksum is a torn tail if nothing valid
 //! follows it, and damage otherwise.
+//!
+//! Keeps the invariant S4 of `docs/state.md`.
 #[cfg(test)]
 pub mod faults;
 mod file;

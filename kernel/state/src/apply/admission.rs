@@ -1,5 +1,7 @@
 //! Admission of new pods: sets the priority from the PriorityClass, and the condition of gated pods. It is part of
 //! applying a plan, so it uses the classes at that revision, for pods of clients and of controllers alike.
+//!
+//! Keeps the invariant S9 of `docs/state.md`.
 use super::Draft;
 use crate::{
     priority::{self, Class, PREEMPTS},

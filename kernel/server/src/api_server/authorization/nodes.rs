@@ -1,4 +1,6 @@
 //! The fixed rights of node agents.
+//!
+//! Keeps the invariant I2 of `docs/ingress.md`.
 use super::Verb;
 use crate::pod_references;
 use sampan_api::{Key, Object, storage};

@@ -7,6 +7,8 @@
 //! 3. One write changes the volume's node, and names the source in `second-copy`. It expects the revision at which the data
 //!    was sent: any pod since would have needed a change of the object.
 //! 4. The node in `second-copy` deletes its copy. That is the target if the move was cancelled.
+//!
+//! Keeps the invariant V6 of `docs/storage.md`.
 use super::{explain, users};
 use crate::{
     api_server::{ApiServer, node_clients::is_ready},

@@ -9,6 +9,8 @@
 //! (a call, its answer, and committing it), `instance` (a plugin instance that is kept up to date), `recorder`
 //! (recordings of a plugin's input and answers), `refusal` (why a pod waits), `fallback` (the built-in scheduler),
 //! `volumes` (the nodes that a pod's claims allow).
+//!
+//! Keeps the invariant P3 of `docs/plugins.md`.
 mod cycle;
 mod explain;
 mod fallback;

@@ -1,4 +1,6 @@
 //! Commits decisions: bindings and preemptions as plans of one Raft entry, and handles the result of each.
+//!
+//! Keeps the invariant P12 of `docs/plugins.md`.
 use super::{PlacementRequest, PlacementResponse, failure_bisector::Unit};
 use crate::policies::scheduling::{SchedulingLoop, mirror::Mirror, pod_spec::pod_state, refusal};
 use sampan_api::{ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding};

@@ -1,4 +1,6 @@
 //! Checks a placement: its nodes must exist, and its victims must be allowed.
+//!
+//! Keeps the invariant P11 of `docs/plugins.md`.
 use crate::policies::scheduling::mirror::{Mirror, pods::Place};
 use sampan_sandbox::scheduler::{Placement, Pod, Unplaced};
 
