@@ -12,6 +12,9 @@ use std::{
 /// the older one has failed.
 const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(2);
 
+/// Least time between two warnings about connections that are no peer's.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 impl Mesh {
     /// Handles a peer's new address. Dials it there beside the old connection, unless that has already moved.
     pub(super) fn moved(&mut self, at: usize, now: Instant) {
@@ -106,7 +109,11 @@ impl Mesh {
         let meant = link.dialled;
         let Some(at) = at.filter(|at| meant.is_none_or(|meant| meant == *at)) else {
             let from = link.connection.remote_address();
-            tracing::warn!(%from, name = name.as_deref().unwrap_or("no node"), "closing a connection: the other end is not a peer, or not yet");
+            if self.warned.is_none_or(|warned| now >= warned + WARNING_INTERVAL) {
+                self.warned = Some(now);
+                let name = name.as_deref().unwrap_or("no node");
+                tracing::warn!(%from, name, "closing a connection: the other end is not a peer, or not yet");
+            }
             link.close(now, CloseReason::Stranger);
             if let Some(Some(known)) = meant.map(|meant| &mut self.neighbours[meant]) {
                 known.dial = known.dial.filter(|dial| *dial != number);

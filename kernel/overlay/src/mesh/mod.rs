@@ -65,6 +65,8 @@ pub(crate) struct Mesh {
     arena: BytesMut,
     /// Dropped packets that belong to no neighbour.
     drops: Drops,
+    /// When the last warning about a connection that is no peer's was logged.
+    warned: Option<Instant>,
     random: StdRng,
 }
 
@@ -106,6 +108,7 @@ impl Mesh {
             joining: None,
             arena: BytesMut::new(),
             drops: Drops::default(),
+            warned: None,
             random,
         }
     }

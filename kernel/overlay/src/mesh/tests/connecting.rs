@@ -60,6 +60,19 @@ fn only_peers_are_accepted() {
 }
 
 #[test]
+fn a_node_that_is_no_peer_is_logged_once_a_minute() {
+    let mut net = Net::of(2);
+    let now = net.now;
+    net.hosts[1].mesh.set_peers(Vec::new(), now);
+    net.until("the first warning", |net| net.hosts[1].mesh.warned.is_some());
+    let first = net.hosts[1].mesh.warned;
+    net.seconds(55);
+    assert_eq!(net.hosts[1].mesh.warned, first);
+    net.seconds(25);
+    assert!(net.hosts[1].mesh.warned > first);
+}
+
+#[test]
 fn an_address_that_changes_is_followed() {
     let mut net = Net::of(2);
     net.until("they are connected", |net| net.joined(1, 2));
@@ -134,7 +147,7 @@ fn peers_that_stay_are_left_alone() {
     net.seconds(1);
     assert!(net.status(2, 1).connected.unwrap().lasting > Duration::from_secs(10));
     assert_eq!(net.hosts[0].mesh.status(net.now).len(), 1);
-    assert!(net.status(1, 3).connected.is_none(), "who is no peer any more is told");
+    assert!(net.status(1, 3).connected.is_none(), "a removed peer is disconnected");
     assert!(net.carries());
     let now = net.now;
     net.hosts[0].mesh.set_peers(vec![peer(2), peer(3)], now);
