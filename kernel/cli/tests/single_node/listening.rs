@@ -209,9 +209,11 @@ fn play(mut machine: Machine) {
     is_refused(&machine, "balanced", 7443, "API");
     is_refused(&machine, "external", 7443, "API");
 
-    // A Service has port 80 while there is no Ingress.
+    // Services have the ports 80 and 443 while there is no Ingress.
     balanced(&machine, "web", 80, backend);
-    until("port 80 is served", &machine, || is_served(80));
+    balanced(&machine, "secure", 443, backend);
+    let both_are_served = || is_served(80) && is_served(443);
+    until("the ports are served", &machine, both_are_served);
     let path =
         json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}});
     machine.apply(
@@ -219,9 +221,10 @@ fn play(mut machine: Machine) {
             "spec": {"rules": [{"host": "web.example", "http": {"paths": [path]}}]}}),
     );
     is_refused(&machine, "web", 80, "ingress");
-    assert!(!is_served(80), "the Ingress listens at port 80");
+    is_refused(&machine, "secure", 443, "ingress");
+    assert!(!is_served(80) && !is_served(443), "the Ingress listens there");
     machine.ok("delete ingress web");
-    until("port 80 is served again", &machine, || is_served(80));
+    until("the ports are served again", &machine, both_are_served);
 
     // The server starts on a port that a Service already has in the cluster's state, in the node's saved state and in
     // the kernel's rules.
