@@ -28,8 +28,8 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 ///
 /// # Errors
 /// If the disk refuses, or the data is too large. The previous file then remains.
-pub fn write<T: Serialize>(path: &Path, kept: &T) -> io::Result<()> {
-    let text = serde_json::to_vec(kept)?;
+pub fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
+    let text = serde_json::to_vec(value)?;
     if text.len() > MAX {
         return Err(too_large());
     }

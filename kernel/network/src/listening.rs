@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 /// A component that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum ListenerOwner {
     Api,
     Agent,
     Overlay,
@@ -24,29 +24,29 @@ pub enum Part {
     Peers,
 }
 
-impl Part {
+impl ListenerOwner {
     /// Returns the name for the Node object and for events. None: the component is on another machine, or serves only
     /// this machine and its pods.
     fn name(self) -> Option<&'static str> {
         match self {
-            Part::Api => Some("API"),
-            Part::Agent => Some("agent"),
-            Part::Overlay => Some("overlay"),
-            Part::Ingress => Some("ingress"),
-            Part::Dns | Part::Metrics | Part::Servers | Part::Peers => None,
+            ListenerOwner::Api => Some("API"),
+            ListenerOwner::Agent => Some("agent"),
+            ListenerOwner::Overlay => Some("overlay"),
+            ListenerOwner::Ingress => Some("ingress"),
+            ListenerOwner::Dns | ListenerOwner::Metrics | ListenerOwner::Servers | ListenerOwner::Peers => None,
         }
     }
 }
 
-pub type Parts = BTreeMap<Part, BTreeSet<Listener>>;
+pub type ListenersByOwner = BTreeMap<ListenerOwner, BTreeSet<Listener>>;
 
 /// The sockets of all components. Copies share the list.
 #[derive(Clone, Debug, Default)]
-pub struct Listening(watch::Sender<Parts>);
+pub struct Listening(watch::Sender<ListenersByOwner>);
 
 impl Listening {
     /// Sets all sockets of a component.
-    pub fn set(&self, part: Part, at: impl IntoIterator<Item = Listener>) {
+    pub fn set(&self, part: ListenerOwner, at: impl IntoIterator<Item = Listener>) {
         let at: BTreeSet<Listener> = at.into_iter().collect();
         self.0.send_if_modified(|parts| {
             let differs = parts.get(&part).is_some_and(|known| *known != at) || !parts.contains_key(&part);
@@ -56,14 +56,14 @@ impl Listening {
     }
 
     /// Returns a receiver that is notified of each change.
-    pub fn changes(&self) -> watch::Receiver<Parts> {
+    pub fn changes(&self) -> watch::Receiver<ListenersByOwner> {
         self.0.subscribe()
     }
 
     /// Records that the machine's address has changed, and that the node's components listen on the new one.
     pub fn moved(&self, from: IpAddr, to: IpAddr) {
         self.0.send_modify(|parts| {
-            for part in [Part::Agent, Part::Overlay, Part::Ingress] {
+            for part in [ListenerOwner::Agent, ListenerOwner::Overlay, ListenerOwner::Ingress] {
                 let Some(at) = parts.get_mut(&part) else { continue };
                 let moved = |(at, protocol): &Listener| {
                     if at.ip() == from {
@@ -102,7 +102,7 @@ impl Listening {
     }
 }
 
-fn ports(parts: &Parts) -> Value {
+fn ports(parts: &ListenersByOwner) -> Value {
     let named = parts.iter().filter_map(|(part, at)| Some((part.name()?, at)));
     let each = named.flat_map(|(name, at)| at.iter().map(move |(at, protocol)| (name, at.port(), word(*protocol))));
     // A component that listens in both families lists its port once.
@@ -128,10 +128,10 @@ mod tests {
     fn the_node_says_its_own_ports_wherever_it_is() {
         let at = |text: &str| (text.parse().unwrap(), Protocol::Tcp);
         let listening = Listening::default();
-        listening.set(Part::Api, [at("0.0.0.0:7443")]);
-        listening.set(Part::Ingress, [at("192.0.2.1:80"), at("[2001:db8::1]:80")]);
-        listening.set(Part::Metrics, [at("127.0.0.1:9444")]);
-        listening.set(Part::Servers, [at("192.0.2.7:7443")]);
+        listening.set(ListenerOwner::Api, [at("0.0.0.0:7443")]);
+        listening.set(ListenerOwner::Ingress, [at("192.0.2.1:80"), at("[2001:db8::1]:80")]);
+        listening.set(ListenerOwner::Metrics, [at("127.0.0.1:9444")]);
+        listening.set(ListenerOwner::Servers, [at("192.0.2.7:7443")]);
         let ports = json!([{"name": "API", "port": 7443, "protocol": "TCP"}, {"name": "ingress", "port": 80, "protocol": "TCP"}]);
         assert_eq!(listening.ports(), ports);
         let [old, new] = ["192.0.2.1", "192.0.2.2"].map(|text| text.parse().unwrap());
@@ -146,7 +146,7 @@ mod tests {
             (anywhere(7443, Protocol::Udp), anywhere(9444, Protocol::Tcp)),
             (None, None)
         );
-        listening.set(Part::Ingress, []);
+        listening.set(ListenerOwner::Ingress, []);
         assert_eq!(listening.ports().as_array().unwrap().len(), 1);
     }
 }

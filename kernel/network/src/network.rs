@@ -6,7 +6,7 @@ use crate::{
     host_ports::HostPortConflicts,
     ingress::{filter_plugins::FilterPlugins, options::IngressOptions, server::IngressServer},
     interfaces::{AddressPool, Addresses, PodCidr},
-    listening::{Listening, Part},
+    listening::{ListenerOwner, Listening},
     node_ports::{HealthChecks, LoopbackPorts},
     plugins::{
         cluster_bounds::ClusterBounds,
@@ -126,9 +126,12 @@ impl PreparedNetwork {
 
     /// Adds the sockets of the overlay and of the DNS server.
     fn add_sockets(&self, listening: &Listening) {
-        listening.set(Part::Overlay, self.host_network.listens().map(|at| (at, Protocol::Udp)));
+        listening.set(
+            ListenerOwner::Overlay,
+            self.host_network.listens().map(|at| (at, Protocol::Udp)),
+        );
         let at_dns = |address| [Protocol::Tcp, Protocol::Udp].map(|by| (SocketAddr::new(address, DNS_PORT), by));
-        listening.set(Part::Dns, self.range.gateway().iter().flat_map(at_dns));
+        listening.set(ListenerOwner::Dns, self.range.gateway().iter().flat_map(at_dns));
     }
 
     /// Starts to follow the control plane. The kernel does not change before [`Network::adopted`].

@@ -2,7 +2,7 @@
 //! use the new one.
 use crate::{
     interfaces,
-    listening::{Listening, Part},
+    listening::{ListenerOwner, Listening},
 };
 use parking_lot::Mutex;
 use sampan_client::ControlPlane;
@@ -36,7 +36,7 @@ impl NodeAddress {
     /// address of each family. `api` has the sockets of the API server, if this machine has one.
     pub fn new(address: IpAddr, listens: IpAddr, is_dual: bool, api: impl IntoIterator<Item = SocketAddr>) -> Self {
         let listening = Listening::default();
-        listening.set(Part::Api, api.into_iter().map(|at| (at, Protocol::Tcp)));
+        listening.set(ListenerOwner::Api, api.into_iter().map(|at| (at, Protocol::Tcp)));
         NodeAddress {
             listening,
             address: watch::Sender::new(address),

@@ -28,7 +28,7 @@ const MAX_WARNINGS: usize = 16;
 
 /// The answer to a request. By default it is accepted as it is.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Answer {
+pub struct AdmissionResponse {
     pub denial: Option<String>,
     pub warnings: Vec<String>,
     /// The changed object.
@@ -58,9 +58,9 @@ impl AdmissionPlugin {
 
     /// # Errors
     /// If the call fails, or the changed object is not JSON.
-    pub fn mutate(&mut self, request: &Request) -> Result<Answer, CallError> {
+    pub fn mutate(&mut self, request: &Request) -> Result<AdmissionResponse, CallError> {
         let policy = self.instance.world.sampan_admission_policy();
-        let mut answer = Answer::default();
+        let mut answer = AdmissionResponse::default();
         match self.instance.guarded.call(|store| policy.call_mutate(store, request))? {
             Ok(None) => {}
             Ok(Some(json)) => {
@@ -78,13 +78,13 @@ impl AdmissionPlugin {
 
     /// # Errors
     /// If the call fails.
-    pub fn validate(&mut self, request: &Request) -> Result<Answer, CallError> {
+    pub fn validate(&mut self, request: &Request) -> Result<AdmissionResponse, CallError> {
         let policy = self.instance.world.sampan_admission_policy();
         let verdict = self
             .instance
             .guarded
             .call(|store| policy.call_validate(store, request))?;
-        Ok(Answer {
+        Ok(AdmissionResponse {
             denial: verdict.denial.map(bounded),
             warnings: verdict.warnings.into_iter().take(MAX_WARNINGS).map(bounded).collect(),
             object: None,

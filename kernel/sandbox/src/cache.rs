@@ -131,8 +131,8 @@ impl Cache {
     /// # Errors
     /// If the compilation fails.
     pub fn get<C: CompiledCode>(&self, engine: &Engine, bytes: &[u8], digest: &str) -> Result<C, CompileError> {
-        if let Some(kept) = self.kept(engine, digest) {
-            return Ok(kept);
+        if let Some(code) = self.cached(engine, digest) {
+            return Ok(code);
         }
         match &self.compiler {
             Compiler::Here(_) => self.compile_here(engine, bytes, digest),
@@ -144,7 +144,7 @@ impl Cache {
     }
 
     /// Returns the cached code of a digest, if the file is trusted and was compiled for this engine.
-    pub fn kept<C: CompiledCode>(&self, engine: &Engine, digest: &str) -> Option<C> {
+    pub fn cached<C: CompiledCode>(&self, engine: &Engine, digest: &str) -> Option<C> {
         let dir = self.dir.as_deref()?;
         let path = path_of(engine, digest, dir)?;
         if !(trusted(dir) && trusted(&path)) {
@@ -185,8 +185,8 @@ impl Cache {
         {
             match store(dir, &path, code, self.most) {
                 Ok(()) => {
-                    if let Some(kept) = self.kept(engine, digest) {
-                        return Ok(kept);
+                    if let Some(code) = self.cached(engine, digest) {
+                        return Ok(code);
                     }
                 }
                 Err(error) => tracing::warn!(path = %path.display(), %error, "cannot cache compiled code"),

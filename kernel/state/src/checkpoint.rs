@@ -14,7 +14,7 @@ const MAGIC: &[u8; 8] = b"SAMPCKP1";
 /// Maximum size of a record in bytes; the largest are blobs.
 const MAX_RECORD_BYTES: usize = 1 << 29;
 
-/// Size of the pieces in which [`decode`] reads a checkpoint.
+/// Size of the chunks in which [`decode`] reads a checkpoint.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// The first record of a checkpoint: which state it contains.
@@ -78,7 +78,7 @@ pub enum CheckpointError {
     Damaged(String),
 }
 
-/// Encodes a checkpoint, piece by piece.
+/// Encodes a checkpoint, chunk by chunk.
 pub fn encode<'a>(header: &Header, store: &'a Store) -> impl Iterator<Item = Vec<u8>> + 'a {
     let objects = store
         .state
@@ -103,8 +103,8 @@ pub fn encode<'a>(header: &Header, store: &'a Store) -> impl Iterator<Item = Vec
     let mut first = MAGIC.to_vec();
     first.extend(framed(header));
     let end: Option<Vec<u8>> = None;
-    let pieces = std::iter::once(Some(first)).chain(records).chain([end]);
-    pieces.map(move |piece| match piece {
+    let chunks = std::iter::once(Some(first)).chain(records).chain([end]);
+    chunks.map(move |chunk| match chunk {
         Some(bytes) => {
             crc.update(&bytes);
             bytes
@@ -156,11 +156,11 @@ fn result_of(message: &rpc::PlanResult) -> Result<crate::Committed, sampan_api::
 /// If the bytes are cut short, damaged or not a checkpoint.
 pub fn decode(bytes: &[u8]) -> Result<(Store, Header), CheckpointError> {
     let mut decoder = Decoder::default();
-    bytes.chunks(CHUNK_BYTES).try_for_each(|piece| decoder.push(piece))?;
+    bytes.chunks(CHUNK_BYTES).try_for_each(|chunk| decoder.push(chunk))?;
     decoder.finish()
 }
 
-/// Decodes a checkpoint from the pieces in which it arrives, so that its bytes are never in memory as a whole.
+/// Decodes a checkpoint from the chunks in which it arrives, so that its bytes are never in memory as a whole.
 #[derive(Default)]
 pub struct Decoder {
     /// Bytes that were received and are not decoded yet.
@@ -177,9 +177,9 @@ impl Decoder {
     ///
     /// # Errors
     /// If they cannot be part of a checkpoint; the decoder must be dropped then.
-    pub fn push(&mut self, piece: &[u8]) -> Result<(), CheckpointError> {
+    pub fn push(&mut self, chunk: &[u8]) -> Result<(), CheckpointError> {
         let mut bytes = std::mem::take(&mut self.rest);
-        bytes.extend_from_slice(piece);
+        bytes.extend_from_slice(chunk);
         let mut at = 0;
         while let Some(length) = self.take(&bytes[at..])? {
             at += length;
@@ -293,9 +293,9 @@ pub struct ChecksumVerifier {
 
 impl ChecksumVerifier {
     /// Processes the next bytes.
-    pub fn push(&mut self, piece: &[u8]) {
-        self.bytes += piece.len() as u64;
-        self.last.extend_from_slice(piece);
+    pub fn push(&mut self, chunk: &[u8]) {
+        self.bytes += chunk.len() as u64;
+        self.last.extend_from_slice(chunk);
         let before = self.last.len().saturating_sub(4);
         self.crc.update(&self.last[..before]);
         self.last.drain(..before);

@@ -106,11 +106,11 @@ async fn shake_hands(acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<Tls
         Ok(Err((error, mut stream))) => {
             // The TLS alert tells the client why. Closing a socket with unread bytes resets the connection and may
             // discard the alert, so they are read first.
-            let farewell = async {
+            let shutdown = async {
                 stream.shutdown().await?;
                 tokio::io::copy(&mut (&mut stream).take(MAX_DISCARDED_BYTES), &mut tokio::io::sink()).await
             };
-            let _ = tokio::time::timeout(CLOSE_TIMEOUT, farewell).await;
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, shutdown).await;
             Err(error)
         }
         Err(_) => Err(io::ErrorKind::TimedOut.into()),

@@ -253,15 +253,14 @@ impl NodeLifecycle {
                 .iter()
                 .filter(|toleration| tolerates(toleration, taint))
                 .collect();
-            let seconds = match borne.is_empty() {
+            let seconds = if !borne.is_empty() {
+                let seconds = borne.iter().map(|t| t["tolerationSeconds"].as_u64());
+                seconds.min_by_key(|s| s.unwrap_or(u64::MAX)).flatten()
+            } else if away(taint) {
                 // The default for unready nodes. Other taints evict the pod immediately.
-                true if away(taint) => Some(self.eviction_seconds.unwrap_or(EVICTION_SECONDS)),
-                true => Some(0),
-                false => borne
-                    .iter()
-                    .map(|t| t["tolerationSeconds"].as_u64())
-                    .min_by_key(|s| s.unwrap_or(u64::MAX))
-                    .flatten(),
+                Some(self.eviction_seconds.unwrap_or(EVICTION_SECONDS))
+            } else {
+                Some(0)
             };
             seconds.map(|seconds| since + seconds * 1000)
         };

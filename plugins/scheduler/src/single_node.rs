@@ -3,7 +3,7 @@
 use crate::{
     Cluster,
     hashing::Map,
-    mirror::{Node, Room},
+    mirror::{Node, NodeResources},
     rules::{Near, Rules},
 };
 use counts::NOWHERE;
@@ -16,7 +16,7 @@ use crate::counts;
 pub struct Altered<'a> {
     cluster: &'a Cluster,
     node: &'a Node,
-    room: Room,
+    room: NodeResources,
     /// The changes of counters in the node's topology domains.
     shifts: Map<u32, i32>,
 }

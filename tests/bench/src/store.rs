@@ -24,7 +24,7 @@ const SHARING: usize = 50;
 const LISTED: usize = 10_000;
 const LISTS: usize = 20;
 /// Size of a minimal answer in bytes.
-const ANSWER: usize = 100;
+const RESPONSE_BYTES: usize = 100;
 
 /// Target of a single client's latency, as a multiple of the disk's.
 const TARGET_ONE: f64 = 1.5;
@@ -246,13 +246,13 @@ impl Floor {
             for _ in 0..Self::TIMES {
                 server.read_exact(&mut question)?;
                 log.write()?;
-                server.write_all(&[1; ANSWER])?;
+                server.write_all(&[1; RESPONSE_BYTES])?;
             }
             anyhow::Ok(())
         });
         let asked = Self::median(|| {
             client.write_all(&[1; Log::BYTES])?;
-            Ok(client.read_exact(&mut [0; ANSWER])?)
+            Ok(client.read_exact(&mut [0; RESPONSE_BYTES])?)
         })?;
         serves.join().map_err(|_| anyhow!("the server thread panicked"))??;
         Ok(Floor { disk, asked })

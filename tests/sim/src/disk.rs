@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const SEGMENT: usize = 4 << 10;
 
 /// Number of checkpoints that are kept.
-const KEPT: usize = 2;
+const CHECKPOINTS_KEPT: usize = 2;
 
 /// Reasons why a member cannot start from its disk.
 #[derive(Debug, thiserror::Error)]
@@ -96,7 +96,7 @@ impl Disk {
     /// Writes a checkpoint atomically, and removes old ones.
     pub fn write_checkpoint(&mut self, index: u64, bytes: Bytes) {
         self.checkpoints.insert(index, bytes);
-        while self.checkpoints.len() > KEPT {
+        while self.checkpoints.len() > CHECKPOINTS_KEPT {
             self.checkpoints.pop_first();
         }
     }

@@ -80,6 +80,7 @@ pub const BANNED: &[&str] = &[
 
 /// Metaphors that were types, modules or constants where the field has a standard term. In lower case, without underscores.
 pub const METAPHORS: &[&str] = &[
+    "answer",
     "choosers",
     "desks",
     "door",
@@ -88,12 +89,19 @@ pub const METAPHORS: &[&str] = &[
     "flights",
     "front",
     "ground",
+    "interest",
+    "kept",
     "lineup",
+    "making",
     "muster",
     "narrator",
     "patience",
+    "pause",
+    "pieces",
+    "presence",
     "recruiter",
     "seats",
+    "standing",
     "suspects",
     "together",
     "whereabouts",

@@ -177,14 +177,14 @@ impl Drop for Steady {
 }
 
 /// Fetches a page by a connection of its own.
-pub fn page(address: SocketAddr, patience: Duration) -> io::Result<()> {
-    page_of("web", address, patience).map(drop)
+pub fn page(address: SocketAddr, timeout: Duration) -> io::Result<()> {
+    page_of("web", address, timeout).map(drop)
 }
 
 /// Returns the answer for a host name, with its head. An error contains an answer whose status is not 200.
-pub fn page_of(host: &str, address: SocketAddr, patience: Duration) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
+pub fn page_of(host: &str, address: SocketAddr, timeout: Duration) -> io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;

@@ -175,10 +175,12 @@ async fn invalid_responses_are_errors() {
     let error = refused(|_| Reply::new("500 Internal Server Error", "")).await;
     assert!(error.to_string().contains("it answered 500"), "{error}");
     // A token must not inject a header, and a token service must use TLS.
-    let error = refused(|request| match request.path.starts_with("/token") {
-        true => Reply::new("200 OK", "{\"token\":\"a\\r\\nX-Evil: 1\"}"),
-        false if request.path == "/v2/" => Reply::new("200 OK", "{}"),
-        false => {
+    let error = refused(|request| {
+        if request.path.starts_with("/token") {
+            Reply::new("200 OK", "{\"token\":\"a\\r\\nX-Evil: 1\"}")
+        } else if request.path == "/v2/" {
+            Reply::new("200 OK", "{}")
+        } else {
             let realm = format!(r#"Bearer realm="http://{}/token""#, request.header("host").unwrap());
             Reply::new("401 Unauthorized", "").with("WWW-Authenticate", realm)
         }

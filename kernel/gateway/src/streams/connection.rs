@@ -23,7 +23,7 @@ use tokio_tungstenite::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Most bytes in one piece of data that is passed on.
+/// Most bytes in one chunk of data that is passed on.
 pub const CHUNK_BYTES: usize = 32 << 10;
 /// Chunks that may wait for their reader, in each direction.
 pub const QUEUE_LENGTH: usize = 4;
@@ -264,6 +264,6 @@ pub fn chunks(reads: impl AsyncRead + Send + Unpin + 'static) -> Reads {
 }
 
 /// Divides data into copies of at most [`CHUNK_BYTES`], so that a queue keeps no large message alive.
-pub fn pieces(data: &[u8]) -> impl Iterator<Item = Bytes> + Send {
+pub fn copy_chunks(data: &[u8]) -> impl Iterator<Item = Bytes> + Send {
     data.chunks(CHUNK_BYTES).map(Bytes::copy_from_slice)
 }

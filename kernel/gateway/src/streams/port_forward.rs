@@ -1,7 +1,7 @@
 //! `pods/portforward`: translates each forwarded connection to a call of `Runtime.PortForward`.
 use super::{
     channels::{self, Channels},
-    connection::{Connection, Handshake, QUEUE_LENGTH, Reads, Transport, Writes, pieces},
+    connection::{Connection, Handshake, QUEUE_LENGTH, Reads, Transport, Writes, copy_chunks},
     spdy::{self, Event},
 };
 use crate::{backend::Backend, query::Query, response::Response, target::Target};
@@ -172,9 +172,9 @@ async fn over_channels(
             if let Some((channel, data)) = channels.decode(&reads.next().await?)
                 && let Some(input) = inputs.get(&channel)
             {
-                for piece in pieces(&data) {
+                for chunk in copy_chunks(&data) {
                     // Data for a connection that has ended is dropped.
-                    let _ = input.send(piece).await;
+                    let _ = input.send(chunk).await;
                 }
             }
         }

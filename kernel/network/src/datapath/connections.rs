@@ -64,10 +64,10 @@ impl RemovedBackends {
 pub(super) struct Connections {
     /// Changes that no scan has covered yet.
     left: RemovedBackends,
-    /// Changes that need a second scan because of `suspects`.
+    /// Changes that need a second scan because of `unanswered`.
     again: RemovedBackends,
     /// Connections that the last scan found unanswered.
-    suspects: HashSet<Vec<u8>>,
+    unanswered: HashSet<Vec<u8>>,
     last: Option<Instant>,
     /// A failure was logged already.
     has_said: bool,
@@ -114,7 +114,7 @@ impl Connections {
 
     fn look(&mut self, socket: &mut Socket, now: &Frontends, services: &[Range]) -> io::Result<()> {
         let (fresh, again) = (std::mem::take(&mut self.left), std::mem::take(&mut self.again));
-        let suspects = std::mem::take(&mut self.suspects);
+        let unanswered = std::mem::take(&mut self.unanswered);
         let own = if fresh.is_at_node() || again.is_at_node() {
             own_addresses()?
         } else {
@@ -135,17 +135,17 @@ impl Connections {
                     return;
                 }
                 let named = connection.named();
-                if (is_fresh && connection.protocol == UDP) || suspects.contains(&named) {
+                if (is_fresh && connection.protocol == UDP) || unanswered.contains(&named) {
                     stale.extend((stale.len() < MAX_FORGOTTEN).then_some(named));
-                } else if is_fresh && self.suspects.len() < MAX_FORGOTTEN {
-                    self.suspects.insert(named);
+                } else if is_fresh && self.unanswered.len() < MAX_FORGOTTEN {
+                    self.unanswered.insert(named);
                 }
             })?;
             for named in stale {
                 delete(socket, family, &named)?;
             }
         }
-        if !self.suspects.is_empty() {
+        if !self.unanswered.is_empty() {
             self.again = fresh.left;
         }
         Ok(())

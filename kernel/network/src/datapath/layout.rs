@@ -36,7 +36,7 @@ fn sets() -> Vec<SetKind> {
 }
 
 /// Key types of a family's sets.
-struct Keys {
+struct KeyTypes {
     address: &'static [Field],
     pair: &'static [Field],
     sender: &'static [Field],
@@ -49,7 +49,7 @@ struct Keys {
 
 macro_rules! keys {
     ($address:expr) => {
-        Keys {
+        KeyTypes {
             address: &[$address],
             pair: &[$address, $address],
             sender: &[Field::Interface, $address],
@@ -62,8 +62,8 @@ macro_rules! keys {
     };
 }
 
-static KEYS_V4: Keys = keys!(Field::V4);
-static KEYS_V6: Keys = keys!(Field::V6);
+static KEYS_V4: KeyTypes = keys!(Field::V4);
+static KEYS_V6: KeyTypes = keys!(Field::V6);
 
 fn kind(name: String, key: &'static [Field], holds: MapValue) -> SetKind {
     SetKind {
@@ -88,7 +88,7 @@ pub(super) fn ranges(name: String, family: Family) -> SetKind {
     }
 }
 
-fn sets_of(family: Family, keys: &'static Keys) -> Vec<SetKind> {
+fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
     let of = |name, key, holds| kind(named(name, family), key, holds);
     let mut sets: Vec<SetKind> = ["own", "cluster"]
         .map(|name| ranges(named(name, family), family))

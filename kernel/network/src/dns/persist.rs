@@ -34,16 +34,16 @@ struct PersistedZone {
 
 /// Adds the names in the file to the zone. A missing or invalid file is ignored.
 pub fn restore(path: &Path, domain: &str, zone: &mut Zone) {
-    let kept: PersistedZone = match json_file::read(path) {
-        Ok(kept) => kept,
+    let persisted: PersistedZone = match json_file::read(path) {
+        Ok(persisted) => persisted,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return,
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "cannot read the stored DNS names: names of the cluster are unknown until a server is reachable");
             return;
         }
     };
-    if kept.version == VERSION && kept.domain == domain {
-        zone.feed(kept.fed);
+    if persisted.version == VERSION && persisted.domain == domain {
+        zone.feed(persisted.fed);
     }
 }
 
@@ -52,12 +52,12 @@ pub fn restore(path: &Path, domain: &str, zone: &mut Zone) {
 /// # Errors
 /// If the disk refuses, or the data is too large. The previous file then remains.
 pub fn write(path: &Path, domain: &str, fed: ZoneSnapshot) -> io::Result<()> {
-    let kept = PersistedZone {
+    let persisted = PersistedZone {
         version: VERSION,
         domain: domain.to_owned(),
         fed,
     };
-    json_file::write(path, &kept)
+    json_file::write(path, &persisted)
 }
 
 /// Writes the file some time after each change, for as long as the future is polled.

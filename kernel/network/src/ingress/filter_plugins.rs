@@ -149,10 +149,10 @@ impl FilterPlugins {
                 continue;
             };
             let missing = (ingress.metadata.uid.clone(), name.clone());
-            match wanted.contains_key(name) {
-                true => drop(self.missed.remove(&missing)),
-                false if self.missed.insert(missing) => self.known.missing(key, ingress, name),
-                false => {}
+            if wanted.contains_key(name) {
+                self.missed.remove(&missing);
+            } else if self.missed.insert(missing) {
+                self.known.missing(key, ingress, name);
             }
         }
         if !self.missed.is_empty() {

@@ -1,6 +1,6 @@
 //! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
 use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions};
-use crate::{NetworkConfig, NodeAddress, listening::Part, waking::Waking};
+use crate::{NetworkConfig, NodeAddress, listening::ListenerOwner, waking::Waking};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
@@ -119,7 +119,7 @@ impl IngressServer {
             let is_wanted = routing.count(InTable::Hosts) > 0;
             let places = ingress.http_addresses().iter().chain(ingress.https_addresses());
             let places = places.filter(|_| is_wanted).map(|at| (*at, Protocol::Tcp));
-            self.node_address.listening.set(Part::Ingress, places);
+            self.node_address.listening.set(ListenerOwner::Ingress, places);
         }
     }
 

@@ -2,7 +2,7 @@
 //! other nodes' overlays.
 use crate::{
     datapath::Listener,
-    listening::{Listening, Part, Parts},
+    listening::{ListenerOwner, ListenersByOwner, Listening},
 };
 use sampan_client::{ControlPlane, Servers};
 use sampan_overlay::Peer;
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 pub struct Listeners {
     listening: Listening,
     /// Marked as changed until the datapath has received the current sockets.
-    told: watch::Receiver<Parts>,
+    told: watch::Receiver<ListenersByOwner>,
     servers: Servers,
 }
 
@@ -37,10 +37,11 @@ impl Listeners {
     pub fn changed(&mut self, peers: Option<&[Peer]>) -> Option<BTreeSet<Listener>> {
         // Frontends have IP addresses, so servers known by host name need no protection.
         let servers = self.servers.all().into_iter().filter_map(|server| server.parse().ok());
-        self.listening.set(Part::Servers, servers.map(|at| (at, Protocol::Tcp)));
+        self.listening
+            .set(ListenerOwner::Servers, servers.map(|at| (at, Protocol::Tcp)));
         if let Some(peers) = peers {
             let overlays = peers.iter().map(|peer| (peer.address, Protocol::Udp));
-            self.listening.set(Part::Peers, overlays);
+            self.listening.set(ListenerOwner::Peers, overlays);
         }
         let is_other = self.told.has_changed().unwrap_or(false);
         is_other.then(|| self.told.borrow_and_update().values().flatten().copied().collect())

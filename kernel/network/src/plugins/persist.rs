@@ -34,8 +34,8 @@ struct PersistedNetwork {
 
 /// Returns the plans of the previous agent; empty without a valid file.
 pub fn restore(path: &Path) -> (Slots<NetworkPlugin>, Slots<IngressPlugin>, Peers) {
-    let kept = match json_file::read::<PersistedNetwork>(path) {
-        Ok(kept) if kept.version == VERSION => kept,
+    let persisted = match json_file::read::<PersistedNetwork>(path) {
+        Ok(persisted) if persisted.version == VERSION => persisted,
         Ok(_) => return Default::default(),
         Err(error) => {
             if error.kind() != io::ErrorKind::NotFound {
@@ -45,14 +45,14 @@ pub fn restore(path: &Path) -> (Slots<NetworkPlugin>, Slots<IngressPlugin>, Peer
             return Default::default();
         }
     };
-    let datapaths = kept.datapaths.into_iter();
+    let datapaths = persisted.datapaths.into_iter();
     let datapaths = datapaths.map(|(name, entries)| (name, Datapath::with(entries)));
-    let routings = kept.routings.into_iter();
+    let routings = persisted.routings.into_iter();
     let routings = routings.map(|(name, entries)| (name, Routing::with(entries)));
     (
         Slots::resuming(datapaths),
         Slots::resuming(routings),
-        Peers::resuming(kept.ports),
+        Peers::resuming(persisted.ports),
     )
 }
 
@@ -93,13 +93,13 @@ impl NetworkPersister {
         let datapaths = datapaths.map(|(name, sum)| (name.clone(), sum.entries().cloned().collect()));
         let routings = ingresses.sums();
         let routings = routings.map(|(name, sum)| (name.clone(), sum.entries().cloned().collect()));
-        let kept = PersistedNetwork {
+        let persisted = PersistedNetwork {
             version: VERSION,
             datapaths: datapaths.collect(),
             routings: routings.collect(),
             ports: peers.ports().clone(),
         };
-        if let Err(error) = json_file::write(&self.path, &kept) {
+        if let Err(error) = json_file::write(&self.path, &persisted) {
             let path = self.path.display();
             tracing::warn!(%path, %error, "cannot store the network state");
         }

@@ -114,27 +114,27 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn open(from: &Namespace, to: SocketAddr, patience: Duration) -> io::Result<Self> {
-        Self::greeted(from.within(|| TcpStream::connect_timeout(&to, patience))?, patience)
+    pub fn open(from: &Namespace, to: SocketAddr, timeout: Duration) -> io::Result<Self> {
+        Self::greeted(from.within(|| TcpStream::connect_timeout(&to, timeout))?, timeout)
     }
 
     /// Connects from a fixed port, by IPv4.
-    pub fn open_from(from: &Namespace, port: u16, to: SocketAddr, patience: Duration) -> io::Result<Self> {
+    pub fn open_from(from: &Namespace, port: u16, to: SocketAddr, timeout: Duration) -> io::Result<Self> {
         let connect = async {
             let socket = TcpSocket::new_v4()?;
             socket.bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))?;
-            tokio::time::timeout(patience, socket.connect(to)).await?
+            tokio::time::timeout(timeout, socket.connect(to)).await?
         };
         let stream = from.within(|| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(connect)?.into_std()
         })?;
         stream.set_nonblocking(false)?;
-        Self::greeted(stream, patience)
+        Self::greeted(stream, timeout)
     }
 
-    pub fn greeted(mut stream: TcpStream, patience: Duration) -> io::Result<Self> {
-        stream.set_read_timeout(Some(patience))?;
+    pub fn greeted(mut stream: TcpStream, timeout: Duration) -> io::Result<Self> {
+        stream.set_read_timeout(Some(timeout))?;
         let mut line = Vec::new();
         let mut byte = [0];
         while line.last() != Some(&b'\n') {
@@ -202,8 +202,8 @@ impl UdpClient {
         })
     }
 
-    pub fn ask(&self, patience: Duration) -> io::Result<ServerReply> {
-        self.0.set_read_timeout(Some(patience))?;
+    pub fn ask(&self, timeout: Duration) -> io::Result<ServerReply> {
+        self.0.set_read_timeout(Some(timeout))?;
         self.0.send(b"?")?;
         let mut buffer = [0; 256];
         loop {
@@ -217,8 +217,8 @@ impl UdpClient {
 }
 
 /// Sends a request by UDP, from a new port.
-pub fn try_udp(from: &Namespace, address: impl ToString, port: u16, patience: Duration) -> io::Result<ServerReply> {
-    UdpClient::of(from, address, port)?.ask(patience)
+pub fn try_udp(from: &Namespace, address: impl ToString, port: u16, timeout: Duration) -> io::Result<ServerReply> {
+    UdpClient::of(from, address, port)?.ask(timeout)
 }
 
 pub fn ask_udp(from: &Namespace, address: impl ToString, port: u16) -> ServerReply {

@@ -200,7 +200,7 @@ async fn routes_rewrite_and_filter() {
     assert!(told.contains("x-seen: a false"), "{told}");
     assert!(
         told.contains("x-forwarded-for: 127.0.0.1"),
-        "who asked is said by the proxy: {told}"
+        "the proxy names the client: {told}"
     );
     assert_eq!(figure(&ingress, "sampan_ingress_no_filter_total"), 1);
     ingress.shutdown().await;

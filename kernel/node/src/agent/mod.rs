@@ -39,7 +39,7 @@ use sampan_container::{ImageError, Store};
 use sampan_network::{
     Network, NodeAddress, PreparedNetwork, dns,
     interfaces::{self, AddressPool, PodCidr},
-    listening::Part,
+    listening::ListenerOwner,
 };
 use sampan_sandbox::network::Protocol;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
@@ -90,8 +90,8 @@ fn node_address(config: &AgentConfig, serves: SocketAddr, metrics: Option<Socket
     let is_dual = config.ranges.is_dual() && !config.rootless;
     let node_address = NodeAddress::new(config.node_address(), config.listen.ip(), is_dual, config.api.clone());
     let by_tcp = |at| (at, Protocol::Tcp);
-    node_address.listening.set(Part::Agent, [by_tcp(serves)]);
-    node_address.listening.set(Part::Metrics, metrics.map(by_tcp));
+    node_address.listening.set(ListenerOwner::Agent, [by_tcp(serves)]);
+    node_address.listening.set(ListenerOwner::Metrics, metrics.map(by_tcp));
     node_address
 }
 

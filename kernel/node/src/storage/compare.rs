@@ -1,7 +1,7 @@
 //! `plugin diff` for storage drivers: asks a plugin and the active one about each class and each volume of this node.
 use super::{
     Storage, StorageError,
-    drivers::{self, Answer, Driver},
+    drivers::{self, Driver, DriverResponse},
 };
 use sampan_api::{
     Object,

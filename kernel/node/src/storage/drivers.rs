@@ -3,7 +3,7 @@ mod answers;
 mod calls;
 mod facts;
 
-pub use answers::Answer;
+pub use answers::DriverResponse;
 pub use calls::{Driver, Staging};
 
 use super::StorageError;

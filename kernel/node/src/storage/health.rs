@@ -105,7 +105,7 @@ impl Storage {
 impl Health {
     /// A file server that is gone blocks `statvfs` without end, so that call has a thread which nothing waits for.
     async fn probe(&mut self, path: PathBuf) -> std::io::Result<Probe> {
-        let (mut pending, patience) = match self.pending.take() {
+        let (mut pending, limit) = match self.pending.take() {
             Some(pending) => (pending, Duration::ZERO),
             None => {
                 let (sender, receiver) = oneshot::channel();
@@ -113,7 +113,7 @@ impl Health {
                 (receiver, TIMEOUT)
             }
         };
-        if let Ok(probe) = timeout(patience, &mut pending).await {
+        if let Ok(probe) = timeout(limit, &mut pending).await {
             return probe.map_err(std::io::Error::other);
         }
         self.pending = Some(pending);

@@ -48,10 +48,10 @@ pub(super) struct PeerConnection {
 }
 
 impl PeerConnection {
-    pub fn close(&mut self, now: Instant, farewell: CloseReason) {
+    pub fn close(&mut self, now: Instant, reason: CloseReason) {
         if !self.connection.is_closed() {
-            let words = bytes::Bytes::from_static(farewell.words());
-            self.connection.close(now, farewell.code(), words);
+            let words = bytes::Bytes::from_static(reason.words());
+            self.connection.close(now, reason.code(), words);
         }
     }
 

@@ -16,7 +16,7 @@ fn get(engine: &Engine, dir: &Path) {
 }
 
 fn is_kept(engine: &Engine, dir: &Path) -> bool {
-    cache(dir).kept::<Component>(engine, &digest_of(EMPTY)).is_some()
+    cache(dir).cached::<Component>(engine, &digest_of(EMPTY)).is_some()
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
@@ -36,7 +36,7 @@ fn compiled_code_is_cached_by_its_digest() {
     assert_eq!(fs::metadata(&files(&dir)[0]).unwrap().mode() & 0o777, 0o600);
     assert!(
         cache(&dir)
-            .kept::<Component>(&engine, "sha256:../../../etc/passwd")
+            .cached::<Component>(&engine, "sha256:../../../etc/passwd")
             .is_none()
     );
 }
@@ -48,8 +48,8 @@ fn a_cached_module_is_not_loaded_as_a_component() {
     let digest = digest_of(empty);
     let cache = cache(home.path());
     cache.get::<Module>(&engine, empty, &digest).map(drop).unwrap();
-    assert!(cache.kept::<Module>(&engine, &digest).is_some());
-    assert!(cache.kept::<Component>(&engine, &digest).is_none());
+    assert!(cache.cached::<Module>(&engine, &digest).is_some());
+    assert!(cache.cached::<Component>(&engine, &digest).is_none());
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn the_least_recently_used_entry_is_removed() {
     get(&cache, 1);
     assert!(there(0) && there(1));
     // The first is used again, so it is the most recent.
-    let in_use = cache.kept::<Module>(&engine, &digests[0]);
+    let in_use = cache.cached::<Module>(&engine, &digests[0]);
     get(&cache, 2);
     assert_eq!([there(0), there(1), there(2)], [true, false, true]);
     get(&cache, 1);

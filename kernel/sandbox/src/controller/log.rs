@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 pub use logging::Level as LogLevel;
 
 /// Number of lines that are kept.
-const KEPT: usize = 1000;
+const MAX_LINES: usize = 1000;
 
 /// Lines within a second that also go to the server's log.
 const PRINTED: u32 = 100;
@@ -47,7 +47,7 @@ impl ControllerLog {
             level,
             message,
         };
-        if lines.kept.len() >= KEPT {
+        if lines.kept.len() >= MAX_LINES {
             lines.kept.pop_front();
         }
         lines.kept.push_back(line);
@@ -77,8 +77,8 @@ mod tests {
         let printed = (0..1500).filter(|number| log.push(7_000, LogLevel::Info, number.to_string()));
         assert_eq!(printed.count(), 100);
         assert!(log.push(8_000, LogLevel::Warn, "next second".to_owned()));
-        assert_eq!(log.after(0).len(), KEPT);
-        assert_eq!(log.after(9_999).len(), KEPT);
+        assert_eq!(log.after(0).len(), MAX_LINES);
+        assert_eq!(log.after(9_999).len(), MAX_LINES);
         let last = log.after(1500);
         assert_eq!(
             (last.len(), last[0].number, last[0].message.as_str()),

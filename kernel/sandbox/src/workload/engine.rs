@@ -143,11 +143,11 @@ impl WorkloadEngine {
 
     /// Returns true if the workload's code is in the cache.
     pub fn has(&self, digest: &str) -> bool {
-        self.kept::<Component>(digest).is_some() || self.kept::<Module>(digest).is_some()
+        self.cached::<Component>(digest).is_some() || self.cached::<Module>(digest).is_some()
     }
 
-    fn kept<C: CompiledCode>(&self, digest: &str) -> Option<C> {
-        self.cache.kept(&self.engine, digest)
+    fn cached<C: CompiledCode>(&self, digest: &str) -> Option<C> {
+        self.cache.cached(&self.engine, digest)
     }
 
     /// Loads a workload from a file, whose digest may be known.
@@ -155,10 +155,10 @@ impl WorkloadEngine {
     /// # Errors
     /// If the workload cannot be run.
     pub fn load(self: &Arc<Self>, module: &Path, digest: Option<&str>) -> Result<Program, WorkloadError> {
-        if let Some(component) = digest.and_then(|digest| self.kept(digest)) {
+        if let Some(component) = digest.and_then(|digest| self.cached(digest)) {
             return Program::new(self, &component);
         }
-        if let Some(module) = digest.and_then(|digest| self.kept(digest)) {
+        if let Some(module) = digest.and_then(|digest| self.cached(digest)) {
             return Program::of_module(self, &module);
         }
         self.load_checked(&read(module)?, digest)

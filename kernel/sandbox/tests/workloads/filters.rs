@@ -227,9 +227,9 @@ async fn futures_of<A: Future, B: Future>(one: A, other: B) -> (A::Output, B::Ou
 }
 
 /// A body whose pieces come from a channel.
-struct Pieces(mpsc::Receiver<&'static str>);
+struct Chunks(mpsc::Receiver<&'static str>);
 
-impl hyper::body::Body for Pieces {
+impl hyper::body::Body for Chunks {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -246,7 +246,7 @@ struct Dripping(std::sync::Mutex<Option<mpsc::Receiver<&'static str>>>);
 impl Upstream for Dripping {
     fn send(&self, _: Request<FilterBody>) -> Pin<Box<dyn Future<Output = Response<FilterBody>> + Send>> {
         let pieces = self.0.lock().unwrap().take().unwrap();
-        Box::pin(async move { Response::new(UnsyncBoxBody::new(Pieces(pieces))) })
+        Box::pin(async move { Response::new(UnsyncBoxBody::new(Chunks(pieces))) })
     }
 }
 

@@ -153,7 +153,7 @@ impl Node {
 
     /// Returns the response stream, with its errors explained.
     pub(super) fn chunks<T: Send + 'static>(self, stream: Streaming<T>) -> ResponseStream<T> {
-        Box::pin(stream.map(move |piece| piece.map_err(|status| self.explain(status).into())))
+        Box::pin(stream.map(move |chunk| chunk.map_err(|status| self.explain(status).into())))
     }
 }
 

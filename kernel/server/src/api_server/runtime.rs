@@ -189,8 +189,8 @@ impl rpc::runtime_server::Runtime for Runtime {
             return Ok(Response::new(Box::pin(stream::empty())));
         }
         // The stream to the node ends when the client aborts.
-        let rest = chunks.take_while(|piece| std::future::ready(piece.is_ok()));
-        let rest = rest.filter_map(|piece| std::future::ready(piece.ok()));
+        let rest = chunks.take_while(|chunk| std::future::ready(chunk.is_ok()));
+        let rest = rest.filter_map(|chunk| std::future::ready(chunk.ok()));
         let whole = stream::iter([first]).chain(rest);
         match node.client.port_forward(whole).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),

@@ -1,4 +1,4 @@
-//! Streams a snapshot to a client; the first piece names the cluster and the revision.
+//! Streams a snapshot to a client; the first chunk names the cluster and the revision.
 use super::ResponseStream;
 use crate::replica::state_chunks;
 use futures::StreamExt as _;
@@ -10,14 +10,14 @@ pub fn stream(header: Header, store: Store) -> ResponseStream<SnapshotPiece> {
     let (cluster, revision) = (header.cluster.clone(), header.revision);
     let chunks = state_chunks(header, store).enumerate();
     Box::pin(chunks.map(move |(number, data)| {
-        let mut piece = SnapshotPiece {
+        let mut chunk = SnapshotPiece {
             data,
             ..SnapshotPiece::default()
         };
         if number == 0 {
-            piece.cluster.clone_from(&cluster);
-            piece.revision = revision;
+            chunk.cluster.clone_from(&cluster);
+            chunk.revision = revision;
         }
-        Ok(piece)
+        Ok(chunk)
     }))
 }

@@ -1,5 +1,6 @@
 //! The members of the cluster: how machines join (`enroll`, `token`), what each server reports of itself (`status`), how
-//! one learns that it was removed (`removal`), and how one is made the leader (`leadership`).
+//! one learns that it was removed (`removal`), and how one is made the leader (`leadership`). Their gRPC calls are in `api_server`:
+//! `join`, `membership`, `removed` and `status`.
 //!
 //! This file changes Raft's members until they match the Member objects, one step at a time. A new server becomes a
 //! learner and, once it has caught up, a voter; one whose object is gone is removed, the leader itself only after it has
@@ -32,7 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The next step towards the members in the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipStep {
     Learn(u64),
     Promote(u64),
     Remove(u64),
@@ -43,19 +44,19 @@ pub enum Step {
 }
 
 /// Returns the next step, if any. `wanted` are all members in the state, including this one unless it is removed.
-pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<Step> {
+pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipStep> {
     let own = status.member;
     let named = |id: &u64| wanted.iter().any(|peer| peer.id == *id);
     let voters = &status.voters;
     let is_in = |id: &u64| voters.contains(id) || status.learners.contains(id);
     if let Some(gone) = status.learners.iter().find(|id| !named(id)) {
-        return Some(Step::Remove(*gone));
+        return Some(MembershipStep::Remove(*gone));
     }
     if let Some(gone) = voters.iter().find(|id| !named(id) && **id != own) {
-        return Some(Step::Remove(*gone));
+        return Some(MembershipStep::Remove(*gone));
     }
     if let Some(new) = wanted.iter().find(|peer| !is_in(&peer.id)) {
-        return Some(Step::Learn(new.id));
+        return Some(MembershipStep::Learn(new.id));
     }
     let progress = |id: u64| status.progress.iter().find(|progress| progress.member == id);
     let rising = |id: &&u64| wanted.iter().any(|peer| peer.id == **id && !peer.standby);
@@ -63,13 +64,21 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<Step> {
         let caught_up = progress(*learner)
             .is_some_and(|progress| progress.active && progress.matched + CAUGHT_UP >= status.last_index);
         if caught_up {
-            return Some(Step::Promote(*learner));
+            return Some(MembershipStep::Promote(*learner));
         }
     }
     if !named(&own) && voters.contains(&own) {
-        return Some(status.transfer_target().map_or(Step::Wait, Step::HandOver));
+        return Some(
+            status
+                .transfer_target()
+                .map_or(MembershipStep::Wait, MembershipStep::HandOver),
+        );
     }
-    status.learners.iter().any(|id| rising(&id)).then_some(Step::Wait)
+    status
+        .learners
+        .iter()
+        .any(|id| rising(&id))
+        .then_some(MembershipStep::Wait)
 }
 
 fn change(kind: ConfChangeType, member: u64) -> ConfChangeV2 {
@@ -142,20 +151,20 @@ async fn raise(replica: &ReplicaHandle, state: &Snapshot, term: u64) -> bool {
     raised.is_ok()
 }
 
-async fn carry_out(replica: &ReplicaHandle, step: &Step) {
+async fn carry_out(replica: &ReplicaHandle, step: &MembershipStep) {
     let done = match step {
-        Step::Learn(id) => {
+        MembershipStep::Learn(id) => {
             replica
                 .change_members(change(ConfChangeType::AddLearnerNode, *id))
                 .await
         }
-        Step::Promote(id) => replica.change_members(change(ConfChangeType::AddNode, *id)).await,
-        Step::Remove(id) => replica.change_members(change(ConfChangeType::RemoveNode, *id)).await,
-        Step::HandOver(id) => {
+        MembershipStep::Promote(id) => replica.change_members(change(ConfChangeType::AddNode, *id)).await,
+        MembershipStep::Remove(id) => replica.change_members(change(ConfChangeType::RemoveNode, *id)).await,
+        MembershipStep::HandOver(id) => {
             replica.transfer_leadership(*id);
             Ok(())
         }
-        Step::Wait => return,
+        MembershipStep::Wait => return,
     };
     match done {
         Ok(()) => tracing::info!(?step, "changed the members"),
@@ -210,11 +219,17 @@ mod tests {
     #[test]
     fn a_member_comes_as_learner_and_is_promoted_when_it_has_caught_up() {
         let wanted = peers(&[1, 2]);
-        assert_eq!(next_step(&wanted, &status(&[1], &[], &[])), Some(Step::Learn(2)));
-        assert_eq!(next_step(&wanted, &status(&[1], &[2], &[(2, 0)])), Some(Step::Wait));
+        assert_eq!(
+            next_step(&wanted, &status(&[1], &[], &[])),
+            Some(MembershipStep::Learn(2))
+        );
+        assert_eq!(
+            next_step(&wanted, &status(&[1], &[2], &[(2, 0)])),
+            Some(MembershipStep::Wait)
+        );
         assert_eq!(
             next_step(&wanted, &status(&[1], &[2], &[(2, 950)])),
-            Some(Step::Promote(2))
+            Some(MembershipStep::Promote(2))
         );
         assert_eq!(next_step(&wanted, &status(&[1, 2], &[], &[])), None);
     }
@@ -226,16 +241,16 @@ mod tests {
         let caught_up = status(&[1], &[2], &[(2, 1000)]);
         assert_eq!(next_step(&wanted, &caught_up), None);
         wanted[1].standby = false;
-        assert_eq!(next_step(&wanted, &caught_up), Some(Step::Promote(2)));
+        assert_eq!(next_step(&wanted, &caught_up), Some(MembershipStep::Promote(2)));
     }
 
     #[test]
     fn a_voter_without_a_member_object_is_removed_and_a_leader_hands_over_first() {
         assert_eq!(
             next_step(&peers(&[1, 2]), &status(&[1, 2, 3], &[], &[])),
-            Some(Step::Remove(3))
+            Some(MembershipStep::Remove(3))
         );
         let rest = status(&[1, 2, 3], &[], &[(1, 1000), (2, 900), (3, 990)]);
-        assert_eq!(next_step(&peers(&[2, 3]), &rest), Some(Step::HandOver(3)));
+        assert_eq!(next_step(&peers(&[2, 3]), &rest), Some(MembershipStep::HandOver(3)));
     }
 }

@@ -107,13 +107,13 @@ impl Link {
         messages: &mut mpsc::Receiver<Message>,
     ) -> Result<(), Status> {
         let mut client = client(peers, peer).await?;
-        let (pieces, receiver) = mpsc::channel(MAX_IN_FLIGHT);
+        let (chunks, receiver) = mpsc::channel(MAX_IN_FLIGHT);
         let mut answering = client.clone();
         let call = answering.messages(ReceiverStream::new(receiver));
         tokio::pin!(call);
         let mut header = Some(header(peers, self.to));
         loop {
-            let mut piece = PeerMessages {
+            let mut chunk = PeerMessages {
                 header: header.take(),
                 messages: Vec::new(),
             };
@@ -125,12 +125,12 @@ impl Link {
                 }
                 let encoded = message.encode_to_vec();
                 bytes += encoded.len();
-                piece.messages.push(encoded.into());
+                chunk.messages.push(encoded.into());
             }
-            debug_assert!(bytes <= MAX_MESSAGE_BYTES, "a piece can be read");
+            debug_assert!(bytes <= MAX_MESSAGE_BYTES, "a chunk can be read");
             tokio::select! {
                 result = &mut call => return Err(end_of(result)),
-                sent = pieces.send(piece) => if sent.is_err() {
+                sent = chunks.send(chunk) => if sent.is_err() {
                     return Err(end_of(call.await));
                 },
             }
@@ -189,8 +189,8 @@ async fn stream_state(
         data,
         ..StatePiece::default()
     });
-    let pieces = futures::stream::once(async { first }).chain(rest);
-    client.state(pieces).await.map(drop)
+    let chunks = futures::stream::once(async { first }).chain(rest);
+    client.state(chunks).await.map(drop)
 }
 
 fn absence(status: &Status) -> Absence {

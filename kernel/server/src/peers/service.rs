@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Pieces of a state received but not yet read.
+/// Chunks of a state received but not yet read.
 const CHANNEL_CAPACITY: usize = 4;
 
 /// Implementation of the service `Peers`.
@@ -128,17 +128,17 @@ impl peers_server::Peers for PeersService {
         request: Request<Streaming<PeerMessages>>,
     ) -> Result<Response<PeerMessagesResponse>, Status> {
         let who = caller(&request)?;
-        let mut pieces = request.into_inner();
+        let mut chunks = request.into_inner();
         let mut from = None;
-        while let Some(piece) = self.closing.run_until_cancelled(pieces.message()).await {
-            let Some(piece) = piece? else { break };
+        while let Some(chunk) = self.closing.run_until_cancelled(chunks.message()).await {
+            let Some(chunk) = chunk? else { break };
             let from = match from {
                 Some(from) => from,
-                None => *from.insert(self.check(&who, piece.header.as_ref()).await?),
+                None => *from.insert(self.check(&who, chunk.header.as_ref()).await?),
             };
             self.peers.hear(from);
             let own = self.peers.own().member;
-            let messages = piece.messages.iter().map(|bytes| message_of(bytes, from, own));
+            let messages = chunk.messages.iter().map(|bytes| message_of(bytes, from, own));
             self.replica.step(messages.collect::<Result<_, _>>()?).await?;
         }
         Ok(Response::new(PeerMessagesResponse {}))
@@ -146,8 +146,8 @@ impl peers_server::Peers for PeersService {
 
     async fn state(&self, request: Request<Streaming<StatePiece>>) -> Result<Response<StateResponse>, Status> {
         let who = caller(&request)?;
-        let mut pieces = request.into_inner();
-        let first = pieces.message().await?.unwrap_or_default();
+        let mut chunks = request.into_inner();
+        let first = chunks.message().await?.unwrap_or_default();
         let from = self.check(&who, first.header.as_ref()).await?;
         let message = message_of(&first.message, from, self.peers.own().member)?;
         if message.msg_type() != MessageType::MsgSnapshot {
@@ -155,9 +155,9 @@ impl peers_server::Peers for PeersService {
         }
         let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let hand_on = async {
-            while let Some(piece) = pieces.message().await? {
+            while let Some(chunk) = chunks.message().await? {
                 // The reader has stopped and returns its own error.
-                if sender.send(piece.data).await.is_err() {
+                if sender.send(chunk.data).await.is_err() {
                     break;
                 }
             }

@@ -6,7 +6,7 @@ use super::{
 use sampan_api::plugin::World;
 use sampan_sandbox::{
     CallError, Figures, Loaded,
-    admission::{AdmissionPlugin, Answer, Request, Rule},
+    admission::{AdmissionPlugin, AdmissionResponse, Request, Rule},
 };
 
 pub type AdmissionPlugins = RequestPlugins<AdmissionPlugin>;
@@ -60,13 +60,13 @@ impl AdmissionPlugins {
         call: AdmissionCall,
         request: &Request,
         is_wanted: IsWanted<'_>,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<AdmissionResponse, CallError> {
         let ask =
             |plugin: Option<&Instances<AdmissionPlugin>>| match (plugin.filter(|plugin| plugin.wants(is_wanted)), call)
             {
                 (Some(plugin), AdmissionCall::Mutate) => plugin.call(|instance| instance.mutate(request)),
                 (Some(plugin), AdmissionCall::Validate) => plugin.call(|instance| instance.validate(request)),
-                (None, _) => Ok(Answer::default()),
+                (None, _) => Ok(AdmissionResponse::default()),
             };
         self.answer(slot, ask, |active, shadow| DifferingDecision {
             resource: request.resource.clone(),
@@ -80,12 +80,12 @@ impl AdmissionPlugins {
 }
 
 /// Describes an answer in one line. It names no part of the object, which may be a Secret.
-fn words(answer: &Result<Answer, CallError>) -> String {
+fn words(answer: &Result<AdmissionResponse, CallError>) -> String {
     match answer {
         Err(error) => format!("it fails: {error}"),
-        Ok(Answer { denial: Some(why), .. }) => format!("deny: {why}"),
-        Ok(Answer { object: Some(_), .. }) => "change".to_owned(),
-        Ok(Answer { warnings, .. }) if warnings.is_empty() => "allow".to_owned(),
-        Ok(Answer { warnings, .. }) => format!("warn: {}", warnings.join("; ")),
+        Ok(AdmissionResponse { denial: Some(why), .. }) => format!("deny: {why}"),
+        Ok(AdmissionResponse { object: Some(_), .. }) => "change".to_owned(),
+        Ok(AdmissionResponse { warnings, .. }) if warnings.is_empty() => "allow".to_owned(),
+        Ok(AdmissionResponse { warnings, .. }) => format!("warn: {}", warnings.join("; ")),
     }
 }

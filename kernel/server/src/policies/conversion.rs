@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub type ConversionPlugins = RequestPlugins<ConversionPlugin>;
 
 /// The converted object, or the plugin's reason to refuse.
-type Answer = Result<Object, String>;
+type ConversionResult = Result<Object, String>;
 
 impl RequestWorld for ConversionPlugin {
     const WORLD: World = World::Conversion;
@@ -47,8 +47,8 @@ impl ConversionPlugins {
         resource: &str,
         object: &Object,
         api_version: &str,
-        accept: fn(&Object, &Value, &str) -> Answer,
-    ) -> Answer {
+        accept: fn(&Object, &Value, &str) -> ConversionResult,
+    ) -> ConversionResult {
         let json = object.to_json();
         let json = String::from_utf8_lossy(&json);
         let call = |plugin: &mut ConversionPlugin| match plugin.convert(&json, api_version)? {
@@ -59,25 +59,27 @@ impl ConversionPlugins {
             Some(plugin) => plugin.call(call),
             None => Ok(Err("no plugin is active".to_owned())),
         };
-        let describe = |active: &Result<Answer, CallError>, shadow: &Result<Answer, CallError>| DifferingDecision {
-            resource: resource.to_owned(),
-            namespace: object.metadata.namespace.clone(),
-            name: object.metadata.name.clone(),
-            active: words(active),
-            candidate: match (active, shadow) {
-                (Ok(Ok(one)), Ok(Ok(other))) => {
-                    format!("differ at {}", first_difference(&one.to_value(), &other.to_value()))
-                }
-                _ => words(shadow),
-            },
-            ..DifferingDecision::default()
+        let describe = |active: &Result<ConversionResult, CallError>, shadow: &Result<ConversionResult, CallError>| {
+            DifferingDecision {
+                resource: resource.to_owned(),
+                namespace: object.metadata.namespace.clone(),
+                name: object.metadata.name.clone(),
+                active: words(active),
+                candidate: match (active, shadow) {
+                    (Ok(Ok(one)), Ok(Ok(other))) => {
+                        format!("differ at {}", first_difference(&one.to_value(), &other.to_value()))
+                    }
+                    _ => words(shadow),
+                },
+                ..DifferingDecision::default()
+            }
         };
         self.answer(slot, ask, describe).map_err(|error| error.to_string())?
     }
 }
 
 /// Describes an answer in one line, without the values of the object.
-fn words(answer: &Result<Answer, CallError>) -> String {
+fn words(answer: &Result<ConversionResult, CallError>) -> String {
     match answer {
         Err(error) => format!("it fails: {error}"),
         Ok(Err(reason)) => format!("refuse: {reason}"),

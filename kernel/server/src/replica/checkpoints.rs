@@ -72,14 +72,14 @@ pub fn newest(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
 pub fn read(path: &Path) -> Result<(Store, Header, u64), ReadError> {
     let mut file = File::open(path)?;
     let mut decoder = Decoder::default();
-    let mut piece = vec![0; CHUNK_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     let mut bytes = 0;
     loop {
-        match file.read(&mut piece) {
+        match file.read(&mut chunk) {
             Ok(0) => break,
             Ok(length) => {
                 bytes += length as u64;
-                decoder.push(&piece[..length])?;
+                decoder.push(&chunk[..length])?;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error.into()),
@@ -125,7 +125,7 @@ impl Drop for TempFile {
 ///
 /// # Errors
 /// If it is incomplete, was changed, or the disk is full; the file is removed then.
-pub fn receive(dir: &Path, pieces: impl Iterator<Item = Bytes>) -> Result<(Store, Header, TempFile), ReadError> {
+pub fn receive(dir: &Path, chunks: impl Iterator<Item = Bytes>) -> Result<(Store, Header, TempFile), ReadError> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let mut aside = TempFile {
@@ -133,11 +133,11 @@ pub fn receive(dir: &Path, pieces: impl Iterator<Item = Bytes>) -> Result<(Store
         bytes: 0,
     };
     let mut decoder = Decoder::default();
-    let pieces = pieces.map(|piece| {
-        decoder.push(&piece)?;
-        Ok::<_, ReadError>(piece)
+    let chunks = chunks.map(|chunk| {
+        decoder.push(&chunk)?;
+        Ok::<_, ReadError>(chunk)
     });
-    aside.bytes = write_file(&aside.path, pieces)?;
+    aside.bytes = write_file(&aside.path, chunks)?;
     let (store, header) = decoder.finish()?;
     Ok((store, header, aside))
 }
@@ -158,18 +158,18 @@ pub fn adopt(dir: &Path, aside: &mut TempFile, index: u64) -> io::Result<Written
 /// Writes and syncs a new file, and returns its size.
 fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
     path: &Path,
-    pieces: impl Iterator<Item = Result<P, E>>,
+    chunks: impl Iterator<Item = Result<P, E>>,
 ) -> Result<u64, E> {
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
     let mut writer = BufWriter::with_capacity(CHUNK_BYTES, file);
     let (mut bytes, mut unsynced) = (0, 0);
-    for piece in pieces {
-        let piece = piece?;
-        let piece = piece.as_ref();
-        writer.write_all(piece)?;
-        bytes += piece.len() as u64;
-        unsynced += piece.len();
+    for chunk in chunks {
+        let chunk = chunk?;
+        let chunk = chunk.as_ref();
+        writer.write_all(chunk)?;
+        bytes += chunk.len() as u64;
+        unsynced += chunk.len();
         if unsynced > BYTES_PER_SYNC {
             writer.get_ref().sync_data()?;
             unsynced = 0;

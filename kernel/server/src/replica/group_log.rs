@@ -29,7 +29,7 @@ enum GroupRole {
 #[derive(Default)]
 pub struct GroupLog {
     logged: Option<GroupRole>,
-    /// The current standing, and for how many ticks it has lasted.
+    /// The current role, and for how many ticks it has lasted.
     current: Option<(GroupRole, u32)>,
 }
 
@@ -44,7 +44,7 @@ impl GroupLog {
         }
     }
 
-    /// Returns the standing if it has changed, and the line to log.
+    /// Returns the role if it has changed, and the line to log.
     fn news(&mut self, replica: &Replica) -> Option<(GroupRole, String)> {
         let members = replica.members();
         let voters = members.voters.len();
@@ -72,7 +72,7 @@ impl GroupLog {
         Some((now, line))
     }
 
-    /// Returns whether a standing has lasted, and was not logged last.
+    /// Returns whether a role has lasted, and was not logged last.
     fn is_news(&mut self, now: &GroupRole) -> bool {
         let lasted = match self.current.take() {
             Some((before, ticks)) if before == *now => ticks.saturating_add(1),
@@ -121,11 +121,11 @@ mod tests {
         genesis,
     };
 
-    /// Returns the lines for these standings, each of which lasts for some ticks, in a group of three.
-    fn lines(standings: &[(GroupRole, u32)]) -> Vec<String> {
+    /// Returns the lines for these roles, each of which lasts for some ticks, in a group of three.
+    fn lines(roles: &[(GroupRole, u32)]) -> Vec<String> {
         let mut log = GroupLog::default();
         let mut lines = Vec::new();
-        for (group_role, ticks) in standings {
+        for (group_role, ticks) in roles {
             for _ in 0..*ticks {
                 if log.is_news(group_role) {
                     lines.push(text(group_role, log.logged.as_ref(), 3, |id| format!("s{id}")));

@@ -268,7 +268,7 @@ impl ReplicaHandle {
         self.enqueue(Request::Step(messages)).await
     }
 
-    /// Receives a state that another member sends in pieces, with its message. It is read and on disk when this returns; the
+    /// Receives a state that another member sends in chunks, with its message. It is read and on disk when this returns; the
     /// replica takes it if it is newer than its own.
     ///
     /// # Errors
@@ -276,10 +276,10 @@ impl ReplicaHandle {
     pub async fn step_state(
         &self,
         mut message: Message,
-        mut pieces: mpsc_async::Receiver<Bytes>,
+        mut chunks: mpsc_async::Receiver<Bytes>,
     ) -> Result<(), ApiError> {
         let dir = self.snapshots.clone();
-        let read = move || checkpoints::receive(&dir, std::iter::from_fn(|| pieces.blocking_recv()));
+        let read = move || checkpoints::receive(&dir, std::iter::from_fn(|| chunks.blocking_recv()));
         let read = tokio::task::spawn_blocking(read).await.map_err(|_| closed())?;
         let (store, header, file) =
             read.map_err(|error| ApiError::unavailable(format!("the state could not be received: {error}")))?;

@@ -109,7 +109,7 @@ impl Driver {
         answers
     }
 
-    /// Does the next piece of work. Returns whether there may be more.
+    /// Does the next step. Returns whether there may be more.
     fn work(&mut self, answers: &mut Vec<ReadyReply>) -> Result<bool, String> {
         let mut unwritten = match self.unwritten.take() {
             Some(unwritten) => unwritten,

@@ -14,8 +14,8 @@ const CHANNEL_CAPACITY: usize = 4;
 pub fn stream(header: Header, store: Store) -> ReceiverStream<Bytes> {
     let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     tokio::task::spawn_blocking(move || {
-        for piece in chunks(&header, &store) {
-            if sender.blocking_send(piece).is_err() {
+        for chunk in chunks(&header, &store) {
+            if sender.blocking_send(chunk).is_err() {
                 return;
             }
         }
@@ -33,8 +33,8 @@ fn chunks<'a>(header: &Header, store: &'a Store) -> impl Iterator<Item = Bytes> 
         {
             gathered.extend_from_slice(&record);
         }
-        let piece = gathered.split_to(gathered.len().min(CHUNK_BYTES)).freeze();
-        (!piece.is_empty()).then_some(piece)
+        let chunk = gathered.split_to(gathered.len().min(CHUNK_BYTES)).freeze();
+        (!chunk.is_empty()).then_some(chunk)
     })
 }
 
@@ -44,7 +44,7 @@ mod tests {
     use sampan_state::{ChecksumVerifier, Command, decode_checkpoint};
 
     #[test]
-    fn pieces_are_of_one_size_and_together_the_checkpoint() {
+    fn chunks_are_of_one_size_and_together_the_checkpoint() {
         let mut store = Store::new("c-1");
         for (index, size) in [(1, 10), (2, 3 * CHUNK_BYTES + 7), (3, CHUNK_BYTES)] {
             let command = Command {
@@ -61,10 +61,10 @@ mod tests {
         };
         let chunks: Vec<Bytes> = chunks(&header, &store).collect();
         let (last, rest) = chunks.split_last().unwrap();
-        assert!(rest.len() == 4 && rest.iter().all(|piece| piece.len() == CHUNK_BYTES));
+        assert!(rest.len() == 4 && rest.iter().all(|chunk| chunk.len() == CHUNK_BYTES));
         assert!(last.len() < CHUNK_BYTES);
         let mut check = ChecksumVerifier::default();
-        chunks.iter().for_each(|piece| check.push(piece));
+        chunks.iter().for_each(|chunk| check.push(chunk));
         let whole = chunks.concat();
         assert_eq!(check.finish(), Ok(whole.len() as u64));
         let (read, _) = decode_checkpoint(&whole).unwrap();

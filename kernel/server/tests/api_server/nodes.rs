@@ -128,11 +128,11 @@ async fn a_request_that_cannot_be_forwarded_says_why() {
 /// A node that responds with its name.
 struct Echo(&'static str);
 
-type Pieces<T> = futures::stream::Iter<std::vec::IntoIter<Result<T, tonic::Status>>>;
+type Chunks<T> = futures::stream::Iter<std::vec::IntoIter<Result<T, tonic::Status>>>;
 
 #[tonic::async_trait]
 impl rpc::runtime_server::Runtime for Echo {
-    type LogsStream = Pieces<rpc::LogsResponse>;
+    type LogsStream = Chunks<rpc::LogsResponse>;
     async fn logs(&self, request: Request<rpc::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
         let user = request.peer_certs().map_or(0, |certificates| certificates.len());
         let text = format!("{}: {} for {user}", self.0, request.into_inner().pod);
@@ -140,7 +140,7 @@ impl rpc::runtime_server::Runtime for Echo {
             data: text.into(),
         })])))
     }
-    type PullImageStream = Pieces<rpc::ImageProgress>;
+    type PullImageStream = Chunks<rpc::ImageProgress>;
     async fn pull_image(&self, _: Request<rpc::PullImageRequest>) -> Result<Response<Self::PullImageStream>, Status> {
         let done = rpc::ImageProgress {
             what: "done".to_owned(),
@@ -153,8 +153,8 @@ impl rpc::runtime_server::Runtime for Echo {
         request: Request<Streaming<rpc::LoadImageRequest>>,
     ) -> Result<Response<rpc::LoadImageResponse>, Status> {
         let (mut chunks, mut bytes) = (request.into_inner(), 0);
-        while let Some(piece) = chunks.message().await? {
-            bytes += piece.data.len();
+        while let Some(chunk) = chunks.message().await? {
+            bytes += chunk.data.len();
         }
         Ok(Response::new(rpc::LoadImageResponse {
             images: vec![format!("{}-{bytes}", self.0)],
@@ -172,15 +172,15 @@ impl rpc::runtime_server::Runtime for Echo {
             problems: Vec::new(),
         }))
     }
-    type PortForwardStream = Pieces<rpc::PortForwardResponse>;
+    type PortForwardStream = Chunks<rpc::PortForwardResponse>;
     /// Returns for each message the pod, the port and the length of its data.
     async fn port_forward(
         &self,
         request: Request<Streaming<rpc::PortForwardRequest>>,
     ) -> Result<Response<Self::PortForwardStream>, Status> {
         let (mut chunks, mut answers) = (request.into_inner(), Vec::new());
-        while let Some(piece) = chunks.message().await? {
-            let text = format!("{} {}:{} {}", self.0, piece.pod, piece.port, piece.data.len());
+        while let Some(chunk) = chunks.message().await? {
+            let text = format!("{} {}:{} {}", self.0, chunk.pod, chunk.port, chunk.data.len());
             answers.push(Ok(rpc::PortForwardResponse { data: text.into() }));
         }
         Ok(Response::new(futures::stream::iter(answers)))
@@ -396,7 +396,7 @@ async fn calls_are_passed_on_to_the_right_node() {
         .await
         .unwrap()
         .into_inner();
-    let mut done: Vec<_> = pulling.map(|piece| piece.unwrap().node).collect().await;
+    let mut done: Vec<_> = pulling.map(|chunk| chunk.unwrap().node).collect().await;
     done.sort();
     assert_eq!(done, ["n1", "n2"]);
     let removed = runtime

@@ -12,7 +12,7 @@ use sampan_server::BuiltinPlugin;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Returns the upload of a component in one piece.
+/// Returns the upload of a component in one chunk.
 fn upload(bytes: &'static [u8], header: rpc::PluginHeader) -> impl futures::Stream<Item = rpc::PluginChunk> + Send {
     futures::stream::iter([rpc::PluginChunk {
         header: Some(header),

@@ -326,12 +326,12 @@ async fn oversized_plugins_and_objects_without_a_component_are_refused() {
             .unwrap_err(),
     );
     assert_eq!(error.reason, Reason::TooLarge, "{error}");
-    let piece = rpc::PluginChunk {
+    let chunk = rpc::PluginChunk {
         header: Some(header("")),
         data: b"not wasm"[..].into(),
     };
     let found = plugins
-        .inspect(futures::stream::iter([piece]))
+        .inspect(futures::stream::iter([chunk]))
         .await
         .unwrap()
         .into_inner();

@@ -119,7 +119,7 @@ fn every_cut_and_every_changed_byte_is_noticed() {
     let good = bytes(&world.store);
     let check = |bytes: &[u8]| {
         let mut check = ChecksumVerifier::default();
-        bytes.chunks(5).for_each(|piece| check.push(piece));
+        bytes.chunks(5).for_each(|chunk| check.push(chunk));
         check.finish()
     };
     assert_eq!(check(&good), Ok(good.len() as u64));

@@ -78,11 +78,15 @@ fn random_requests_go_where_documented() {
                     all.push(said.clone());
                     paths.push(said);
                 }
-                let kind = |said: &Said| match said.exact {
-                    true => "Exact",
-                    // The plugin treats `ImplementationSpecific` as a prefix.
-                    false if said.service.ends_with('3') => "ImplementationSpecific",
-                    false => "Prefix",
+                let kind = |said: &Said| {
+                    if said.exact {
+                        "Exact"
+                    } else if said.service.ends_with('3') {
+                        // The plugin treats it as a prefix.
+                        "ImplementationSpecific"
+                    } else {
+                        "Prefix"
+                    }
                 };
                 let paths: Vec<_> = paths
                     .iter()

@@ -2,7 +2,7 @@
 use super::BEST;
 use crate::{
     config::{Config, Kind, MAX_BALANCED, Point, Resource},
-    mirror::{Demand, Room},
+    mirror::{Demand, NodeResources},
     names::Names,
 };
 
@@ -56,7 +56,7 @@ impl Scores {
     }
 
     /// Returns the `NodeResourcesFit` score of a node with the pod on it.
-    pub fn fit(&self, demand: &Demand, room: &Room, names: &Names) -> i64 {
+    pub fn fit(&self, demand: &Demand, room: &NodeResources, names: &Names) -> i64 {
         let (mut sum, mut weights) = (0, 0);
         for weighed in &self.resources {
             let (asked, used, all) = match weighed.what {
@@ -91,7 +91,7 @@ impl Scores {
     }
 
     /// Returns the `NodeResourcesBalancedAllocation` score; 100 if all resources are used equally.
-    pub fn balance(&self, demand: &Demand, room: &Room, names: &Names) -> i64 {
+    pub fn balance(&self, demand: &Demand, room: &NodeResources, names: &Names) -> i64 {
         let (mut fractions, mut asks) = ([0.0_f64; MAX_BALANCED], false);
         let mut count = 0;
         for weighed in self.balanced.iter().take(fractions.len()) {
@@ -121,7 +121,7 @@ impl Scores {
 
 /// Returns how much of a resource the pod requests, how much is in use, and how much there is. An extended resource
 /// that the pod does not request is ignored.
-fn amounts(what: &What, demand: &Demand, room: &Room, names: &Names) -> (u64, u64, u64) {
+fn amounts(what: &What, demand: &Demand, room: &NodeResources, names: &Names) -> (u64, u64, u64) {
     let (asked, used, all) = (&demand.requests, &room.requested, &room.allocatable);
     match what {
         What::Cpu => (asked.milli_cpu, used.milli_cpu, all.milli_cpu),

@@ -48,12 +48,12 @@ pub trait SchedulePod {
 pub use SchedulePod as Places;
 
 /// Assembles the answer of a call.
-struct Answers {
+struct BatchResults {
     placement: Placement,
     known: Map<Refusal, u32>,
 }
 
-impl Answers {
+impl BatchResults {
     fn say(&mut self, said: ScheduleResult) {
         let placement = &mut self.placement;
         match said {
@@ -79,7 +79,7 @@ impl Answers {
 /// Places pods in order, and counts each on its node immediately. The pods of a group are placed together or not at
 /// all.
 pub fn place(policy: &mut impl SchedulePod, pods: &[Pod], groups: &[PodGroup]) -> Placement {
-    let mut answers = Answers {
+    let mut answers = BatchResults {
         placement: Placement {
             nodes: Vec::with_capacity(pods.len()),
             unplaced: Vec::new(),

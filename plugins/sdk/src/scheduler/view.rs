@@ -1,6 +1,6 @@
 //! The arguments of `filter` and `score`: a pod's class and a node, with texts in place of symbols.
 use super::{
-    mirror::{self, Class, Mirror, Room},
+    mirror::{self, Class, Mirror, NodeResources},
     names::Names,
     select::value,
     types::{PodClass, Resources},
@@ -60,7 +60,7 @@ pub struct Node<'a> {
     pub(super) node: &'a mirror::Node,
     pub(super) mirror: &'a Mirror,
     /// Its resources, and what is requested of them.
-    pub(super) room: &'a Room,
+    pub(super) room: &'a NodeResources,
     /// The classes of the nominated pods that count as running.
     pub(super) awaited: &'a [u32],
 }

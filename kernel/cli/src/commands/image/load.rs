@@ -72,7 +72,7 @@ pub async fn send(file: Option<&Path>, node: &str, work: &str, session: &Session
     let bar = progress::bytes("loading", total);
     let failure = Arc::new(Mutex::new(None));
     let (sent, last_byte) = oneshot::channel();
-    let chunks = pieces(reader, sent, node.to_owned(), bar.clone(), failure.clone());
+    let chunks = chunks(reader, sent, node.to_owned(), bar.clone(), failure.clone());
     // The stream cannot be sent again to another server.
     session.find_server().await;
     // No timeout: the archive may be large, and the disk slow.
@@ -115,7 +115,7 @@ type Failure = Arc<Mutex<Option<std::io::Error>>>;
 
 /// Streams an archive in messages, and tells `sent` after the last one. After a read error the stream ends, and the
 /// error is in `failure`.
-fn pieces(
+fn chunks(
     reader: Pin<Box<dyn AsyncRead + Send>>,
     sent: oneshot::Sender<()>,
     node: String,
@@ -168,11 +168,11 @@ mod tests {
         let (sent, mut last_byte) = oneshot::channel();
         let (bar, failure) = (ProgressBar::hidden(), Failure::default());
         let archive = std::io::Cursor::new(vec![1; CHUNK + 1]);
-        let mut pieces = Box::pin(pieces(Box::pin(archive), sent, String::new(), bar.clone(), failure));
-        assert_eq!(pieces.next().await.unwrap().data.len(), CHUNK);
-        assert_eq!(pieces.next().await.unwrap().data.len(), 1);
+        let mut chunks = Box::pin(chunks(Box::pin(archive), sent, String::new(), bar.clone(), failure));
+        assert_eq!(chunks.next().await.unwrap().data.len(), CHUNK);
+        assert_eq!(chunks.next().await.unwrap().data.len(), 1);
         assert!(last_byte.try_recv().is_err());
-        assert!(pieces.next().await.is_none());
+        assert!(chunks.next().await.is_none());
         assert!(last_byte.try_recv().is_ok());
 
         let (sent, last_byte) = oneshot::channel();

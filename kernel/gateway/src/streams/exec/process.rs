@@ -1,7 +1,7 @@
 //! One call of `Runtime.Exec`: keeps the input within its window, and turns the process's end into a Status.
 use crate::{
     backend::Backend,
-    streams::connection::{QUEUE_LENGTH, Writes, pieces},
+    streams::connection::{QUEUE_LENGTH, Writes, copy_chunks},
 };
 use bytes::Bytes;
 use sampan_api::{
@@ -59,12 +59,12 @@ impl Process {
         })
     }
 
-    /// Queues an input for [`Process::run`], in pieces of bounded size.
+    /// Queues an input for [`Process::run`], in chunks of bounded size.
     pub async fn send(queue: &mpsc::Sender<Input>, input: Input) -> Option<()> {
         match input {
             Input::Stdin(data) => {
-                for piece in pieces(&data) {
-                    queue.send(Input::Stdin(piece)).await.ok()?;
+                for chunk in copy_chunks(&data) {
+                    queue.send(Input::Stdin(chunk)).await.ok()?;
                 }
                 Some(())
             }

@@ -23,11 +23,11 @@ impl Client {
     }
 }
 
-/// Feeds the bytes in pieces of `step`, and joins the data that belongs together.
+/// Feeds the bytes in chunks of `step`, and joins the data that belongs together.
 fn parse(bytes: &[u8], step: usize) -> Result<Vec<Event>, ProtocolError> {
     let (mut parser, mut events) = (Parser::new(), Vec::new());
-    for piece in bytes.chunks(step) {
-        parser.buffer.extend_from_slice(piece);
+    for chunk in bytes.chunks(step) {
+        parser.buffer.extend_from_slice(chunk);
         while let Some(event) = parser.next()? {
             assert!(!matches!(&event, Event::Data(_, data) if data.len() > CHUNK_BYTES));
             match (events.last_mut(), event) {

@@ -3,24 +3,24 @@ use super::Staging;
 use crate::storage::StorageError;
 use sampan_sandbox::storage::{Backing, Layout, PublishPlan, Removal, Room, Share};
 
-pub trait Answer {
+pub trait DriverResponse {
     fn text(&self) -> String;
 }
 
-impl<T: Answer> Answer for Result<T, StorageError> {
+impl<T: DriverResponse> DriverResponse for Result<T, StorageError> {
     fn text(&self) -> String {
         self.as_ref().map_or_else(|error| format!("refused: {error}"), T::text)
     }
 }
 
-impl Answer for () {
+impl DriverResponse for () {
     fn text(&self) -> String {
         "agreed".to_owned()
     }
 }
 
 /// A size.
-impl Answer for u64 {
+impl DriverResponse for u64 {
     fn text(&self) -> String {
         if self.is_multiple_of(1 << 20) {
             format!("{}Mi", self >> 20)
@@ -30,7 +30,7 @@ impl Answer for u64 {
     }
 }
 
-impl Answer for Layout {
+impl DriverResponse for Layout {
     fn text(&self) -> String {
         let backing = match &self.backing {
             Backing::Directory => "directory",
@@ -44,7 +44,7 @@ impl Answer for Layout {
     }
 }
 
-impl Answer for Staging {
+impl DriverResponse for Staging {
     fn text(&self) -> String {
         let mut words = vec![match &self.plan.share {
             None => "mount".to_owned(),
@@ -57,7 +57,7 @@ impl Answer for Staging {
     }
 }
 
-impl Answer for PublishPlan {
+impl DriverResponse for PublishPlan {
     fn text(&self) -> String {
         match self {
             PublishPlan::Bind => "bind",
@@ -68,13 +68,13 @@ impl Answer for PublishPlan {
     }
 }
 
-impl Answer for Removal {
+impl DriverResponse for Removal {
     fn text(&self) -> String {
         if *self == Removal::Erase { "erase" } else { "archive" }.to_owned()
     }
 }
 
-impl Answer for Room {
+impl DriverResponse for Room {
     fn text(&self) -> String {
         let bytes = self.bytes.map_or("any size".to_owned(), |bytes| bytes.text());
         let volumes = self.volumes.map(|most| format!(", at most {most} volumes"));
@@ -83,14 +83,14 @@ impl Answer for Room {
 }
 
 /// The keys of a topology.
-impl Answer for Vec<String> {
+impl DriverResponse for Vec<String> {
     fn text(&self) -> String {
         format!("labels [{}]", self.join(", "))
     }
 }
 
 /// The problem of a volume.
-impl Answer for Option<String> {
+impl DriverResponse for Option<String> {
     fn text(&self) -> String {
         self.clone().unwrap_or_else(|| "healthy".to_owned())
     }

@@ -1,5 +1,5 @@
 //! The calls of one volume's driver: to the active plugin, to the last good one if that fails, and to a shadow. All block.
-use super::{Answer, Drivers, Plugin, with_parameters};
+use super::{DriverResponse, Drivers, Plugin, with_parameters};
 use crate::storage::StorageError;
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_sandbox::{
@@ -140,7 +140,7 @@ impl Driver {
     }
 
     /// The token depends only on the volume and the step, so it is the same after a crash.
-    fn call<T: Answer>(
+    fn call<T: DriverResponse>(
         &self,
         step: &str,
         call: impl Fn(StoragePlugin, &Request, &[String]) -> Result<T, CallError> + Send + 'static,
@@ -184,7 +184,7 @@ impl Driver {
     }
 
     /// Repeats a call in a task of its own, so that the shadow delays no volume.
-    fn ask_shadow<T: Answer>(
+    fn ask_shadow<T: DriverResponse>(
         &self,
         active: &Result<T, StorageError>,
         request: Request,

@@ -1,6 +1,6 @@
 //! Asks each extension server for its resources, in a task of its own. The leader writes the result as the condition
 //! `Available`.
-use super::{AVAILABLE, RESOURCE, Spec, namespaces::DeletedNamespaces, proxy};
+use super::{AVAILABLE, ApiServiceSpec, RESOURCE, namespaces::DeletedNamespaces, proxy};
 use crate::{
     api_server::ApiServer,
     conditions::{self, Condition},
@@ -33,7 +33,7 @@ pub async fn follow(api: Arc<ApiServer>) {
         loop {
             let (state, mut former) = (api.replica.snapshot(), std::mem::take(&mut tasks));
             for (key, object) in state.list(&Selection::of(RESOURCE)) {
-                if Spec::of(&object).service.is_some() {
+                if ApiServiceSpec::of(&object).service.is_some() {
                     let start = || AbortOnDropHandle::new(tokio::spawn(keep_checking(api.clone(), key)));
                     let uid = object.metadata.uid.clone();
                     let task = former.remove(&uid).unwrap_or_else(start);
@@ -70,7 +70,7 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
             .snapshot()
             .get(key)
             .ok_or_else(|| ApiError::not_found(key))?;
-        let spec = Spec::of(&object);
+        let spec = ApiServiceSpec::of(&object);
         let attempts = (0..ATTEMPTS).map(|_| Box::pin(resources_of(api, &spec)));
         let answer = select_ok(attempts).await.map(|(resources, _)| resources);
         match &answer {
@@ -105,7 +105,7 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
 }
 
 /// Returns the APIResourceList of an extension server.
-async fn resources_of(api: &ApiServer, spec: &Spec) -> Result<Bytes, WebhookError> {
+async fn resources_of(api: &ApiServer, spec: &ApiServiceSpec) -> Result<Bytes, WebhookError> {
     let list = proxy::ask(api, spec, "GET", format!("/apis/{}", spec.api_version())).await?;
     match serde_json::from_slice::<Value>(&list) {
         Ok(parsed) if parsed.is_object() => Ok(list),
@@ -114,7 +114,7 @@ async fn resources_of(api: &ApiServer, spec: &Spec) -> Result<Bytes, WebhookErro
 }
 
 /// Returns the condition for the result of a check, with Kubernetes' reasons.
-fn condition(spec: &Spec, answer: &Result<Bytes, WebhookError>) -> Condition {
+fn condition(spec: &ApiServiceSpec, answer: &Result<Bytes, WebhookError>) -> Condition {
     let reason = match answer {
         Ok(_) => "Passed",
         Err(WebhookError::NoService(_)) => "ServiceNotFound",
@@ -157,7 +157,7 @@ async fn report(api: &ApiServer, term: u64, key: &Key, checked: &Object, conditi
 async fn next_change(
     changes: &mut Changes,
     key: &Key,
-    spec: &Spec,
+    spec: &ApiServiceSpec,
     deleted: &mut DeletedNamespaces,
 ) -> Result<(), ApiError> {
     while let Some(batch) = changes.next().await {
@@ -172,7 +172,7 @@ async fn next_change(
     Err(ApiError::unavailable("changes of the state were missed"))
 }
 
-fn concerns(event: &Event, key: &Key, spec: &Spec) -> bool {
+fn concerns(event: &Event, key: &Key, spec: &ApiServiceSpec) -> bool {
     let is_service = |name: &str| {
         let service = spec.service.as_ref();
         service.is_some_and(|service| service.name == name && service.namespace == *event.key.namespace)

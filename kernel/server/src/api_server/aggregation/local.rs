@@ -1,5 +1,5 @@
 //! Keeps an APIService for each version of an API group that the servers serve themselves.
-use super::{AVAILABLE, METRICS, RESOURCE, Spec, key_of};
+use super::{AVAILABLE, ApiServiceSpec, METRICS, RESOURCE, key_of};
 use crate::{
     conditions::Condition,
     features::{self, Feature},
@@ -61,7 +61,7 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
     };
     let (mut missing, mut writes) = (served(state), Vec::new());
     for (key, object) in state.list(&Selection::of(RESOURCE)) {
-        let spec = Spec::of(&object);
+        let spec = ApiServiceSpec::of(&object);
         let is_served = missing.remove(&spec.api_version()).is_some();
         if spec.service.is_some() || object.metadata.deletion_timestamp.is_some() {
             continue;

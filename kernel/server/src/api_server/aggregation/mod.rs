@@ -37,7 +37,7 @@ const METRICS: &str = "metrics.k8s.io";
 /// The spec of an APIService.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Spec {
+pub struct ApiServiceSpec {
     group: String,
     version: String,
     group_priority_minimum: i32,
@@ -49,7 +49,7 @@ pub struct Spec {
     is_unverified: Option<bool>,
 }
 
-impl Spec {
+impl ApiServiceSpec {
     fn of(object: &Object) -> Self {
         object.field("spec").unwrap_or_default()
     }
@@ -89,7 +89,7 @@ impl ExtensionResources {
     /// Describes the APIService of a group version for discovery; an empty text stands for all.
     pub fn describe(&self, api_version: &str, state: &Snapshot) -> Vec<rpc::ApiService> {
         let describe = |object: &Object| {
-            let (spec, mut resources) = (Spec::of(object), None);
+            let (spec, mut resources) = (ApiServiceSpec::of(object), None);
             if spec.service.is_some() && is_available(object) {
                 resources = self.0.lock().get(&object.metadata.uid).cloned();
             }
@@ -117,7 +117,7 @@ pub fn check(key: &Key, next: &Object) -> Result<(), ApiError> {
     if key.resource != RESOURCE {
         return Ok(());
     }
-    let (spec, mut report) = (Spec::of(next), Report::default());
+    let (spec, mut report) = (ApiServiceSpec::of(next), Report::default());
     let (group, version) = (spec.group.as_str(), spec.version.as_str());
     if next.metadata.name != format!("{version}.{group}") {
         let detail = format!("must be `spec.version+\".\"+spec.group`: \"{version}.{group}\"");

@@ -1,6 +1,6 @@
 //! Deletes the objects that an extension server keeps in deleted namespaces. The deletion of a namespace does not wait for
 //! this, so a server that is gone blocks nothing.
-use super::{Spec, proxy};
+use super::{ApiServiceSpec, proxy};
 use crate::{api_server::ApiServer, webhooks::WebhookError};
 use http::StatusCode;
 use sampan_api::{Key, Object, Selection, validate::is_name};
@@ -41,7 +41,7 @@ impl DeletedNamespaces {
     }
 
     /// Deletes the collections of an APIResourceList in each namespace. Returns false if some are left.
-    pub async fn empty(&mut self, api: &ApiServer, spec: &Spec, list: &[u8]) -> bool {
+    pub async fn empty(&mut self, api: &ApiServer, spec: &ApiServiceSpec, list: &[u8]) -> bool {
         let collections = collections(list);
         while let Some(name) = self.0.first() {
             // The objects of a new namespace with the same name must stay.

@@ -1,6 +1,6 @@
 //! The gRPC service `Extensions`: authorizes a request, and sends it to an extension server. That knows the servers by their
 //! front-proxy certificate, and the user by the headers `X-Remote-*`.
-use super::{Spec, is_available, key_of};
+use super::{ApiServiceSpec, is_available, key_of};
 use crate::{
     api_server::{ApiServer, ResponseStream, authorization, caller, request_info::RequestInfo},
     pki::{Identity, MASTERS},
@@ -65,7 +65,7 @@ impl rpc::extensions_server::Extensions for Extensions {
 }
 
 /// Authorizes a request, and returns the available APIService of its path.
-fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) -> Result<Spec, ApiError> {
+fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) -> Result<ApiServiceSpec, ApiError> {
     let (info, state) = (
         RequestInfo::new(&request.method, &request.target),
         api.replica.snapshot(),
@@ -96,7 +96,7 @@ fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) 
     authorization::check_action(who, &info.action(), &state)?;
     let key = key_of(&api_version);
     let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
-    let spec = Spec::of(&object);
+    let spec = ApiServiceSpec::of(&object);
     if spec.service.is_none() {
         return Err(ApiError::new(
             Reason::NotFound,
@@ -223,7 +223,7 @@ fn as_user(who: &Identity, request: rpc::ExtensionRequest) -> http::Result<http:
 }
 
 /// Sends a request of the servers' own, and returns the body of its successful response.
-pub async fn ask(api: &ApiServer, spec: &Spec, method: &str, target: String) -> Result<Bytes, WebhookError> {
+pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: String) -> Result<Bytes, WebhookError> {
     let request = rpc::ExtensionRequest {
         method: method.to_owned(),
         target,

@@ -76,10 +76,10 @@ pub fn let_in(mut object: Object, default_namespace: &str, warnings: Vec<String>
 pub fn check_depth(json: &[u8]) -> Result<(), ApiError> {
     // Most manifests have fewer brackets than that in total, which is fast to check: `{` and `[` differ in one bit, and
     // summing bytes is vectorised.
-    let brackets = |piece: &[u8]| piece.iter().map(|byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
+    let brackets = |chunk: &[u8]| chunk.iter().map(|byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
     if json
         .chunks(128)
-        .map(|piece| usize::from(brackets(piece)))
+        .map(|chunk| usize::from(brackets(chunk)))
         .sum::<usize>()
         <= MAX_DEPTH
     {

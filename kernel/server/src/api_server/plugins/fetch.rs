@@ -13,7 +13,7 @@ use sampan_api::{
 };
 use tonic::Status;
 
-/// Size of a piece.
+/// Size of a chunk.
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Plugins {

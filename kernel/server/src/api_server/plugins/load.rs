@@ -33,28 +33,28 @@ struct CheckedPlugin {
 async fn gather(mut chunks: Streaming<rpc::PluginChunk>) -> Result<Sent, ApiError> {
     let mut header = None;
     let mut bytes = BytesMut::new();
-    while let Some(piece) = chunks.message().await.map_err(ApiError::from)? {
-        match (piece.header, &header) {
+    while let Some(chunk) = chunks.message().await.map_err(ApiError::from)? {
+        match (chunk.header, &header) {
             (Some(first), None) => header = Some(first),
             (None, Some(_)) => {}
             (None, None) => {
                 return Err(ApiError::bad_request(
-                    "the first piece of a plugin must carry its header",
+                    "the first chunk of a plugin must carry its header",
                 ));
             }
             (Some(_), Some(_)) => {
                 return Err(ApiError::bad_request(
-                    "only the first piece of a plugin carries a header",
+                    "only the first chunk of a plugin carries a header",
                 ));
             }
         }
-        if bytes.len() + piece.data.len() > MAX_BYTES {
+        if bytes.len() + chunk.data.len() > MAX_BYTES {
             return Err(ApiError::new(
                 Reason::TooLarge,
                 format!("the plugin has more than {} MiB, which is the limit", MAX_BYTES >> 20),
             ));
         }
-        bytes.extend_from_slice(&piece.data);
+        bytes.extend_from_slice(&chunk.data);
     }
     let header = header.ok_or_else(|| ApiError::bad_request("no plugin was sent"))?;
     let bytes = bytes.freeze();

@@ -6,7 +6,7 @@ use sampan_api::{ApiError, rpc::RecordRequest, rpc::RecordingPiece};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 
-/// Size of a piece; a line may be larger than a message.
+/// Size of a chunk; a line may be larger than a message.
 const CHUNK_BYTES: usize = 256 << 10;
 
 impl Plugins {
@@ -33,11 +33,11 @@ impl Plugins {
 fn chunks(recorded: Recorded) -> Vec<RecordingPiece> {
     match recorded {
         Recorded::Line(line) => {
-            let piece = |data: &[u8]| RecordingPiece {
+            let chunk = |data: &[u8]| RecordingPiece {
                 data: data.to_vec().into(),
                 why: String::new(),
             };
-            line.chunks(CHUNK_BYTES).map(piece).collect()
+            line.chunks(CHUNK_BYTES).map(chunk).collect()
         }
         Recorded::End(why) => vec![RecordingPiece {
             data: Default::default(),

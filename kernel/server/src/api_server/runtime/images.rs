@@ -22,7 +22,7 @@ const WARNING: &str = "warning";
 /// Limit of the nodes that are named in warnings or in an error: clients limit the size of metadata.
 const MAX_NAMED: usize = 10;
 
-/// Pieces of an image queued for a slow node.
+/// Chunks of an image queued for a slow node.
 const CHANNEL_CAPACITY: usize = 8;
 
 /// A node's name, and why its call failed.
@@ -131,12 +131,12 @@ pub async fn pull(
         return Err(targets.error(&failed));
     }
     let response = targets.respond(());
-    let pieces: ResponseStream<rpc::ImageProgress> =
+    let updates: ResponseStream<rpc::ImageProgress> =
         Box::pin(stream::unfold(Some((targets, streams, failed)), |state| async move {
             let (targets, mut streams, mut failed) = state?;
             loop {
                 match streams.next().await {
-                    Some(Ok(piece)) => return Some((Ok(piece), Some((targets, streams, failed)))),
+                    Some(Ok(update)) => return Some((Ok(update), Some((targets, streams, failed)))),
                     Some(Err(failure)) => failed.push(failure),
                     None if failed.is_empty() => return None,
                     // An error ends the response, so it comes after the progress of the other nodes.
@@ -144,21 +144,21 @@ pub async fn pull(
                 }
             }
         }));
-    Ok(response.map(|()| pieces))
+    Ok(response.map(|()| updates))
 }
 
 /// Adds the node's name to its progress and to its error.
 fn progress(node: Node, stream: Streaming<rpc::ImageProgress>) -> Progress {
-    Box::pin(stream.map(move |piece| match piece {
-        Ok(piece) => Ok(rpc::ImageProgress {
+    Box::pin(stream.map(move |update| match update {
+        Ok(update) => Ok(rpc::ImageProgress {
             node: node.name.clone(),
-            ..piece
+            ..update
         }),
         Err(status) => Err((node.name.clone(), node.explain(status))),
     }))
 }
 
-/// Loads the images of an archive that arrives in pieces.
+/// Loads the images of an archive that arrives in chunks.
 pub async fn load(
     api: &ApiServer,
     mut chunks: Streaming<rpc::LoadImageRequest>,
@@ -180,8 +180,8 @@ pub async fn load(
     });
     let loading = join_all(calls.collect::<Vec<_>>());
     let passing = async move {
-        let mut piece = Some(first);
-        while let Some(next) = piece {
+        let mut chunk = Some(first);
+        while let Some(next) = chunk {
             for (name, way) in &ways {
                 // A node that accepts no more has answered already; its result is awaited below.
                 let _ = way
@@ -194,7 +194,7 @@ pub async fn load(
             if ways.iter().all(|(_, way)| way.is_closed()) {
                 break;
             }
-            piece = chunks.message().await?;
+            chunk = chunks.message().await?;
         }
         Ok::<(), Status>(())
     };

@@ -83,7 +83,7 @@ fn maker(replica: &ReplicaHandle) -> impl Fn(&LoadedPlugin) -> Result<Instance, 
 impl PolicyHandler for ControllerLoop {
     fn watched_resources(&self) -> impl Iterator<Item = &str> {
         let active = self.instances.active.iter();
-        let watched = active.flat_map(|running| running.instance.interest.resources());
+        let watched = active.flat_map(|running| running.instance.watch_mapper.resources());
         watched.chain([plugin::RESOURCE])
     }
 
@@ -116,7 +116,7 @@ impl PolicyHandler for ControllerLoop {
             if self.instances.shadow.is_some() {
                 self.shadow.1.forget(&event.key);
             }
-            for key in running.instance.interest.keys(event, &snapshot) {
+            for key in running.instance.watch_mapper.keys(event, &snapshot) {
                 self.queue.add(key, now);
             }
         }
@@ -144,7 +144,7 @@ impl PolicyHandler for ControllerLoop {
             self.adopted = now;
         }
         if let (Some(running), Some(_), false) = (active, &self.adopted, self.is_complete) {
-            let keys = running.instance.interest.all(&self.replica.snapshot());
+            let keys = running.instance.watch_mapper.all(&self.replica.snapshot());
             self.queue.refill(keys, Instant::now());
             self.is_complete = true;
         }

@@ -18,7 +18,7 @@ pub struct Instance {
     access: Access,
     /// The number of calls of the instances that were stopped.
     former_calls: u64,
-    pub interest: WatchMapper,
+    pub watch_mapper: WatchMapper,
 }
 
 /// Settings that apply without a new instance.
@@ -72,12 +72,12 @@ impl Instance {
         let mut plugin = member.loaded.controller()?;
         let access = Settings::of_plugin(&member.name, state).access;
         plugin.restrict(access.clone());
-        let interest = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
+        let watch_mapper = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
         let mut instance = Instance {
             plugin: Some(plugin),
             access,
             former_calls: 0,
-            interest,
+            watch_mapper,
         };
         instance.pass_on_log(member, now_ms);
         instance.stop_if_unused(member, state);
@@ -101,7 +101,7 @@ impl Instance {
 
     /// Frees the Wasm instance and its memory if the controller has no objects.
     pub fn stop_if_unused(&mut self, member: &LoadedPlugin, state: &Snapshot) {
-        if self.plugin.is_some() && !self.interest.has_objects(state) {
+        if self.plugin.is_some() && !self.watch_mapper.has_objects(state) {
             let figures = Figures {
                 memory_bytes: 0,
                 ..self.figures()

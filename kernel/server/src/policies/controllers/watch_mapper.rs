@@ -211,7 +211,7 @@ mod tests {
             resource: EVERY.to_owned(),
             mapping: Mapping::Dependents,
         };
-        let mut interest = WatchMapper::new(vec![every], Vec::new());
+        let mut watch_mapper = WatchMapper::new(vec![every], Vec::new());
         let config = kinds::of_manifest("v1", "ConfigMap").unwrap();
         for kind in kinds::all() {
             let namespace = if kind.namespaced { "default" } else { "" };
@@ -227,7 +227,7 @@ mod tests {
             commit(&mut store, Write::new(key.clone(), Operation::Create(dependent)));
             let delete = Operation::Delete(Deletion::default());
             let (now, events) = commit(&mut store, Write::new(owner, delete));
-            assert_eq!(interest.keys(&events[0], &now), [key], "{}", kind.kind);
+            assert_eq!(watch_mapper.keys(&events[0], &now), [key], "{}", kind.kind);
         }
     }
 
@@ -245,10 +245,10 @@ mod tests {
             resource: "services".to_owned(),
             mapping: Mapping::Itself,
         };
-        let mut interest = WatchMapper::new(vec![itself], vec!["pods".to_owned()]);
-        assert!(interest.all(&then).contains(&key));
+        let mut watch_mapper = WatchMapper::new(vec![itself], vec!["pods".to_owned()]);
+        assert!(watch_mapper.all(&then).contains(&key));
         let (now, events) = commit(object("Pod", "default", "p", &json!({"containers": []})));
-        assert_eq!(interest.keys(&events[0], &now), [key]);
+        assert_eq!(watch_mapper.keys(&events[0], &now), [key]);
     }
 
     #[test]
@@ -266,7 +266,7 @@ mod tests {
             ..Selection::of("configmaps")
         };
         let watches = vec![itself("configmaps"), itself("secrets")];
-        let mut interest = WatchMapper::new(watches, Vec::new()).with_predicates(vec![mirrored]);
+        let mut watch_mapper = WatchMapper::new(watches, Vec::new()).with_predicates(vec![mirrored]);
         let mut wakes = |resource: &str, now: serde_json::Value, before: Option<serde_json::Value>| {
             let event = Event {
                 kind: EventKind::Modified,
@@ -275,7 +275,7 @@ mod tests {
                 object: map(now),
                 previous: before.map(map),
             };
-            !interest.keys(&event, &Snapshot::default()).is_empty()
+            !watch_mapper.keys(&event, &Snapshot::default()).is_empty()
         };
         assert!(wakes("configmaps", json!({"mirror": ""}), None));
         assert!(!wakes("configmaps", json!({"app": "web"}), Some(json!({}))));

@@ -207,7 +207,7 @@ fn last_line(text: &[u8]) -> Option<(&[u8], &[u8])> {
     text.split_at_checked(place + 1)
 }
 
-/// Writes a recording from pieces of any size.
+/// Writes a recording from chunks of any size.
 pub struct Writer<W> {
     out: W,
     digest: Digest,
@@ -232,12 +232,12 @@ impl<W: Write> Writer<W> {
         }
     }
 
-    /// Adds a piece. Lines are written when they are complete.
+    /// Adds a chunk. Lines are written when they are complete.
     ///
     /// # Errors
     /// If they cannot be written.
-    pub fn push(&mut self, piece: &[u8]) -> io::Result<()> {
-        for part in piece.split_inclusive(|byte| *byte == b'\n') {
+    pub fn push(&mut self, chunk: &[u8]) -> io::Result<()> {
+        for part in chunk.split_inclusive(|byte| *byte == b'\n') {
             self.partial.extend_from_slice(part);
             if part.ends_with(b"\n") {
                 self.line()?;

@@ -298,10 +298,10 @@ async fn a_state_that_does_not_come_whole_leaves_nothing() {
     changed[state.len() / 2] ^= 1;
     for (bad, why) in [(&state[..state.len() - 9], "cut short"), (&changed[..], "damaged")] {
         let (sender, receiver) = mpsc::channel(1);
-        let pieces: Vec<Bytes> = bad.chunks(1000).map(Bytes::copy_from_slice).collect();
+        let chunks: Vec<Bytes> = bad.chunks(1000).map(Bytes::copy_from_slice).collect();
         let send = async move {
-            for piece in pieces {
-                let _ = sender.send(piece).await;
+            for chunk in chunks {
+                let _ = sender.send(chunk).await;
             }
         };
         let ((), stepped) = tokio::join!(send, replica.step_state(message.clone(), receiver));

@@ -24,8 +24,8 @@ async fn send_state(from: ReplicaHandle, to: ReplicaHandle, message: Message) {
     let sent = async {
         let (header, store) = from.state().await?;
         let state: Vec<u8> = encode_checkpoint(&header, &store).flatten().collect();
-        let (pieces, receiver) = mpsc::channel(1);
-        let send = async move { pieces.send(Bytes::from(state)).await };
+        let (chunks, receiver) = mpsc::channel(1);
+        let send = async move { chunks.send(Bytes::from(state)).await };
         let (_, stepped) = tokio::join!(send, to.step_state(message, receiver));
         stepped
     };

@@ -73,12 +73,12 @@ pub fn extend(file: &File, end: u64, needed: u64) -> io::Result<u64> {
     let write = || {
         let mut at = end;
         while at < target {
-            let piece = usize::try_from(target - at).unwrap_or(usize::MAX).min(ZEROS.len());
-            match file.write_all_at(&ZEROS[..piece], at) {
+            let chunk = usize::try_from(target - at).unwrap_or(usize::MAX).min(ZEROS.len());
+            match file.write_all_at(&ZEROS[..chunk], at) {
                 Err(error) if is_full(&error) && at >= needed => break,
                 written => written?,
             }
-            at += piece as u64;
+            at += chunk as u64;
         }
         file.sync_all()?;
         Ok(at)

@@ -7,7 +7,7 @@ mod resources;
 pub use class::{Class, PodSelector, Term};
 pub use journal::{Journal, Touched};
 pub use node::Node;
-pub use resources::{Demand, Room};
+pub use resources::{Demand, NodeResources};
 
 use crate::scheduler::types::{Budget, Label, Nomination};
 use crate::scheduler::{hashing::Map, names::Names};
@@ -15,6 +15,9 @@ use std::collections::BTreeMap;
 
 #[deprecated(note = "renamed to `PodSelector`")]
 pub type Who = PodSelector;
+
+#[deprecated(note = "renamed to `NodeResources`")]
+pub type Room = NodeResources;
 
 /// A bound pod. `node` is 0 if the number is unused.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,5 +1,5 @@
 //! A node in the mirror.
-use super::Room;
+use super::NodeResources;
 use crate::scheduler::types::{self as wire, Image, Label, Taint};
 
 /// A node and its pods.
@@ -14,7 +14,7 @@ pub struct Node {
     pub images: Vec<Image>,
     pub unschedulable: bool,
     pub ready: bool,
-    pub room: Room,
+    pub room: NodeResources,
     /// Pods that are bound to the node.
     pub pods: Vec<u32>,
     /// Pods that are nominated to the node.
@@ -37,7 +37,7 @@ impl Node {
             images,
             unschedulable: node.unschedulable,
             ready: node.ready,
-            room: Room::empty(node.allocatable, node.pods, &node.extended),
+            room: NodeResources::empty(node.allocatable, node.pods, &node.extended),
             pods: Vec::new(),
             nominated: Vec::new(),
         }

@@ -12,7 +12,7 @@ pub struct Extended {
 
 /// What a node has, and what its pods request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct NodeResources {
     pub allocatable: Resources,
     pub requested: Resources,
     /// The requests that scores are computed from: here, containers without requests count as well.
@@ -50,7 +50,7 @@ impl Demand {
     }
 }
 
-impl Room {
+impl NodeResources {
     /// Creates the state of a node without pods.
     pub fn empty(allocatable: Resources, most_pods: u32, extended: &[Amount]) -> Self {
         let extended = extended.iter().map(|amount| Extended {
@@ -58,7 +58,7 @@ impl Room {
             allocatable: amount.amount,
             requested: 0,
         });
-        Room {
+        NodeResources {
             allocatable,
             requested: Resources {
                 milli_cpu: 0,

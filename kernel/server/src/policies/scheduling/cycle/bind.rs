@@ -33,13 +33,13 @@ impl SchedulingLoop {
                 continue;
             };
             let places = places(&self.mirror, unit, nodes);
-            let standing = self.group_stands(unit, !places.is_empty());
+            let phase_write = self.group_phase_write(unit, !places.is_empty());
             if !places.is_empty() {
                 let (mut writes, is_reserved) = self.reserve_volumes(&places);
                 if is_reserved {
                     let mut plan = self.binding(&places, &answer.policy);
                     plan.writes.append(&mut writes);
-                    plan.writes.extend(standing);
+                    plan.writes.extend(phase_write);
                     plans.push(plan);
                     steps.push(Step::Bind(places));
                 } else {
@@ -50,7 +50,7 @@ impl SchedulingLoop {
                     plans.push(Plan::from(writes));
                     steps.push(Step::Report);
                 }
-            } else if let Some(write) = standing {
+            } else if let Some(write) = phase_write {
                 plans.push(Plan::from(write));
                 steps.push(Step::Report);
             }

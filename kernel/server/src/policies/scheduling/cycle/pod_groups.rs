@@ -54,7 +54,10 @@ impl SchedulingLoop {
             );
             let mut plans: Vec<Plan> = members.iter().filter_map(|id| self.timed_out(*id, &message)).collect();
             self.events.warning(&key(&group), "PodGroupTimedOut", &message);
-            plans.extend(self.stands(&group, &PodGroupPhase::Pending(message)).map(Plan::from));
+            plans.extend(
+                self.phase_write(&group, &PodGroupPhase::Pending(message))
+                    .map(Plan::from),
+            );
             if let Err(error) = self.replica.commit_blocking_in(term, plans) {
                 tracing::debug!(group = &*group.name, %error, "the timeout of a pod group could not be reported");
             }
@@ -84,30 +87,30 @@ impl SchedulingLoop {
 
     /// Returns the write that updates the PodGroup of a unit after an attempt, if there is one and its phase has
     /// changed.
-    pub(super) fn group_stands(&self, unit: &Unit, placed: bool) -> Option<Write> {
+    pub(super) fn group_phase_write(&self, unit: &Unit, placed: bool) -> Option<Write> {
         let group = self.mirror.pods.get(*unit.pods.first()?)?.info.group.as_ref()?;
         let enough = placed || self.mirror.pods.bound_of(group) >= self.mirror.groups.least(group);
-        let standing = if enough {
+        let phase = if enough {
             PodGroupPhase::Scheduled
         } else {
             PodGroupPhase::Scheduling
         };
-        self.stands(group, &standing)
+        self.phase_write(group, &phase)
     }
 
-    fn stands(&self, group: &Group, standing: &PodGroupPhase) -> Option<Write> {
+    fn phase_write(&self, group: &Group, phase: &PodGroupPhase) -> Option<Write> {
         let key = key(group);
         let object = self.replica.snapshot().get(&key)?;
         let status = object.field_value("status");
-        if status["phase"] == standing.phase() {
+        if status["phase"] == phase.phase() {
             return None;
         }
         let now = Timestamp::from_millis(self.replica.now_millis());
-        let mut next = json!({ "phase": standing.phase() });
-        if matches!(standing, PodGroupPhase::Scheduling) {
+        let mut next = json!({ "phase": phase.phase() });
+        if matches!(phase, PodGroupPhase::Scheduling) {
             next["scheduleStartTime"] = json!(now);
         }
-        if let Some(mut condition) = standing.condition() {
+        if let Some(mut condition) = phase.condition() {
             condition["lastTransitionTime"] = json!(now);
             let others = status["conditions"].as_array().cloned().unwrap_or_default();
             let mut conditions: Vec<Value> = others.into_iter().filter(|c| c["type"] != "Scheduled").collect();
