@@ -1,7 +1,6 @@
 //! Tests of requests to the node for logs and images.
 use crate::support::{SLEEP, TestNode};
 use sampan_api::rpc::{self, runtime_client::RuntimeClient};
-use serde_json::Value;
 use std::time::Duration;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
@@ -46,13 +45,13 @@ async fn read(client: &mut RuntimeClient<Channel>, request: rpc::LogsRequest) ->
 async fn logs_are_read_and_followed() {
     let Some(bench) = TestNode::start().await else { return };
     let mut admin = client(&bench, "admin", "system:masters").await;
-    bench.create_script(
+    let (_, start) = bench.create_gated(
         "web",
         "OnFailure",
         "for i in 1 2 3; do echo line $i; done; sleep 0.6; echo last; exit 0",
     );
-    let has_started = |pod: &Value| matches!(pod["status"]["phase"].as_str(), Some("Running" | "Succeeded"));
-    bench.plane.until("pods", "web", has_started).await;
+    bench.plane.until_phase("web", "Running").await;
+    start();
     let follow = read(
         &mut admin.clone(),
         rpc::LogsRequest {
