@@ -4,6 +4,7 @@ use sampan_network::datapath::DatapathError;
 use sampan_sandbox::network::{Entry, EntryKey, Op, Protocol, Route};
 use std::{
     io::ErrorKind,
+    mem::ManuallyDrop,
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
@@ -55,14 +56,18 @@ fn a_replacement_of_the_table_drops_no_flow() {
     }
 }
 
+/// Returns the first pod's namespace without borrowing the lab, which still deletes it.
+fn first_pod(lab: &Lab) -> ManuallyDrop<Namespace> {
+    ManuallyDrop::new(Namespace(lab.pods[0].namespace.0.clone()))
+}
+
 #[test]
 fn no_connection_fails_while_the_table_is_replaced() {
     or_skip!();
     let mut lab = Lab::of(2);
     let entries = entries([tcp(pool(&[lab.pods[1].address()]))]);
     lab.set(&entries);
-    let (pods, asking) = (lab.links(), &lab.pods[0].namespace.0);
-    let asking = std::mem::ManuallyDrop::new(Namespace(asking.clone()));
+    let (pods, asking) = (lab.links(), first_pod(&lab));
     std::thread::scope(|scope| {
         let asked = scope.spawn(|| {
             for _ in 0..500 {
@@ -85,8 +90,7 @@ fn no_packet_skips_both_tables_of_a_replacement() {
     closed.backends[0].port = 9;
     let entries = entries([tcp(closed)]);
     lab.set(&entries);
-    let (pods, client) = (lab.links(), &lab.pods[0].namespace.0);
-    let client = std::mem::ManuallyDrop::new(Namespace(client.clone()));
+    let (pods, client) = (lab.links(), first_pod(&lab));
     let mut refusals = 0;
     std::thread::scope(|scope| {
         let replacing = scope.spawn(|| {

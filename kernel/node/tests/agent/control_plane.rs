@@ -149,13 +149,13 @@ impl FakeControlPlane {
         let (address, (told, bound)) = (self.address, tokio::sync::oneshot::channel());
         runtime.spawn(async move {
             let listener = TcpListener::bind(address).await.unwrap();
-            told.send(listener.local_addr().unwrap()).unwrap();
+            told.send(()).unwrap();
             router
                 .serve_with_incoming(tonic::transport::server::TcpIncoming::from(listener).with_nodelay(Some(true)))
                 .await
                 .unwrap();
         });
-        self.address = bound.await.unwrap();
+        bound.await.unwrap();
         self.server = Some(runtime);
     }
 
