@@ -8,6 +8,9 @@ use serde::{
 use serde_json::value::RawValue;
 use std::fmt;
 
+/// The weight of an object without labels, annotations, managers and fields.
+const EMPTY_WEIGHT: usize = 344;
+
 /// A Kubernetes object. All fields but apiVersion, kind and metadata (`spec`, `status`, `data`, …) keep their JSON
 /// text, so a change of the metadata or status does not touch the others.
 #[derive(Clone, Debug, Default)]
@@ -147,7 +150,8 @@ impl Object {
         ApiError::invalid(message, vec![cause])
     }
 
-    /// Returns the approximate size in memory, in bytes.
+    /// Returns the size in bytes by which the state machine refuses an object. Servers of all builds and processors must
+    /// compute the same one, so a change of this formula needs a feature level.
     pub fn weight(&self) -> usize {
         let fields: usize = self
             .fields
@@ -160,9 +164,21 @@ impl Object {
             .iter()
             .map(|entry| 128 + entry.manager.len() + entry.fields_v1.len())
             .sum();
-        // The weight decides whether a write is refused, so servers without managed fields must compute the same one.
-        let own = size_of::<Self>() - size_of_val(managers);
-        own + managed + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
+        EMPTY_WEIGHT + managed + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
+    }
+
+    /// Returns the approximate size in memory, in bytes: the weight, and the texts that it leaves out.
+    pub fn footprint(&self) -> usize {
+        let meta = &self.metadata;
+        let names = meta.name.len() + meta.generate_name.len() + meta.namespace.len() + meta.uid.len();
+        let finalizers = meta.finalizers.iter().map(|name| 24 + name.len());
+        let owners = meta.owner_references.iter();
+        let owners = owners.map(|of| 104 + of.api_version.len() + of.kind.len() + of.name.len() + of.uid.len());
+        let managers = meta.managed_fields.iter();
+        let managers =
+            managers.map(|entry| entry.api_version.len() + entry.fields_type.len() + entry.subresource.len());
+        let lists: usize = finalizers.chain(owners).chain(managers).sum();
+        self.weight() + self.api_version.len() + self.kind.len() + names + lists
     }
 }
 
@@ -238,6 +254,18 @@ mod tests {
                 .unwrap()
                 .ends_with(r#""status":{"phase":"Running"}}"#)
         );
+    }
+
+    #[test]
+    fn weights_are_those_of_released_servers() {
+        assert_eq!(Object::default().weight(), 344);
+        let mut pod = Object::from_json(POD.as_bytes()).unwrap();
+        assert_eq!(pod.weight(), 647);
+        pod.metadata.labels.insert("a".to_owned(), "b".to_owned());
+        pod.metadata.annotations.insert("c".to_owned(), "d".to_owned());
+        pod.metadata.finalizers.push("x".repeat(10_000));
+        assert_eq!(pod.weight(), 779);
+        assert!(pod.footprint() > pod.to_json().len());
     }
 
     #[test]

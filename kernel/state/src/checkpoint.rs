@@ -118,7 +118,7 @@ pub fn encode<'a>(header: &Header, store: &'a Store) -> impl Iterator<Item = Vec
 
 fn framed(record: &impl Message) -> Vec<u8> {
     let length = record.encoded_len();
-    let mut bytes = Vec::with_capacity(size_of::<u32>() + length);
+    let mut bytes = Vec::with_capacity(4 + length);
     bytes.extend(u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
     // Writing to memory cannot fail.
     let _ = record.encode(&mut bytes);

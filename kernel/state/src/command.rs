@@ -67,7 +67,7 @@ impl Command {
     pub(crate) fn is_plain(&self) -> bool {
         let plain = |write: &Write| match &write.operation {
             Operation::Create(object) | Operation::Replace(object) | Operation::ReplaceStatus(object) => {
-                6 * object.weight() <= MAX_OBJECT_BYTES
+                6 * object.footprint() <= MAX_OBJECT_BYTES
             }
             Operation::Merge(_) | Operation::MergeStatus(_) => false,
             Operation::Delete(_) | Operation::Bind(_) => true,
@@ -137,6 +137,20 @@ impl Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The leader would apply it, and the followers would refuse it.
+    #[test]
+    fn a_command_that_cannot_be_decoded_is_not_plain() {
+        let mut object = sampan_api::Object::default();
+        object.metadata.finalizers.push("x".repeat(MAX_OBJECT_BYTES));
+        let write = Write::new(sampan_api::Key::new("namespaces", "", "a"), Operation::Create(object));
+        let command = Command {
+            plans: vec![write.into()],
+            ..Command::default()
+        };
+        assert!(Command::decode(command.encode()).is_err());
+        assert!(!command.is_plain());
+    }
 
     #[test]
     fn the_last_stamp_counts() {

@@ -6,6 +6,9 @@ use raft::{
 };
 use std::collections::VecDeque;
 
+/// Approximate size of an entry without its data and context.
+const ENTRY_BYTES: usize = 88;
+
 /// A record of the log on disk: what must be persisted before a batch takes effect.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Persisted {
@@ -158,7 +161,7 @@ impl Log {
 }
 
 fn weight(entry: &Entry) -> usize {
-    size_of::<Entry>() + entry.data.len() + entry.context.len()
+    ENTRY_BYTES + entry.data.len() + entry.context.len()
 }
 
 impl Storage for Log {

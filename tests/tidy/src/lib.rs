@@ -120,7 +120,7 @@ pub const VAGUE_OPENINGS: &[&str] = &[
 ];
 
 /// Names that `sampan-api` and `sampan-state` must not use: clocks, randomness, I/O and threads. These are inputs
-/// there.
+/// there. Sizes in memory and the standard hashers differ between builds and processors, and replicas must not.
 pub const NOT_SANS_IO: &[&str] = &[
     "SystemTime::now",
     "Instant::now",
@@ -131,6 +131,12 @@ pub const NOT_SANS_IO: &[&str] = &[
     "std::thread",
     "std::process",
     "tokio::",
+    "size_of",
+    ".capacity()",
+    "DefaultHasher",
+    "RandomState",
+    "target_arch",
+    "target_pointer_width",
 ];
 
 /// The maximum number of lines of a file.

@@ -5,7 +5,7 @@ use serde_json::Value;
 /// Returns the approximate size of a plan in the log, in bytes.
 pub fn weight(plan: &Plan) -> usize {
     let of = |operation: &Operation| match operation {
-        Operation::Create(object) | Operation::Replace(object) | Operation::ReplaceStatus(object) => object.weight(),
+        Operation::Create(object) | Operation::Replace(object) | Operation::ReplaceStatus(object) => object.footprint(),
         Operation::Merge(patch) | Operation::MergeStatus(patch) => json_weight(patch),
         Operation::Delete(_) | Operation::Bind(_) => 128,
     };

@@ -195,3 +195,18 @@ fn a_write_to_a_missing_object_is_not_found() {
         );
     }
 }
+
+/// Features of serde_json change the order of keys and the text of numbers, and any dependency can enable them.
+#[test]
+fn a_merge_stores_the_same_text_in_every_build() {
+    let mut world = World::new();
+    world.create(config("a", json!({})));
+    let patch = serde_json::from_str(r#"{"data": {"z": 1.50, "a": 1e2, "m": 100000000000000000000}}"#).unwrap();
+    let a = key("configmaps", "a");
+    world.write(&a, Operation::Merge(patch)).unwrap();
+    let stored = world.get(&a).unwrap();
+    assert_eq!(
+        stored.fields.get("data").unwrap().get(),
+        r#"{"a":100.0,"m":1e+20,"z":1.5}"#
+    );
+}
