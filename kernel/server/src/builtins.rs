@@ -154,7 +154,7 @@ pub async fn keep(
                 continue;
             }
             tokio::select! {
-                () = changed(&replica, &state) => {}
+                () = changed(&replica, state) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }
         }

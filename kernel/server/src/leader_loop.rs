@@ -26,23 +26,33 @@ pub struct LeaderLoop<P = fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> {
     pub plans: P,
 }
 
+/// Runs a task in each term in which this member leads, until the server closes. After an error it starts again.
+pub async fn while_leading<F: Future<Output = Result<Infallible, ApiError>>>(
+    name: &str,
+    replica: &ReplicaHandle,
+    closing: &CancellationToken,
+    lead: impl Fn(u64) -> F,
+) {
+    let mut leadership = replica.leadership();
+    let terms = async {
+        while let Some(term) = leads(&mut leadership).await {
+            let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
+            tokio::select! {
+                () = lost => {}
+                Err(error) = lead(term) => {
+                    tracing::debug!(name, %error, "a loop of the leader failed, and starts again");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    };
+    closing.run_until_cancelled(terms).await;
+}
+
 impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
     /// Runs whenever this member leads, until the server closes.
     pub async fn run(self, replica: ReplicaHandle, closing: CancellationToken) {
-        let mut leadership = replica.leadership();
-        let terms = async {
-            while let Some(term) = leads(&mut leadership).await {
-                let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
-                tokio::select! {
-                    () = lost => {}
-                    Err(error) = self.lead(&replica, term) => {
-                        tracing::debug!(name = self.name, %error, "a loop of the leader failed, and starts again");
-                        tokio::time::sleep(RETRY_DELAY).await;
-                    }
-                }
-            }
-        };
-        closing.run_until_cancelled(terms).await;
+        while_leading(self.name, &replica, &closing, |term| self.lead(&replica, term)).await;
     }
 
     async fn lead(&self, replica: &ReplicaHandle, term: u64) -> Result<Infallible, ApiError> {

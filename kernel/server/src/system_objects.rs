@@ -4,6 +4,7 @@ use crate::{
     api_server::{ApiServer, namespace},
     features::{self, Feature},
     leader_loop::LeaderLoop,
+    membership::availability::is_unavailable,
     peers, ranges,
 };
 use sampan_api::{
@@ -159,11 +160,23 @@ fn endpoint_of(member: &Object) -> Option<SocketAddrV4> {
     Some(SocketAddrV4::new(ip, port.parse().ok()?))
 }
 
+/// Returns the endpoints of the available servers, or of all if none of them is available.
+fn servers(state: &Snapshot) -> Vec<SocketAddrV4> {
+    let members = Selection::of(peers::RESOURCE);
+    let listed = |all: bool| -> Vec<SocketAddrV4> {
+        let wanted = state
+            .list(&members)
+            .filter(|(_, member)| all || !is_unavailable(member));
+        wanted.filter_map(|(_, member)| endpoint_of(&member)).collect()
+    };
+    let available = listed(false);
+    if available.is_empty() { listed(true) } else { available }
+}
+
 /// Returns the writes for the Endpoints object, and for one EndpointSlice for each port of the servers' Kubernetes API.
 fn endpoints(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
     let mut by_port: BTreeMap<u16, Vec<Ipv4Addr>> = BTreeMap::new();
-    let members = Selection::of(peers::RESOURCE);
-    for address in state.list(&members).filter_map(|(_, member)| endpoint_of(&member)) {
+    for address in servers(state) {
         by_port.entry(address.port()).or_default().push(*address.ip());
     }
     let (label, servers) = MANAGED_BY;

@@ -2,6 +2,7 @@
 //! server. Packets are dropped, so no connection is refused.
 use crate::{
     group::{Group, NODES, SERVERS, TIMEOUT, with_group_grace},
+    network::ip,
     nodes::{ended, is_ready_by, pods, until, with_nodes},
     tools::have,
 };
@@ -162,5 +163,33 @@ fn a_node_is_not_lost_while_it_looks_for_another_server() {
         // A node that no server hears is lost.
         group.network.cut(node);
         until(group, "the node is lost", || !is_ready_by(group, 0, node)).await;
+    });
+}
+
+#[test]
+fn a_server_that_is_cut_off_leaves_the_service_kubernetes_until_it_is_back() {
+    with_group_grace(None, GRACE, async |group| {
+        let isolated = group.leader().await;
+        let [by, other] = others(isolated);
+        let lists = |servers: &[usize]| {
+            let listed = group.run(
+                by,
+                "get endpointslices kubernetes -o jsonpath={.endpoints[*].addresses[0]}",
+            );
+            let mut wanted: Vec<String> = servers.iter().map(|server| ip(*server)).collect();
+            wanted.sort();
+            listed.out.split_whitespace().eq(wanted.iter().map(String::as_str))
+        };
+        until(group, "all servers are listed", || lists(&[0, 1, 2])).await;
+        let since = Instant::now();
+        for server in [by, other] {
+            group.network.drop_packets(isolated, server);
+        }
+        until(group, "the isolated server has left", || lists(&[by, other])).await;
+        println!("s{isolated} has left after {:?}", since.elapsed());
+        for server in [by, other] {
+            group.network.pass_packets(isolated, server);
+        }
+        until(group, "the server is back", || lists(&[0, 1, 2])).await;
     });
 }

@@ -1,10 +1,11 @@
-//! The members of the cluster: how machines join (`enroll`, `token`), what each server reports of itself (`status`), how
-//! one learns that it was removed (`removal`), and how one is made the leader (`leadership`). Their gRPC calls are in `api_server`:
-//! `join`, `membership`, `removed` and `status`.
+//! The members of the cluster: how machines join (`enroll`, `token`), what each server reports of itself (`status`), which
+//! ones serve clients (`availability`), how one learns that it was removed (`removal`), and how one is made the leader
+//! (`leadership`). Their gRPC calls are in `api_server`: `join`, `membership`, `removed` and `status`.
 //!
 //! This file changes Raft's members until they match the Member objects, one step at a time. A new server becomes a
 //! learner and, once it has caught up, a voter; one whose object is gone is removed, the leader itself only after it has
 //! transferred leadership. Each step is decided on the current state, so any new leader can continue.
+pub mod availability;
 pub mod enroll;
 pub mod leadership;
 pub mod pod_range;
@@ -118,7 +119,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<crate::peers::Peers>, closi
         }
         let pause = async {
             match step {
-                None if risen => changed(&replica, &state).await,
+                None if risen => changed(&replica, state).await,
                 _ => tokio::time::sleep(RETRY_DELAY).await,
             }
         };
@@ -173,16 +174,8 @@ async fn carry_out(replica: &ReplicaHandle, step: &MembershipStep) {
 }
 
 /// Waits until a Member object changes.
-pub async fn changed(replica: &ReplicaHandle, since: &Snapshot) {
-    let members = vec![crate::peers::RESOURCE.to_owned()];
-    let Ok(mut changes) = replica.watch_only(since.revision(), members) else {
-        return;
-    };
-    if changes.next().await.is_some() {
-        return;
-    }
-    // The history is gone, or the replica has ended: read the state again.
-    tokio::time::sleep(RETRY_DELAY).await;
+pub async fn changed(replica: &ReplicaHandle, since: Snapshot) {
+    replica.changed_since(since, &[crate::peers::RESOURCE]).await;
 }
 
 #[cfg(test)]

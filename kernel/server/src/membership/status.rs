@@ -20,7 +20,7 @@ pub async fn keep_updated(api: Arc<ApiServer>) {
         let state = replica.snapshot();
         let said = async {
             match news(&state, api.peers.own(), &api.build, &api.kube_api) {
-                None => changed(replica, &state).await,
+                None => changed(replica, state).await,
                 Some(plan) => {
                     if let Err(error) = replica.commit_one(plan).await {
                         tracing::debug!(%error, "cannot update this server's Member object now");
