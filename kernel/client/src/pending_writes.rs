@@ -59,6 +59,9 @@ pub(super) struct PendingWrites {
     statuses: HashMap<String, (Key, Box<Object>)>,
     deletions: VecDeque<(Key, String)>,
     events: VecDeque<PendingEvent>,
+    /// The last batch has failed. A server at its quota refuses a batch for its events, and on a full disk they would use up the
+    /// space for deletions.
+    has_failed: bool,
 }
 
 impl PendingWrites {
@@ -100,6 +103,9 @@ impl PendingWrites {
             let deletions = self.deletions.drain(..count);
             batch.extend(deletions.map(|(key, uid)| PendingWrite::Deletion(key, uid)));
         }
+        if std::mem::take(&mut self.has_failed) && !batch.is_empty() {
+            return batch;
+        }
         let count = self.events.len().min(MAX_BATCH - batch.len());
         batch.extend(self.events.drain(..count).map(PendingWrite::Event));
         batch
@@ -120,6 +126,7 @@ impl PendingWrites {
         }
         events.append(&mut self.events);
         self.events = events;
+        self.has_failed = true;
     }
 
     /// Handles a write that the control plane has rejected.
@@ -199,6 +206,17 @@ mod tests {
         assert_eq!(operations[0], Operation::ReplaceStatus(*status("u1", "new")));
         assert!(matches!(operations[1], Operation::Delete(_)), "{operations:?}");
         assert!(operations.len() == 2 && pending.is_empty());
+    }
+
+    #[test]
+    fn after_a_failure_events_do_not_hold_back_a_deletion() {
+        let mut pending = PendingWrites::default();
+        pending.add_event(event());
+        let batch = pending.take_batch();
+        pending.put_back(batch);
+        pending.add_deletion(pod("web"), "u1".to_owned());
+        assert!(matches!(pending.take_batch()[..], [PendingWrite::Deletion(..)]));
+        assert!(matches!(pending.take_batch()[..], [PendingWrite::Event(_)]));
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod args;
 mod cluster;
 mod context;
 mod data_dir;
+mod full_disk;
 mod join;
 mod kube_api;
 mod memory;
@@ -55,7 +56,9 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
     settings.compiler = compile::apart();
-    let cluster = Cluster::launch(settings).await?;
+    let Some(cluster) = full_disk::launch(settings, &mut terminate, &mut interrupt).await? else {
+        return Ok(());
+    };
     let ready = tokio::select! {
         ready = cluster.wait_until_ready() => Some(ready),
         _ = terminate.recv() => None,
@@ -94,7 +97,12 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     let access = cluster.access();
     // Written before the message, so that scripts that wait for the message have a context.
     if cluster.has_server() {
-        context::write(cluster, config)?;
+        match context::write(cluster, config) {
+            Err(error) if full_disk::is_cause_of(&error) => {
+                terminal::warn(&format!("the context is not renewed: {error:#}"))
+            }
+            written => written?,
+        }
     }
     print_line(&format!(
         "sampan {VERSION}: cluster \"{}\" is ready on {} after {:.0} ms{}",

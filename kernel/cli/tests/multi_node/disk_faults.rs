@@ -41,12 +41,12 @@ fn log_file(group: &Group, host: usize) -> PathBuf {
     files.map(|entry| entry.path()).max().expect("a log")
 }
 
-/// Writes large objects, so that a server with a full disk notices it.
+/// Writes large objects, so that a server with a full disk uses up the reserve of its log.
 pub async fn write_much(group: &Group, prefix: &str) {
     let text = "x".repeat(200_000);
     let began = Instant::now();
     let mut at = 0;
-    for count in 0..12 {
+    for count in 0..18 {
         let name = format!("{prefix}-{count}");
         let write = create(&name, &json!({}), &json!({"value": text}));
         while let Err(error) = commit(&group.session(at), write.clone(), &name).await {
@@ -56,7 +56,7 @@ pub async fn write_much(group: &Group, prefix: &str) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
-    println!("{prefix}: 12 large writes took {:?}", began.elapsed());
+    println!("{prefix}: 18 large writes took {:?}", began.elapsed());
 }
 
 /// A server that cannot catch up refuses reads at once, and clients that know other servers read there.

@@ -252,3 +252,49 @@ fn a_server_recovers_from_a_full_disk() {
     cluster.ok("delete pods --all");
     cluster.finish();
 }
+
+#[test]
+fn deleting_a_pod_and_its_claim_frees_the_disk_that_they_filled() {
+    if !have(&["busybox"]) || !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(dir.path().join("data"), "96m");
+    let mut cluster = Cluster::start(dir, &["--eviction-hard="]);
+    cluster.load_busybox("busybox:1");
+    let claim = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: hog}\n\
+        spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}\n";
+    let writes = "trap 'exit 0' TERM; while :; do cat /dev/zero >> /d/x; sleep 0.1; done";
+    let mounts = ", volumeMounts: [{name: d, mountPath: /d}]}\n  \
+        volumes: [{name: d, persistentVolumeClaim: {claimName: hog}}]";
+    cluster.feed("apply -f -", claim);
+    cluster.feed("apply -f -", &pod("hog", "busybox:1", writes, mounts));
+    cluster.ok("wait --for=condition=Ready pod/hog --timeout=60s");
+    cluster.note();
+    let free_blocks = || rustix::fs::statvfs(&disk.path).unwrap().f_bfree;
+    cluster.until("get pod hog", |_| free_blocks() == 0);
+    let mut count = 0;
+    for bytes in [200_000, 30_000, 4_000, 1] {
+        let file = cluster.file("value", &"x".repeat(bytes));
+        while cluster
+            .run(&format!("create configmap m{count} --from-file={file}"))
+            .code
+            == 0
+        {
+            count += 1;
+            assert!(count < 200, "the disk does not become full");
+        }
+    }
+    cluster.kill();
+    cluster.again();
+    let refused = cluster.refused("create configmap refused --from-literal=a=1");
+    assert!(refused.contains("Deletions are still accepted"), "{refused}");
+
+    cluster.ok("delete pod hog");
+    cluster.ok("delete pvc hog");
+    cluster.until("get pods,pvc,pv -o name", str::is_empty);
+    cluster.until("create configmap after --from-literal=a=1", |out| {
+        out.contains("created")
+    });
+    cluster.finish();
+}

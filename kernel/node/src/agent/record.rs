@@ -59,7 +59,8 @@ impl PodRecord {
             .truncate(true)
             .mode(0o600)
             .open(&aside)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
+        let written = file.write_all(&serde_json::to_vec(self)?);
+        written.inspect_err(|_| drop(fs::remove_file(&aside)))?;
         Ok(aside)
     }
 

@@ -104,8 +104,14 @@ impl ReplicaHandle {
                     return Err(error);
                 }
             };
+            let stuck = self.status().stuck;
+            if let Ok(Err(error)) = &answer
+                && stuck.as_ref() == Some(&error.message)
+            {
+                return Err(error.clone());
+            }
             // Reads and writes complete only once they are applied here, which takes free disk space.
-            if let (Err(_) | Ok(Err(_)), Some(why)) = (&answer, self.status().stuck) {
+            if let (Err(_) | Ok(Err(_)), Some(why)) = (&answer, stuck) {
                 let what = format!(
                     "{}; a write that was sent here may have been committed",
                     cannot_catch_up(&why)

@@ -4,7 +4,9 @@ use super::{
     CHECKPOINTS, OpenError, Publisher, ReplicaConfig, ReplicaStatus,
     checkpoints::{Background, TempFile},
     deliveries::Deliveries,
-    dir_sync, force_new_cluster,
+    dir_sync,
+    followers::Followers,
+    force_new_cluster,
     full_disk::NoRoom,
     group_log::GroupLog,
     io_error,
@@ -14,15 +16,18 @@ use super::{
     quota,
     recovery::{OnDisk, recover},
     request::Request,
+    reserve::is_deletion,
     size::weight,
     slow_disk::{HeartbeatThread, SlowDisk},
     timing::StateClock,
     waiters::{PendingReply, Waiters},
     write_ahead_log::Segments,
 };
+use bytes::Bytes;
 use sampan_api::{ApiError, Plan};
 use sampan_state::{Command, Replica, Role, Settings, Snapshot, eraftpb::Message};
 use std::{
+    io,
     path::PathBuf,
     sync::{
         Arc,
@@ -78,8 +83,11 @@ pub struct Driver {
     pub(super) checkpoint_failed: Option<Instant>,
     /// When leadership was last transferred because of a full disk.
     pub(super) handed_over: Option<Instant>,
-    /// The bytes for which the log has no room; `None` if it has room.
+    /// The bytes for which the log has no room, not even in its reserve; `None` if it has room.
     pub(super) no_room: Option<NoRoom>,
+    /// Set while the log has no room beside its reserve.
+    pub(super) only_reserve: Option<NoRoom>,
+    pub(super) followers: Followers,
     /// Raft's last output, if it waits for room.
     pub(super) unwritten: Option<Unwritten>,
     /// Why nothing can be written until a restart.
@@ -133,17 +141,23 @@ impl Driver {
             background: Background::default(),
             handed_over: None,
             no_room: None,
+            only_reserve: None,
+            followers: Followers::default(),
             unwritten: None,
             write_error: None,
         };
         driver.drain();
-        match driver.blocked() {
-            Some(why) => Err(OpenError::Io {
-                path: dir,
-                source: std::io::Error::other(why),
-            }),
-            None => Ok(driver),
-        }
+        driver.unless_blocked(dir)
+    }
+
+    /// Fails if the first records could not be written: the log is not applied then, and reads would show an old state.
+    fn unless_blocked(self, path: PathBuf) -> Result<Self, OpenError> {
+        let Some(why) = self.blocked() else { return Ok(self) };
+        let source = match self.write_error {
+            Some(_) => io::Error::other(why),
+            None => io::Error::new(io::ErrorKind::StorageFull, why),
+        };
+        Err(OpenError::Io { path, source })
     }
 
     pub fn snapshot(&self) -> Snapshot {
@@ -159,6 +173,7 @@ impl Driver {
             voters: self.replica.members().voters.clone(),
             learners: self.replica.members().learners.clone(),
             progress: self.replica.progress(),
+            serving: self.followers.serving(),
             last_index: self.replica.last_index(),
             log_bytes: self.log.bytes(),
             checkpoint_bytes: self.checkpoint_bytes,
@@ -169,14 +184,11 @@ impl Driver {
         }
     }
 
-    /// Returns why this member falls behind, or writes nothing as the only voter.
+    /// Returns why this member falls behind, or refuses writes.
     fn stuck(&self) -> Option<String> {
-        // With other voters, a leader without room hands leadership over.
-        let is_only_voter = self.replica.members().voters.len() <= 1;
-        let waits = self.replica.role() != Role::Leader || self.unwritten.is_some() || is_only_voter;
-        let no_room = self.no_room.as_ref().filter(|_| waits);
-        let no_room = no_room.map(|missing| &missing.why);
-        self.write_error.as_ref().or(no_room).cloned()
+        // A leader without room hands leadership over, if it can.
+        let waits = |_: &&String| self.unwritten.is_some() || self.successor().is_none();
+        self.write_error.as_ref().or(self.why_full().filter(waits)).cloned()
     }
 
     /// Returns why Raft's last output could not be written, if so. Raft takes no input then.
@@ -204,7 +216,7 @@ impl Driver {
     pub fn run(mut self, requests: &Receiver<Request>, publisher: Publisher) {
         let mut next_tick = Instant::now() + TICK;
         loop {
-            let first = if self.is_alone() && self.no_room.is_none() {
+            let first = if self.is_alone() && self.why_full().is_none() {
                 requests.recv().map_err(|_| RecvTimeoutError::Disconnected)
             } else {
                 requests.recv_timeout(next_tick.saturating_duration_since(Instant::now()))
@@ -291,7 +303,8 @@ impl Driver {
                     let waiter = PendingReply::Plans(plans.len(), reply);
                     match self.check(term, &plans) {
                         Err(error) => waiter.fail(&error),
-                        Ok(()) if idempotency_key.is_empty() => {
+                        // On a full disk each request is accepted or refused by itself.
+                        Ok(()) if idempotency_key.is_empty() && !self.lacks_room() => {
                             let more: usize = plans.iter().map(weight).sum();
                             if heavy > 0 && heavy + more > MAX_BATCH_BYTES {
                                 self.propose(std::mem::take(&mut gathered), std::mem::take(&mut waiters));
@@ -312,18 +325,7 @@ impl Driver {
                     }
                 }
                 Request::Blobs { keep, forget, reply } => {
-                    let waiter = PendingReply::Nothing(reply);
-                    match quota::check_blobs(self.config.quota_bytes, self.replica.store(), &keep) {
-                        Err(error) => waiter.fail(&error),
-                        Ok(()) => {
-                            let command = Command {
-                                blobs: keep,
-                                forget_blobs: forget,
-                                ..Command::default()
-                            };
-                            self.propose(command, vec![waiter]);
-                        }
-                    }
+                    self.propose_blobs(keep, forget, PendingReply::Nothing(reply))
                 }
                 Request::Barrier { reply } => barriers.push(PendingReply::Nothing(reply)),
                 Request::Shutdown { reply } => ended = Some(reply),
@@ -340,14 +342,25 @@ impl Driver {
         ended
     }
 
+    fn propose_blobs(&mut self, blobs: Vec<Bytes>, forget_blobs: Vec<String>, waiter: PendingReply) {
+        if let Err(error) = quota::check_blobs(self.config.quota_bytes, self.replica.store(), &blobs) {
+            return waiter.fail(&error);
+        }
+        let command = Command {
+            blobs,
+            forget_blobs,
+            ..Command::default()
+        };
+        self.propose(command, vec![waiter]);
+    }
+
     fn propose(&mut self, mut command: Command, waiters: Vec<PendingReply>) {
         command.now_ms = self.timing.now(&self.replica);
         let encoded = command.encode();
         // A follower's proposal goes into the leader's log first.
-        let prepared = match self.replica.role() {
-            Role::Leader => self.prepare(encoded.len()),
-            _ => self.prepare(0),
-        };
+        let leads = self.replica.role() == Role::Leader;
+        let bytes = if leads { encoded.len() } else { 0 };
+        let prepared = self.prepare(bytes, |state| is_deletion(&command, state));
         let refused = prepared.and_then(|()| {
             let context = self.waiters.context();
             self.replica

@@ -1,5 +1,9 @@
 //! A full disk. What needs room is refused or waits, and goes on by itself once there is room again.
-use super::{driver::Driver, write_ahead_log::is_full};
+use super::{
+    driver::Driver,
+    reserve::Space,
+    write_ahead_log::{RESERVE_BYTES, is_full},
+};
 use std::{
     io,
     path::Path,
@@ -10,7 +14,7 @@ use std::{
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most that is reserved to find out whether there is room.
-const MAX_PROBE_BYTES: u64 = 1 << 20;
+const MAX_PROBE_BYTES: u64 = RESERVE_BYTES + (1 << 20);
 
 /// Bytes for which the log has no room.
 pub struct NoRoom {
@@ -21,24 +25,47 @@ pub struct NoRoom {
 }
 
 impl Driver {
-    /// Remembers that the log has no room for this many bytes. Returns the reason.
-    pub(super) fn note_full(&mut self, bytes: u64, error: &io::Error) -> String {
-        let dir = self.config.dir.display();
-        let why = format!("the log in {dir} cannot grow ({error}): free space there");
-        if self.no_room.is_none() {
-            tracing::warn!("the disk is full: {why}");
+    fn missing(&mut self, space: Space) -> &mut Option<NoRoom> {
+        match space {
+            Space::Ordinary => &mut self.only_reserve,
+            Space::Reserve => &mut self.no_room,
         }
-        self.no_room = Some(NoRoom {
-            bytes,
-            checked: Instant::now(),
-            why: why.clone(),
+    }
+
+    /// Returns why writes are refused for lack of room, if so.
+    pub(super) fn why_full(&self) -> Option<&String> {
+        let missing = self.no_room.as_ref().or(self.only_reserve.as_ref());
+        missing.map(|missing| &missing.why)
+    }
+
+    /// Remembers that the log has no room for this many bytes. Returns the reason.
+    pub(super) fn note_full(&mut self, space: Space, bytes: u64, error: &io::Error) -> String {
+        let dir = self.config.dir.display();
+        let mut why = format!("the log in {dir} cannot grow ({error}): free space there");
+        let bytes = match space {
+            Space::Ordinary => {
+                why += ". Deletions are still accepted";
+                // The refused write is not repeated by itself, so its size does not matter.
+                MAX_PROBE_BYTES
+            }
+            Space::Reserve => bytes,
+        };
+        let checked = Instant::now();
+        let missing = self.missing(space).get_or_insert_with(|| {
+            tracing::warn!("the disk is full: {why}");
+            NoRoom { bytes, checked, why }
         });
-        why
+        missing.bytes = bytes;
+        missing.why.clone()
     }
 
     /// Remembers that the log has room for this many bytes.
     pub(super) fn note_room(&mut self, bytes: u64) {
-        if self.no_room.take_if(|missing| missing.bytes <= bytes).is_some() {
+        let was_full = self.why_full().is_some();
+        for space in [Space::Reserve, Space::Ordinary] {
+            self.missing(space).take_if(|missing| missing.bytes <= bytes);
+        }
+        if was_full && self.why_full().is_none() {
             let dir = self.config.dir.display();
             tracing::info!("the disk has room again: the log in {dir} can grow");
         }
@@ -46,7 +73,9 @@ impl Driver {
 
     /// Looks whether there is room again. Called at each tick.
     pub(super) fn look_for_room(&mut self) {
-        let Some(missing) = &mut self.no_room else { return };
+        let Some(missing) = self.no_room.as_mut().or(self.only_reserve.as_mut()) else {
+            return;
+        };
         if missing.checked.elapsed() < CHECK_INTERVAL {
             return;
         }

@@ -1,9 +1,16 @@
 //! The driver's requests that concern other members: their messages, changes of members, and received states.
-use super::{deliveries::Delivery, driver::Driver, request::Request, waiters::PendingReply};
+use super::{
+    ReplicaStatus,
+    deliveries::Delivery,
+    driver::Driver,
+    request::Request,
+    reserve::{Space, is_deletion},
+    waiters::PendingReply,
+};
 use sampan_api::ApiError;
 use sampan_state::{
-    Command, Role,
-    eraftpb::{EntryType, Message, MessageType},
+    Command, Role, Snapshot,
+    eraftpb::{Entry, EntryType, Message, MessageType},
 };
 use std::time::{Duration, Instant};
 
@@ -56,6 +63,7 @@ impl Driver {
     }
 
     fn step(&mut self, mut message: Message) {
+        self.followers.note(&message);
         if message.msg_type() == MessageType::MsgPropose && self.replica.role() == Role::Leader {
             // Members' clocks differ, so the leader stamps the command. The leader's log must have room for it.
             let now = self.timing.now(&self.replica);
@@ -68,14 +76,20 @@ impl Driver {
             }
             // The proposer gets no answer and retries; it gets the error if it becomes the leader itself, or sends the
             // request here.
-            if self.prepare(bytes).is_err() {
+            let deletes = |state: &Snapshot| {
+                let decode = |entry: &Entry| Command::decode(entry.data.clone()).ok();
+                let mut commands = message.entries.iter().filter_map(decode);
+                commands.any(|command| is_deletion(&command, state))
+            };
+            if self.prepare(bytes, deletes).is_err() {
                 return;
             }
         }
-        // Without room the entries are dropped; the leader sends them again until there is room.
+        // Any entry may use the reserve, since a deletion may follow it. Without room the entries are dropped; the leader sends
+        // them again until there is room.
         if message.msg_type() == MessageType::MsgAppend && !message.entries.is_empty() {
             let bytes = message.entries.iter().map(|entry| entry.data.len() + ENTRY).sum();
-            if self.make_room(bytes).is_err() {
+            if self.make_room(bytes, Space::Ordinary).is_err() && self.make_room(bytes, Space::Reserve).is_err() {
                 return;
             }
         }
@@ -89,12 +103,25 @@ impl Driver {
         }
     }
 
-    /// Transfers leadership because the disk is full here; another member's may not be.
+    /// Returns the member to hand leadership to because of a full disk; none unless this member leads.
+    pub(super) fn successor(&self) -> Option<u64> {
+        let mut progress = self.replica.progress();
+        progress.retain(|progress| !self.followers.lacks_room(progress.member));
+        let status = ReplicaStatus {
+            member: self.config.member,
+            voters: self.replica.members().voters.clone(),
+            progress,
+            ..ReplicaStatus::default()
+        };
+        status.transfer_target()
+    }
+
+    /// Transfers leadership because the disk is full here.
     pub(super) fn transfer_leadership(&mut self) {
         if self.handed_over.is_some_and(|at| at.elapsed() < TRANSFER_INTERVAL) {
             return;
         }
-        if let Some(transfer_target) = self.status().transfer_target() {
+        if let Some(transfer_target) = self.successor() {
             tracing::warn!(to = transfer_target, "the disk is full: transferring leadership");
             self.handed_over = Some(Instant::now());
             self.replica.transfer_leader(transfer_target);

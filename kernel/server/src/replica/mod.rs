@@ -5,6 +5,7 @@ mod commits;
 mod deliveries;
 mod dir_sync;
 mod driver;
+mod followers;
 mod force_new_cluster;
 mod full_disk;
 mod group;
@@ -17,6 +18,7 @@ mod published;
 mod quota;
 mod recovery;
 mod request;
+mod reserve;
 mod size;
 mod slow_disk;
 mod snapshot_chunks;
@@ -152,6 +154,8 @@ pub struct ReplicaStatus {
     pub last_index: u64,
     /// Progress of the members' logs; empty unless this member leads.
     pub progress: Vec<Progress>,
+    /// The other members that have answered this one as their leader within a second, and have room on disk.
+    pub serving: Vec<u64>,
     /// Milliseconds by which the state's time is ahead of this machine's clock, because an earlier leader's clock was ahead.
     pub ahead_ms: u64,
     /// Why entries cannot be stored, such as a full disk.

@@ -4,13 +4,15 @@
 use super::{
     checkpoints,
     driver::{Driver, MAX_REQUEST_BYTES},
+    followers::mark_full,
     full_disk::may_have_room,
+    reserve::Space,
     waiters::ReadyReply,
     write_ahead_log::{Segments, is_full},
 };
 use prost::Message as _;
 use sampan_api::{ApiError, Reason};
-use sampan_state::{Outcome, Output, Persisted};
+use sampan_state::{Outcome, Output, Persisted, Snapshot, eraftpb::Message};
 use std::{
     io,
     time::{Duration, Instant},
@@ -51,29 +53,34 @@ impl Driver {
     }
 
     /// Checks that a proposal of this many bytes can be committed.
-    pub(super) fn prepare(&mut self, bytes: usize) -> Result<(), ApiError> {
+    pub(super) fn prepare(
+        &mut self,
+        bytes: usize,
+        is_deletion: impl FnOnce(&Snapshot) -> bool,
+    ) -> Result<(), ApiError> {
         if bytes > MAX_REQUEST_BYTES {
             let message = format!("a write of {bytes} bytes is too large: {MAX_REQUEST_BYTES} are the limit");
             return Err(ApiError::new(Reason::TooLarge, message));
         }
-        self.make_room(bytes)
+        self.find_room(bytes, is_deletion)
     }
 
     /// Checks that no earlier write has failed, and that the disk has room for these bytes and for all other proposals.
-    pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), ApiError> {
+    pub(super) fn make_room(&mut self, bytes: usize, space: Space) -> Result<(), ApiError> {
         if let Some(why) = &self.write_error {
             return Err(ApiError::unavailable(why.clone()));
         }
         let bytes = self.proposed + bytes as u64 + RECORD_OVERHEAD;
-        match self.reserve(bytes) {
+        let needed = bytes + space.margin();
+        match self.reserve(needed) {
             Ok(()) => {
                 self.proposed = bytes;
-                self.note_room(bytes);
+                self.note_room(needed);
                 Ok(())
             }
             Err(error) if is_full(&error) => {
                 self.transfer_leadership();
-                Err(ApiError::unavailable(self.note_full(bytes, &error)))
+                Err(ApiError::unavailable(self.note_full(space, needed, &error)))
             }
             Err(error) => Err(self.stop_writing(format!("the log cannot be written: {error}"))),
         }
@@ -122,14 +129,14 @@ impl Driver {
             Ok(()) => {}
             Err(error) if is_full(&error) => {
                 let bytes = unwritten.record.as_ref().map_or(0, Persisted::encoded_len);
-                self.note_full(bytes as u64, &error);
+                self.note_full(Space::Reserve, bytes as u64, &error);
                 self.unwritten = Some(unwritten);
                 return Ok(false);
             }
             Err(error) => return Err(format!("the log cannot be written: {error}")),
         }
         if let Some(outcome) = unwritten.outcome {
-            outcome.messages.into_iter().for_each(&**self.send_message);
+            self.send(outcome.messages);
             for (context, applied) in outcome.applied {
                 self.waiters.answer(&context, applied.results, answers);
             }
@@ -144,9 +151,16 @@ impl Driver {
         Ok(true)
     }
 
+    fn send(&self, mut messages: Vec<Message>) {
+        if self.why_full().is_some() {
+            messages.iter_mut().for_each(mark_full);
+        }
+        messages.into_iter().for_each(&**self.send_message);
+    }
+
     /// Begins with an output: sends what need not wait for the disk.
     fn begin(&mut self, output: Output) -> Unwritten {
-        output.messages.into_iter().for_each(&**self.send_message);
+        self.send(output.messages);
         for (context, index) in output.reads {
             let waiters = self.waiters.take(&context).into_iter();
             self.reads.extend(waiters.map(|waiter| (index, waiter)));
@@ -194,7 +208,7 @@ impl Driver {
         self.waiters.fail_all(&error);
         self.write_error = Some(why);
         // Room would not help.
-        self.no_room = None;
+        (self.no_room, self.only_reserve) = (None, None);
         error
     }
 

@@ -27,6 +27,10 @@ use std::{
 /// A segment larger than this is closed.
 const MAX_SEGMENT_BYTES: u64 = 16 << 20;
 
+/// Zeros behind the last record that ordinary writes leave unused. They are in the segment's file, because space that was
+/// freed for the log would go to the process that has filled the disk.
+pub const RESERVE_BYTES: u64 = 2 << 20;
+
 /// A batch larger than this is split into one record for each entry.
 const SPLIT_BYTES: u64 = 32 << 20;
 
@@ -93,7 +97,7 @@ impl Segments {
         let (current, content) = last;
         // Nothing may build on the last records before they are certainly on disk. A torn tail is cut off for good; it was
         // never acknowledged.
-        let (file, zeroed) = file::rewrite(&current.path, &content).map_err(io_error(&current.path))?;
+        let (file, zeroed) = file::rewrite(&current.path, &content, RESERVE_BYTES).map_err(io_error(&current.path))?;
         Ok(Segments {
             dir: dir.to_owned(),
             file,
@@ -145,7 +149,10 @@ impl Segments {
             return Ok(());
         }
         let segment = Segment::empty(&self.dir, self.current.number + 1);
-        (self.file, self.zeroed) = file::create(&segment.path, MAGIC, size)?;
+        let created = file::create(&segment.path, MAGIC, size.max(RESERVE_BYTES))?;
+        // Zeros that stay only waste space.
+        let _ = self.file.set_len(self.current.bytes);
+        (self.file, self.zeroed) = created;
         self.ended.push(std::mem::replace(&mut self.current, segment));
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! Tests of a full disk, a damaged one, and checkpoints.
-use super::{close, config, create, has, open, put, relabel};
+use super::{close, config, create, has, key, open, put, relabel};
 use crate::replica::{
     OpenError, ReplicaConfig, ReplicaHandle, ReplicaStatus, driver::Driver, waiters::PendingReply,
     write_ahead_log::faults,
 };
 use bytes::Bytes;
-use sampan_api::Reason;
+use sampan_api::{Operation, Plan, Reason, Write};
 use sampan_state::{
     encode_checkpoint,
     eraftpb::{Entry, Message, MessageType},
@@ -51,7 +51,9 @@ fn child_on_a_small_disk() {
     let filler = dir.join("filler");
     std::fs::write(&filler, vec![1; 3 << 20]).unwrap();
     let replica = open(dir);
-    let mut written = 0;
+    put(&replica, create("kept", 1));
+    put(&replica, set_finalizers(&["example.com/keep"]));
+    let mut written = 1;
     let error = loop {
         match replica.commit_blocking(vec![create(&format!("n{written}"), 200_000)]) {
             Ok(results) => assert!(results[0].is_ok()),
@@ -62,8 +64,10 @@ fn child_on_a_small_disk() {
     };
     assert_eq!(error.reason, Reason::Unavailable);
     assert!(error.message.contains("free space"), "{error}");
-    assert!(written > 5 && has(&replica, "n0"), "reads go on");
+    assert!(written > 5 && has(&replica, "n1"), "reads go on");
     assert_eq!(replica.snapshot().len(), written);
+    let replica = deletions_and_starts_go_on(replica, dir);
+    written -= 1;
     std::fs::remove_file(&filler).unwrap();
     put(&replica, create("after", 200_000));
     close(&replica);
@@ -71,6 +75,37 @@ fn child_on_a_small_disk() {
     assert_eq!(again.snapshot().len(), written + 1);
     close(&again);
     println!("recovered after {written} writes");
+}
+
+fn set_finalizers(names: &[&str]) -> Plan {
+    let patch = serde_json::json!({"metadata": {"finalizers": names}});
+    Write::new(key("kept"), Operation::Merge(patch)).into()
+}
+
+/// Takes all space that ordinary writes and other processes can get, before each step of a deletion.
+fn deletions_and_starts_go_on(mut replica: ReplicaHandle, dir: &Path) -> ReplicaHandle {
+    let delete = Write::new(key("kept"), Operation::Delete(Default::default()));
+    let status = Operation::MergeStatus(serde_json::json!({"status": {"phase": "Terminating"}}));
+    let steps = [
+        delete.into(),
+        Write::new(key("kept"), status).into(),
+        set_finalizers(&[]),
+    ];
+    for (number, step) in steps.into_iter().enumerate() {
+        let _ = std::fs::write(dir.join(format!("other-{number}")), vec![1; 8 << 20]);
+        for bytes in [50_000, 2_000, 0] {
+            let patch = serde_json::json!({"spec": "x".repeat(bytes)});
+            let change = Plan::from(Write::new(key("n1"), Operation::Merge(patch)));
+            while replica.commit_blocking(vec![change.clone()]).is_ok() {}
+        }
+        put(&replica, step);
+        close(&replica);
+        replica = open(dir);
+        let error = replica.commit_blocking(vec![create("new", 200_000)]).unwrap_err();
+        assert!(error.message.contains("Deletions are still accepted"), "{error}");
+    }
+    assert!(!has(&replica, "kept"));
+    replica
 }
 
 /// Waits until the status of a replica is as it should be.
@@ -164,19 +199,18 @@ fn a_follower_whose_own_records_found_no_room_goes_on_once_there_is_some() {
     let entry = Entry {
         term: 1,
         index: 1,
-        data: vec![0; 1_044_000].into(),
+        data: vec![0; 3_125_000].into(),
         ..Entry::default()
     };
     hear(MessageType::MsgAppend, 1, vec![entry]);
     wait_for(&replica, "the entry", |status| status.last_index == 1);
+    let is_blocked = |status: &ReplicaStatus| status.stuck.as_ref().is_some_and(|why| !why.contains("Deletions"));
     let mut term = 1;
-    while replica.status().stuck.is_none() {
+    while !is_blocked(&replica.status()) {
         term += 1;
-        assert!(term < 1000, "the disk is never full");
+        assert!(term < 2000, "the disk is never full");
         hear(MessageType::MsgHeartbeat, term, Vec::new());
-        wait_for(&replica, "the term", |status| {
-            status.term == term || status.stuck.is_some()
-        });
+        wait_for(&replica, "the term", |status| status.term == term || is_blocked(status));
     }
     hear(MessageType::MsgHeartbeat, term + 10, Vec::new());
     std::fs::remove_file(&full).unwrap();

@@ -1,7 +1,8 @@
-//! Tests of three replicas in one process: slow disks do not end the leader's term.
-use super::{config, create};
+//! Tests of three replicas in one process: slow disks do not end the leader's term, and full ones allow deletions.
+use super::{config, create, key};
 use crate::replica::{ReplicaConfig, ReplicaHandle, write_ahead_log::faults};
 use bytes::Bytes;
+use sampan_api::{Operation, Plan, Write};
 use sampan_state::{
     encode_checkpoint,
     eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Message, MessageType},
@@ -157,6 +158,46 @@ async fn the_first_write_of_a_new_leader_may_be_slow() {
         kept,
         "while a new leader wrote its first entry, another member was elected"
     );
+    for replica in &replicas {
+        replica.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_majority_with_full_disks_keeps_its_reserve_for_deletions() {
+    let dir = tempfile::tempdir().unwrap();
+    let replicas = start(dir.path()).await;
+    let of = |member: u64| &replicas[usize::try_from(member).unwrap() - 1];
+    let (first, _) = leader(&replicas).await;
+    of(first).commit_one(create("a", 1)).await.unwrap();
+    // A member that received the state would not notice its full disk.
+    for replica in &replicas {
+        replica.barrier().await.unwrap();
+    }
+    let full = [first % 3 + 1, (first + 1) % 3 + 1];
+    let fault = |member: u64| dir.path().join(member.to_string()).join("log").join(faults::FULL);
+    full.iter().for_each(|member| fs::write(fault(*member), "").unwrap());
+    let mut refused = 0;
+    for number in 0.. {
+        assert!(number < 1000, "no write is refused");
+        let (leads, term) = leader(&replicas).await;
+        let written = of(leads).commit_in(term, vec![create(&format!("n{number}"), 100_000)]);
+        let written = tokio::time::timeout(Duration::from_secs(30), written).await;
+        let written = written.expect("the followers have no room for an entry of the leader");
+        refused += usize::from(written.is_err_and(|error| error.message.contains("free space")));
+        if refused == 30 {
+            break;
+        }
+    }
+    let delete = Plan::from(Write::new(key("a"), Operation::Delete(Default::default())));
+    // A member with a full disk does not repeat a request that takes long.
+    let begun = Instant::now();
+    while of(first).snapshot().get(&key("a")).is_some() {
+        let deleted = of(full[0]).commit_one(delete.clone()).await;
+        assert!(begun.elapsed() < Duration::from_secs(30), "{deleted:?}");
+    }
+    full.iter().for_each(|member| fs::remove_file(fault(*member)).unwrap());
+    of(first).commit_one(create("after", 100_000)).await.unwrap();
     for replica in &replicas {
         replica.shutdown().await;
     }

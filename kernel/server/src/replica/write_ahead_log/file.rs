@@ -45,23 +45,27 @@ pub fn create(path: &Path, content: &[u8], more: u64) -> io::Result<(File, u64)>
 }
 
 /// Writes a file's content, as it was just read, to disk once more. A read after a failed sync may show data that is only in
-/// the page cache, and that no later sync would write. Returns the file and its end.
+/// the page cache, and that no later sync would write. Returns the file and its end. It has zeros for more than
+/// `reserve` bytes, or on a full disk as many as before.
 ///
 /// # Errors
 /// If the content cannot be written.
-pub fn rewrite(path: &Path, content: &[u8]) -> io::Result<(File, u64)> {
-    match create(path, content, 0) {
+pub fn rewrite(path: &Path, content: &[u8], reserve: u64) -> io::Result<(File, u64)> {
+    match create(path, content, reserve + PREALLOCATED_BYTES) {
         Err(error) if is_full(&error) && path.exists() => {}
         created => return created,
     }
     // The same bytes in their old place need no room.
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     file.write_all_at(content, 0)?;
-    file.set_len(content.len() as u64)?;
-    file.sync_all()?;
+    let end = content.len() as u64;
+    let zeroed = match extend(&file, end, file.metadata()?.len()) {
+        Err(error) if is_full(&error) => file.set_len(end).and_then(|()| file.sync_all()).map(|()| end)?,
+        zeroed => zeroed?,
+    };
     // An earlier process may have ended between the rename of this file and its sync.
     path.parent().map_or(Ok(()), dir_sync::sync_dir)?;
-    Ok((file, content.len() as u64))
+    Ok((file, zeroed))
 }
 
 /// Writes zeros behind the end of a file, at least up to `needed`, and syncs them. Returns the new end.
@@ -73,7 +77,9 @@ pub fn extend(file: &File, end: u64, needed: u64) -> io::Result<u64> {
     let write = || {
         let mut at = end;
         while at < target {
-            let chunk = usize::try_from(target - at).unwrap_or(usize::MAX).min(ZEROS.len());
+            // No chunk fails for the part of it that is not needed.
+            let until = if at < needed { needed } else { target };
+            let chunk = usize::try_from(until - at).unwrap_or(usize::MAX).min(ZEROS.len());
             match file.write_all_at(&ZEROS[..chunk], at) {
                 Err(error) if is_full(&error) && at >= needed => break,
                 written => written?,

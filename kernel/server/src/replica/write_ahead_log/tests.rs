@@ -93,6 +93,8 @@ fn segments_roll_and_old_ones_go() {
     };
     (1..=8).for_each(|index| log.append(&large(index)).unwrap());
     assert_eq!(log.ended.len(), 2);
+    let is_trimmed = |segment: &Segment| segment.path.metadata().unwrap().len() == segment.bytes;
+    assert!(log.ended.iter().all(is_trimmed));
     log.forget(5);
     assert_eq!(
         log.ended.len(),
@@ -106,7 +108,7 @@ fn segments_roll_and_old_ones_go() {
 fn every_cut_and_every_changed_byte_of_the_last_record_leaves_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 3);
-    let whole = std::fs::read(&path).unwrap();
+    let whole = std::fs::read(&path).unwrap()[..4096].to_vec();
     let end = usize::try_from(Segments::open(dir.path(), |_| {}).unwrap().current.bytes).unwrap();
     let begin = end - usize::try_from(aligned(FRAME + record(3).encoded_len() as u64)).unwrap();
     for at in begin..end {
@@ -127,7 +129,7 @@ fn every_cut_and_every_changed_byte_of_the_last_record_leaves_the_others() {
 fn zeros_and_changes_in_the_middle_refuse_wherever_they_are() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 10);
-    let whole = std::fs::read(&path).unwrap();
+    let whole = std::fs::read(&path).unwrap()[..4096].to_vec();
     let first = usize::try_from(HEADER + aligned(FRAME + record(1).encoded_len() as u64)).unwrap();
     for at in (8..first).step_by(3) {
         let mut damaged = whole.clone();
