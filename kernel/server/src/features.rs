@@ -31,7 +31,7 @@ const NAME: &str = sampan_state::claims::CLUSTER.1;
 const DEFAULTS: &str = "defaults";
 
 /// The level of this build.
-pub const LEVEL: u32 = 10;
+pub const LEVEL: u32 = 11;
 
 /// The level of builds without feature levels, and of a state that records none.
 const FIRST: u32 = 1;
@@ -184,6 +184,9 @@ pub enum Feature {
     /// StatefulSets, DaemonSets, ControllerRevisions, CronJobs, ReplicationControllers, LimitRanges and ResourceQuotas, and
     /// bindings of pods that tolerate a cordon. A server of level 7 refuses them when it applies them.
     Workloads,
+    /// A bound in bytes for the stored results of commands, and the removal of unused blobs. A server of level 10 remembers more
+    /// results, and removes a blob that a plugin names, so its state would diverge.
+    Retention,
 }
 
 impl Feature {
@@ -235,6 +238,7 @@ impl Feature {
             Feature::Sidecars => sampan_state::SIDECARS_LEVEL,
             Feature::Defaults => 7,
             Feature::Workloads => sampan_state::CORDON_LEVEL,
+            Feature::Retention => sampan_state::RETENTION_LEVEL,
         }
     }
 }

@@ -27,6 +27,7 @@ mod quota_status;
 pub mod ranges;
 pub mod replica;
 mod restart_on_change;
+mod retention;
 mod server;
 mod service_addresses;
 mod service_endpoints;

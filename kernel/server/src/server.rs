@@ -28,7 +28,7 @@ use crate::{
     snapshot_schedule::take_snapshots,
     storage_migration, system_objects,
 };
-use sampan_api::{ApiError, dual_stack::ClusterRanges};
+use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
 use sampan_sandbox::PluginEngine;
 use sampan_tls::Credentials;
 use std::{
@@ -299,9 +299,13 @@ async fn create_first_objects(
     peers: &Peers,
     tokens: &AccountTokens,
 ) -> Result<(), StartError> {
-    bootstrap(replica, config, peers.own(), tokens)
-        .await
-        .map_err(StartError::Bootstrap)?;
+    match bootstrap(replica, config, peers.own(), tokens).await {
+        // A new build on a full disk must start, so that deletions can free it. The leader updates the plugins later.
+        Err(error) if error.reason == Reason::Unavailable && replica.snapshot().revision() > 0 => {
+            tracing::warn!(%error, "cannot update the built-in plugins yet");
+        }
+        result => result.map_err(StartError::Bootstrap)?,
+    }
     ranges::check_given(config.ranges, &replica.snapshot()).map_err(StartError::Ranges)
 }
 
@@ -347,6 +351,8 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         tokio::spawn(pod_metrics::run(api.clone())),
         tokio::spawn(crate::api_server::move_volumes(api.clone())),
         tokio::spawn(membership::status::keep_updated(api.clone())),
+        tokio::spawn(membership::availability::run(replica.clone(), closing.clone())),
+        tokio::spawn(crate::retention::run(api.clone())),
         tokio::spawn(aggregation::follow(api.clone())),
         tokio::spawn(flow_control::follow(api.clone())),
         tokio::spawn(crate::pod_gc::run(replica.clone(), config.pod_gc, closing.clone())),

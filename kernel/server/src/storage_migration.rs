@@ -32,7 +32,7 @@ async fn migrate(replica: &ReplicaHandle) {
             return;
         }
         if !features::enabled(&state, Feature::Defaults) {
-            cluster_changed(replica, &state).await;
+            replica.changed_since(state, &[features::RESOURCE]).await;
             continue;
         }
         match complete_all(replica, term).await {
@@ -42,18 +42,6 @@ async fn migrate(replica: &ReplicaHandle) {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
-    }
-}
-
-/// Waits until the Cluster object changes, which has the feature level.
-async fn cluster_changed(replica: &ReplicaHandle, since: &Snapshot) {
-    let cluster = vec![features::RESOURCE.to_owned()];
-    let Ok(mut changes) = replica.watch_only(since.revision(), cluster) else {
-        return tokio::time::sleep(RETRY_DELAY).await;
-    };
-    if changes.next().await.is_none() {
-        // The history is gone, or the replica has ended.
-        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

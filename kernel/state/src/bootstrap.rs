@@ -90,6 +90,5 @@ fn skip_revisions(store: &mut Store, keep: impl Fn(&Key, &Object) -> bool) {
     let gone: Vec<Key> = gone.map(|(key, _)| key.clone()).collect();
     gone.iter().for_each(|key| state.put(key, None));
     state.revision = state.revision.saturating_add(REVISION_GAP);
-    state.compacted = state.revision;
-    state.events.clear();
+    state.clear_history();
 }

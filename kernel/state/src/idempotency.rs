@@ -4,12 +4,15 @@
 //! Keeps the invariant S12 of `docs/state.md`.
 use crate::{Committed, Snapshot};
 use imbl::{HashMap, Vector};
-use sampan_api::ApiError;
+use sampan_api::{ApiError, Cause, Key};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
 /// Maximum number of stored results: some seconds of the busiest cluster.
 const MAX_ENTRIES: usize = 1 << 18;
+
+/// Maximum weight of the stored results, in bytes.
+const MAX_BYTES: u64 = 64 << 20;
 
 /// Lifetime of a stored result, in milliseconds of the state's time.
 const TTL_MS: u64 = 10 * 60 * 1000;
@@ -23,6 +26,8 @@ pub struct IdempotencyCache {
     known: HashMap<u128, Results>,
     /// The time and digest of each result, oldest first.
     given: Vector<(u64, u128)>,
+    /// The weight of all results.
+    bytes: u64,
 }
 
 impl IdempotencyCache {
@@ -55,15 +60,26 @@ impl IdempotencyCache {
             .front()
             .is_some_and(|(at, _)| self.given.len() > MAX_ENTRIES || at.saturating_add(TTL_MS) < now_ms)
         {
-            if let Some((_, key)) = self.given.pop_front() {
-                self.known.remove(&key);
-            }
+            self.drop_oldest();
         }
+    }
+
+    /// Drops the oldest results until the others fit into [`MAX_BYTES`]. The newest stays.
+    pub fn trim_to_size(&mut self) {
+        while self.bytes > MAX_BYTES && self.given.len() > 1 {
+            self.drop_oldest();
+        }
+    }
+
+    fn drop_oldest(&mut self) {
+        let oldest = self.given.pop_front().and_then(|(_, key)| self.known.remove(&key));
+        self.bytes -= oldest.as_ref().map_or(0, weight);
     }
 
     /// Adds results as a checkpoint has them.
     pub fn insert(&mut self, at_ms: u64, digest: u128, results: Results) {
-        self.known.insert(digest, results);
+        self.bytes += weight(&results);
+        self.bytes -= self.known.insert(digest, results).as_ref().map_or(0, weight);
         self.given.push_back((at_ms, digest));
     }
 
@@ -72,6 +88,18 @@ impl IdempotencyCache {
         let answer = |(at, key): &(u64, u128)| Some((*at, *key, self.known.get(key)?));
         self.given.iter().filter_map(answer)
     }
+}
+
+/// Returns the approximate size of results. It decides whether a command is applied again, so a change of this formula needs a
+/// feature level.
+fn weight(results: &Results) -> u64 {
+    let of_key = |key: &Key| 64 + key.namespace.len() + key.name.len();
+    let of_cause = |cause: &Cause| 48 + cause.field.len() + cause.message.len();
+    let of_result = |result: &Result<Committed, ApiError>| match result {
+        Ok(committed) => committed.keys.iter().map(of_key).sum::<usize>(),
+        Err(error) => error.message.len() + error.causes.iter().map(of_cause).sum::<usize>(),
+    };
+    64 + results.iter().map(|result| 64 + of_result(result) as u64).sum::<u64>()
 }
 
 /// Half of a SHA-256 is enough to tell keys apart, even keys chosen to collide.
@@ -92,6 +120,18 @@ mod tests {
             keys: Vec::new(),
             objects: Vec::new(),
         })]
+    }
+
+    #[test]
+    fn large_results_are_forgotten_by_their_size() {
+        let (mut answers, state) = (IdempotencyCache::default(), Snapshot::default());
+        let large = [Err(ApiError::internal("x".repeat((1 << 20) - 128)))];
+        for number in 0..70 {
+            answers.remember(&number.to_string(), 1000, &large);
+            answers.trim_to_size();
+        }
+        assert_eq!((answers.known.len(), answers.bytes), (64, MAX_BYTES));
+        assert!(answers.recall("5", &state).is_none() && answers.recall("6", &state).is_some());
     }
 
     #[test]

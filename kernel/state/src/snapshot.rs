@@ -4,8 +4,8 @@
 use crate::{claims::Claim, index::Index, store::digest_of};
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};
-use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, definition, quantity::Resources};
-use std::{ops::Bound, sync::Arc};
+use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, definition, plugin, quantity::Resources};
+use std::{collections::BTreeSet, ops::Bound, sync::Arc};
 
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,9 @@ pub struct Snapshot {
     pub(crate) compacted: Revision,
     pub(crate) objects: OrdMap<Key, Arc<Object>>,
     pub(crate) events: Vector<Arc<Event>>,
+    /// Sizes of all events that were recorded, and of those that were dropped.
+    pub(crate) recorded_bytes: u64,
+    pub(crate) dropped_bytes: u64,
     pub(crate) blobs: OrdMap<String, Bytes>,
     pub(crate) index: Index,
     /// Approximate size of objects and blobs.
@@ -59,7 +62,7 @@ impl Snapshot {
         let mut key = key.clone();
         self.index.share(&mut key);
         let key = &key;
-        let weight = |object: &Arc<Object>| (object.weight() + 2 * key.name.len()) as u64;
+        let weight = |object: &Arc<Object>| (object.footprint() + key.name.len()) as u64;
         let added = object.as_ref().map_or(0, weight);
         let before = match object.clone() {
             Some(object) => self.objects.insert(key.clone(), object),
@@ -162,6 +165,13 @@ impl Snapshot {
     /// Returns the digests of all blobs.
     pub fn blobs(&self) -> impl Iterator<Item = &String> {
         self.blobs.keys()
+    }
+
+    /// Returns the digests that Plugin objects name, also those of a world that this build does not know.
+    pub fn plugin_digests(&self) -> BTreeSet<String> {
+        let digest = |object: &Object| Some(object.field_value("spec")["digest"].as_str()?.to_owned());
+        let plugins = Selection::of(plugin::RESOURCE);
+        self.list(&plugins).filter_map(|(_, object)| digest(&object)).collect()
     }
 
     /// Returns all events after a revision, in order.

@@ -12,13 +12,8 @@ use sampan_api::{ApiError, Key, Object, Plan, Revision};
 use sha2::{Digest, Sha256};
 use std::{fmt::Write as _, sync::Arc};
 
-/// Minimum number of events kept, unless a command drops them earlier.
-const MIN_EVENTS: usize = 30_000;
-/// One event is kept for this many objects, if that is more: a client that falls behind lists all objects again, which
-/// costs more than the events.
-const OBJECTS_PER_EVENT: usize = 4;
-/// Events are dropped in batches of this size.
-const COMPACTION_BATCH: usize = 1_000;
+/// The feature level from which on stored results are bounded in bytes, and a blob that a plugin names is not removed.
+pub const RETENTION_LEVEL: u32 = 11;
 
 /// The result of a committed plan.
 #[derive(Clone, Debug, PartialEq)]
@@ -110,25 +105,28 @@ impl Store {
         for blob in command.blobs {
             self.state.keep_blob(blob);
         }
+        let bounds_retention = self.state.index.level >= u64::from(RETENTION_LEVEL);
         for digest in &command.forget_blobs {
-            self.state.forget_blob(digest);
+            // The plugin may have been created after the removal was decided.
+            if !(bounds_retention && self.state.plugin_digests().contains(digest)) {
+                self.state.forget_blob(digest);
+            }
         }
+        let before = self.state.revision;
         let mut applied = Applied::default();
         for plan in command.plans {
             let result = self.commit(plan, command.now_ms, &mut applied.events);
             applied.results.push(result);
         }
         if command.compact_to > 0 {
-            self.compact(command.compact_to.min(self.state.revision));
+            self.state.compact(command.compact_to.min(self.state.revision));
         }
-        let kept = MIN_EVENTS.max(self.state.len() / OBJECTS_PER_EVENT);
-        let surplus = self.state.events.len().saturating_sub(kept);
-        if surplus >= COMPACTION_BATCH {
-            let last = self.state.events.get(surplus - 1).map(|event| event.revision);
-            self.compact(last.unwrap_or_default());
-        }
+        self.state.trim_history(before);
         if !key.is_empty() {
             self.answers.remember(key, command.now_ms, &applied.results);
+            if bounds_retention {
+                self.answers.trim_to_size();
+            }
         }
         applied
     }
@@ -147,7 +145,7 @@ impl Store {
         let first = events.len();
         for changed in changes {
             let event = self.change(changed, revision);
-            self.state.events.push_back(event.clone());
+            self.state.record(event.clone());
             events.push(event);
         }
         // Events are sorted by key. A written key without an event is unchanged.
@@ -192,18 +190,6 @@ impl Store {
             object,
             previous: before,
         })
-    }
-
-    fn compact(&mut self, revision: Revision) {
-        while self
-            .state
-            .events
-            .front()
-            .is_some_and(|event| event.revision <= revision)
-        {
-            self.state.events.pop_front();
-        }
-        self.state.compacted = self.state.compacted.max(revision);
     }
 
     /// Returns a digest of everything that replicas must agree on.

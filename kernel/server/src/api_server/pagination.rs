@@ -26,12 +26,20 @@ pub struct PageSnapshots {
 impl PageSnapshots {
     /// Keeps a snapshot for further pages.
     pub fn hold(&self, snapshot: &Snapshot) {
+        let mut snapshot = snapshot.clone();
+        snapshot.clear_history();
         let mut held = self.held.lock();
-        held.retain(|(used, known)| known.revision() != snapshot.revision() && used.elapsed() < SNAPSHOT_TTL);
-        held.push_back((Instant::now(), snapshot.clone()));
+        held.retain(|(_, known)| known.revision() != snapshot.revision());
+        held.push_back((Instant::now(), snapshot));
         if held.len() > MAX_SNAPSHOTS {
             held.pop_front();
         }
+    }
+
+    /// Drops the snapshots that are unused, or hold too many objects that the newest state has replaced.
+    pub fn expire(&self, now: &Snapshot) {
+        let mut held = self.held.lock();
+        held.retain(|(used, known)| used.elapsed() < SNAPSHOT_TTL && !now.is_far_ahead_of(known));
     }
 
     /// Returns the snapshot of a revision, if it is kept.
@@ -114,6 +122,34 @@ impl Token {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_is_dropped_once_the_state_has_replaced_too_much() {
+        use sampan_api::{Operation, Write};
+        use sampan_state::{Command, Store};
+        let (pages, mut store) = (PageSnapshots::default(), Store::new("test"));
+        let large = crate::api_server::namespace("a").with_field("data", &"x".repeat(1 << 20));
+        for index in 1..=70 {
+            let mut object = large.clone();
+            object.metadata.labels.insert("n".to_owned(), index.to_string());
+            let operation = if index == 1 {
+                Operation::Create
+            } else {
+                Operation::Replace
+            };
+            let command = Command {
+                plans: vec![Write::new(Key::new("namespaces", "", "a"), operation(object)).into()],
+                ..Command::default()
+            };
+            store.apply(index, command).results.remove(0).unwrap();
+            if [2, 60].contains(&index) {
+                pages.hold(&store.snapshot());
+            }
+        }
+        pages.expire(&store.snapshot());
+        assert!(pages.of(2).is_none());
+        assert_eq!(pages.of(60).unwrap().history_bytes(), 0);
+    }
 
     #[test]
     fn tokens_come_back() {

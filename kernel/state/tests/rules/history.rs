@@ -152,3 +152,46 @@ fn lists_are_ordered_and_selected() {
     assert_eq!(snapshot.count(&Selection::of("*")), 6);
     assert_eq!(snapshot.count(&Selection::of("configmap")), 0);
 }
+
+#[test]
+fn large_objects_leave_the_history_by_their_size() {
+    // Finalizers do not count towards the weight of an object.
+    for place in ["data", "finalizers"] {
+        let mut world = World::new();
+        let mut manifest = config("big", json!({}));
+        match place {
+            "data" => manifest["data"]["x"] = "x".repeat(1_000_000).into(),
+            _ => manifest["metadata"]["finalizers"] = json!(["x".repeat(1_000_000)]),
+        }
+        let first = Arc::downgrade(&world.create(manifest));
+        let begin = world.revision();
+        for round in 0..80 {
+            let mut next = (*world.get(&key("configmaps", "big")).unwrap()).clone();
+            next.metadata.labels.insert("round".to_owned(), round.to_string());
+            world
+                .write(&key("configmaps", "big"), Operation::Replace(next))
+                .unwrap();
+        }
+        let now = world.store.snapshot();
+        refused(now.since(begin).map(drop), Reason::Expired, "list again");
+        assert_eq!(now.since(now.compacted()).unwrap().len(), 67, "{place}");
+        assert!(now.history_bytes() <= 64 << 20 && first.upgrade().is_none());
+    }
+}
+
+#[test]
+fn the_events_of_the_last_command_are_kept_whatever_their_size() {
+    let mut world = World::new();
+    let names: Vec<String> = (0..40).map(|number| format!("c{number}")).collect();
+    let large = world.create(config("large", json!({"x": "x".repeat(1_000_000)})));
+    for name in &names {
+        let created = world.write(&key("configmaps", name), Operation::Create((*large).clone()));
+        created.unwrap();
+    }
+    let before = world.revision();
+    let delete = |name: &String| Write::new(key("configmaps", name), Operation::Delete(Default::default()));
+    world.plan(names.iter().map(delete).collect()).unwrap();
+    assert_eq!(world.store.snapshot().since(before).unwrap().len(), 40);
+    world.create(config("next", json!({})));
+    assert!(world.store.snapshot().history_bytes() < 1000);
+}

@@ -125,6 +125,24 @@ fn blobs_are_found_by_their_digest_and_can_be_forgotten() {
 }
 
 #[test]
+fn a_blob_that_a_plugin_names_stays_from_level_11_on() {
+    let digest = sampan_state::digest_of(b"hello");
+    for (level, stays) in [(10, false), (11, true)] {
+        let mut world = World::at_level(level);
+        world.create(
+            json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": "p"},
+            "spec": {"digest": digest}}),
+        );
+        world.apply(Command {
+            blobs: vec!["hello".into()],
+            forget_blobs: vec![digest.clone()],
+            ..Command::default()
+        });
+        assert_eq!(world.store.snapshot().blob(&digest).is_some(), stays);
+    }
+}
+
+#[test]
 fn owners_are_an_index() {
     let mut world = World::new();
     let owner = world.create(config("owner", json!({})));

@@ -138,6 +138,7 @@ impl ApiServer {
         response.continue_token = next.encode();
         if listing.revision == listing.state.revision() {
             self.pages.hold(&listing.state);
+            self.pages.expire(&self.replica.snapshot());
         }
         Ok(response)
     }

@@ -1,5 +1,6 @@
 //! Watches objects: sends the current ones, then the changes that match a selection.
 mod encoding;
+mod queue;
 
 pub use encoding::RecentJson;
 
@@ -13,19 +14,19 @@ use crate::{
     replica::Changes,
 };
 use encoding::Queued;
-use futures::{TryStreamExt, future::OptionFuture};
+use futures::{FutureExt, TryStreamExt, future::OptionFuture};
+use queue::Queue;
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{pin::pin, sync::Arc, time::Duration};
-use tokio::{sync::mpsc, time::MissedTickBehavior};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 /// Interval of bookmarks, which tell the client up to which revision it has missed nothing.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Events queued for a slow client; later ones are read from the history.
-const CHANNEL_CAPACITY: usize = 256;
+/// Time in which a client must read an event once the history has moved past its watch, which then holds that memory alone.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ApiServer {
     pub(super) async fn watch(
@@ -54,7 +55,7 @@ impl ApiServer {
             Some(key) => self.replica.watch_object(from, key)?,
             None => self.replica.watch_only(from, vec![selection.resource.clone()])?,
         };
-        let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+        let (events, receiver) = Queue::open();
         let watcher = Watcher {
             who: who.clone(),
             selection,
@@ -69,7 +70,7 @@ impl ApiServer {
         let first = (request.revision == 0).then_some(state);
         tokio::spawn(watcher.run(first, changes));
         let recent = self.recent_json.clone();
-        let events = ReceiverStream::new(receiver).map_ok(move |event| recent.encode(event));
+        let events = receiver.map_ok(move |event| recent.encode(event));
         Ok(Box::pin(events.map_err(tonic::Status::from)))
     }
 }
@@ -88,15 +89,21 @@ fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<
     authorization::check(who, Verb::Watch, &selected(selection), state)
 }
 
-/// The client has disconnected, or has lost its right to watch.
-struct Gone;
+/// The end of a watch, with the error for the client unless that has disconnected.
+struct End(Option<ApiError>);
+
+impl From<ApiError> for End {
+    fn from(error: ApiError) -> Self {
+        End(Some(error))
+    }
+}
 
 struct Watcher {
     who: Identity,
     selection: Selection,
     /// The version in which the client sees custom objects, and the server that converts them.
     custom: Option<(KindVersion, Arc<ApiServer>)>,
-    events: mpsc::Sender<Result<Queued, ApiError>>,
+    events: Queue,
     /// The revision up to which the client has missed nothing.
     told: Revision,
     replica: crate::replica::ReplicaHandle,
@@ -105,11 +112,16 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn run(mut self, first: Option<Snapshot>, mut changes: Changes) {
-        if let Some(state) = first
-            && Box::pin(self.all(state)).await.is_err()
-        {
-            return;
+    async fn run(mut self, first: Option<Snapshot>, changes: Changes) {
+        // The error may wait for the client, so the unsent events are dropped before.
+        if let Err(End(Some(error))) = self.follow(first, changes).await {
+            self.events.end(error).await;
+        }
+    }
+
+    async fn follow(&mut self, first: Option<Snapshot>, mut changes: Changes) -> Result<(), End> {
+        if let Some(state) = first {
+            Box::pin(self.all(state)).await?;
         }
         let mut bookmarks =
             tokio::time::interval_at(tokio::time::Instant::now() + BOOKMARK_INTERVAL, BOOKMARK_INTERVAL);
@@ -122,10 +134,10 @@ impl Watcher {
         let mut token_ended = OptionFuture::from(token.map(|token| Box::pin(token.ended(&self.replica))));
         let error = loop {
             tokio::select! {
-                () = &mut closed => return,
+                () = &mut closed => return Ok(()),
                 () = &mut stopped => {
-                    let error = ApiError::unavailable("the control plane is shutting down");
-                    return drop(self.events.try_send(Err(error)));
+                    self.events.try_end(ApiError::unavailable("the control plane is shutting down"));
+                    return Ok(());
                 }
                 // Another server may have newer changes than this one.
                 error = &mut leader_lost => break error,
@@ -133,9 +145,7 @@ impl Watcher {
                 _ = bookmarks.tick() => {
                     self.recent.clear();
                     self.told = changes.read_up_to().map_or(self.told, |read| read.max(self.told));
-                    if self.bookmark().await.is_err() {
-                        return;
-                    }
+                    self.bookmark().await?;
                 }
                 batch = changes.next() => {
                     let Some(batch) = batch else {
@@ -143,24 +153,21 @@ impl Watcher {
                         let why = self.replica.watch(self.told).err();
                         break why.unwrap_or_else(|| ApiError::unavailable("the watch was interrupted: watch again"));
                     };
-                    if self.send_changes(&batch.events).await.is_err() {
-                        return;
-                    }
+                    self.send_changes(&batch.events).await?;
                     self.told = batch.revision;
                 }
             }
         };
-        let _ = self.events.send(Err(error)).await;
+        Err(error.into())
     }
 
     /// Sends changes, or ends the watch: roles can be taken away, and a node's right to a Secret ends with its last pod that
     /// names it.
-    async fn send_changes(&self, events: &[Arc<Event>]) -> Result<(), Gone> {
+    async fn send_changes(&self, events: &[Arc<Event>]) -> Result<(), End> {
         let mut viewed = None;
         if let Some((custom, api)) = &self.custom {
             let custom = custom.renewed(&self.replica.snapshot());
-            let events = Box::pin(api.view_events(&custom, &self.selection, events)).await;
-            viewed = Some(self.or_end(events).await?);
+            viewed = Some(Box::pin(api.view_events(&custom, &self.selection, events)).await?);
         }
         let mut unread = viewed.as_deref().unwrap_or(events).iter();
         let mut next = unread.find_map(|event| seen(&self.selection, event));
@@ -168,8 +175,7 @@ impl Watcher {
         let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
         // One check suffices, since all these changes were made before it.
         if next.is_some() && (self.selection.resource == "secrets" || !has_fixed_rights) {
-            let allowed = authorize(who, &self.selection, &self.replica.snapshot());
-            self.or_end(allowed).await?;
+            authorize(who, &self.selection, &self.replica.snapshot())?;
         }
         while let Some(mut event) = next {
             next = unread.find_map(|event| seen(&self.selection, event));
@@ -179,19 +185,24 @@ impl Watcher {
         Ok(())
     }
 
-    /// Ends the watch if a result is an error.
-    async fn or_end<T>(&self, result: Result<T, ApiError>) -> Result<T, Gone> {
-        if let Err(error) = &result {
-            let _ = self.events.send(Err(error.clone())).await;
+    async fn send(&self, event: Queued) -> Result<(), End> {
+        let mut sending = pin!(self.events.send(event));
+        // Most events find room, and need no timer.
+        let mut sent = sending.as_mut().now_or_never();
+        while sent.is_none() {
+            sent = Box::pin(tokio::time::timeout(STALL_TIMEOUT, sending.as_mut()))
+                .await
+                .ok();
+            if sent.is_none() && self.told < self.replica.snapshot().compacted() {
+                let message =
+                    "the watch was not read, and its events are no longer kept: list again and watch from there";
+                return Err(ApiError::new(Reason::Expired, message).into());
+            }
         }
-        result.map_err(|_| Gone)
+        if sent == Some(true) { Ok(()) } else { Err(End(None)) }
     }
 
-    async fn send(&self, event: Queued) -> Result<(), Gone> {
-        self.events.send(Ok(event)).await.map_err(|_| Gone)
-    }
-
-    async fn bookmark(&self) -> Result<(), Gone> {
+    async fn bookmark(&self) -> Result<(), End> {
         let event = Queued {
             kind: rpc::EventType::Bookmark,
             object: None,
@@ -203,15 +214,12 @@ impl Watcher {
     }
 
     /// Sends all selected objects as added, and a bookmark.
-    async fn all(&self, state: Snapshot) -> Result<(), Gone> {
+    async fn all(&self, state: Snapshot) -> Result<(), End> {
         let mut viewed = Vec::new();
         if let Some((custom, api)) = &self.custom {
             let (custom, listing) = (custom.renewed(&state), Listing::of(state.clone()));
-            viewed = self
-                .or_end(
-                    api.list_custom(&custom, &listing, &self.selection, None, usize::MAX)
-                        .await,
-                )
+            viewed = api
+                .list_custom(&custom, &listing, &self.selection, None, usize::MAX)
                 .await?;
         }
         let stored = self.custom.is_none().then(|| state.list(&self.selection));

@@ -200,6 +200,8 @@ impl Plugins {
                     ) => {}
                 Err(error) => return Err(error),
                 Ok(objects) => {
+                    // The bytes may have been there before, and removed as unused since.
+                    self.api.replica.put_blob(sent.bytes.clone()).await?;
                     let object = objects.into_iter().next_back().flatten();
                     let object = object.ok_or_else(|| ApiError::not_found(&key))?;
                     self.api

@@ -1,0 +1,82 @@
+//! The queue of a watch, bounded in events and bytes. Later events are read from the history.
+use super::encoding::Queued;
+use futures::{Stream, StreamExt};
+use sampan_api::ApiError;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+
+const MAX_EVENTS: usize = 256;
+
+/// Bytes of the queued objects, which stay in memory after the history has dropped them. A larger object is queued alone.
+const MAX_BYTES: u32 = 2 << 20;
+
+type Item = Result<(Queued, OwnedSemaphorePermit), ApiError>;
+
+/// The sending side of a queue.
+pub struct Queue {
+    events: mpsc::Sender<Item>,
+    bytes: Arc<Semaphore>,
+}
+
+impl Queue {
+    /// Creates a queue and its receiving side.
+    pub fn open() -> (Self, impl Stream<Item = Result<Queued, ApiError>>) {
+        let (events, receiver) = mpsc::channel::<Item>(MAX_EVENTS);
+        let bytes = Arc::new(Semaphore::new(MAX_BYTES as usize));
+        let received = ReceiverStream::new(receiver).map(|item| item.map(|(event, _permit)| event));
+        (Queue { events, bytes }, received)
+    }
+
+    /// Waits for room, and queues an event. Returns false if the client is gone.
+    pub async fn send(&self, event: Queued) -> bool {
+        let bytes = event.object.as_ref().map_or(0, |(_, object)| object.footprint());
+        let bytes = u32::try_from(bytes).unwrap_or(MAX_BYTES).min(MAX_BYTES);
+        let Ok(permit) = self.bytes.clone().acquire_many_owned(bytes).await else {
+            return false;
+        };
+        self.events.send(Ok((event, permit))).await.is_ok()
+    }
+
+    /// Queues the error that ends the watch.
+    pub async fn end(&self, error: ApiError) {
+        let _ = self.events.send(Err(error)).await;
+    }
+
+    /// As [`Queue::end`], unless the queue is full.
+    pub fn try_end(&self, error: ApiError) {
+        let _ = self.events.try_send(Err(error));
+    }
+
+    /// Waits until the client is gone.
+    pub async fn closed(&self) {
+        self.events.closed().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use sampan_api::{Key, Object, rpc};
+
+    #[test]
+    fn large_objects_fill_the_queue_until_one_is_read() {
+        let object = Arc::new(Object::default().with_field("data", &"x".repeat(1_000_000)));
+        let event = || Queued {
+            kind: rpc::EventType::Added,
+            object: Some((Key::new("configmaps", "default", "a"), object.clone())),
+            revision: 1,
+            is_change: true,
+            continues: false,
+        };
+        let (queue, received) = Queue::open();
+        let mut received = Box::pin(received);
+        let send = || queue.send(event()).now_or_never();
+        assert_eq!([send(), send(), send()], [Some(true), Some(true), None]);
+        assert!(received.next().now_or_never().is_some());
+        assert_eq!(send(), Some(true));
+        drop(received);
+        assert_eq!(send(), Some(false));
+    }
+}

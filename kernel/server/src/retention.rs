@@ -1,0 +1,78 @@
+//! Frees what no request would: the snapshots of abandoned lists, and the blobs that no plugin names. Those are left by upgrades
+//! of the built-in plugins, failed loads, and deletions of Plugin objects.
+use crate::{
+    api_server::ApiServer,
+    features::{self, Feature},
+};
+use sampan_state::Snapshot;
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Number of checks in a row that a blob may be unused: it is stored before its plugin, and a deleted plugin may be applied again.
+const GRACE_CHECKS: u32 = 10;
+
+/// Runs until the server closes.
+pub async fn run(api: Arc<ApiServer>) {
+    let mut unused = UnusedBlobs::default();
+    let checks = async {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            api.pages.expire(&api.replica.snapshot());
+            let expired = unused.check(&api.replica.snapshot());
+            let leads = api.replica.leadership().borrow().is_some();
+            if leads
+                && !expired.is_empty()
+                && let Err(error) = api.replica.forget_blobs(expired).await
+            {
+                tracing::debug!(%error, "cannot remove unused components of plugins now");
+            }
+        }
+    };
+    api.closing.run_until_cancelled(checks).await;
+}
+
+/// The number of checks that have found each blob unused.
+#[derive(Default)]
+struct UnusedBlobs(HashMap<String, u32>);
+
+impl UnusedBlobs {
+    /// Returns the digests of the blobs to remove.
+    fn check(&mut self, state: &Snapshot) -> Vec<String> {
+        if !features::enabled(state, Feature::Retention) {
+            return Vec::new();
+        }
+        let used = state.plugin_digests();
+        let unused = state.blobs().filter(|digest| !used.contains(*digest));
+        let count = |digest: &String| self.0.get(digest).map_or(1, |checks| checks.saturating_add(1));
+        self.0 = unused.map(|digest| (digest.clone(), count(digest))).collect();
+        let expired = self.0.iter().filter(|(_, checks)| **checks > GRACE_CHECKS);
+        expired.map(|(digest, _)| digest.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{features::Build, new_object};
+    use sampan_api::{Key, Operation, Write, plugin};
+    use sampan_state::{Command, Store, digest_of};
+    use serde_json::json;
+
+    #[test]
+    fn only_a_blob_that_stays_unused_is_removed() {
+        let spec = json!({"digest": digest_of(b"used")});
+        let object = new_object(plugin::RESOURCE, "p").unwrap().with_field("spec", &spec);
+        let plugin = Write::new(Key::new(plugin::RESOURCE, "", "p"), Operation::Create(object));
+        let cluster = features::first(&Build::this(), &Default::default()).unwrap();
+        let command = Command {
+            blobs: vec!["used".into(), "unused".into()],
+            plans: vec![vec![cluster, plugin].into()],
+            ..Command::default()
+        };
+        let (mut store, mut unused) = (Store::new("test"), UnusedBlobs::default());
+        store.apply(1, command).results.remove(0).unwrap();
+        assert!((0..GRACE_CHECKS).all(|_| unused.check(&store.snapshot()).is_empty()));
+        assert_eq!(unused.check(&store.snapshot()), [digest_of(b"unused")]);
+    }
+}
