@@ -1,15 +1,17 @@
-//! Data directories of earlier formats open with all their objects. `format-1` was written by the first release; objects.json
-//! has what was in it, without events and tokens, which expire.
+//! Data directories of earlier formats open with all their objects. `format-1` was written by the first release, `format-2` by
+//! the second; objects.json has what was in each, without events and tokens, which expire. `single_node/stored_volumes.rs`
+//! checks the volumes of `format-2`.
 use crate::test_server::TestServer;
 use sampan_api::{Object, schema};
 use serde_json::Value;
 use std::{collections::BTreeMap, fs, path::Path};
 
 /// Fields that the control plane changes as soon as it runs: nothing in these clusters sends heartbeats any more.
-const CHANGING: [&str; 3] = ["metadata", "status", "endpoints"];
+const CHANGING: [&str; 4] = ["metadata", "status", "endpoints", "subsets"];
 
-/// Kinds whose `spec` changes at the start: a Node gets taints, a built-in plugin the code of this build.
-const CHANGING_KINDS: [&str; 3] = ["Node", "Plugin", "Member"];
+/// Kinds whose `spec` changes at the start: a Node gets taints, a built-in plugin the code of this build. The Lease of a
+/// node shows its last heartbeat, which is not stored.
+const CHANGING_KINDS: [&str; 4] = ["Node", "Plugin", "Member", "Lease"];
 
 fn key(object: &Value) -> (String, String, String) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -21,14 +23,20 @@ fn key(object: &Value) -> (String, String, String) {
     )
 }
 
+/// Checks whether the servers keep the content of an object up to date: with this build, or with their addresses.
+fn is_maintained(object: &Value) -> bool {
+    let labels = &object["metadata"]["labels"];
+    CHANGING_KINDS.contains(&object["kind"].as_str().unwrap_or_default())
+        || labels["kubernetes.io/bootstrapping"] == "rbac-defaults"
+        || labels["endpointslice.kubernetes.io/managed-by"] == "servers.sampan.dev"
+}
+
 /// Returns the fields of an object that must stay as they were, and its identity. The server adds defaults.
 fn lasting(object: &Value) -> (Value, BTreeMap<String, Value>) {
     let mut completed = Object::from_value(object).unwrap();
     schema::complete(&mut completed);
     let object = &completed.to_value();
-    let changes = |field: &str| {
-        CHANGING.contains(&field) || CHANGING_KINDS.contains(&object["kind"].as_str().unwrap_or_default())
-    };
+    let changes = |field: &str| CHANGING.contains(&field) || is_maintained(object);
     let fields = object.as_object().unwrap().iter();
     let fields = fields.filter(|(field, _)| !changes(field));
     let fields = fields.map(|(field, value)| (field.clone(), value.clone())).collect();
@@ -37,12 +45,23 @@ fn lasting(object: &Value) -> (Value, BTreeMap<String, Value>) {
 
 #[test]
 fn data_of_format_1_opens_whole() {
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/commands/format-1");
+    opens_whole("format-1", "server.tar.zst", "h6");
+}
+
+#[test]
+fn data_of_format_2_opens_whole() {
+    opens_whole("format-2", "data.tar.zst", "h-1");
+}
+
+fn opens_whole(format: &str, archive: &str, name: &str) {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/commands")
+        .join(format);
     let dir = tempfile::tempdir().unwrap();
-    let packed = fs::File::open(fixture.join("server.tar.zst")).unwrap();
+    let packed = fs::File::open(fixture.join(archive)).unwrap();
     let mut unpacked = tar::Archive::new(zstd::Decoder::new(packed).unwrap());
     unpacked.unpack(dir.path()).unwrap();
-    let server = TestServer::with(dir, &["--no-agent", "--name", "h6"]);
+    let server = TestServer::with(dir, &["--no-agent", "--name", name]);
 
     let before: Vec<Value> = serde_json::from_slice(&fs::read(fixture.join("objects.json")).unwrap()).unwrap();
     let mut kinds: Vec<String> = before.iter().map(|object| key(object).0).collect();

@@ -39,6 +39,13 @@ impl DerefMut for Cluster {
     }
 }
 
+impl From<TestServer> for Cluster {
+    fn from(stage: TestServer) -> Self {
+        let seen = BTreeSet::new();
+        Cluster { stage, seen }
+    }
+}
+
 /// Checks for root, and prints that the test is skipped if not.
 pub fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
@@ -72,10 +79,7 @@ impl Cluster {
             &cidr,
         ];
         all.extend(args);
-        Cluster {
-            stage: TestServer::with(dir, &all),
-            seen: BTreeSet::new(),
-        }
+        TestServer::with(dir, &all).into()
     }
 
     pub fn data(&self) -> PathBuf {

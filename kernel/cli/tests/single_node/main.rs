@@ -26,6 +26,7 @@ mod restarts;
 mod rootless;
 mod scale_to_zero;
 mod sessions;
+mod stored_volumes;
 #[path = "../commands/test_server.rs"]
 mod test_server;
 mod toolchains;

@@ -1,0 +1,52 @@
+//! Test that the pods of a data directory of format 2 start again and find the data of their volumes. volumes.txt has the
+//! line that each pod wrote at its first start; a pod with an empty volume writes another.
+use crate::{
+    cluster::Cluster,
+    network::{Network, possible},
+    test_server::TestServer,
+    tools::have,
+};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::{fs, os::fd::AsFd, path::Path, thread};
+
+#[test]
+fn volumes_of_format_2_keep_their_data() {
+    if !have(&["busybox"]) || !possible() {
+        return;
+    }
+    // Starting the network moves a thread to another namespace for good, so this uses a new one.
+    let ended = thread::spawn(start_and_read).join();
+    ended.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
+}
+
+fn start_and_read() {
+    let network = Network::new(1);
+    move_into_link_name_space(network.of(0).as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/commands/format-2");
+    let dir = tempfile::tempdir().unwrap();
+    let packed = fs::File::open(fixture.join("data.tar.zst")).unwrap();
+    let mut unpacked = tar::Archive::new(zstd::Decoder::new(packed).unwrap());
+    unpacked.unpack(dir.path()).unwrap();
+    add_image(&dir.path().join("data"));
+
+    let mut cluster = Cluster::from(TestServer::with(dir, &["--stop-pods", "--name", "h-1"]));
+    cluster.note();
+    let lines = fs::read_to_string(fixture.join("volumes.txt")).unwrap();
+    assert_eq!(lines.lines().count(), 2);
+    for line in lines.lines() {
+        let (pod, _) = line.split_once(' ').unwrap();
+        let read = cluster.until(&format!("exec -n shop {pod} -- cat /data/born"), |read| {
+            !read.is_empty()
+        });
+        assert_eq!(read.trim(), line);
+    }
+    cluster.finish();
+}
+
+/// Gives the node the image of its pods, which the fixture lacks, before the start: the node would pull it otherwise.
+fn add_image(data: &Path) {
+    let mut other = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    other.load_busybox("busybox:1.37");
+    assert_eq!(other.stop(), 0);
+    fs::rename(other.data().join("node/images"), data.join("node/images")).unwrap();
+}
