@@ -8,7 +8,7 @@ mod steps;
 mod swaps;
 
 use crate::{
-    commands::compile,
+    commands::{compile, image::demo_images},
     session::channel,
     up::{Cluster, Settings},
 };
@@ -17,8 +17,7 @@ use client::Client;
 use pod_history::PodHistory;
 use report::{Point, Report};
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_container::{BuildConfig, BuildSource, Reference, build_archive};
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::ExitCode, sync::Arc, time::Instant};
+use std::{fs, path::Path, process::ExitCode, sync::Arc, time::Instant};
 use steps::{App, DemoSteps};
 use tokio::sync::{Mutex, watch};
 
@@ -145,48 +144,12 @@ async fn chapters(story: &mut DemoSteps, home: &Path, rootless: bool) -> Result<
 /// Builds the demo's images from embedded files, and loads them onto the node.
 async fn images(story: &DemoSteps, home: &Path, rootless: bool) -> Result<()> {
     let step = story.report.step("build and load the images");
-    let work = home.join("images");
-    let rootfs = work.join("web");
-    fs::create_dir_all(&rootfs)?;
-    fs::write(rootfs.join("web"), sampan_builtin::WEB)?;
-    fs::set_permissions(rootfs.join("web"), fs::Permissions::from_mode(0o755))?;
-    let config = BuildConfig {
-        entrypoint: vec!["/web".to_owned()],
-        ..BuildConfig::default()
-    };
-    let mut sources = vec![(
-        "demo/web:1",
-        BuildSource::Folder {
-            path: rootfs,
-            config: Box::new(config),
-        },
-    )];
-    if rootless {
-        sources.clear();
-    }
-    for (name, bytes) in [("hello", sampan_builtin::HELLO), ("primes", sampan_builtin::PRIMES)] {
-        let path = work.join(format!("{name}.wasm"));
-        fs::write(&path, bytes)?;
-        let name = if name == "hello" {
-            "demo/hello:1"
-        } else {
-            "demo/primes:1"
-        };
-        sources.push((name, BuildSource::Wasm { path }));
-    }
-    let count = sources.len();
-    for (name, source) in sources {
-        let archive = work.join("image.tar");
-        let reference: Reference = name.parse()?;
-        build_archive(&reference, source, &archive)
-            .await
-            .with_context(|| format!("cannot build {name}"))?;
-        story
-            .client
-            .load_image(fs::read(&archive)?)
-            .await
-            .with_context(|| format!("cannot load {name}"))?;
-        fs::remove_file(&archive)?;
+    let images = demo_images::ALL.iter().filter(|image| !rootless || image.is_wasm());
+    let count = images.clone().count();
+    for image in images {
+        let archive = fs::read(image.pack(home).await?)?;
+        let loaded = story.client.load_image(archive).await;
+        loaded.with_context(|| format!("cannot load {}", image.name))?;
     }
     step.done(&format!("{count} images"));
     Ok(())

@@ -1,4 +1,5 @@
 //! `image load`: streams an image archive to the nodes.
+use super::{demo_images, temporary};
 use crate::{progress, session::Session};
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -20,6 +21,9 @@ use tokio::{
 /// Bytes of the archive per message.
 const CHUNK: usize = 512 << 10;
 
+/// The text of the spinner after the last byte.
+const WORK: &str = "unpacking or compiling";
+
 #[derive(Debug, Args)]
 pub struct LoadArgs {
     /// OCI or Docker archive; read from stdin if omitted or -
@@ -28,17 +32,28 @@ pub struct LoadArgs {
     /// Same as FILE, as in `docker load`
     #[arg(short = 'i', long, value_name = "FILE")]
     input: Option<PathBuf>,
+    /// Load the images that this program contains: demo/web:1, demo/hello:1 and demo/primes:1
+    #[arg(long, conflicts_with_all = ["file", "input"])]
+    demo: bool,
     /// Node to load the images onto [default: all]
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
 }
 
 pub async fn run(args: LoadArgs, session: &Session) -> Result<()> {
+    if args.demo {
+        let place = temporary::directory(&std::env::temp_dir())?;
+        for image in &demo_images::ALL {
+            let archive = image.pack(place.path()).await?;
+            send(Some(&archive), &args.node, WORK, session).await?;
+        }
+        return Ok(());
+    }
     let file = args.input.or(args.file).filter(|file| file.as_os_str() != "-");
     if file.is_none() && std::io::stdin().is_terminal() {
         bail!("must specify an archive: a file, or `… | sampan image load`");
     }
-    send(file.as_deref(), &args.node, "unpacking or compiling", session).await
+    send(file.as_deref(), &args.node, WORK, session).await
 }
 
 /// Sends an archive, or stdin, and prints the names of the loaded images. `work` is shown after the last byte, while

@@ -1,6 +1,7 @@
 //! `image`: manages the images on the nodes.
 mod build;
 mod credentials;
+pub mod demo_images;
 mod dockerfile;
 mod load;
 mod temporary;
@@ -47,7 +48,7 @@ enum Verb {
     Pull(PullArgs),
     /// Load images from an OCI or Docker archive onto the nodes
     #[command(after_help = format!(
-        "{NODES}\n\nExamples:\n  sampan image load -i nginx.tar\n  docker save nginx | sampan image load"
+        "{NODES}\n\nExamples:\n  sampan image load -i nginx.tar\n  docker save nginx | sampan image load\n  sampan image load --demo"
     ))]
     Load(load::LoadArgs),
     /// List the images on the nodes
