@@ -150,7 +150,7 @@ pub fn root() -> PathBuf {
 /// Returns all Rust files of the repository with their text.
 pub fn sources(root: &Path) -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    for top in ["kernel", "plugins", "images", "tests"] {
+    for top in ["kernel", "plugins", "images", "examples", "tests"] {
         walk(&root.join(top), &mut files);
     }
     files.sort();

@@ -75,7 +75,7 @@ fn a_policy_in_c_without_the_sdk_answers_like_the_native_one() {
         .arg(expected.dir.path())
         .arg("-o")
         .arg(&module)
-        .arg(root().join("plugins/apart/apart.c"));
+        .arg(root().join("examples/scheduler/apart.c"));
     ok(clang.args(["scheduler.c", "scheduler_component_type.o"].map(|name| expected.path(name))));
     expected.hold_against("C", &module);
 }
@@ -107,7 +107,7 @@ fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
     let lifecycle = "lifecycle/lifecycle.wit";
     fs::copy(root().join("wit").join(lifecycle), wit.join("deps").join(lifecycle)).unwrap();
     // A copy, because Python writes its cache beside the source.
-    fs::copy(root().join("plugins/apart/apart.py"), expected.path("apart.py")).unwrap();
+    fs::copy(root().join("examples/scheduler/apart.py"), expected.path("apart.py")).unwrap();
     let component = expected.path("apart-py.wasm");
     let mut python = Command::new(tool);
     python

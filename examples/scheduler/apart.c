@@ -2,7 +2,7 @@
 // pods of one owner on a node. It evaluates every node for every pod, which the Rust SDK avoids; the results are the
 // same.
 //
-// `scheduler.h` is generated from wit/scheduler/0.2 by `wit-bindgen c`; see ../README.md for the two commands.
+// `scheduler.h` is generated from wit/scheduler/0.2 by `wit-bindgen c`; see ../../plugins/README.md for the two commands.
 #include "scheduler.h"
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 """The policy `apart` in Python, written directly against the contract: places pods where most memory is free, and never
 two pods of one owner on a node. The result for a node is kept until the node changes; the rest is kept simple.
 
-`componentize-py` compiles it to a component; see ../README.md for the command.
+`componentize-py` compiles it to a component; see ../../plugins/README.md for the command.
 """
 
 from collections import Counter

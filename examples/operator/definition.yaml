@@ -1,0 +1,33 @@
+# The kind Website. The servers check each object against this schema and fill in its default, so the operator need not.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: websites.example.com
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: websites, kind: Website}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: {status: {}}
+      additionalPrinterColumns:
+        - {name: Host, type: string, jsonPath: .spec.host}
+        - {name: Ready, type: integer, jsonPath: .status.readyReplicas}
+      schema:
+        openAPIV3Schema:
+          type: object
+          required: [spec]
+          properties:
+            spec:
+              type: object
+              required: [host, image]
+              properties:
+                host: {type: string}
+                image: {type: string, description: An image on the nodes that serves HTTP on port 8080.}
+                replicas: {type: integer, minimum: 0, default: 1}
+            status:
+              type: object
+              properties:
+                readyReplicas: {type: integer}
