@@ -1,7 +1,7 @@
 //! Tools of a plugin author: the `sampan` binary, cargo, and compilers of other languages.
 use crate::cargo::{clean, succeeds_or_skips};
 use std::{
-    env, fs,
+    fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, Output},
@@ -71,14 +71,6 @@ fn age(dir: &Path) {
             file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
         }
     }
-}
-
-/// Returns the path of a program on the PATH.
-pub fn find(program: &str) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path)
-        .map(|dir| dir.join(program))
-        .find(|path| path.is_file())
 }
 
 /// Runs a command to its end.

@@ -1,5 +1,8 @@
 //! One policy in three languages: each must answer a trace byte for byte like the policy in Rust, run natively.
-use crate::bench::{built, find, ok, root, run, sampan};
+use crate::{
+    bench::{built, ok, root, run, sampan},
+    tools::find,
+};
 use apart::Apart;
 use sampan_sdk::{
     scheduler::Engine,

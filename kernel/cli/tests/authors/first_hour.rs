@@ -1,0 +1,134 @@
+//! Runs the README's first application, `docs/tutorial.md` and the README of each example as they are written. Each page gets a
+//! new cluster, in a network namespace without a route to other machines.
+use crate::{
+    bench::root,
+    cluster::Cluster,
+    network::{Network, possible},
+    pages::{Block, Shell, blocks, shows},
+    registry::{Registry, TOOLS, run},
+    test_server::TIMEOUT,
+    tools::have,
+};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::{
+    fs,
+    os::fd::AsFd,
+    sync::LazyLock,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// Beginnings of commands that change nothing. A reader repeats them until the cluster has caught up, and so does the test.
+const READING: [&str; 6] = [
+    "curl ",
+    "sampan get ",
+    "sampan describe ",
+    "sampan events ",
+    "sampan logs ",
+    "sampan plugin diff ",
+];
+
+/// An archive with Debian's PostgreSQL, under the name of the image in the example.
+static POSTGRES: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let manifest = read("examples/database/database.yaml");
+    let name = manifest.lines().find_map(|line| line.trim().strip_prefix("image: "));
+    let (registry, archive) = (Registry::start(), tempfile::NamedTempFile::new().unwrap());
+    registry.push_postgres();
+    let from = format!("docker://{}/postgres:1", registry.host);
+    let to = format!(
+        "oci-archive:{}:docker.io/library/{}",
+        archive.path().display(),
+        name.unwrap()
+    );
+    run(
+        "skopeo",
+        &["copy", "--insecure-policy", "--src-tls-verify=false", &from, &to],
+    );
+    fs::read(archive.path()).unwrap()
+});
+
+#[test]
+fn the_first_application_of_the_readme_works_as_written() {
+    let readme = read("README.md");
+    let section = readme
+        .split("\n## ")
+        .find(|text| text.starts_with("A first application\n"));
+    // The README leaves its application running.
+    let clean_up = "\n```sh\nsampan delete -f examples/web\n```\n";
+    follow(&format!("{}{clean_up}", section.unwrap()));
+}
+
+#[test]
+fn the_tutorial_works_as_written() {
+    follow(&read("docs/tutorial.md"));
+}
+
+#[test]
+fn each_example_works_as_written() {
+    let entries = fs::read_dir(root().join("examples")).unwrap().flatten();
+    let examples: Vec<_> = entries.filter(|entry| entry.path().is_dir()).collect();
+    assert!(!examples.is_empty());
+    for example in examples {
+        println!("{}", example.path().display());
+        follow(&fs::read_to_string(example.path().join("README.md")).unwrap());
+    }
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap()
+}
+
+/// Runs a page on a new cluster, and checks that it deletes what it has created.
+fn follow(page: &str) {
+    let has_database = page.contains("-f examples/database");
+    let has_kubectl = || root().join("target/kubernetes/bin/kubectl").exists() || have(&["kubectl"]);
+    let can_run = possible()
+        && have(&["curl"])
+        && (!page.contains("kubectl") || has_kubectl())
+        && (!has_database || have(&TOOLS) && have(&["pg_createcluster"]));
+    if !can_run {
+        return;
+    }
+    let play = || {
+        let network = Network::new(1);
+        move_into_link_name_space(network.of(0).as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+        let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+        if has_database {
+            let archive = cluster.dir.path().join("postgres.tar");
+            fs::write(&archive, &*POSTGRES).unwrap();
+            cluster.ok(&format!("image load -i {}", archive.display()));
+        }
+        run_blocks(page, &mut cluster);
+        let left = "get all,ingresses,secrets,pvc,pv,crd -o name";
+        cluster.until(left, |names| names.trim() == "service/kubernetes");
+        cluster.finish();
+    };
+    // Starting the network moves a thread to another namespace for good, so this uses a new one.
+    let played = thread::scope(|scope| scope.spawn(play).join());
+    played.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
+}
+
+fn run_blocks(page: &str, cluster: &mut Cluster) {
+    let mut shell = Shell {
+        dir: root(),
+        home: cluster.dir.path().to_owned(),
+    };
+    let mut blocks = blocks(page).into_iter().peekable();
+    assert!(blocks.peek().is_some(), "the page has no commands");
+    while let Some(block) = blocks.next() {
+        let Block::Commands(commands) = block else {
+            panic!("expected commands, not {block:?}");
+        };
+        let shown = match blocks.next_if(|next| matches!(next, Block::Shown(_))) {
+            Some(Block::Shown(text)) => text,
+            _ => String::new(),
+        };
+        let only_reads = |line: &str| READING.iter().any(|start| line.starts_with(start));
+        let end = Instant::now() + TIMEOUT;
+        while let Err(why) = shell.run(&commands).and_then(|printed| shows(&printed, &shown)) {
+            assert!(commands.lines().all(only_reads) && Instant::now() < end, "{why}");
+            thread::sleep(Duration::from_millis(100));
+        }
+        cluster.note();
+    }
+}
