@@ -27,5 +27,6 @@ mod runtime;
 mod serve;
 mod storage;
 
-pub use agent::{Agent, StartError, signal_number};
+pub use agent::{Agent, StartError, StoppedNode, signal_number};
 pub use config::{AgentConfig, sweep_network};
+pub use control::{UNREACHABLE_ADVICE, known_servers};

@@ -11,7 +11,7 @@ use crate::{
     reconcile::{Action, Deletion, Desired, Hook, Index, ProbeKind, Report, StopCause, pull_policy},
     runtime::{self, ShimClient},
 };
-use sampan_container::{Auth, Prepared};
+use sampan_container::{Auth, Prepared, Store};
 use sampan_shim::{Event, Phase, Reason, Request};
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -151,12 +151,14 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
 }
 
 async fn stop(node: Arc<Node>, desired: Desired, link: Option<ShimClient>, index: Index) {
-    let number = stop_signal(&node, &desired, index).await.unwrap_or(libc::SIGTERM);
+    let number = stop_signal(&node.images.store, &desired, index)
+        .await
+        .unwrap_or(libc::SIGTERM);
     signal(desired, link, index, number).await;
 }
 
 /// Returns the stop signal of the pod's spec, or else the image's.
-async fn stop_signal(node: &Node, desired: &Desired, index: Index) -> Option<i32> {
+pub async fn stop_signal(store: &Store, desired: &Desired, index: Index) -> Option<i32> {
     let container = desired.container(index)?;
     if let Some(name) = container
         .lifecycle
@@ -166,7 +168,7 @@ async fn stop_signal(node: &Node, desired: &Desired, index: Index) -> Option<i32
         return signal_number(name);
     }
     let image = container.image.as_deref()?.parse().ok()?;
-    match node.images.store.prepare(&image).await.ok()? {
+    match store.prepare(&image).await.ok()? {
         Prepared::Container { config, .. } => signal_number(config.stop_signal.as_deref()?),
         Prepared::Wasm { .. } => None,
     }

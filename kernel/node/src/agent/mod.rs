@@ -12,6 +12,7 @@ mod resize;
 mod sandbox;
 mod source_watches;
 mod start;
+mod stopped;
 mod tokens;
 mod view;
 mod volumes;
@@ -19,6 +20,7 @@ pub mod wasm;
 
 pub use actions::signal_number;
 pub use node::Node;
+pub use stopped::StoppedNode;
 pub use view::{ContainerView, PodView};
 
 use crate::{
@@ -34,7 +36,7 @@ use parking_lot::Mutex;
 use pod_controller::{AgentEvent, PodController};
 use record::RecordWriter;
 use sampan_api::rpc;
-use sampan_client::{BatchWriter, ControlPlane, list_and_watch};
+use sampan_client::{BatchWriter, ControlPlane, WatchEvent, list_and_watch};
 use sampan_container::{ImageError, Store};
 use sampan_network::{
     Network, NodeAddress, PreparedNetwork, dns,
@@ -44,7 +46,7 @@ use sampan_network::{
 use sampan_sandbox::network::Protocol;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     fs, io,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -256,23 +258,26 @@ fn spawn_control_plane_tasks(
     let endpoints = endpoints.map(|ready| tokio::spawn(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
         tokio::spawn(pressure::relieve(node.clone())),
-        tokio::spawn(list_and_watch_pods(
-            plane.clone(),
-            config.name.clone(),
-            node.inputs.clone(),
-        )),
-        tokio::spawn(keep_registered(
-            plane.clone(),
-            node.identity.clone(),
-            node_address.clone(),
-            ready,
-        )),
-        tokio::spawn(node.storage.clone().follow()),
+        tokio::spawn(follow_until_deleted(node.clone(), ready)),
         tokio::spawn(node_address.clone().follow(plane.clone())),
         tokio::spawn(keep_certificate(plane, node.credentials.clone(), config, asks)),
     ];
     tasks.extend(endpoints);
     tasks
+}
+
+/// Keeps the node registered, and follows its pods and volumes. Once the node is deleted its name may be given to another
+/// machine, so the agent stops all pods and follows nothing by that name.
+async fn follow_until_deleted(node: Arc<Node>, ready: watch::Sender<bool>) {
+    let plane = &node.plane;
+    let pods = list_and_watch_pods(plane.clone(), node.config.name.clone(), node.inputs.clone());
+    tokio::select! {
+        () = keep_registered(plane.clone(), node.identity.clone(), node.node_address.clone(), ready) => {}
+        _ = futures::future::join(pods, node.storage.clone().follow()) => return,
+    }
+    // The control plane deletes the pods without a grace period, and their replacements may start at once.
+    let _ = node.inputs.send(AgentEvent::Change(WatchEvent::Synced(HashSet::new())));
+    node.storage.keep_detaching().await;
 }
 
 /// Tells the pod controller which pods are ready endpoints of Services.

@@ -41,6 +41,13 @@ impl KnownServers {
     }
 }
 
+/// Returns `first`, and after them the addresses that the agent of the node's data directory has stored.
+pub fn known_servers(data: &Path, first: &[String]) -> Vec<String> {
+    let servers = Servers::parse(&first.join(","));
+    KnownServers::new(data).add_to(&servers);
+    servers.all()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

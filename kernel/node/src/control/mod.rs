@@ -3,6 +3,9 @@ mod heartbeats;
 mod known_servers;
 mod register;
 mod renew_certificate;
+mod warnings;
 
+pub use known_servers::known_servers;
 pub use register::{NodeInfo, keep_registered};
 pub use renew_certificate::keep_certificate;
+pub use warnings::UNREACHABLE_ADVICE;

@@ -1,5 +1,11 @@
-//! Registers the node, and keeps it registered.
-use super::{heartbeats::send_heartbeats, known_servers::KnownServers};
+//! Registers the node, and keeps its object current. As a kubelet does, the agent creates the object only at its start.
+//!
+//! Keeps the invariant J1 of `docs/node.md`.
+use super::{
+    heartbeats::send_heartbeats,
+    known_servers::KnownServers,
+    warnings::{Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
+};
 use crate::{config::AgentConfig, host::proc_value, pressure::Conditions};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
@@ -8,7 +14,7 @@ use serde_json::{Value, json};
 use std::{
     fs,
     net::{IpAddr, SocketAddr},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::{mpsc, watch};
 
@@ -31,6 +37,8 @@ pub struct NodeInfo {
     /// The conditions about scarce resources. Clones share them.
     pub pressure: watch::Sender<Conditions>,
     known_servers: KnownServers,
+    /// Whether a server runs in the same process.
+    has_server: bool,
 }
 
 impl NodeInfo {
@@ -99,6 +107,7 @@ impl NodeInfo {
             memory,
             pressure: watch::Sender::new(Conditions::new(sampan_client::unix_millis())),
             known_servers: KnownServers::new(&config.data),
+            has_server: config.control_plane,
         }
     }
 
@@ -111,6 +120,19 @@ impl NodeInfo {
         moved.status["addresses"] = addresses.into();
         moved.status["daemonEndpoints"]["ports"] = node_address.listening.ports();
         moved
+    }
+
+    fn has_network(&self) -> bool {
+        self.network_established.as_ref().is_none_or(|is| *is.borrow())
+    }
+
+    async fn wait_for_network(&self) -> Result<(), ApiError> {
+        if let Some(mut established) = self.network_established.clone()
+            && established.wait_for(|is| *is).await.is_err()
+        {
+            return Err(ApiError::internal("the node's network has stopped"));
+        }
+        Ok(())
     }
 
     fn key(&self) -> Key {
@@ -135,7 +157,7 @@ impl NodeInfo {
                 "" => condition("NetworkUnavailable", false, "NetworkIsUp", "pods have their network"),
                 lacking => condition("NetworkUnavailable", true, "NetworkIsLacking", lacking),
             },
-            if self.network_established.as_ref().is_none_or(|is| *is.borrow()) {
+            if self.has_network() {
                 condition("Ready", true, "KubeletReady", "the agent is ready")
             } else {
                 let message = "the network plugins have not configured the node yet: see `sampan plugin list`";
@@ -172,8 +194,23 @@ fn os_image() -> String {
     pretty.map_or_else(|| "Linux".to_owned(), |name| name.trim_matches('"').to_owned())
 }
 
-/// Creates or updates the `Node` object.
-async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Result<(), ApiError> {
+/// Why the node is not registered.
+#[derive(Debug, thiserror::Error)]
+enum RegisterError {
+    /// The object is gone, or is that of another machine which has joined under the same name.
+    #[error("the node was deleted")]
+    Deleted,
+    #[error(transparent)]
+    Api(#[from] ApiError),
+}
+
+/// Updates the `Node` object. `uid` is that of the object since the first registration; only that one may create it.
+async fn register(
+    plane: &ControlPlane,
+    identity: &NodeInfo,
+    since: u64,
+    uid: &mut Option<String>,
+) -> Result<(), RegisterError> {
     let now = sampan_client::unix_millis();
     let status = identity.status_now(since, now);
     let kind = kinds::of_resource("nodes").ok_or_else(|| ApiError::internal("the kind Node is unknown"))?;
@@ -191,26 +228,36 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
     object.set_field("spec", &identity.spec());
     object.set_field("status", &status);
     let one = |operation| Plan::from(Write::new(identity.key(), operation));
-    match plane
-        .commit(&[one(Operation::Create(object))])
-        .await?
-        .into_iter()
-        .next()
-    {
-        Some(Err(error)) if error.reason == Reason::AlreadyExists => {
-            let merge = json!({"metadata": metadata, "spec": identity.spec()});
-            let plans = [
-                one(Operation::Merge(merge)),
-                one(Operation::MergeStatus(json!({"status": status}))),
-            ];
-            plane.commit(&plans).await?.into_iter().collect()
+    let mut is_new = false;
+    if uid.is_none() {
+        match commit(plane, &[one(Operation::Create(object))]).await {
+            Ok(()) => is_new = true,
+            Err(error) if error.reason == Reason::AlreadyExists => {}
+            Err(error) => return Err(error.into()),
         }
-        Some(result) => result,
-        None => Err(ApiError::internal("the control plane returned no result")),
     }
+    // A watch may be behind, and this read is not.
+    let found = plane.get(&identity.key()).await?.ok_or(RegisterError::Deleted)?;
+    if *uid.get_or_insert_with(|| found.metadata.uid.clone()) != found.metadata.uid {
+        return Err(RegisterError::Deleted);
+    }
+    if is_new {
+        return Ok(());
+    }
+    let merge = json!({"metadata": metadata, "spec": identity.spec()});
+    let plans = [
+        one(Operation::Merge(merge)),
+        one(Operation::MergeStatus(json!({"status": status}))),
+    ];
+    Ok(commit(plane, &plans).await?)
 }
 
-/// Keeps the node registered and sends heartbeats, forever. `ready` is notified of each registration.
+async fn commit(plane: &ControlPlane, plans: &[Plan]) -> Result<(), ApiError> {
+    plane.commit(plans).await?.into_iter().collect()
+}
+
+/// Keeps the node registered and sends heartbeats. Returns only when the node has been deleted. `ready` is notified of
+/// each registration.
 pub async fn keep_registered(
     plane: ControlPlane,
     identity: NodeInfo,
@@ -222,6 +269,7 @@ pub async fn keep_registered(
     let mut retry = Backoff::default();
     let mut interval = Duration::MAX;
     let mut pressure = identity.pressure.subscribe();
+    let (mut uid, mut outage) = (None, Outage::default());
     identity.known_servers.add_to(plane.servers());
     loop {
         address.mark_unchanged();
@@ -229,25 +277,28 @@ pub async fn keep_registered(
         let identity = identity.at(&node_address);
         let line = plane.connection();
         let registering = async {
-            register(&plane, &identity, since).await?;
+            register(&plane, &identity, since, &mut uid).await?;
             retry.reset();
+            outage = Outage::default();
             ready.send_replace(true);
-            stay_ready(&plane, &identity, since).await
+            stay_ready(&plane, &identity, since, &mut uid).await
         };
+        let beating = send_heartbeats(&plane, &identity.name, &identity.known_servers, &mut interval);
         let result = tokio::select! {
             // They do not wait for the registration, which may take as long as the election of a leader.
-            result = send_heartbeats(&plane, &identity.name, &identity.known_servers, &mut interval) => result,
+            result = beating => result.map_err(RegisterError::Api),
             result = registering => result,
             Ok(()) = address.changed() => Ok(()),
             Ok(()) = pressure.changed() => Ok(()),
             () = node_address.listening.others_than(&identity.status["daemonEndpoints"]["ports"]) => Ok(()),
         };
-        if let Err(error) = result {
-            match error.reason {
-                Reason::Unavailable | Reason::Timeout => tracing::debug!(%error, "the control plane is unreachable"),
-                _ => tracing::warn!(%error, "cannot register the node at the control plane"),
+        match result {
+            Ok(()) => {}
+            Err(RegisterError::Deleted) => return warn_of_deletion(&identity.name, identity.has_server),
+            Err(RegisterError::Api(error)) => {
+                log_failure(&plane, &identity, &error, &mut outage);
+                plane.failed(line, &error);
             }
-            plane.failed(line, &error);
         }
         // Retry at least as often as heartbeats are due: after a longer silence the node counts as dead, even for
         // servers that were unreachable themselves.
@@ -256,13 +307,28 @@ pub async fn keep_registered(
     }
 }
 
-/// Registers the node again if its object is deleted or marked as not ready, as it is until its network is ready.
-async fn stay_ready(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Result<(), ApiError> {
-    if let Some(mut established) = identity.network_established.clone()
-        && established.wait_for(|is| *is).await.is_err()
-    {
-        return Err(ApiError::internal("the node's network has stopped"));
+fn log_failure(plane: &ControlPlane, identity: &NodeInfo, error: &ApiError, outage: &mut Outage) {
+    // A server logs by itself that it has lost the others, and gives its node a free range.
+    let has_joined = !identity.has_server;
+    let is_about_range = error.causes.iter().any(|cause| cause.field == "spec.podCIDR");
+    match error.reason {
+        Reason::Unavailable | Reason::Timeout if has_joined && outage.is_due(Instant::now()) => {
+            let servers = plane.servers().all().join(", ");
+            tracing::warn!(%error, "no server answers at {servers}. {UNREACHABLE_ADVICE}");
+        }
+        Reason::Unavailable | Reason::Timeout => tracing::debug!(%error, "the control plane is unreachable"),
+        _ if has_joined && is_about_range => tracing::warn!(%error, "cannot register the node: {RANGE_ADVICE}"),
+        _ => tracing::warn!(%error, "cannot register the node at the control plane"),
     }
+}
+
+/// Updates the node's object when its network has become ready, and whenever it is marked as not ready afterwards.
+async fn stay_ready(
+    plane: &ControlPlane,
+    identity: &NodeInfo,
+    since: u64,
+    uid: &mut Option<String>,
+) -> Result<(), RegisterError> {
     let (changes, mut seen) = mpsc::channel(8);
     let selection = rpc::Selection {
         resource: "nodes".to_owned(),
@@ -271,17 +337,28 @@ async fn stay_ready(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Re
     };
     let watch = list_and_watch(plane.clone(), selection, changes);
     let react = async {
-        while let Some(change) = seen.recv().await {
-            let well = match &change {
-                WatchEvent::Applied(object) => is_ready(&object.field_value("status")),
-                WatchEvent::Deleted(_) => false,
-                WatchEvent::Synced(all) => !all.is_empty(),
+        let mut lacks_network = !identity.has_network();
+        loop {
+            let is_current = tokio::select! {
+                change = seen.recv() => match change {
+                    Some(WatchEvent::Applied(object)) => {
+                        let is_own = uid.as_ref() == Some(&object.metadata.uid);
+                        is_own && (lacks_network || is_ready(&object.field_value("status")))
+                    }
+                    Some(WatchEvent::Deleted(_)) => false,
+                    Some(WatchEvent::Synced(all)) => !all.is_empty(),
+                    None => return Ok(()),
+                },
+                established = identity.wait_for_network(), if lacks_network => {
+                    established?;
+                    lacks_network = false;
+                    false
+                }
             };
-            if !well {
-                register(plane, identity, since).await?;
+            if !is_current {
+                register(plane, identity, since, uid).await?;
             }
         }
-        Ok(())
     };
     tokio::select! {
         () = watch => Ok(()),

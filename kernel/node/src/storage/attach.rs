@@ -110,7 +110,7 @@ impl Storage {
     }
 
     /// Detaches volumes as their pods go, forever.
-    pub(super) async fn keep_detaching(self: &Arc<Self>) {
+    pub async fn keep_detaching(self: &Arc<Self>) {
         loop {
             let is_done = self.detach_unused().await;
             tokio::select! {

@@ -183,7 +183,8 @@ impl FakeControlPlane {
 
     /// Deletes an object as a user would: pods get a grace period.
     pub fn delete(&self, resource: &str, name: &str, grace: i64) {
-        let key = Key::new(resource, "default", name);
+        let namespace = if resource == "nodes" { "" } else { "default" };
+        let key = Key::new(resource, namespace, name);
         let mut state = self.state.lock().unwrap();
         let mut object = state.objects[&key].clone();
         if resource == "pods" && grace > 0 {

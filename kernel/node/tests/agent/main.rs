@@ -3,6 +3,7 @@
 mod admitting;
 mod certificates;
 mod control_plane;
+mod deletion;
 mod ending;
 mod heartbeats;
 mod networking;

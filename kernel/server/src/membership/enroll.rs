@@ -39,6 +39,9 @@ const NODE_FILE: &str = "node.pem";
 const AUTHORITY_FILE: &str = "ca.crt";
 const MAX_FILE: u64 = 1 << 20;
 
+/// The files that a join replaces in the data directory.
+pub const IDENTITY_FILES: [&str; 3] = [FILE, NODE_FILE, AUTHORITY_FILE];
+
 /// A machine's role in its cluster, stored when it joins.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -73,6 +76,17 @@ impl Enrolled {
     /// If they are invalid.
     pub fn ranges(&self) -> Result<ClusterRanges, String> {
         ClusterRanges::read(&self.cluster_cidr, &self.service_cidr)
+    }
+
+    /// Stores it in a data directory, atomically.
+    ///
+    /// # Errors
+    /// I/O.
+    pub fn save(&self, dir: &Path) -> Result<(), EnrollError> {
+        let path = dir.join(FILE);
+        let text = serde_json::to_vec_pretty(self).map_err(io::Error::from);
+        let written = text.and_then(|text| write_private(&path, &text));
+        written.map_err(|source| EnrollError::Io { path, source })
     }
 }
 
@@ -188,6 +202,51 @@ pub async fn enroll(ask: &Enroll, dir: &Path, server: &Path) -> Result<Enrolled,
         path: dir.to_owned(),
         source,
     })?;
+    request_admission(ask).await?.store(dir, server)
+}
+
+/// A cluster's consent to a join, which is not stored yet.
+pub struct Admission {
+    enrolled: Enrolled,
+    ca_pem: String,
+    secret: Secret,
+}
+
+enum Secret {
+    Node(KeyPair),
+    /// The authority's key.
+    Server(String),
+}
+
+impl Admission {
+    /// Stores the machine's role in `dir`, and a server's authority in `server`.
+    ///
+    /// # Errors
+    /// I/O, or an authority that cannot be used.
+    pub fn store(self, dir: &Path, server: &Path) -> Result<Enrolled, EnrollError> {
+        match &self.secret {
+            Secret::Node(pair) => {
+                let (authority, own) = (dir.join(AUTHORITY_FILE), node_file(dir));
+                write_private(&authority, self.ca_pem.as_bytes()).map_err(|source| EnrollError::Io {
+                    path: authority,
+                    source,
+                })?;
+                write_pair(&own, pair).map_err(|source| EnrollError::Io { path: own, source })?;
+            }
+            Secret::Server(key_pem) => {
+                pki::Authority::adopt(server, &self.ca_pem, key_pem)?;
+            }
+        }
+        self.enrolled.save(dir)?;
+        Ok(self.enrolled)
+    }
+}
+
+/// Asks a cluster to admit this machine, and changes nothing on it.
+///
+/// # Errors
+/// If the server cannot be reached or trusted, or refuses the join.
+pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
     let ca_pem = pinned_authority(ask).await?;
     let request = Request::new()?;
     let welcome = call(ask, &ca_pem, request.csr_pem.clone()).await?;
@@ -214,27 +273,15 @@ pub async fn enroll(ask: &Enroll, dir: &Path, server: &Path) -> Result<Enrolled,
         listen: ask.listen.clone(),
         advertise: ask.advertise.clone(),
     };
-    match ask.role {
-        Role::Node => {
-            let pair = request.answered(welcome.cert_pem);
-            let (authority, own) = (dir.join(AUTHORITY_FILE), node_file(dir));
-            write_private(&authority, ca_pem.as_bytes()).map_err(|source| EnrollError::Io {
-                path: authority,
-                source,
-            })?;
-            write_pair(&own, &pair).map_err(|source| EnrollError::Io { path: own, source })?;
-        }
-        Role::Server => {
-            pki::Authority::adopt(server, &ca_pem, &welcome.ca_key_pem)?;
-        }
-    }
-    let path = dir.join(FILE);
-    let text = serde_json::to_vec_pretty(&enrolled).map_err(|error| EnrollError::Damaged {
-        path: path.clone(),
-        reason: error.to_string(),
-    })?;
-    write_private(&path, &text).map_err(|source| EnrollError::Io { path, source })?;
-    Ok(enrolled)
+    let secret = match ask.role {
+        Role::Node => Secret::Node(request.answered(welcome.cert_pem)),
+        Role::Server => Secret::Server(welcome.ca_key_pem),
+    };
+    Ok(Admission {
+        enrolled,
+        ca_pem,
+        secret,
+    })
 }
 
 async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinResponse, EnrollError> {

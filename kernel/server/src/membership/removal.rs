@@ -75,7 +75,7 @@ pub async fn wait_until_removed(
 fn taken_out(name: &str, how: &str) -> String {
     format!(
         "server \"{name}\" was removed from the cluster ({how}): to bring it back, stop it and join again with an empty \
-         --data-dir"
+         --data-dir, or with --rejoin, which keeps its volumes and images"
     )
 }
 

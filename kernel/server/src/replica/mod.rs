@@ -33,6 +33,7 @@ pub(crate) use checkpoints::{
     ReadError, WRITTEN as UNFINISHED, read as read_checkpoint, save as save_checkpoint, write as write_checkpoint,
 };
 pub use driver::SendMessage;
+pub use lock::Lock;
 pub(crate) use snapshot_chunks::stream as state_chunks;
 
 use bytes::Bytes;
