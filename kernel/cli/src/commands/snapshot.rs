@@ -39,9 +39,9 @@ Examples:
   sampan snapshot save - | gzip > monday.snap.gz";
 
 const RESTORE: &str = "The result is a new cluster with a single server, a new CA and no join tokens; `sampan up` \
-    writes a new context for it. Other servers and nodes must join again with new tokens. A node's object stays \
-    NotReady until you delete it, which must happen before the machine joins again under the same name. First \
-    stop the old cluster's servers, nodes and pods; otherwise its pods run in both clusters.
+    writes a new context for it. Other servers and nodes must join again with new tokens and --rejoin. A node's \
+    object stays NotReady until you delete it, which must happen before the machine joins again under the same name. \
+    First stop the old cluster's servers, nodes and pods; otherwise its pods run in both clusters.
 
 Examples:
   sampan snapshot restore monday.snap --data-dir /srv/sampan
@@ -250,8 +250,9 @@ fn restore(file: &Path, data: &Path, names: Names) -> Result<()> {
     let nodes = restored.contents.objects.get("nodes").copied().unwrap_or_default();
     if nodes > 0 {
         terminal::warn(&format!(
-            "{nodes} nodes of the snapshot must join again: `sampan delete node NAME`, then `sampan join` on the \
-             machine"
+            "{nodes} nodes of the snapshot must join again: `sampan delete node NAME`, then `sampan join \
+             HOST:PORT --token TOKEN --rejoin` on the machine, which keeps its volumes and images. Do not delete the node \
+             of this machine"
         ));
     }
     Ok(())

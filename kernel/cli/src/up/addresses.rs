@@ -1,6 +1,5 @@
 //! Addresses of this machine towards other machines, and those on which its node listens.
 use anyhow::{Context, Result};
-use sampan_api::ranges;
 use sampan_network::interfaces::PodCidr;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use tokio::net::UdpSocket;
@@ -76,19 +75,6 @@ pub async fn node_listen(address: IpAddr) -> SocketAddr {
     match UdpSocket::bind(own).await {
         Ok(_) => own,
         Err(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-    }
-}
-
-/// Returns the address on which a node's overlay listens: on the default port, or on any port if another node on this
-/// machine uses it.
-pub async fn overlay_listen(address: IpAddr) -> SocketAddr {
-    let default = SocketAddr::new(address, ranges::OVERLAY_PORT);
-    match UdpSocket::bind(default).await {
-        Ok(_) => default,
-        Err(error) => {
-            tracing::warn!(%default, %error, "cannot listen on the overlay's default port: using another one");
-            SocketAddr::new(address, 0)
-        }
     }
 }
 

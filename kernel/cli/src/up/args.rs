@@ -28,6 +28,7 @@ const EXAMPLES: &str = "Examples:
   sudo sampan up --cluster-cidr 10.42.0.0/16,fd42::/56 --service-cidr 10.96.0.0/12,fd96::/112
   sudo sampan up --insecure-registry 127.0.0.1:5000
   sudo sampan up --snapshot-every 6h --snapshot-keep 8     # automatic backups
+  sudo sampan up --server 10.0.0.9:7443       # on a node whose server has a new address
   sudo sampan up --force-new-cluster          # all other servers are lost: continue with this one";
 
 #[derive(Debug, Args)]
@@ -47,6 +48,10 @@ pub struct UpArgs {
     /// node that joins, its local address toward the server]
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     advertise: String,
+    /// Port of the node's agent, at which the servers fetch logs and open sessions; 0 for any [default: as at the last
+    /// start, else 10250, or a free port if that is taken]
+    #[arg(long, value_name = "PORT", conflicts_with = "no_agent")]
+    agent_port: Option<u16>,
     /// Name of this machine as node and as server, which it keeps in its cluster [default: the host name]
     #[arg(long)]
     name: Option<String>,
@@ -184,6 +189,7 @@ impl UpArgs {
         let given = SavedFlags {
             listen: self.listen,
             kube_api: self.kube_api,
+            agent_port: self.agent_port,
             advertise: self.advertise,
             cluster_name: self.cluster_name,
         };
@@ -198,6 +204,7 @@ impl UpArgs {
         Ok(Settings {
             listen: flags.listen.unwrap_or(LISTEN),
             kube_api: flags.kube_api.unwrap_or_default(),
+            agent_port: flags.agent_port,
             advertise: flags.advertise.clone(),
             flags: Some(flags),
             name: data_dir::node_name(&name)?,

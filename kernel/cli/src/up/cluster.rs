@@ -1,5 +1,5 @@
 //! Server and node agent of this machine in one process. They communicate over gRPC as if they were remote.
-use super::{Settings, addresses, data_dir, kube_api, quorum, ranges, saved_flags::SavedFlags};
+use super::{Settings, addresses, data_dir, kube_api, ports, quorum, ranges, saved_flags::SavedFlags, servers};
 use crate::{
     contexts::Access,
     doc::is_true,
@@ -8,7 +8,7 @@ use crate::{
     terminal,
 };
 use anyhow::{Context, Result, bail};
-use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, rpc};
+use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT, rpc};
 use sampan_gateway::Gateway;
 use sampan_node::{Agent, AgentConfig};
 use sampan_server::{
@@ -19,6 +19,7 @@ use sampan_server::{
 use sampan_tls::{Certificate, Validity};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::OnceLock,
     time::Duration,
 };
 
@@ -37,6 +38,8 @@ pub struct Cluster {
     agent: Option<Agent>,
     /// Access to the cluster as administrator, or on a machine without a server as its node.
     access: Access,
+    /// The server that has answered, on a machine without a server.
+    reached: OnceLock<String>,
     node: String,
     /// Ranges of the node's pods.
     pod_cidr: String,
@@ -113,6 +116,7 @@ impl Cluster {
         let mut cluster = Cluster {
             gateway: listening.map(serve).transpose()?,
             access: admin_access(&settings, &server)?,
+            reached: OnceLock::new(),
             server: Some(server),
             agent: None,
             node: settings.name.clone(),
@@ -147,30 +151,24 @@ impl Cluster {
         settings.pod_cidr.clone_from(&enrolled.pod_cidr);
         settings.name.clone_from(&enrolled.name);
         let (ca_pem, keys) = node_identity(&settings.data)?;
-        let access = Access {
-            context: enrolled.cluster_name.clone(),
-            server: enrolled.servers.join(","),
-            tls_server_name: SERVERS_HOST.to_owned(),
-            namespace: DEFAULT_NAMESPACE.to_owned(),
-            ca_pem,
-            cert_pem: keys.cert_pem.clone(),
-            key_pem: keys.key_pem.clone(),
-        };
+        let known = servers::known(&settings.data, &enrolled.servers);
+        let access = servers::access(&enrolled.cluster_name, &known, &ca_pem, &keys);
         let mut config = settings.agent_config(&access, keys)?;
         config.address = match settings.advertise.parse() {
             Ok(address) => Some(address),
-            Err(_) => find_address(&mut settings, enrolled).await?,
+            Err(_) => find_address(&mut settings, enrolled, &known).await?,
         };
         let address = config.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         listen_for_others(&mut config, &settings, address).await;
         config.identity_file = Some(node_file(&settings.data));
-        let agent = Agent::start(config).await.context("the node cannot start")?;
+        let agent = ports::start_agent(config, &settings).await?;
         settings.save_flags();
         Ok(Cluster {
             server: None,
             gateway: None,
             agent: Some(agent),
             access,
+            reached: OnceLock::new(),
             node: settings.name,
             pod_cidr: settings.pod_cidr,
             rootless: settings.rootless,
@@ -195,19 +193,22 @@ impl Cluster {
             Some(address) => listen_for_others(&mut config, settings, address).await,
             None => config.ingress = settings.ingress(config.listen.ip()),
         }
-        Agent::start(config).await.context("the node cannot start")
+        ports::start_agent(config, settings).await
     }
 
-    /// Waits without limit for a majority of the servers, then with a timeout for the node.
+    /// Waits without limit for a majority of the servers, or on a node for any server, then with a timeout for the node.
     ///
     /// # Errors
     /// If the server can never reach a majority.
     pub async fn wait_until_ready(&self) -> Result<()> {
         if let Some(server) = &self.server {
             quorum::wait_for_quorum(server).await?;
+        } else {
+            // With an expired certificate a node reaches no server; the agent logs what to do.
+            let reached = servers::wait_for_one(&self.access, self.has_expired()?).await;
+            self.reached.get_or_init(|| reached);
         }
-        // With an expired certificate a node cannot become ready; the agent logs what to do.
-        if self.agent.is_none() || (self.server.is_none() && self.has_expired()?) {
+        if self.agent.is_none() {
             return Ok(());
         }
         match self.wait_for_node().await {
@@ -231,8 +232,12 @@ impl Cluster {
 
     /// Waits until the node reports the condition Ready, or warns after a timeout.
     async fn wait_for_node(&self) -> Result<()> {
+        let access = Access {
+            server: self.address().to_owned(),
+            ..self.access()
+        };
         // The session's own timeout would be an error, so it must be longer.
-        let session = Session::open(&self.access, 2 * READY_TIMEOUT)?;
+        let session = Session::open(&access, 2 * READY_TIMEOUT)?;
         let field_selector = format!("metadata.name={}", self.node);
         let selection = rpc::Selection {
             resource: "nodes".to_owned(),
@@ -263,6 +268,11 @@ impl Cluster {
     /// Returns the address on which the Kubernetes API listens.
     pub fn kube_api(&self) -> Option<SocketAddr> {
         self.gateway.as_ref().map(|(_, address)| *address)
+    }
+
+    /// Returns the address of this machine's server, or of the one that its node has reached.
+    pub(super) fn address(&self) -> &str {
+        self.reached.get().unwrap_or(&self.access.server)
     }
 
     /// Returns the access to the cluster.
@@ -317,8 +327,8 @@ impl Cluster {
 
 /// Returns the address at which other machines reach a node, if `--advertise` was not given: that on the route to a server.
 /// The one from its join may have changed since, and is used only while there is no route.
-async fn find_address(settings: &mut Settings, enrolled: &Enrolled) -> Result<Option<IpAddr>> {
-    let found = addresses::local_address_toward_any(&enrolled.servers).await;
+async fn find_address(settings: &mut Settings, enrolled: &Enrolled, servers: &[String]) -> Result<Option<IpAddr>> {
+    let found = addresses::local_address_toward_any(servers).await;
     let joined: Option<IpAddr> = enrolled.advertise.parse().ok();
     let (Some(found), Some(joined)) = (found, joined) else {
         return Ok(found.or(joined));
@@ -337,7 +347,7 @@ async fn find_address(settings: &mut Settings, enrolled: &Enrolled) -> Result<Op
 /// and images, nodes for the overlay, and clients for Ingresses.
 async fn listen_for_others(config: &mut AgentConfig, settings: &Settings, address: IpAddr) {
     config.listen = addresses::node_listen(address).await;
-    config.overlay = addresses::overlay_listen(config.listen.ip()).await;
+    config.overlay = SocketAddr::new(config.listen.ip(), OVERLAY_PORT);
     config.ingress = settings.ingress(config.listen.ip());
 }
 

@@ -1,11 +1,11 @@
 //! `join`: joins this machine to a cluster and runs its server and node. `up` with the same data directory runs them
 //! again.
-use super::{UpArgs, addresses, data_dir, print_line, serve};
+use super::{UpArgs, addresses, data_dir, print_line, rejoin::Rejoin, serve};
 use crate::cli::Global;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_server::{
-    enroll::{Enroll, enroll, enrolled, may_join_again},
+    enroll::{Enroll, enroll},
     features::Build,
     token::{Role, Token},
 };
@@ -17,6 +17,7 @@ const EXAMPLES: &str = "Examples:
   sudo sampan join 10.0.0.1:7443 --token T --role server --learner --listen 10.0.0.4:7443
   sudo sampan join 10.0.0.1:7443 --token T    # as a node
   sudo sampan join 10.0.0.1:7443 --token-file /run/secrets/token
+  sudo sampan join 10.0.0.9:7443 --token T --rejoin    # to a restored cluster, with the volumes and images
   sudo sampan up                              # later: runs the joined server or node again";
 
 /// Role of the machine.
@@ -46,6 +47,10 @@ pub struct JoinArgs {
     /// Join as a standby server that does not vote until `sampan member promote`
     #[arg(long)]
     learner: bool,
+    /// Join with the data directory of an earlier membership, as after a restore: ends its pods, and keeps its name,
+    /// volumes and images
+    #[arg(long)]
+    rejoin: bool,
     #[command(flatten)]
     up: UpArgs,
 }
@@ -89,6 +94,9 @@ impl JoinArgs {
 /// If the cluster refuses the join, or the server or node cannot start.
 pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
     args.check()?;
+    if global.server.is_some() {
+        bail!("--server cannot be used with `sampan join`: the server's address is its argument");
+    }
     let token = args.token()?;
     let role = match args.role {
         RoleArg::Server => Role::Server,
@@ -97,25 +105,7 @@ pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
     let stop_pods = args.up.stop_pods;
     let mut settings = args.up.settings()?;
     data_dir::prepare(&settings.data)?;
-    if let Some(before) = enrolled(&settings.data)?
-        && !(before.role == Role::Node.as_str() && may_join_again(&settings.data, &token)?)
-    {
-        bail!(
-            "{} already belongs to {} \"{}\" of cluster \"{}\": start it with `sampan up`, or choose another \
-             --data-dir to join another cluster",
-            settings.data.display(),
-            before.role,
-            before.name,
-            before.cluster_name
-        );
-    }
-    if data_dir::has_cluster(&settings.data) {
-        bail!(
-            "{} already has a cluster of its own: start it with `sampan up`, or choose another --data-dir to join \
-             another cluster",
-            settings.data.display()
-        );
-    }
+    let rejoin = Rejoin::prepare(&mut settings, &token, role, args.rejoin).await?;
     if settings.advertise.is_empty() {
         settings.advertise = match role {
             Role::Server => server_address(settings.listen, addresses::is_remote(&args.address).await)?,
@@ -135,7 +125,10 @@ pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
         standby: args.learner,
         build: Build::this(),
     };
-    let joined = enroll(&request, &settings.data, &settings.data.join("server")).await?;
+    let joined = match rejoin {
+        Some(rejoin) => rejoin.enroll(&request, &settings).await?,
+        None => enroll(&request, &settings.data, &settings.data.join("server")).await?,
+    };
     if let Some(flags) = &mut settings.flags {
         // The context has the name of the cluster, unless --cluster-name gives another.
         let name = flags.cluster_name.get_or_insert_with(|| joined.cluster_name.clone());

@@ -10,9 +10,12 @@ mod join;
 mod kube_api;
 mod memory;
 mod notify;
+mod ports;
 mod quorum;
 mod ranges;
+mod rejoin;
 mod saved_flags;
+mod servers;
 mod settings;
 
 pub use args::{LISTEN, UpArgs};
@@ -34,12 +37,16 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Warning before a server continues alone.
 const FORCE_NEW_CLUSTER_WARNING: &str = "--force-new-cluster: this server continues as the only one of the cluster, \
     with the state that it has. Writes that only the other servers had are lost, even if they were acknowledged. Never \
-    start the other servers again with their data: together they could form a second cluster. Empty their data \
-    directories and let them join again. Omit this flag at the next start";
+    start the other servers again with their data: together they could form a second cluster. Let them join again \
+    with --rejoin. Omit this flag at the next start";
 
 pub async fn run(args: UpArgs, global: &Global) -> Result<()> {
     let stop_pods = args.stop_pods;
-    serve(args.settings()?, stop_pods, global).await
+    let settings = args.settings()?;
+    if let Some(given) = &global.server {
+        servers::replace(&settings.data, given).await?;
+    }
+    serve(settings, stop_pods, global).await
 }
 
 /// Runs this machine's server and node until SIGINT or SIGTERM.
@@ -107,7 +114,7 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     print_line(&format!(
         "sampan {VERSION}: cluster \"{}\" is ready on {} after {:.0} ms{}",
         access.context,
-        access.server,
+        cluster.address(),
         started.elapsed().as_secs_f64() * 1000.0,
         cluster.describe_node(),
     ));

@@ -18,6 +18,8 @@ pub struct SavedFlags {
     pub listen: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kube_api: Option<KubeApi>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent_port: Option<u16>,
     pub advertise: String,
     pub cluster_name: Option<String>,
 }
@@ -33,7 +35,8 @@ impl SavedFlags {
         let read = |text: String| serde_json::from_str(&text);
         text.map(read).transpose().with_context(|| {
             format!(
-                "{} is damaged: remove it, and specify --listen, --kube-api, --advertise and --cluster-name again",
+                "{} is damaged: remove it, and specify --listen, --kube-api, --agent-port, --advertise and \
+                 --cluster-name again",
                 path.display()
             )
         })
@@ -65,6 +68,7 @@ impl SavedFlags {
         SavedFlags {
             listen: self.listen.or(saved.listen),
             kube_api: self.kube_api.or(saved.kube_api),
+            agent_port: self.agent_port.or(saved.agent_port),
             advertise,
             cluster_name: self.cluster_name.or(saved.cluster_name),
         }
@@ -93,7 +97,7 @@ mod tests {
             listen: listen.parse().ok(),
             advertise: advertise.to_owned(),
             cluster_name: (!cluster_name.is_empty()).then(|| cluster_name.to_owned()),
-            kube_api: None,
+            ..SavedFlags::default()
         }
     }
 

@@ -22,6 +22,8 @@ pub struct Settings {
     pub data: PathBuf,
     pub listen: SocketAddr,
     pub kube_api: KubeApi,
+    /// Port of the node's agent; 0 for any. `None`: the default one, or another if that is taken.
+    pub agent_port: Option<u16>,
     /// Address at which other machines reach the server, `HOST:PORT`; if empty, that of `listen`.
     pub advertise: String,
     /// Flags to save for the next start.
@@ -76,6 +78,7 @@ impl Settings {
             data,
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             kube_api: KubeApi::Default,
+            agent_port: None,
             advertise: String::new(),
             flags: None,
             name: "local".to_owned(),

@@ -26,6 +26,7 @@ mod network_recipes;
 mod nodes;
 mod plugin_swap;
 mod pod_connectivity;
+mod restore;
 mod rolling_update;
 mod rolling_upgrade;
 mod server_crashes;

@@ -1,0 +1,279 @@
+//! Tests of a node's life without root: its port, its deletion, a server at a new address, and a second join.
+use crate::test_server::{TIMEOUT, TestServer, sampan};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    fs::{self, File},
+    net::{Ipv4Addr, TcpListener},
+    path::PathBuf,
+    process::Child,
+    time::{Duration, Instant},
+};
+
+/// A machine with a data directory. Its process ends with the test.
+struct Machine {
+    dir: tempfile::TempDir,
+    process: Option<Child>,
+}
+
+impl Machine {
+    fn new() -> Self {
+        Machine {
+            dir: tempfile::tempdir().unwrap(),
+            process: None,
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join("data").join(name)
+    }
+
+    fn output(&self) -> String {
+        fs::read_to_string(self.dir.path().join("output")).unwrap()
+    }
+
+    /// Kills the machine's process, and starts another.
+    fn spawn(&mut self, args: &str) {
+        self.kill();
+        let output = File::create(self.dir.path().join("output")).unwrap();
+        let mut command = sampan(self.dir.path());
+        command.args(args.split_whitespace()).arg("--rootless");
+        command.arg("--data-dir").arg(self.path(""));
+        command.stdout(output.try_clone().unwrap()).stderr(output);
+        self.process = Some(command.spawn().unwrap());
+    }
+
+    /// As [`Machine::spawn`], and waits until the process is ready.
+    #[track_caller]
+    fn start(&mut self, args: &str) -> String {
+        self.spawn(args);
+        self.until("is ready on")
+    }
+
+    /// Waits until the process has printed a text, and returns its output.
+    #[track_caller]
+    fn until(&mut self, text: &str) -> String {
+        let end = Instant::now() + TIMEOUT;
+        loop {
+            let ended = self.process.as_mut().unwrap().try_wait().unwrap();
+            let output = self.output();
+            if output.contains(text) {
+                return output;
+            }
+            assert!(ended.is_none() && Instant::now() < end, "no \"{text}\": {output}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Runs a command beside the machine's process, and checks that it fails for a reason and keeps the machine's identity.
+    #[track_caller]
+    fn refuses(&self, args: &str, reason: &str) {
+        let identity = || ["enrolled.json", "node.pem", "server/ca.key"].map(|name| fs::read(self.path(name)).ok());
+        let before = identity();
+        let mut second = Machine::new();
+        std::os::unix::fs::symlink(self.path(""), second.dir.path().join("data")).unwrap();
+        second.spawn(args);
+        second.until(reason);
+        let status = second.process.take().unwrap().wait().unwrap();
+        assert_eq!(status.code(), Some(1), "{}", second.output());
+        assert!(identity() == before, "{args} has changed the identity");
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.process.as_ref().unwrap()), signal).unwrap();
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            // It may have ended already.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+
+    /// Returns the directory into which a second join has moved the earlier membership.
+    fn aside(&self) -> PathBuf {
+        let mut all = fs::read_dir(self.path("")).unwrap().flatten();
+        let found = all.find(|entry| entry.file_name().to_string_lossy().starts_with("before-rejoin-"));
+        found.unwrap().path()
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn address(cluster: &TestServer) -> String {
+    cluster.ok("status -o jsonpath={.server}").replace("https://", "")
+}
+
+fn join(cluster: &TestServer, role: &str) -> String {
+    let token = cluster.ok(&format!("token create --role {role}"));
+    format!("join {} --token {} --role {role}", address(cluster), token.trim())
+}
+
+/// Restores a new cluster from a snapshot of another.
+fn restored(from: &TestServer) -> TestServer {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().display();
+    from.ok(&format!("snapshot save {home}/b.snap"));
+    from.ok(&format!(
+        "snapshot restore {home}/b.snap --data-dir {home}/data --name new"
+    ));
+    TestServer::with(dir, &["--no-agent"])
+}
+
+#[test]
+fn the_agent_keeps_its_port_over_restarts() {
+    let cluster = TestServer::new();
+    // A loopback address of this process alone.
+    let ip = Ipv4Addr::from(0x7f80_0000 | std::process::id());
+    let query = |node| format!("get node {node} -o jsonpath={{.status.daemonEndpoints.kubeletEndpoint.Port}}");
+    let (mut first, mut second) = (Machine::new(), Machine::new());
+    let said = first.start(&format!("{} --name n1 --advertise {ip}", join(&cluster, "node")));
+    assert_eq!(cluster.ok(&query("n1")), "10250");
+    assert!(!said.contains("--agent-port"), "{said}");
+
+    let said = second.start(&format!("{} --name n2 --advertise {ip}", join(&cluster, "node")));
+    let other = cluster.ok(&query("n2"));
+    let warning = format!("listens on port {other}/TCP, also at later starts, because port 10250 was in use");
+    assert!(said.contains(&warning), "{said}");
+    second.kill();
+    second.refuses("up --agent-port 10250", "Choose another port with --agent-port");
+    first.kill();
+    let said = second.start("up");
+    assert!(said.contains(&warning), "{said}");
+    cluster.until("image ls --node n2", |_| true);
+
+    let given = TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap().port();
+    first.start(&format!("up --agent-port {given}"));
+    cluster.until(&query("n1"), |port| port == given.to_string());
+    first.start("up");
+    assert!(TcpListener::bind((ip, given)).is_err(), "the flag is saved");
+}
+
+#[test]
+fn a_deleted_node_stays_away_until_it_is_restarted() {
+    let cluster = TestServer::new();
+    let mut node = Machine::new();
+    node.start(&format!("{} --name n1", join(&cluster, "node")));
+    cluster.ok("delete node n1");
+    let said = node.until("node \"n1\" was deleted");
+    assert!(said.contains("restart it (`sampan up`)"), "{said}");
+    assert_eq!(cluster.ok("get nodes -o name"), "");
+
+    node.start("up");
+    assert_eq!(cluster.ok("get nodes -o name"), "node/n1\n");
+
+    // The agent misses the deletion, and another machine has its name.
+    node.signal(Signal::STOP);
+    cluster.ok("delete node n1");
+    let mut successor = Machine::new();
+    successor.start(&format!("{} --name n1", join(&cluster, "node")));
+    let endpoints = || cluster.ok("get node n1 -o jsonpath={.status.daemonEndpoints}");
+    let before = endpoints();
+    node.signal(Signal::CONT);
+    node.until("node \"n1\" was deleted");
+    assert_eq!(endpoints(), before);
+}
+
+#[test]
+fn a_server_outlives_the_deletion_of_its_node() {
+    let mut server = Machine::new();
+    server.start("up --listen 127.0.0.1:0 --name s1");
+    let home = server.dir.path().to_owned();
+    let run = |args: &str| {
+        let output = sampan(&home).args(args.split_whitespace()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    run("delete node s1");
+    server.until("registers the node again, unless it has --no-agent");
+    assert_eq!(run("get nodes -o name"), "");
+    server.refuses("up --server 127.0.0.1:1", "--listen or --advertise");
+    server.start("up");
+    assert_eq!(run("get nodes -o name"), "node/s1\n");
+}
+
+#[test]
+fn a_node_is_given_the_new_address_of_its_server() {
+    let (mut cluster, foreign) = (TestServer::new(), TestServer::new());
+    let mut node = Machine::new();
+    node.start(&format!("{} --name n1", join(&cluster, "node")));
+    node.kill();
+    let old = address(&cluster);
+    // Each start has another port.
+    while address(&cluster) == old {
+        cluster.stop();
+        cluster.again();
+    }
+    let new = address(&cluster);
+    node.spawn("up");
+    let said = node.until("`sampan up --server HOST:PORT`");
+    assert!(said.contains(&old) && !said.contains("is ready on"), "{said}");
+    node.kill();
+
+    node.refuses(&format!("up -s {}", address(&foreign)), "belongs to another cluster");
+    node.refuses(&format!("up -s {}", ports::reserve().unwrap()), "keeps its addresses");
+    node.refuses(&format!("{} -s {new}", join(&cluster, "node")), "cannot be used");
+    node.refuses(&join(&cluster, "node"), "`sampan up --server HOST:PORT`");
+    for args in [format!("up -s https://{new}"), "up".to_owned()] {
+        let said = node.start(&args);
+        assert!(said.contains(&format!("is ready on {new} ")), "{said}");
+        cluster.until("image ls --node n1", |_| true);
+    }
+
+    // A service that has the flag starts its node also while the server is down.
+    cluster.stop();
+    node.spawn(&format!("up -s {new}"));
+    node.until("The node keeps its pods running");
+}
+
+#[test]
+fn a_node_joins_a_restored_cluster_only_when_asked_and_after_the_old_one_has_ended() {
+    let mut old = TestServer::new();
+    let mut node = Machine::new();
+    node.start(&format!("{} --name n1", join(&old, "node")));
+    let new = restored(&old);
+    let rejoin = format!("{} --rejoin", join(&new, "node"));
+    let empty = Machine::new();
+    fs::create_dir(empty.path("")).unwrap();
+    empty.refuses(&rejoin, "has no earlier server or node");
+    node.refuses(&rejoin, "stop it first");
+    node.kill();
+    node.refuses(&join(&new, "node"), "add --rejoin");
+    node.refuses(&rejoin, "is still node \"n1\" of the cluster that runs at");
+    old.stop();
+    node.refuses(&rejoin, "`sampan delete node n1`");
+
+    new.ok("delete node n1");
+    let identity = fs::read(node.path("node.pem")).unwrap();
+    let said = node.start(&rejoin);
+    assert!(said.contains("as node \"n1\""), "it keeps its name: {said}");
+    new.ok("image ls --node n1");
+    assert!(fs::read(node.aside().join("node.pem")).unwrap() == identity);
+}
+
+#[test]
+fn a_server_that_joins_again_keeps_its_earlier_state_aside() {
+    let mut server = Machine::new();
+    server.start("up --listen 127.0.0.1:0 --name s1");
+    let new = TestServer::new();
+    let listen = ports::reserve().unwrap();
+    let as_server = format!("{} --listen {listen} --name s1", join(&new, "server"));
+    server.refuses(&format!("{as_server} --rejoin"), "stop it first");
+    server.kill();
+    server.refuses(&as_server, "already has a cluster of its own");
+    server.refuses(&format!("{} --rejoin", join(&new, "node")), "has the state of a server");
+    let wrong_token = join(&new, "node").replace("--role node", "--role server");
+    server.refuses(
+        &format!("{wrong_token} --listen {listen} --rejoin"),
+        "is for joining as node",
+    );
+
+    let key = fs::read(server.path("server/ca.key")).unwrap();
+    server.start(&format!("{as_server} --rejoin"));
+    assert_eq!(new.ok("get nodes -o name"), "node/s1\n");
+    assert!(fs::read(server.aside().join("server/ca.key")).unwrap() == key);
+}
