@@ -79,6 +79,17 @@ pub(crate) struct Credentials {
     helper_failure: Option<String>,
 }
 
+impl Credentials {
+    /// Returns the empty credentials for another host that a registry redirects to.
+    pub(crate) fn withheld_from(host: &str) -> Self {
+        Self {
+            secret: None,
+            origin: format!("it redirects to {host}, which does not get its credentials: name that host in the image"),
+            helper_failure: None,
+        }
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ConfigFile {

@@ -1,16 +1,21 @@
-//! A client of the registry API, for pulling only. Limits the size of responses, sends credentials only to the registry
-//! and its token service, and marks failures that may pass.
+//! A client of the registry API, for pulling only. Limits the size of responses, and marks failures that may pass.
+//!
+//! The user's credentials go only to the registry's origin (scheme, host and port) and to the token service that the
+//! registry itself names. A token goes only to the origin that asked for it.
 
 mod challenge;
 mod failure;
+mod redirect;
 
+use std::collections::HashMap;
 use std::time::Duration;
 
-use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE, WWW_AUTHENTICATE};
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RANGE, WWW_AUTHENTICATE};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
+use url::Origin;
 
 use crate::auth::{Credentials, Secret};
 use crate::digest::Digest;
@@ -20,6 +25,7 @@ use crate::pull::PullOptions;
 use crate::reference::Reference;
 use challenge::Challenge;
 pub(crate) use failure::{Backoff, RequestFailure};
+use redirect::MAX_REDIRECTS;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout between two pieces of a response.
@@ -38,8 +44,8 @@ pub(crate) struct Registry {
     /// Query of all requests, with its `?`, or empty.
     query: String,
     credentials: Credentials,
-    /// Set after the first 401, and renewed when it has expired.
-    authorization: Mutex<Option<HeaderValue>>,
+    /// The header for each origin. Set after its first 401, and renewed when it has expired.
+    authorizations: Mutex<HashMap<Origin, HeaderValue>>,
 }
 
 impl Registry {
@@ -68,7 +74,7 @@ impl Registry {
             image: image.clone(),
             query: String::new(),
             credentials,
-            authorization: Mutex::default(),
+            authorizations: Mutex::default(),
         })
     }
 
@@ -142,117 +148,142 @@ impl Registry {
         }
     }
 
-    /// Sends a request, and repeats it with credentials if the registry asks for them.
-    async fn get(
-        &self,
-        url: &str,
-        headers: &[(reqwest::header::HeaderName, String)],
-    ) -> Result<Response, RequestFailure> {
-        let mut refused = false;
+    /// Sends a request, and repeats it once for each origin that asks for authentication.
+    async fn get(&self, url: &str, headers: &[(HeaderName, String)]) -> Result<Response, RequestFailure> {
+        let url = Url::parse(&format!("{url}{}", self.query));
+        let url = url.map_err(|error| self.unreachable(&format!("its address is not a URL: {error}")))?;
+        let mut answered = Vec::new();
         loop {
-            let authorization = self.authorization.lock().await.clone();
-            let mut request = self.client.get(format!("{url}{}", self.query));
-            for (name, value) in headers {
-                request = request.header(name, value);
-            }
-            if let Some(value) = &authorization {
-                request = request.header(AUTHORIZATION, value.clone());
-            }
-            let response = request.send().await.map_err(|error| self.interrupted(&error))?;
+            let sent = self.authorizations.lock().await.clone();
+            let request_for = |url: &Url| {
+                let mut request = self.client.get(url.clone());
+                for (name, value) in headers {
+                    request = request.header(name, value);
+                }
+                match sent.get(&url.origin()) {
+                    Some(value) => request.header(AUTHORIZATION, value.clone()),
+                    None => request,
+                }
+            };
+            let response = self.follow(url.clone(), request_for).await?;
             if response.status().is_success() {
                 return Ok(response);
             }
-            if response.status() == StatusCode::UNAUTHORIZED && !refused {
-                refused = true;
-                if self.authorize(response.headers(), authorization).await? {
-                    continue;
-                }
+            let origin = response.url().origin();
+            let withheld = (origin != url.origin()).then(|| Credentials::withheld_from(&origin.ascii_serialization()));
+            let credentials = withheld.as_ref().unwrap_or(&self.credentials);
+            let is_new = !answered.contains(&origin) && answered.len() <= MAX_REDIRECTS;
+            if response.status() == StatusCode::UNAUTHORIZED
+                && is_new
+                && self.authorize(&response, credentials, sent.get(&origin)).await?
+            {
+                answered.push(origin);
+                continue;
             }
-            return Err(self.refusal(response).await);
+            return Err(self.refusal(response, credentials).await);
         }
     }
 
-    /// Answers an authentication challenge. Returns false if there are no credentials.
-    async fn authorize(&self, headers: &HeaderMap, stale: Option<HeaderValue>) -> Result<bool, RequestFailure> {
-        let mut current = self.authorization.lock().await;
-        if *current != stale {
+    /// Answers the authentication challenge of a response, for its origin. Returns false if there is no new answer.
+    async fn authorize(
+        &self,
+        response: &Response,
+        credentials: &Credentials,
+        stale: Option<&HeaderValue>,
+    ) -> Result<bool, RequestFailure> {
+        let (mut current, origin) = (self.authorizations.lock().await, response.url().origin());
+        if current.get(&origin) != stale {
             // Another request has authenticated meanwhile.
-            return Ok(current.is_some());
+            return Ok(current.contains_key(&origin));
         }
-        let challenges = headers
-            .get_all(WWW_AUTHENTICATE)
-            .iter()
-            .filter_map(|value| value.to_str().ok());
-        let value = match (Challenge::choose(challenges), &self.credentials.secret) {
+        let challenges = response.headers().get_all(WWW_AUTHENTICATE);
+        let challenge = Challenge::choose(challenges.iter().filter_map(|value| value.to_str().ok()));
+        let value = match (challenge, &credentials.secret) {
             (Some(Challenge::Basic), Some(Secret::Basic { user, password })) => challenge::basic(user, password),
             (Some(Challenge::Bearer { .. }), Some(Secret::Bearer(token))) => challenge::bearer(token),
-            (Some(Challenge::Bearer { realm, service }), _) => Some(self.token(&realm, service.as_deref()).await?),
+            (Some(Challenge::Bearer { realm, service }), _) => {
+                let realm = self.realm(&realm, response.url())?;
+                Some(self.token(realm, service.as_deref(), credentials).await?)
+            }
             _ => None,
         };
-        let useful = value.is_some() && value != stale;
-        *current = value;
+        let useful = value.is_some() && value.as_ref() != stale;
+        match value {
+            Some(value) => current.insert(origin, value),
+            None => current.remove(&origin),
+        };
         Ok(useful)
     }
 
-    /// Requests a token from the token service that the registry names.
-    async fn token(&self, realm: &str, service: Option<&str>) -> Result<HeaderValue, RequestFailure> {
-        let malformed = |reason: &str| {
-            ImageError::malformed(format!("token service of registry {}", self.name()), reason.to_owned())
-        };
-        let url = Url::parse(realm).map_err(|_| malformed("its address is not a URL"))?;
-        let secure = url.scheme() == "https" || self.base.starts_with("http://");
-        if !secure || !matches!(url.scheme(), "http" | "https") {
-            return Err(malformed("its address must start with https://, as the registry's does").into());
+    fn malformed_token_service(&self, reason: &str) -> ImageError {
+        ImageError::malformed(format!("token service of registry {}", self.name()), reason.to_owned())
+    }
+
+    /// Parses the address of a token service, which the response from `named_by` has.
+    fn realm(&self, realm: &str, named_by: &Url) -> Result<Url> {
+        let url = Url::parse(realm).map_err(|_| self.malformed_token_service("its address is not a URL"))?;
+        if url.scheme() != "https" && url.scheme() != named_by.scheme() {
+            return Err(self.malformed_token_service("its address must start with https://, as the registry's does"));
         }
-        let request = self.token_request(url, service);
+        Ok(url)
+    }
+
+    /// Requests a token from a token service.
+    async fn token(
+        &self,
+        mut realm: Url,
+        service: Option<&str>,
+        credentials: &Credentials,
+    ) -> Result<HeaderValue, RequestFailure> {
+        let scope = format!("repository:{}:pull", self.image.repository());
+        let service = service.map(|service| ("service", service));
+        let wanted: Vec<(&str, &str)> = service.into_iter().chain([("scope", scope.as_str())]).collect();
+        let has_identity = matches!(credentials.secret, Some(Secret::Identity(_)));
+        if !has_identity {
+            realm.query_pairs_mut().extend_pairs(&wanted);
+        }
+        let origin = realm.origin();
+        let request_for = |url: &Url| {
+            let secret = credentials.secret.as_ref().filter(|_| url.origin() == origin);
+            self.token_request(url.clone(), &wanted, secret)
+        };
         let answer = async {
-            let response = request.send().await.map_err(|error| self.interrupted(&error))?;
+            let response = self.follow(realm, request_for).await?;
             // OAuth 2 answers an expired token with 400 (RFC 6749, 5.2).
-            if response.status() == StatusCode::BAD_REQUEST
-                && matches!(self.credentials.secret, Some(Secret::Identity(_)))
-            {
+            if response.status() == StatusCode::BAD_REQUEST && has_identity {
                 let (status, headers) = (StatusCode::UNAUTHORIZED, response.headers());
-                return Err(failure::of_status(&self.image, &self.credentials, status, headers, &[]));
+                return Err(failure::of_status(&self.image, credentials, status, headers, &[]));
             }
             if !response.status().is_success() {
-                return Err(self.refusal(response).await);
+                return Err(self.refusal(response, credentials).await);
             }
             self.body(response, MAX_RESPONSE, "the answer of the token service")
                 .await
         };
-        let body = match timeout(DOCUMENT_TIMEOUT, answer).await {
-            Ok(body) => body?,
-            Err(_) => {
-                return Err(self
-                    .unreachable("its token service takes too long to respond")
-                    .transient());
-            }
+        let late = |_| {
+            self.unreachable("its token service takes too long to respond")
+                .transient()
         };
-        let token = challenge::token_of(&body).ok_or_else(|| malformed("its answer has no token"))?;
-        Ok(challenge::bearer(&token).ok_or_else(|| malformed("its token is not text"))?)
+        let body = timeout(DOCUMENT_TIMEOUT, answer).await.map_err(late)??;
+        let token =
+            challenge::token_of(&body).ok_or_else(|| self.malformed_token_service("its answer has no token"))?;
+        Ok(challenge::bearer(&token).ok_or_else(|| self.malformed_token_service("its token is not text"))?)
     }
 
-    fn token_request(&self, mut url: Url, service: Option<&str>) -> RequestBuilder {
-        let scope = format!("repository:{}:pull", self.image.repository());
-        let wanted = service
-            .map(|service| ("service", service))
-            .into_iter()
-            .chain([("scope", scope.as_str())]);
-        if let Some(Secret::Identity(token)) = &self.credentials.secret {
-            let form = url::form_urlencoded::Serializer::new(String::new())
-                .extend_pairs(wanted)
-                .append_pair("client_id", "sampan")
-                .append_pair("grant_type", "refresh_token")
-                .append_pair("refresh_token", token)
-                .finish();
-            return self
-                .client
-                .post(url)
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(form);
-        }
-        url.query_pairs_mut().extend_pairs(wanted);
-        match &self.credentials.secret {
+    fn token_request(&self, url: Url, wanted: &[(&str, &str)], secret: Option<&Secret>) -> RequestBuilder {
+        match secret {
+            Some(Secret::Identity(token)) => {
+                let form = url::form_urlencoded::Serializer::new(String::new())
+                    .extend_pairs(wanted)
+                    .append_pair("client_id", "sampan")
+                    .append_pair("grant_type", "refresh_token")
+                    .append_pair("refresh_token", token)
+                    .finish();
+                let request = self.client.post(url);
+                request
+                    .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                    .body(form)
+            }
             Some(Secret::Basic { user, password }) => self.client.get(url).basic_auth(user, Some(password)),
             _ => self.client.get(url),
         }
@@ -274,11 +305,11 @@ impl Registry {
         Ok(body)
     }
 
-    async fn refusal(&self, response: Response) -> RequestFailure {
+    async fn refusal(&self, response: Response, credentials: &Credentials) -> RequestFailure {
         let (status, headers) = (response.status(), response.headers().clone());
         let body = timeout(CONNECT_TIMEOUT, self.body(response, MAX_RESPONSE, "error")).await;
         let body = body.ok().and_then(Result::ok).unwrap_or_default();
-        failure::of_status(&self.image, &self.credentials, status, &headers, &body)
+        failure::of_status(&self.image, credentials, status, &headers, &body)
     }
 }
 
@@ -292,21 +323,10 @@ async fn speaks_plain_http(host: &str) -> Result<bool> {
 }
 
 fn builder() -> reqwest::ClientBuilder {
-    let policy = Policy::custom(|attempt| {
-        let downgraded = attempt.previous().last().is_some_and(|url| url.scheme() == "https");
-        if downgraded && attempt.url().scheme() != "https" {
-            return attempt.error("redirected away from TLS");
-        }
-        if attempt.previous().len() > 10 {
-            attempt.error("redirected too often")
-        } else {
-            attempt.follow()
-        }
-    });
     Client::builder()
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
-        .redirect(policy)
+        .redirect(Policy::none())
         .user_agent(concat!("sampan/", env!("CARGO_PKG_VERSION")))
 }
 

@@ -98,7 +98,7 @@ pub(super) fn of_transport(registry: &str, error: &reqwest::Error) -> RequestFai
     } else if error.is_timeout() {
         reason = "it does not respond in time".to_owned();
     }
-    let error_is_final = untrusted || plain_http || error.is_redirect() || error.is_builder();
+    let error_is_final = untrusted || plain_http || error.is_builder();
     let unreachable = ImageError::Unreachable {
         registry: registry.to_owned(),
         reason,

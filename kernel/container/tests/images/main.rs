@@ -8,6 +8,7 @@ mod fake_registry;
 mod killing;
 mod overlay;
 mod pulling;
+mod redirects;
 mod registry_failures;
 mod sources;
 mod storing;

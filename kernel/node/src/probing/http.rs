@@ -3,7 +3,7 @@ use super::{USER_AGENT, authority, connect, host_of};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::Response;
 use hyper_util::rt::TokioIo;
-use k8s_openapi::api::core::v1::HTTPGetAction;
+use k8s_openapi::api::core::v1::{HTTPGetAction, HTTPHeader};
 use rustls::pki_types::ServerName;
 use std::{fmt::Display, sync::Arc};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -14,6 +14,9 @@ use url::Url;
 const MAX_BODY: usize = 10 << 10;
 
 const MAX_REDIRECTS: usize = 10;
+
+/// Headers of a probe that do not follow a redirect to another scheme or port.
+const CREDENTIALS: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];
 
 /// Sends a GET request, which succeeds with a status from 200 to 399. Redirects to other hosts count as success.
 pub async fn get(action: &HTTPGetAction, port: u16, address: &str) -> Result<(), String> {
@@ -36,8 +39,12 @@ pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result
     let first = format!("{scheme}://{}{slash}{path}", authority(host, port));
     let failed = |error: &dyn Display| format!("Get \"{first}\": {error}");
     let mut url = Url::parse(&first).map_err(|error| failed(&error))?;
+    let origin = url.origin();
     for _ in 0..MAX_REDIRECTS {
-        let response = exchange(&url, action).await.map_err(|error| failed(&error))?;
+        let is_credential = |name: &str| CREDENTIALS.iter().any(|known| name.eq_ignore_ascii_case(known));
+        let mut headers: Vec<&HTTPHeader> = action.http_headers.iter().flatten().collect();
+        headers.retain(|header| url.origin() == origin || !is_credential(&header.name));
+        let response = exchange(&url, &headers).await.map_err(|error| failed(&error))?;
         let status = response.status();
         let location = response.headers().get("location").filter(|_| status.is_redirection());
         let next = location.and_then(|location| url.join(location.to_str().ok()?).ok());
@@ -49,39 +56,36 @@ pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result
     Err(failed(&format!("stopped after {MAX_REDIRECTS} redirects")))
 }
 
-async fn exchange(url: &Url, action: &HTTPGetAction) -> Result<Response<()>, String> {
+async fn exchange(url: &Url, headers: &[&HTTPHeader]) -> Result<Response<()>, String> {
     let host = url.host_str().unwrap_or_default();
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let stream = connect(host, url.port_or_known_default().unwrap_or(80)).await?;
     if url.scheme() != "https" {
-        return send(stream, url, action).await;
+        return send(stream, url, headers).await;
     }
     let config = sampan_tls::unverified(&[b"http/1.1"]).map_err(|error| error.to_string())?;
     let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    send(stream.map_err(|error| format!("tls: {error}"))?, url, action).await
+    send(stream.map_err(|error| format!("tls: {error}"))?, url, headers).await
 }
 
 async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     url: &Url,
-    action: &HTTPGetAction,
+    headers: &[&HTTPHeader],
 ) -> Result<Response<()>, String> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| error.to_string())?;
     let mut request = http::Request::get(&url[url::Position::BeforePath..url::Position::AfterQuery]);
-    let named = |name: &str| {
-        let mut headers = action.http_headers.iter().flatten();
-        headers.any(|header| header.name.eq_ignore_ascii_case(name))
-    };
+    let named = |name: &str| headers.iter().any(|header| header.name.eq_ignore_ascii_case(name));
     if !named("host") {
         request = request.header("host", &url[url::Position::BeforeHost..url::Position::AfterPort]);
     }
     if !named("user-agent") {
         request = request.header("user-agent", USER_AGENT);
     }
-    for header in action.http_headers.iter().flatten() {
+    for header in headers {
         request = request.header(&header.name, &header.value);
     }
     let request = request

@@ -116,7 +116,14 @@ async fn pages(acceptor: Option<tokio_rustls::TlsAcceptor>) -> u16 {
             return;
         };
         let request = String::from_utf8_lossy(&request[..length]).into_owned();
-        let head = match request.split(' ').nth(1).unwrap_or_default() {
+        let path = request.split(' ').nth(1).unwrap_or_default();
+        let elsewhere = format!(
+            "302 Found\r\nlocation: http://127.0.0.1:{}/private",
+            path.trim_start_matches("/to/")
+        );
+        let head = match path {
+            _ if path.starts_with("/to/") => &elsewhere,
+            "/private" if request.contains("authorization: secret") => "200 OK",
             "/moved" => "302 Found\r\nlocation: good",
             "/broken" => "307 Temporary Redirect\r\nlocation: /nowhere",
             "/loop" => "302 Found\r\nlocation: /loop",
@@ -157,6 +164,18 @@ async fn redirects_to_the_same_host_are_followed() {
     assert_eq!(page(port, "HTTP", "/broken").await, missing);
     let endless = page(port, "HTTP", "/loop").await.unwrap_err();
     assert!(endless.ends_with("stopped after 10 redirects"), "{endless}");
+}
+
+#[tokio::test]
+async fn credentials_do_not_follow_a_redirect_to_another_port() {
+    let (port, other) = (pages(None).await, pages(None).await);
+    let missing = Err("HTTP probe failed with statuscode: 404".to_owned());
+    for (to, expected) in [(port, Ok(())), (other, missing)] {
+        let headers = json!([{"name": "Authorization", "value": "secret"}]);
+        let (probe, container) =
+            read(json!({"httpGet": {"path": format!("/to/{to}"), "port": port, "httpHeaders": headers}}));
+        assert_eq!(ask(&probe, &container, "127.0.0.1").await, expected);
+    }
 }
 
 #[tokio::test]
