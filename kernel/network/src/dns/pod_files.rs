@@ -170,8 +170,8 @@ fn resolv_conf(pod: &Pod, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
 fn inherited(spec: &PodSpec, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
     let mut all = of_node.resolv_conf.clone();
     if !on_host(spec) {
-        let reachable = |server: &str| server.parse().is_ok_and(|server: IpAddr| !server.is_loopback());
-        all.servers.retain(|server| reachable(server));
+        let is_reachable = |server: IpAddr| !server.is_loopback() && !server.is_unspecified();
+        all.servers.retain(|server| server.parse().is_ok_and(is_reachable));
         if all.servers.is_empty() {
             all.servers.extend(dns.server.map(|server| server.to_string()));
         }
@@ -270,8 +270,18 @@ mod tests {
         assert_eq!(on_host, format!("nameserver 127.0.0.53\n{own}"));
         assert_eq!(of(&ClusterDns::default(), node, policy("ClusterFirst", false)), own);
         assert_eq!(of(&dns(), node, policy("None", false)), "");
-        let through = of(&dns(), "nameserver 127.0.0.53\n", policy("Default", false));
-        assert_eq!(through, "nameserver 10.42.0.1\n");
+        // The file of systemd-resolved on a host without a search domain.
+        let stub = "nameserver 127.0.0.53\noptions edns0 trust-ad\nsearch .\n";
+        let through = of(&dns(), stub, policy("Default", false));
+        assert_eq!(through, "nameserver 10.42.0.1\noptions edns0 trust-ad\n");
+        assert_eq!(
+            of(&dns(), stub, policy("ClusterFirst", false)),
+            cluster.replace(" example.org", "")
+        );
+        assert_eq!(
+            of(&dns(), "nameserver 0.0.0.0\n", policy("Default", false)),
+            "nameserver 10.42.0.1\n"
+        );
 
         let mut spec = policy("None", false);
         let options = json!([{"name": "ndots", "value": "2"}, {"name": "rotate"}]);

@@ -9,6 +9,8 @@ const MAX_SERVERS: usize = 3;
 /// Maximum number of search domains, and their total length.
 const MAX_SEARCH_DOMAINS: usize = 32;
 const MAX_SEARCH_LENGTH: usize = 2048;
+/// Maximum length of a domain. Some versions of glibc abort at a longer one.
+const MAX_DOMAIN_LENGTH: usize = 253;
 
 /// Name servers, search domains, and options (`ndots:5`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,20 +31,34 @@ impl ResolvConf {
         }
     }
 
-    /// Parses the format of `resolv.conf(5)`: the last `search` or `domain` applies, and all options.
+    /// Parses the format of `resolv.conf(5)`: the last `search` or `domain` applies, and the last value of each option.
     pub fn parse(text: &str) -> Self {
         let mut all = ResolvConf::default();
         for line in text.lines().filter(|line| !line.starts_with(['#', ';'])) {
-            let mut words = line.split_whitespace().map(str::to_owned);
-            match words.next().as_deref() {
-                Some("nameserver") => all.servers.extend(words.next()),
-                Some("search") => all.searches = words.collect(),
-                Some("domain") => all.searches = words.take(1).collect(),
-                Some("options") => all.options.extend(words),
+            let mut words = line.split_whitespace();
+            match words.next() {
+                Some("nameserver") => all.extend(words.next().map(str::to_owned).as_slice(), &[]),
+                Some("search") => all.set_searches(words),
+                Some("domain") => all.set_searches(words.take(1)),
+                Some("options") => words.for_each(|option| match option.split_once(':') {
+                    Some((name, value)) => all.set_option(name, Some(value)),
+                    None => all.set_option(option, None),
+                }),
                 _ => {}
             }
         }
         all
+    }
+
+    /// Like the kubelet, drops trailing dots, and the root domain with them. systemd-resolved writes `search .` on a host
+    /// without a domain, and musl fails to resolve a name when it reaches that entry.
+    fn set_searches<'a>(&mut self, domains: impl Iterator<Item = &'a str>) {
+        let domains = domains.map(|domain| domain.trim_end_matches('.').to_owned());
+        let domains: Vec<String> = domains
+            .filter(|domain| (1..=MAX_DOMAIN_LENGTH).contains(&domain.len()))
+            .collect();
+        self.searches.clear();
+        self.extend(&[], &domains);
     }
 
     /// Adds servers and search domains that are missing.
@@ -129,5 +145,59 @@ mod tests {
             conf.text().split_whitespace().count() - 1
         };
         assert_eq!((many(40, 5), many(40, 127)), (32, 16));
+    }
+
+    #[test]
+    fn a_hosts_file_is_normalised_as_by_the_kubelet() {
+        let text = |file: &str| ResolvConf::parse(file).text();
+        assert_eq!(text("search old.example\nsearch .\n"), "");
+        assert_eq!(text("domain .\n"), "");
+        let long = "a".repeat(254);
+        assert_eq!(
+            text(&format!("search a.example. . {long} a.example b\n")),
+            "search a.example b\n"
+        );
+        assert_eq!(
+            text("options ndots:1 edns0\noptions ndots:3 edns0\n"),
+            "options ndots:3 edns0\n"
+        );
+        assert_eq!(
+            text("nameserver 192.0.2.1\n nameserver 192.0.2.1\n"),
+            "nameserver 192.0.2.1\n"
+        );
+    }
+
+    #[test]
+    fn any_file_gives_a_text_that_reads_as_itself() {
+        use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+        let words = [
+            "\nsearch",
+            "\ndomain",
+            "\noptions",
+            "\nnameserver",
+            "\n#",
+            ".",
+            "..",
+            "a",
+            "a.",
+            "a:1",
+            "a:",
+            ":",
+            "é",
+            "\r",
+        ];
+        for seed in 0..500 {
+            let mut random = StdRng::seed_from_u64(seed);
+            let file: Vec<&str> = (0..20).map(|_| *words.choose(&mut random).unwrap()).collect();
+            let read = ResolvConf::parse(&file.join(" "));
+            assert!(
+                !read
+                    .searches
+                    .iter()
+                    .any(|domain| domain.is_empty() || domain.ends_with('.')),
+                "{seed}"
+            );
+            assert_eq!(ResolvConf::parse(&read.text()).text(), read.text(), "{seed}");
+        }
     }
 }
