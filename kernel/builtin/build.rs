@@ -176,7 +176,7 @@ fn main() -> Result<()> {
 /// processors they are compiled then. Returns a table of digests, Wasm and code as Rust source.
 #[allow(unsafe_code)] // Wasmtime has no safe function to select a processor's features.
 fn precompile(out: &Path, names: &[&str]) -> Result<String> {
-    let mut config = plugin_config::plugin_config();
+    let mut config = plugin_config::plugin_config(&env::var("CARGO_CFG_TARGET_ARCH")?);
     let target = env::var("TARGET")?;
     let refused = |error: wasmtime::Error| anyhow::anyhow!("Wasmtime: {error:#}");
     // With a target, Wasmtime does not detect the features of the build machine.

@@ -23,7 +23,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::SystemTime,
 };
-use wasmtime::{Engine, Module, component::Component};
+use wasmtime::{Engine, InstanceAllocationStrategy, Module, component::Component};
 
 /// Wasm that can be compiled and cached.
 pub trait CompiledCode: Sized {
@@ -164,8 +164,10 @@ impl Cache {
             // SAFETY: this process has just compiled it.
             return unsafe { C::read(engine, &code) }.map_err(refused);
         }
-        // A separate engine, because an engine's compiler holds on to its memory.
-        let apart = Engine::new(engine.config()).map_err(refused)?;
+        // A separate engine, because an engine's compiler holds on to its memory. It needs no second pool.
+        let mut config = engine.config().clone();
+        config.allocation_strategy(InstanceAllocationStrategy::OnDemand);
+        let apart = Engine::new(&config).map_err(refused)?;
         let code = C::compile(&apart, bytes).map_err(refused)?;
         let compiled = self.keep(engine, digest, &mut io::Cursor::new(code));
         drop(apart);

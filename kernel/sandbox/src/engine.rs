@@ -84,7 +84,7 @@ impl PluginEngine {
     /// # Errors
     /// As `new`.
     pub fn compiled_by(compiler: Compiler, cache: Option<PathBuf>) -> wasmtime::Result<Arc<Self>> {
-        let mut config = plugin_config();
+        let mut config = plugin_config(std::env::consts::ARCH);
         config.with_custom_code_memory(Some(Arc::new(InPlace)));
         // The error of a trap then refers to the guest's memories, which have the message of its panic.
         config.coredump_on_trap(true);
@@ -376,5 +376,18 @@ impl Loaded {
 
     fn instance<W: instance::World>(&self, pre: &W::Pre) -> Result<Instance<W>, CallError> {
         Instance::new(&self.engine, pre, &self.config, self.limits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thousand_instances_fit_into_39_bits_on_arm64() {
+        let engine = Engine::new(&plugin_config("aarch64")).unwrap();
+        let reservation = engine.get_memory_reservation();
+        assert!(reservation >= Limits::default().memory as u64);
+        assert!(1000 * (reservation + 2 * engine.get_memory_guard_size()) < 3 << 37);
     }
 }

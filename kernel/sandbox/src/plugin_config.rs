@@ -2,8 +2,17 @@
 //! file, so it depends on Wasmtime alone.
 use wasmtime::Config;
 
-pub fn plugin_config() -> Config {
+/// Bytes of address space for a plugin's memory where addresses are scarce. A memory that outgrows them moves.
+const SMALL_RESERVATION: u64 = 256 << 20;
+
+/// `architecture` is that of the machine which runs the code, as in `std::env::consts::ARCH`.
+pub fn plugin_config(architecture: &str) -> Config {
     let mut config = Config::new();
+    // With 4 GiB for each memory the code needs no bounds checks. But kernels for arm64 may have 39 bits of address space,
+    // which about 120 such instances fill.
+    if architecture != "x86_64" {
+        config.memory_reservation(SMALL_RESERVATION);
+    }
     config.epoch_interruption(true);
     config.wasm_component_model(true);
     config.max_wasm_stack(1 << 20);

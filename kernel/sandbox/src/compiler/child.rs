@@ -105,8 +105,9 @@ fn bound(bounds: &Bounds) -> io::Result<()> {
 
 fn compile(purpose: Purpose, wasm: &[u8]) -> Result<Vec<u8>, Failure> {
     let config = match purpose {
-        Purpose::Plugin => plugin_config(),
-        Purpose::Workload => workload::config(Pool::of(1)),
+        Purpose::Plugin => plugin_config(std::env::consts::ARCH),
+        Purpose::Workload => workload::config(Pool::NONE),
+        Purpose::Filter => workload::config(Pool::NONE.sharing(0)),
     };
     let engine = Engine::new(&config).map_err(|error| Failure::Broken(format!("{error:#}")))?;
     let is_module = wasm.get(4..8) == Some(&[1, 0, 0, 0]);

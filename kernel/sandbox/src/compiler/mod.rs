@@ -60,15 +60,17 @@ pub struct ChildProcess {
 pub enum Purpose {
     Plugin,
     Workload,
+    Filter,
 }
 
 impl Purpose {
-    const ALL: [Purpose; 2] = [Purpose::Plugin, Purpose::Workload];
+    const ALL: [Purpose; 3] = [Purpose::Plugin, Purpose::Workload, Purpose::Filter];
 
     fn name(self) -> &'static str {
         match self {
             Purpose::Plugin => "plugin",
             Purpose::Workload => "workload",
+            Purpose::Filter => "filter",
         }
     }
 }

@@ -30,30 +30,43 @@ const BYTES_PER_ELEMENT: usize = 40;
 /// Bytes of an instance's memory that are cleared and reused, which is cheaper than page faults.
 const KEPT_BYTES: usize = 128 << 10;
 
+/// Bytes of a filter's memory. The pool reserves only these, and the code checks bounds: with 4 GiB each, the filters of
+/// a node would not fit into the 39 bits of address space that some kernels for arm64 have.
+pub(super) const FILTER_MEMORY: usize = 64 << 20;
+
 /// Limits of the instances at a time and of their memory. The pool reserves addresses, not memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pool {
     instances: u32,
     memory: usize,
     pub(super) table_elements: usize,
+    purpose: Purpose,
 }
 
 impl Pool {
+    /// For an engine that only compiles. It reserves no addresses.
+    pub(crate) const NONE: Pool = Pool {
+        instances: 0,
+        memory: usize::MAX,
+        table_elements: TABLE_ELEMENTS,
+        purpose: Purpose::Workload,
+    };
+
     /// Creates a pool for this many instances; 0 stands for 32.
     pub fn of(instances: u32) -> Self {
         Pool {
             instances: if instances == 0 { 32 } else { instances.min(1000) },
-            memory: usize::MAX,
-            table_elements: TABLE_ELEMENTS,
+            ..Pool::NONE
         }
     }
 
-    /// Limits the linear memory of all instances together, in bytes. Tables do not count, so they get the lower limit
-    /// of plugins.
+    /// Makes this a pool for filters, and limits the linear memory of all instances together, in bytes. Tables do not
+    /// count, so they get the lower limit of plugins.
     pub fn sharing(self, memory: usize) -> Self {
         Pool {
             memory,
             table_elements: limiter::TABLE_ELEMENTS,
+            purpose: Purpose::Filter,
             ..self
         }
     }
@@ -77,6 +90,9 @@ impl Pool {
             .max_unused_warm_slots(instances.min(8))
             .linear_memory_keep_resident(KEPT_BYTES)
             .table_keep_resident(16 << 10);
+        if self.purpose == Purpose::Filter {
+            pool.max_memory_size(FILTER_MEMORY);
+        }
         pool
     }
 }
@@ -92,8 +108,13 @@ pub struct WorkloadEngine {
 /// Returns Wasmtime's configuration for workloads.
 pub(crate) fn config(pool: Pool) -> Config {
     let mut config = Config::new();
-    // Compiled components do not depend on the pool's sizes. Everything else must be the same in all processes.
-    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool.config()));
+    // Compiled components do not depend on the pool's sizes. Everything else follows from its purpose.
+    if pool.instances > 0 {
+        config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool.config()));
+    }
+    if pool.purpose == Purpose::Filter {
+        config.memory_reservation(FILTER_MEMORY as u64).memory_may_move(false);
+    }
     config.epoch_interruption(true);
     config.concurrency_support(false);
     config
@@ -118,7 +139,7 @@ impl WorkloadEngine {
         Ok(Arc::new(WorkloadEngine {
             engine,
             ticker,
-            cache: Cache::new(cache, compiler, Purpose::Workload),
+            cache: Cache::new(cache, compiler, pool.purpose),
             pool,
             memory: Budget::of(pool.memory),
         }))

@@ -9,7 +9,7 @@ mod upstream;
 pub(crate) use upstream::UpstreamSender;
 
 use super::{
-    engine::WorkloadEngine,
+    engine::{FILTER_MEMORY, WorkloadEngine},
     error::WorkloadError,
     host::{Host, Settings, Stdio},
     program::Pre,
@@ -36,7 +36,7 @@ pub trait Upstream: Send + Sync + 'static {
 /// Limits of a filter.
 #[derive(Clone, Copy, Debug)]
 pub struct FilterLimits {
-    /// Bytes of linear memory of an instance.
+    /// Bytes of linear memory of an instance. The pool of filters has room for the default.
     pub memory: usize,
     /// Time without any transfer of data after which a running instance is stopped.
     pub computing: Duration,
@@ -51,7 +51,7 @@ pub struct FilterLimits {
 impl Default for FilterLimits {
     fn default() -> Self {
         FilterLimits {
-            memory: 64 << 20,
+            memory: FILTER_MEMORY,
             computing: Duration::from_secs(5),
             still: Duration::from_secs(60),
             turns: 200,

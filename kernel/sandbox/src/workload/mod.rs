@@ -73,7 +73,7 @@ pub fn precompile(
     digest: Option<&str>,
     cache: &Path,
 ) -> Result<bool, WorkloadError> {
-    let engine = WorkloadEngine::compiled_by(compiler.clone(), Some(cache.to_owned()), Pool::of(1))?;
+    let engine = WorkloadEngine::compiled_by(compiler.clone(), Some(cache.to_owned()), Pool::NONE)?;
     let known = digest.is_some_and(|digest| engine.has(digest));
     engine.load(module, digest)?;
     Ok(!known)

@@ -39,7 +39,7 @@ static ENGINE: LazyLock<Arc<WorkloadEngine>> = LazyLock::new(|| {
     // Compiled once for all tests.
     let cache = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("filters");
     std::fs::create_dir_all(&cache).unwrap();
-    WorkloadEngine::new(Some(cache), Pool::of(40)).unwrap()
+    WorkloadEngine::new(Some(cache), Pool::of(40).sharing(usize::MAX)).unwrap()
 });
 
 /// Short limits, which an idle filter reaches soon, but an active one on a busy machine does not.
@@ -200,6 +200,42 @@ fn filters_share_memory_and_what_one_took_is_there_again() {
             assert_eq!(hoarded, Failed::Crowded(SHARED));
             assert_eq!(ask(&other, &onward, get("/", Some("any"))).await.unwrap().0, 201);
         }
+    });
+}
+
+#[test]
+fn the_pools_of_a_node_and_a_workload_fit_into_39_bits() {
+    use rustix::process::{Resource, Rlimit, setrlimit};
+    const LIMITED: &str = "SAMPAN_TEST_LIMITED";
+    // The limit holds for a whole process, so the test starts itself again.
+    if std::env::var_os(LIMITED).is_none() {
+        // The other process finds the compiled filter in the cache.
+        gate(&json!({}), LIMITS);
+        let name = std::thread::current().name().unwrap().to_owned();
+        let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = again.args(["--exact", &name]).env(LIMITED, "1").output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        return assert!(said.contains(" 1 passed"), "{said}");
+    }
+    let most = Some(1 << 39);
+    setrlimit(
+        Resource::As,
+        Rlimit {
+            current: most,
+            maximum: most,
+        },
+    )
+    .unwrap();
+    let cache = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("filters");
+    let engine = WorkloadEngine::new(Some(cache), Pool::of(400).sharing(1 << 30)).unwrap();
+    let _workload = WorkloadEngine::new(None, Pool::of(0)).unwrap();
+    let limits = FilterLimits::default();
+    let filter = Filter::load(&engine, &support::gate(), &json!({}), limits, FILTERS.handle().clone());
+    let (filter, onward) = (Arc::new(filter.unwrap()), Arc::new(Telling::default()));
+    runtime().block_on(async {
+        assert_eq!(ask(&filter, &onward, get("/", Some("any"))).await.unwrap().0, 201);
+        let hoarded = ask(&filter, &onward, get("/gate/memory", None)).await.unwrap_err();
+        assert_eq!(hoarded, Failed::OutOfMemory(limits.memory));
     });
 }
 
