@@ -4,7 +4,7 @@
 use crate::{
     NetworkConfig,
     datapath::{DatapathError, KernelDatapath, Listener, PodLink, Settings},
-    firewall::HostFirewall,
+    firewall::{Firewall, HostFirewall},
     host_ports::HostPort,
     interfaces::{self, Addresses, Gateway, InterfaceError, PodCidr, netlink::Netlink},
     plugins::peers::cidr,
@@ -278,6 +278,11 @@ impl HostNetwork {
             Ok(()) => self.overlay_instance.config.bind = to,
             Err(error) => tracing::error!(%error, "the overlay cannot listen on the machine's new address"),
         }
+    }
+
+    /// Returns the host's firewalls as they are now, after adding the rules that they lack.
+    pub fn firewalls(&mut self) -> Vec<Firewall> {
+        self.firewall.allow().to_vec()
     }
 
     /// Checks whether other programs have changed our resources, and repairs them.

@@ -99,7 +99,7 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
         network::namespaces(root),
         network::veth(root),
         network::nft(root),
-        network::firewall(root),
+        network::firewall(root, args.listen.port()),
         network::tun(root),
         network::port(args.listen),
         kernel::inotify(),

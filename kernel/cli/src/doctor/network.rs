@@ -1,5 +1,7 @@
 //! Checks of the kernel features for the pod network, and of the server's port.
 use super::Finding;
+use sampan_api::ranges::OVERLAY_PORT;
+use sampan_network::firewall::Firewall;
 use std::{
     net::{SocketAddr, TcpListener},
     path::Path,
@@ -70,24 +72,34 @@ pub fn nft(root: bool) -> Finding {
     }
 }
 
-/// Looks for firewalls that drop the packets of pods.
-pub fn firewall(root: bool) -> Finding {
-    let check = "firewall";
+/// Looks for firewalls that drop the packets of pods, or those of other machines. `port` is that of the server.
+pub fn firewall(root: bool, port: u16) -> Finding {
     if !root {
-        return Finding::warn(check, "not checked: needs root", "sudo sampan doctor");
+        return Finding::warn("firewall", "not checked: needs root", "sudo sampan doctor");
     }
-    let found = sampan_network::firewall::find();
+    of_firewalls(&sampan_network::firewall::find(), port)
+}
+
+fn of_firewalls(found: &[Firewall], port: u16) -> Finding {
+    let check = "firewall";
     if found.is_empty() {
         return Finding::ok(check, "drops no packets by default");
     }
     let chains: Vec<&str> = found.iter().map(|firewall| firewall.chain.as_str()).collect();
-    let itself =
-        "a node adds rules for its pods to iptables; open its ports (7443/tcp, 7444/udp, the agent's) to other nodes";
+    let itself = "a node adds the rules for its pods to iptables";
     let mut remedies: Vec<&str> = found
         .iter()
         .map(|firewall| firewall.remedy.as_deref().unwrap_or(itself))
         .collect();
     remedies.dedup();
+    let ports = format!(
+        "open {port}/tcp (API) and 6443/tcp (Kubernetes API) of a server to nodes and clients, {OVERLAY_PORT}/udp (overlay) \
+         and 10250/tcp (agent) of a node to the cluster's other machines, and 80/tcp and 443/tcp for Ingresses, or the ports \
+         that your flags name instead"
+    );
+    if found.iter().any(|firewall| firewall.is_input) {
+        remedies.push(&ports);
+    }
     Finding::warn(
         check,
         format!("drops packets by default: {}", chains.join(", ")),
@@ -127,5 +139,33 @@ pub fn port(listen: SocketAddr) -> Finding {
             format!("{listen}: {error}"),
             "choose another address with --listen",
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_port_is_named_for_any_firewall_of_incoming_packets() {
+        let remedy = |is_input, remedy: Option<&str>| {
+            let (chain, remedy) = ("a chain".to_owned(), remedy.map(str::to_owned));
+            of_firewalls(
+                &[Firewall {
+                    chain,
+                    family: "ip",
+                    is_input,
+                    remedy,
+                }],
+                8443,
+            )
+            .remedy
+        };
+        for said in [remedy(true, None), remedy(true, Some("firewall-cmd"))] {
+            for port in ["8443/tcp", "6443/tcp", "7444/udp", "10250/tcp", " 80/tcp", " 443/tcp"] {
+                assert!(said.contains(port), "{port}: {said}");
+            }
+        }
+        assert!(!remedy(false, None).contains("/tcp"));
     }
 }

@@ -1,5 +1,6 @@
 //! Reads and changes chains of iptables' table `filter` with the host's own programs: they refuse to work on a table
 //! that has rules in a form which they do not write.
+use super::Firewall;
 use crate::datapath::DroppingChain;
 use std::{fmt, fs, io, process::Command};
 
@@ -87,9 +88,25 @@ impl Chain {
         self.rules.split(drops_all).next().unwrap_or_default()
     }
 
+    /// Describes the chain, with what the administrator must do about it.
+    pub fn firewall(&self, remedy: Option<String>) -> Firewall {
+        Firewall {
+            chain: self.to_string(),
+            family: if self.name.program.starts_with("ip6") {
+                "ip6"
+            } else {
+                "ip"
+            },
+            is_input: self.name.chain == "INPUT",
+            remedy,
+        }
+    }
+
     /// Adds the rules that are missing, after all reachable ones. Returns their number.
     pub fn add(&self, rules: &[&str]) -> io::Result<usize> {
-        let reachable = self.reachable();
+        // From this jump on, ufw logs the remaining packets as blocked, and rejects them after `ufw default reject`.
+        let ends_ufw = |rule: &String| rule.starts_with("-j ufw") && rule.contains("-after-logging-");
+        let reachable = self.reachable().split(ends_ufw).next().unwrap_or_default();
         let mut missing = rules.to_vec();
         missing.retain(|rule| !reachable.iter().any(|known| known == rule));
         for rule in &missing {

@@ -1,5 +1,5 @@
 //! Firewalls of the host that drop packets by default, as those of Docker, ufw and firewalld do: pods would reach
-//! neither each other nor their DNS.
+//! neither each other, nor their DNS, nor a Service whose endpoint is on the host.
 //!
 //! Programs share the table `filter` of iptables, so the node adds rules for its own interfaces there. They come after
 //! the administrator's rules and overrule only the default. Every other table has one owner, and is only reported.
@@ -14,6 +14,10 @@ use std::collections::BTreeSet;
 pub struct Firewall {
     /// Its chain, as in `iptables-nft FORWARD`.
     pub chain: String,
+    /// The family of its table, as `nft` names it: `ip`, `ip6`, or `inet` for both.
+    pub family: &'static str,
+    /// It filters the packets for this machine, not the forwarded ones.
+    pub is_input: bool,
     /// What the administrator must do. None: a node adds its rules itself.
     pub remedy: Option<String>,
 }
@@ -22,10 +26,7 @@ pub struct Firewall {
 pub fn find() -> Vec<Firewall> {
     let (shared, owned) = survey(false);
     let shared = shared.iter().filter(|chain| chain.drops());
-    let shared = shared.map(|chain| Firewall {
-        chain: chain.to_string(),
-        remedy: None,
-    });
+    let shared = shared.map(|chain| chain.firewall(None));
     shared.chain(owned).collect()
 }
 
@@ -43,7 +44,13 @@ fn survey(with_v6: bool) -> (Vec<Chain>, Vec<Firewall>) {
     (shared, owned)
 }
 
-fn with_remedy(DroppingChain { family, table, name }: &DroppingChain) -> Firewall {
+fn with_remedy(found: &DroppingChain) -> Firewall {
+    let DroppingChain {
+        family,
+        table,
+        name,
+        is_input,
+    } = found;
     let command = match table.as_str() {
         "firewalld" => "firewall-cmd --permanent --zone=trusted --add-source=CIDR; firewall-cmd --reload".to_owned(),
         _ => format!(
@@ -53,6 +60,8 @@ fn with_remedy(DroppingChain { family, table, name }: &DroppingChain) -> Firewal
     };
     Firewall {
         chain: format!("nftables {family} {table} {name}"),
+        family,
+        is_input: *is_input,
         remedy: Some(format!(
             "unless it admits the range of pods (--cluster-cidr) already: {command}"
         )),
@@ -66,8 +75,8 @@ pub struct HostFirewall {
     with_v6: bool,
     /// The chains that have the rules.
     opened: BTreeSet<iptables::ChainName>,
-    /// The problems of the last check, which are in the log.
-    reported: Vec<Firewall>,
+    /// The firewalls of the last check. Those with a remedy are in the log.
+    found: Vec<Firewall>,
 }
 
 impl HostFirewall {
@@ -86,11 +95,16 @@ impl HostFirewall {
                 format!("-i {pod_prefix}+ -p {by} -m {by} --dport 53 -j ACCEPT"),
             ));
         }
+        // Pods reach the endpoints of Services on the host, such as the Kubernetes API, and no other port of it.
+        rules.push((
+            "INPUT",
+            format!("-i {pod_prefix}+ -m conntrack --ctstate DNAT -j ACCEPT"),
+        ));
         HostFirewall {
             rules,
             with_v6,
             opened: BTreeSet::new(),
-            reported: Vec::new(),
+            found: Vec::new(),
         }
     }
 
@@ -99,28 +113,28 @@ impl HostFirewall {
         rules.map(|(_, rule)| rule.as_str()).collect()
     }
 
-    /// Adds the rules that are missing, and logs each firewall once that it cannot open.
-    pub fn allow(&mut self) {
-        let (shared, mut problems) = survey(self.with_v6);
+    /// Adds the rules that are missing, and logs each firewall once that it cannot open. Returns all firewalls.
+    pub fn allow(&mut self) -> &[Firewall] {
+        let (shared, mut found) = survey(self.with_v6);
         for chain in shared.iter().filter(|chain| chain.drops()) {
             self.opened.insert(chain.name);
-            match chain.add(&self.rules_of(chain)) {
-                Ok(0) => {}
-                Ok(_) => tracing::info!(%chain, "the host's firewall drops packets by default: added rules for pods"),
-                Err(error) => problems.push(Firewall {
-                    chain: chain.to_string(),
-                    remedy: Some(format!("admit the range of pods there, since the node cannot: {error}")),
-                }),
+            let added = chain.add(&self.rules_of(chain));
+            if matches!(added, Ok(1..)) {
+                tracing::info!(%chain, "the host's firewall drops packets by default: added rules for pods");
             }
+            let remedy = |error| format!("admit the range of pods there, since the node cannot: {error}");
+            found.push(chain.firewall(added.err().map(remedy)));
         }
-        for Firewall { chain, remedy } in problems.iter().filter(|problem| !self.reported.contains(problem)) {
+        let is_new_problem = |firewall: &&Firewall| firewall.remedy.is_some() && !self.found.contains(firewall);
+        for Firewall { chain, remedy, .. } in found.iter().filter(is_new_problem) {
             tracing::warn!(
                 chain,
                 remedy,
                 "the host's firewall drops packets by default, which may cut pods off"
             );
         }
-        self.reported = problems;
+        self.found = found;
+        &self.found
     }
 
     /// Removes the rules, also those of an earlier start.

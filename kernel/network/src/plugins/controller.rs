@@ -258,7 +258,7 @@ impl NetworkController {
         }
     }
 
-    fn trace(&self, packet: Packet, at: &PacketLocation) -> Vec<TraceStep> {
+    fn trace(&mut self, packet: Packet, at: &PacketLocation) -> Vec<TraceStep> {
         let here = TraceContext {
             datapath: &sum(&self.host_ports, &self.slots),
             objects: &self.objects,
@@ -272,6 +272,7 @@ impl NetworkController {
             cluster: self.cluster.clone(),
             services: self.me.service_ranges.clone(),
         };
+            firewalls: &self.host_network.firewalls(),
         here.trace(packet, at)
     }
 

@@ -1,9 +1,10 @@
 //! Determines the path of a packet on this node: the rules, Services, routes and peers that it would meet, in the order
 //! of the datapath, and where it would stop. This is computed from the wanted state.
+mod firewall;
 mod overlay;
 mod policies;
 
-use crate::{host_network::LocalPod, plugins::objects::ObjectIndex};
+use crate::{firewall::Firewall, host_network::LocalPod, plugins::objects::ObjectIndex};
 use overlay::toward;
 use policies::Direction;
 use sampan_overlay::PeerStatus;
@@ -47,7 +48,7 @@ pub enum Verdict {
 /// A step of the path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceStep {
-    /// The kind of the step: `service`, `egress`, `ingress`, `route`, `peer`, `pod` or `node`.
+    /// The kind of the step: `service`, `egress`, `ingress`, `firewall`, `route`, `peer`, `pod` or `node`.
     pub what: &'static str,
     pub text: String,
     pub verdict: Verdict,
@@ -75,6 +76,8 @@ pub struct TraceContext<'a> {
     pub gateways: Vec<IpAddr>,
     /// Returns whether connections to an address and port are never redirected.
     pub is_reserved: &'a dyn Fn(&FrontendKey) -> bool,
+    /// The host's firewalls that drop packets by default.
+    pub firewalls: &'a [Firewall],
     /// The addresses of all nodes, including this one.
     pub nodes: &'a BTreeMap<String, NodeBounds>,
     /// The ranges of this node's pods, those of all pods, and those of Services.
@@ -188,6 +191,7 @@ impl TraceContext<'_> {
         {
             return;
         }
+        steps.extend(self.firewall_of_forwarding(packet, way));
         if self.ends_here(packet.destination) {
             return self.arrive(packet, way, steps);
         }
@@ -235,7 +239,8 @@ impl TraceContext<'_> {
                 "{} is on this node: delivered to the process that listens there",
                 said(packet)
             );
-            return steps.push(step("node", text, Verdict::Arrives, way));
+            let arrival = step("node", text, Verdict::Arrives, way);
+            return steps.push(self.firewall_of_input(packet, way).unwrap_or(arrival));
         }
         let Some(pod) = self.pod_at(packet.destination) else {
             let text = format!("no pod of this node has {}", packet.destination);

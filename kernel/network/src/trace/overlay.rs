@@ -51,6 +51,7 @@ impl TraceContext<'_> {
             return stops(text);
         }
         if self.ends_here(packet.destination) {
+            steps.extend(self.firewall_of_forwarding(packet, None));
             return self.arrive(packet, None, steps);
         }
         match self.route(packet.destination) {

@@ -175,6 +175,7 @@ fn trace(connected: bool, from: &str, to: &str, port: u16, at: PacketLocation) -
         me: "n1",
         gateways: vec!["10.42.0.1".parse().unwrap()],
         is_reserved: &|_| false,
+        firewalls: &[],
         nodes: &nodes,
         own: vec![range("10.42.0.0/24")],
         cluster: vec![range("10.42.0.0/16"), range("fd42::/56")],

@@ -11,11 +11,20 @@ fn the_node_opens_iptables_for_its_pods_and_removes_its_rules() {
         ("iptables-nft", "-P CHAIN DROP"),
         ("iptables-nft", "-A CHAIN -j REJECT"),
         ("iptables-legacy", "-P CHAIN DROP"),
+        // As after `ufw default reject`.
+        (
+            "iptables-nft",
+            "-P CHAIN DROP,-N ufw-after-logging-CHAIN,-N ufw-reject-CHAIN,-A ufw-reject-CHAIN -j REJECT,\
+             -A CHAIN -j ufw-after-logging-CHAIN,-A CHAIN -j ufw-reject-CHAIN",
+        ),
     ] {
         let mut lab = Lab::of(2);
         lab.servers.start(&lab.node, "dns", 53);
         let other = lab.pods[1].address();
-        lab.set(&entries([node_port(Protocol::Tcp, pool(&[other]), None)]));
+        lab.servers.start(&lab.node, "host", 8080);
+        let on_host = tcp(pool(&[NODE.into()]));
+        lab.set(&entries([node_port(Protocol::Tcp, pool(&[other]), None), on_host]));
+        lab.outside.ip(&format!("route add {SERVICE} via {NODE}"));
         let (node, pod) = (&lab.node, &lab.pods[0].namespace);
         let run = |line: &str| {
             let output = node
@@ -33,22 +42,30 @@ fn the_node_opens_iptables_for_its_pods_and_removes_its_rules() {
         }
         lab.servers.start(&lab.pods[1].namespace, "forbidden", 9090);
         for chain in ["FORWARD", "INPUT"] {
-            run(&closing.replace("CHAIN", chain)).unwrap();
+            for line in closing.replace("CHAIN", chain).split(',') {
+                run(line).unwrap();
+            }
         }
         let closed = run("-S");
         assert_eq!(node.within(firewall::find).len(), 2, "{closed:?}");
         refusal(pod, other, 8080);
 
         let own = || HostFirewall::new("sp", "overlay0", false);
-        node.within(|| own().allow());
+        let allow = || node.within(|| own().allow().len());
+        assert_eq!(allow(), 2);
         assert_eq!(ask(pod, other, 8080).0, "pod3");
         assert_eq!(ask(pod, OUTSIDE, 8080).0, "outside");
         assert_eq!(ask_udp(pod, GATEWAY, 53).0, "dns");
         assert_eq!(ask(&lab.outside, NODE, NODE_PORT).0, "pod3");
+        // Only pods reach the port on the host, and only through its Service.
+        assert_eq!(ask(pod, SERVICE, 80).0, "host");
+        for (from, to, port) in [(pod, NODE.to_string(), 8080), (&lab.outside, SERVICE.to_owned(), 80)] {
+            refusal(from, to, port);
+        }
         // The administrator's own rule still holds.
         refusal(pod, other, 9090);
         let opened = run("-S");
-        node.within(|| own().allow());
+        allow();
         assert_eq!(run("-S"), opened, "the next start adds nothing");
         node.within(|| own().clear());
         assert_eq!(run("-S"), closed);

@@ -18,6 +18,8 @@ pub(crate) struct DroppingChain {
     pub family: &'static str,
     pub table: String,
     pub name: String,
+    /// The chain sees the packets for this machine, not the forwarded ones.
+    pub is_input: bool,
 }
 
 /// Lists such chains in the thread's network namespace.
@@ -47,7 +49,13 @@ pub(crate) fn dropping_chains() -> io::Result<Vec<DroppingChain>> {
                 socket.ask_of(NFTABLES | GET_RULE, F_DUMP, code, select, |rule| {
                     drops |= drops_all(rule)
                 })?;
-                found.extend(drops.then_some(DroppingChain { family, table, name }));
+                let is_input = hook == Some(Hook::Input as u32);
+                found.extend(drops.then_some(DroppingChain {
+                    family,
+                    table,
+                    name,
+                    is_input,
+                }));
             }
         }
         Ok(found)
