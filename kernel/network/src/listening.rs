@@ -22,6 +22,8 @@ pub enum ListenerOwner {
     /// The servers of the cluster, and the overlays of other nodes.
     Servers,
     Peers,
+    /// The ports that other nodes list, and the Kubernetes API of the servers.
+    Machines,
 }
 
 impl ListenerOwner {
@@ -33,7 +35,11 @@ impl ListenerOwner {
             ListenerOwner::Agent => Some("agent"),
             ListenerOwner::Overlay => Some("overlay"),
             ListenerOwner::Ingress => Some("ingress"),
-            ListenerOwner::Dns | ListenerOwner::Metrics | ListenerOwner::Servers | ListenerOwner::Peers => None,
+            ListenerOwner::Dns
+            | ListenerOwner::Metrics
+            | ListenerOwner::Servers
+            | ListenerOwner::Peers
+            | ListenerOwner::Machines => None,
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::{
     dns::{Dns, DnsConfig, IpNet},
     host_network::{self, HostNetwork, LocalPod},
     host_ports::HostPortConflicts,
-    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, server::IngressServer},
+    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, ports::IngressPorts, server::IngressServer},
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{ListenerOwner, Listening},
     node_ports::{HealthChecks, LoopbackPorts},
@@ -17,6 +17,7 @@ use crate::{
         ipam::Ipam,
         isolation::{Isolation, Rules},
         listeners::Listeners,
+        machine_ports::MachinePorts,
         objects::ObjectIndex,
         persist::{self, NetworkPersister},
         registry::PluginRegistry,
@@ -157,7 +158,7 @@ impl PreparedNetwork {
         let ready_pods = told.ready_pods.subscribe();
         let informers = Informers::start(plane.clone(), told);
         let file = config.data.join("network.json");
-        let (slots, ingresses, peers) = persist::restore(&file);
+        let (slots, ingresses, peers, reserved) = persist::restore(&file);
         self.established.send_replace(slots.sums().next().is_some());
         let cluster_bounds = ClusterBounds::new(&config.name, config.ranges.services);
         self.add_sockets(&node_address.listening);
@@ -166,11 +167,7 @@ impl PreparedNetwork {
         let stored = slots.sums().flat_map(|(_, datapath)| datapath.entries());
         let waking = Waking::new(plane, inputs.clone());
         let controller = NetworkController {
-            me: Identity {
-                node: config.name.clone(),
-                pod_ranges: host_network::ranges_of(self.range.ranges()),
-                service_ranges: cluster_bounds.bounds().service_ranges.clone(),
-            },
+            me: identity(config, self.range),
             cluster: host_network::ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
@@ -180,6 +177,7 @@ impl PreparedNetwork {
             health_checks: HealthChecks::new(&config.name, config.ranges.is_dual()),
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
             ingress_options: IngressOptions::default(),
+            ingress_ports: IngressPorts::new(&config.ingress, reserved.ingress),
             slots,
             ingresses,
             ipam: ipam.clone(),
@@ -201,6 +199,8 @@ impl PreparedNetwork {
             adopting: true,
             adopted: None,
             listeners: Listeners::new(plane, &node_address.listening),
+            machine_ports: MachinePorts::resuming(reserved.machines),
+            writer: writer.clone(),
         };
         forward_address_changes(node_address.changes(), inputs.clone());
         Ok(Network {
@@ -215,6 +215,15 @@ impl PreparedNetwork {
             synced,
             established: self.established.subscribe(),
         })
+    }
+}
+
+/// Returns the node as plugins see it.
+fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
+    Identity {
+        node: config.name.clone(),
+        pod_ranges: host_network::ranges_of(range.ranges()),
+        service_ranges: host_network::ranges_of(config.ranges.services),
     }
 }
 

@@ -49,6 +49,12 @@ pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
     }
 }
 
+/// Returns whether the nodes serve any Ingress.
+pub fn is_any_served(snapshot: &dyn Snapshot) -> bool {
+    let all = snapshot.list(&Query::all(RESOURCE).only(&["metadata", "spec.ingressClassName"]));
+    all.iter().any(|ingress| is_ours(ingress, snapshot))
+}
+
 fn is_ours(ingress: &Object, snapshot: &dyn Snapshot) -> bool {
     let classes = snapshot.list(&Query::all(CLASSES));
     let controls = |class: &Object| class.spec()["controller"] == CONTROLLER;

@@ -7,6 +7,7 @@
 //!
 //! Ingresses get the nodes' addresses in either case.
 mod allocation;
+mod holders;
 mod ingresses;
 mod nodes;
 mod pool;
@@ -65,7 +66,7 @@ impl Controller for LoadBalancer {
         ]
     }
 
-    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         if key.resource == "nodes" {
             let node = snapshot.get(key);
@@ -87,7 +88,7 @@ impl Controller for LoadBalancer {
             }
         } else if let Some(service) = snapshot.get(key) {
             if !service.is_deleting() {
-                self.service(&mut plan, &service, snapshot);
+                self.service(&mut plan, &service, snapshot, now_ms);
             }
         } else {
             self.wake_waiting(&mut plan, key, snapshot);
@@ -97,14 +98,18 @@ impl Controller for LoadBalancer {
 }
 
 impl LoadBalancer {
-    fn service(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
+    fn service(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
         let class = service.spec()["loadBalancerClass"].as_str().unwrap_or_default();
         let known = addresses(service);
         nodes::check_asked(plan, service, snapshot);
+        holders::check_external(plan, service, snapshot);
+        let (recorded, mut held) = (holders::recorded(service), BTreeSet::new());
         if service.spec()["type"] != "LoadBalancer" {
             // The Service had the type LoadBalancer before.
-            if !known.is_empty() {
-                plan.patch_status(service, json!({"loadBalancer": {"ingress": null}}));
+            if !known.is_empty() || !recorded.is_empty() {
+                let mut status = holders::record(service, &held, now_ms);
+                status["loadBalancer"] = json!({"ingress": null});
+                plan.patch_status(service, status);
                 self.wake_waiting(plan, &service.key, snapshot);
             }
             return;
@@ -117,7 +122,7 @@ impl LoadBalancer {
             return plan.warning(service, "AllocationFailed", why);
         }
         let wanted = if self.pool.is_empty() {
-            nodes::addresses(plan, service, &known, snapshot)
+            nodes::addresses(plan, service, &mut held, snapshot)
         } else {
             self.of_pool(plan, service, &known, snapshot)
         };
@@ -127,15 +132,16 @@ impl LoadBalancer {
             Ok(wanted) => !known.is_subset(wanted),
             Err(_) => !known.is_empty(),
         };
-        if gives_back {
+        if gives_back || !recorded.is_subset(&held) {
             self.wake_waiting(plan, &service.key, snapshot);
         }
+        let mut status = holders::record(service, &held, now_ms);
         match wanted {
             Ok(wanted) if wanted == known => {}
             Ok(wanted) => {
                 let one = |address: &IpAddr| json!({"ip": address.to_string(), "ipMode": "VIP"});
                 let ingress: Vec<Value> = wanted.iter().map(one).collect();
-                plan.patch_status(service, json!({"loadBalancer": {"ingress": ingress}}));
+                status["loadBalancer"] = json!({"ingress": ingress});
                 let said: Vec<String> = wanted.iter().map(ToString::to_string).collect();
                 let message = if said.is_empty() {
                     "No node serves the Service".to_owned()
@@ -147,10 +153,11 @@ impl LoadBalancer {
             Err(why) => {
                 plan.warning(service, "AllocationFailed", why);
                 if !known.is_empty() {
-                    plan.patch_status(service, json!({"loadBalancer": {"ingress": null}}));
+                    status["loadBalancer"] = json!({"ingress": null});
                 }
             }
         }
+        plan.patch_status(service, status);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Assigns the nodes' own addresses. A port of the nodes belongs to one Service, or to the node itself if it listens on
 //! it.
-use crate::{SLICES, address_of, addresses as addresses_of, age, families, others, takes_traffic};
+use crate::{SLICES, address_of, families, holders, takes_traffic};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
@@ -12,42 +12,33 @@ use std::{collections::BTreeSet, net::IpAddr};
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The advice if a port of the nodes is not available.
-const INSTEAD: &str = "use another port, or a pool of addresses (the configuration of the plugin load-balancer)";
+pub const INSTEAD: &str = "use another port, or a pool of addresses (the configuration of the plugin load-balancer)";
 
 /// A port and its protocol.
-type Port = (u64, String);
+pub type Port = (u64, String);
 
-/// Returns the addresses of the nodes that serve a Service. If Services need the same port, the first one gets it.
+/// Returns the addresses of the nodes that serve a Service. Sets `held` to the ports that it holds afterwards.
 pub fn addresses(
     plan: &mut Plan,
     service: &Object,
-    known: &BTreeSet<IpAddr>,
+    held: &mut BTreeSet<Port>,
     snapshot: &dyn Snapshot,
 ) -> Result<BTreeSet<IpAddr>, String> {
     let wanted = ports(service, "port");
-    for other in others(service, snapshot) {
-        if let Some(port) = ports(&other, "port").intersection(&wanted).next()
-            && !addresses_of(&other).is_empty()
-            && (known.is_empty() || age(&other) < age(service))
-        {
-            let (namespace, name) = (&other.key.namespace, other.name());
-            let (number, protocol) = port;
-            return Err(format!(
-                "port {number}/{protocol} of the nodes is that of the Service {namespace}/{name}: {INSTEAD}"
-            ));
-        }
-    }
+    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.podCIDR", "status"]));
+    let (kept, conflict) = holders::check(plan, service, &nodes, snapshot);
+    *held = kept;
+    conflict.map_or(Ok(()), Err)?;
     let local = service.spec()["externalTrafficPolicy"] == "Local";
     let with_endpoints = if local {
         endpoints_nodes(service, snapshot)
     } else {
         BTreeSet::new()
     };
-    let nodes = Query::all("nodes").only(&["metadata", "spec.podCIDR", "status"]);
     let serves = |node: &Object| takes_traffic(node) && (!local || with_endpoints.contains(node.name()));
     let families = families(service);
     let (mut given, mut taken, mut unreachable) = (BTreeSet::new(), None, None);
-    for node in snapshot.list(&nodes).into_iter().filter(serves) {
+    for node in nodes.into_iter().filter(serves) {
         let mut own = families.iter().filter_map(|is_v6| address_of(&node, *is_v6)).peekable();
         if own.peek().is_none() {
             unreachable = unreachable.or_else(|| on_loopback(&node));
@@ -62,6 +53,9 @@ pub fn addresses(
         Some(why) if given.is_empty() => return Err(why),
         Some(why) => plan.warning(service, "AllocationFailed", why),
         None => {}
+    }
+    if !given.is_empty() {
+        *held = wanted;
     }
     Ok(given)
 }
@@ -145,7 +139,7 @@ fn listens(node: &Object, ports: &BTreeSet<Port>) -> Option<String> {
 }
 
 /// Returns the ports of a Service, or its node ports.
-fn ports(service: &Object, field: &str) -> BTreeSet<Port> {
+pub fn ports(service: &Object, field: &str) -> BTreeSet<Port> {
     let ports = service.spec()["ports"].as_array();
     let one = |port: &Value| {
         let protocol = port["protocol"].as_str().unwrap_or("TCP").to_owned();

@@ -18,8 +18,28 @@ const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
 #[derive(Default)]
 pub struct Service;
 
+/// Some frontends of a Service. If several claims have the same address and port, the first in this order gets it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    /// The frontends at `externalIPs`. Anyone can name any address there, so those that the cluster assigned go first.
+    is_external: bool,
+    created: String,
+    name: NamespacedName,
+}
+
+fn claims<'a>(name: &'a NamespacedName, service: &'a Object) -> impl Iterator<Item = Claim> {
+    let kinds = [false]
+        .into_iter()
+        .chain((!service.spec.external_ips.is_empty()).then_some(true));
+    kinds.map(|is_external| Claim {
+        is_external,
+        created: service.metadata.creation_timestamp.clone(),
+        name: name.clone(),
+    })
+}
+
 impl Network for Service {
-    type Key = NamespacedName;
+    type Key = Claim;
 
     fn describe() -> Description {
         let summary = "Balances connections to Services over their endpoints, like kube-proxy.";
@@ -34,33 +54,41 @@ impl Network for Service {
         &[Table::Frontends]
     }
 
-    fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<NamespacedName>) {
+    fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<Claim>) {
         match change {
-            Change::Service(pair) => drop(keys.insert(pair.name.clone())),
+            Change::Service(pair) => keys.extend(pair.both().flat_map(|service| claims(pair.name, service))),
             Change::EndpointSlice(pair) => {
                 let services = pair.both().filter_map(|slice| slice.service());
-                keys.extend(services.map(|service| NamespacedName::new(&pair.name.namespace, service)));
+                let names = services.map(|service| NamespacedName::new(&pair.name.namespace, service));
+                let services = names.filter_map(|name| view.services.get_key_value(&name));
+                keys.extend(services.flat_map(|(name, service)| claims(name, service)));
             }
             Change::Node(pair)
                 if pair.before.and_then(distribution::zone) != pair.after.and_then(distribution::zone) =>
             {
                 let services = view.services.iter();
                 let affected = services.filter(|(_, service)| !service.spec.traffic_distribution.is_empty());
-                keys.extend(affected.map(|(name, _)| name.clone()));
+                keys.extend(affected.flat_map(|(name, service)| claims(name, service)));
             }
             _ => {}
         }
     }
 
-    fn desired(&self, key: &NamespacedName, view: &View) -> Vec<Entry> {
-        let Some(service) = view.services.get(key) else {
+    fn desired(&self, claim: &Claim, view: &View) -> Vec<Entry> {
+        let service = view.services.get(&claim.name);
+        let Some(service) = service.filter(|service| service.metadata.creation_timestamp == claim.created) else {
             return Vec::new();
         };
         if service.cluster_addresses().is_empty() || service.metadata.labels.contains_key(PROXY_NAME) {
             return Vec::new();
         }
         let ports = service.spec.ports.iter();
-        ports.flat_map(|port| of_port(key, service, port, view)).collect()
+        let is_external =
+            |entry: &Entry| matches!(entry, Entry::Frontend(frontend) if frontend.scope == Scope::External);
+        let entries = ports.flat_map(|port| of_port(&claim.name, service, port, view));
+        entries
+            .filter(|entry| is_external(entry) == claim.is_external)
+            .collect()
     }
 }
 

@@ -89,7 +89,8 @@ fn usual_services_and_policies_do_what_they_say() {
     with_group(None, async |group| {
         let _wipe = join_nodes(group).await;
         let places = start_pods(group);
-        services::the_first_ingress_takes_its_port_from_a_pod(group, &places).await;
+        services::a_pod_keeps_its_port_when_an_ingress_comes(group, &places).await;
+        services::external_addresses_take_no_port_of_another_machine(group, &places).await;
         services::node_ports_answer_on_localhost(group, &places).await;
         services::endpoints_are_written_and_mirrored(group, &places).await;
         services::health_checks_count_local_endpoints(group, &places).await;

@@ -209,22 +209,26 @@ fn play(mut machine: Machine) {
     is_refused(&machine, "balanced", 7443, "API");
     is_refused(&machine, "external", 7443, "API");
 
-    // Services have the ports 80 and 443 while there is no Ingress.
+    // A Service keeps port 80 when an Ingress comes, and the Ingress keeps port 443 when a Service comes.
     balanced(&machine, "web", 80, backend);
-    balanced(&machine, "secure", 443, backend);
-    let both_are_served = || is_served(80) && is_served(443);
-    until("the ports are served", &machine, both_are_served);
+    until("port 80 is served", &machine, || is_served(80));
     let path =
         json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}});
     machine.apply(
         &json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "web"},
             "spec": {"rules": [{"host": "web.example", "http": {"paths": [path]}}]}}),
     );
-    is_refused(&machine, "web", 80, "ingress");
+    until("the Ingress is warned", &machine, || {
+        machine
+            .ok("get events -o json")
+            .contains("port 80/TCP do not reach the Ingress")
+    });
+    until("the node lists the other port", &machine, || {
+        machine.ok("get node n1 -o json").contains(r#""name": "ingress""#)
+    });
+    balanced(&machine, "secure", 443, backend);
     is_refused(&machine, "secure", 443, "ingress");
-    assert!(!is_served(80) && !is_served(443), "the Ingress listens there");
-    machine.ok("delete ingress web");
-    until("the ports are served again", &machine, both_are_served);
+    assert!(is_served(80) && !is_served(443));
 
     // The server starts on a port that a Service already has in the cluster's state, in the node's saved state and in
     // the kernel's rules.
@@ -233,5 +237,11 @@ fn play(mut machine: Machine) {
     assert_eq!(addresses(&machine, "before"), [ip(0)]);
     machine.move_to(7600);
     is_refused(&machine, "before", 7600, "API");
+    until("the restart leaves port 80 with the Service", &machine, || {
+        is_served(80)
+    });
+    assert_eq!(addresses(&machine, "secure"), [""; 0]);
+    machine.ok("delete ingress web");
+    until("the waiting Service gets port 443", &machine, || is_served(443));
     machine.ok("delete service balanced external web before");
 }

@@ -1,10 +1,11 @@
-//! Reports host ports that do not reach their pods because the node itself uses them. This may begin while a pod runs:
-//! the ingress takes its ports with the first Ingress.
+//! Reports host ports that do not reach their pods because the node itself or a Service uses them.
 use crate::{
-    LocalPod,
+    HostPort, LocalPod,
     listening::{Listening, word},
+    plugins::slots::Slots,
 };
 use sampan_client::{BatchWriter, NodeEvent, ObjectReference, unix_millis};
+use sampan_sandbox::network::{Bounds, Destination, Entry, EntryKey, FrontendKey, NetworkPlugin};
 use std::collections::BTreeSet;
 
 pub struct HostPortConflicts {
@@ -24,15 +25,22 @@ impl HostPortConflicts {
     }
 
     /// Emits an event for each new conflict.
-    pub fn report<'a>(&mut self, pods: impl Iterator<Item = &'a LocalPod>) {
+    pub fn report<'a>(
+        &mut self,
+        pods: impl Iterator<Item = &'a LocalPod>,
+        bounds: &Bounds,
+        slots: &Slots<NetworkPlugin>,
+    ) {
         let before = std::mem::take(&mut self.reported);
         for (pod, port) in pods.flat_map(|pod| pod.host_ports.iter().map(move |port| (pod, port))) {
-            let Some(part) = self.listening.part_at(port.address, port.number, port.protocol) else {
+            let part = self.listening.part_at(port.address, port.number, port.protocol);
+            let part = part.map(|part| format!("the node's {part}"));
+            let Some(user) = part.or_else(|| service_at(port, bounds, slots)) else {
                 continue;
             };
             let (number, protocol) = (port.number, word(port.protocol));
             let message = format!(
-                "hostPort {number}/{protocol} does not reach the pod, because the node's {part} uses it: choose another port"
+                "hostPort {number}/{protocol} does not reach the pod, because {user} uses it: choose another port"
             );
             let conflict = (pod.uid.clone(), message.clone());
             if !before.contains(&conflict) {
@@ -41,6 +49,27 @@ impl HostPortConflicts {
             self.reported.insert(conflict);
         }
     }
+}
+
+/// Names the Service that has a host port at an address of the node. Such a frontend goes before one at all addresses.
+fn service_at(port: &HostPort, bounds: &Bounds, slots: &Slots<NetworkPlugin>) -> Option<String> {
+    let mut addresses = bounds
+        .nodes
+        .get(&bounds.node)
+        .filter(|_| port.address.is_none())?
+        .addresses
+        .iter();
+    addresses.find_map(|address| {
+        let key = EntryKey::Frontend(FrontendKey {
+            destination: Destination::Address(*address),
+            port: port.number,
+            protocol: port.protocol,
+        });
+        match slots.sums().find_map(|(_, datapath)| datapath.get(&key))? {
+            Entry::Frontend(frontend) => Some(format!("the Service {}", frontend.service.split(':').next()?)),
+            _ => None,
+        }
+    })
 }
 
 fn event(pod: &LocalPod, message: String) -> NodeEvent {

@@ -20,6 +20,7 @@ mod headers;
 mod listener;
 mod metrics;
 pub mod options;
+pub(crate) mod ports;
 mod proxy;
 mod request_target;
 mod routing;

@@ -63,6 +63,12 @@ impl IngressOptions {
         before.as_ref() != self.0.get(key)
     }
 
+    /// Returns the Ingresses that have a route for one of some hosts.
+    pub(super) fn with_host(&self, is_meant: impl Fn(&HostName) -> bool) -> impl Iterator<Item = &Key> {
+        let all = self.0.iter();
+        all.filter_map(move |(key, ingress)| ingress.routes.iter().any(|(host, _)| is_meant(host)).then_some(key))
+    }
+
     pub(super) fn by_route(&self) -> BTreeMap<&RouteKey, RouteOptions> {
         let mut ingresses: Vec<&Annotated> = self.0.values().collect();
         ingresses.sort_by_key(|ingress| ingress.created);

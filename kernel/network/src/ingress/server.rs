@@ -1,13 +1,10 @@
 //! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
 use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions};
-use crate::{NetworkConfig, NodeAddress, listening::ListenerOwner, waking::Waking};
+use crate::{NetworkConfig, NodeAddress, waking::Waking};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
-use sampan_sandbox::{
-    ingress::{Routing, Secret, Table as InTable},
-    network::Protocol,
-};
+use sampan_sandbox::ingress::{Routing, Secret, Table as InTable};
 use sampan_tls::KeyPair;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -97,30 +94,29 @@ impl IngressServer {
         ingress_server
     }
 
-    /// Sets the routing table, and opens the ingress if needed. If it cannot be opened, the next call tries again.
-    pub fn set(&mut self, routing: &Routing, options: &IngressOptions) {
+    /// Sets the routing table, and opens the ingress if needed. Returns the sockets that it needs: none while no Ingress
+    /// names a host. None: it cannot be opened, and the next call tries again.
+    pub fn set(&mut self, routing: &Routing, options: &IngressOptions) -> Option<Vec<SocketAddr>> {
+        let is_wanted = routing.count(InTable::Hosts) > 0;
         let open = self.ingress.lock().is_some();
-        if !open && (routing.count(InTable::Hosts) == 0 || self.end.is_cancelled()) {
-            return;
+        if !open && !is_wanted {
+            return Some(Vec::new());
         }
-        if !open {
+        if !open && !self.end.is_cancelled() {
             self.open();
         }
-        if let Some(ingress) = &*self.ingress.lock() {
-            let table = Table::with_options(routing, options);
-            let secrets: BTreeSet<Secret> = table.secrets().cloned().collect();
-            ingress.set_table(Arc::new(table));
-            self.secrets.send_if_modified(|known| {
-                let other = *known != secrets;
-                *known = secrets;
-                other
-            });
-            // While no Ingress names a host, Services may use the ingress' ports.
-            let is_wanted = routing.count(InTable::Hosts) > 0;
-            let places = ingress.http_addresses().iter().chain(ingress.https_addresses());
-            let places = places.filter(|_| is_wanted).map(|at| (*at, Protocol::Tcp));
-            self.node_address.listening.set(ListenerOwner::Ingress, places);
-        }
+        let ingress = self.ingress.lock();
+        let ingress = ingress.as_ref()?;
+        let table = Table::with_options(routing, options);
+        let secrets: BTreeSet<Secret> = table.secrets().cloned().collect();
+        ingress.set_table(Arc::new(table));
+        self.secrets.send_if_modified(|known| {
+            let other = *known != secrets;
+            *known = secrets;
+            other
+        });
+        let sockets = ingress.http_addresses().iter().chain(ingress.https_addresses());
+        Some(sockets.filter(|_| is_wanted).copied().collect())
     }
 
     /// Returns the counters with their names in Prometheus; none while the ingress is closed.

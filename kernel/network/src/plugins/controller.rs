@@ -7,27 +7,29 @@ use super::{
     ipam::Ipam,
     isolation::Isolation,
     listeners::Listeners,
+    machine_ports::MachinePorts,
     objects::ObjectIndex,
     peers::Peers,
-    persist::NetworkPersister,
+    persist::{NetworkPersister, ReservedPorts},
     registry::{PluginKey, PluginRegistry},
     slots::Slots,
 };
 use crate::{
     host_network::{HostNetwork, LocalPod},
     host_ports::{self, HostPortConflicts},
-    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, server::IngressServer},
+    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, ports::IngressPorts, server::IngressServer},
+    listening::ListenerOwner,
     metrics::{self, NetworkMetrics},
     node_ports::{HealthChecks, LoopbackPorts},
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
     waking::Waking,
 };
 use sampan_api::{Key, plugin};
-use sampan_client::WatchEvent;
+use sampan_client::{BatchWriter, WatchEvent};
 use sampan_overlay::PeerStatus;
 use sampan_sandbox::{
     Loaded,
-    ingress::{IngressPlugin, Routing},
+    ingress::{EntryKey, HostName, IngressPlugin, Routing},
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range},
 };
 use std::{
@@ -114,6 +116,7 @@ pub struct NetworkController {
     pub ipam: Arc<Ipam>,
     pub ingress_server: IngressServer,
     pub ingress_options: IngressOptions,
+    pub ingress_ports: IngressPorts,
     pub filter_plugins: FilterPlugins,
     /// The ingress must be given the routing table again, even if nothing has changed.
     pub resuming: bool,
@@ -141,11 +144,15 @@ pub struct NetworkController {
     /// Notified when the first datapath is applied.
     pub adopted: Option<oneshot::Sender<()>>,
     pub listeners: Listeners,
+    pub machine_ports: MachinePorts,
+    pub writer: BatchWriter,
 }
 
 impl NetworkController {
     /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
-    pub fn spawn(self) -> io::Result<JoinHandle<()>> {
+    pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
+        // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
+        self.serve_ingresses();
         thread::Builder::new().name("network".to_owned()).spawn(|| self.run())
     }
 
@@ -186,6 +193,9 @@ impl NetworkController {
             self.waking.hold(&ops, entries);
             self.settle(&ops);
             self.waking.release();
+            if self.persister.is_due() {
+                self.persist();
+            }
             for look in std::mem::take(&mut self.looks) {
                 look(&self);
             }
@@ -197,6 +207,8 @@ impl NetworkController {
             ControllerEvent::Change { resource, change } => {
                 for change in self.objects.take(&resource, change) {
                     self.cluster_bounds.update(&change);
+                    self.machine_ports.update(&change, self.cluster_bounds.bounds());
+                    self.ingress_ports.update(&change, self.cluster_bounds.bounds());
                     self.peers.update(&change);
                     self.slots.update(&change);
                     self.ingresses.update(&change);
@@ -260,6 +272,7 @@ impl NetworkController {
 
     fn trace(&mut self, packet: Packet, at: &PacketLocation) -> Vec<TraceStep> {
         let here = TraceContext {
+            firewalls: &self.host_network.firewalls(),
             datapath: &sum(&self.host_ports, &self.slots),
             objects: &self.objects,
             pods: self.host_network.pods().collect(),
@@ -272,7 +285,6 @@ impl NetworkController {
             cluster: self.cluster.clone(),
             services: self.me.service_ranges.clone(),
         };
-            firewalls: &self.host_network.firewalls(),
         here.trace(packet, at)
     }
 
@@ -307,13 +319,41 @@ impl NetworkController {
         self.host_ports = host_ports;
         if !onward.is_empty() {
             self.persister.changed();
+            self.resuming = true;
         }
-        if !onward.is_empty() || self.ingress_server.has_failed() || std::mem::take(&mut self.resuming) {
-            let routing = Routing::sum(self.ingresses.sums().map(|(_, routing)| routing));
-            self.ingress_server.set(&routing, &self.ingress_options);
-        }
-        self.host_port_conflicts.report(self.host_network.pods());
+        self.serve_ingresses();
+        let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods());
+        self.host_port_conflicts.report(pods, bounds, &self.slots);
         ops
+    }
+
+    /// Gives the ingress its routes, and the ports that nobody else holds.
+    fn serve_ingresses(&mut self) {
+        let routings = || self.ingresses.sums().map(|(_, routing)| routing);
+        let before = self.ingress_ports.held().cloned();
+        if (std::mem::take(&mut self.resuming) || self.ingress_server.has_failed())
+            && let Some(sockets) = self
+                .ingress_server
+                .set(&Routing::sum(routings()), &self.ingress_options)
+        {
+            self.ingress_ports.want(sockets);
+        }
+        if self.ingress_ports.are_wanted() {
+            self.informers.want("pods");
+        }
+        let held = self.ingress_ports.settle(&self.objects);
+        self.listeners.set(ListenerOwner::Ingress, held);
+        if before.is_some() && before.as_ref() != self.ingress_ports.held() {
+            self.persister.decided();
+        }
+        let is_served =
+            |host: &HostName| routings().any(|routing| routing.get(&EntryKey::Host(host.clone())).is_some());
+        for event in self
+            .ingress_ports
+            .events(&self.objects, &self.ingress_options, is_served)
+        {
+            self.writer.event(event);
+        }
     }
 
     fn failed(&mut self, failure: &PluginFailure) {
@@ -334,6 +374,10 @@ impl NetworkController {
         }
         let of_slots = self.slots.sums().map(|(_, datapath)| datapath);
         let peers = self.peers.changed(of_slots, ops);
+        if let Some(ports) = self.machine_ports.changed(&self.objects) {
+            self.listeners.set(ListenerOwner::Machines, ports);
+            self.persister.changed();
+        }
         if let Some(listeners) = self.listeners.changed(peers.as_deref()) {
             self.host_network.set_listeners(listeners);
         }
@@ -347,8 +391,16 @@ impl NetworkController {
         if !ops.is_empty() {
             self.persister.changed();
         }
-        self.persister.keep(&self.slots, &self.ingresses, &self.peers);
         self.answer();
+    }
+
+    fn persist(&mut self) {
+        let reserved = ReservedPorts {
+            machines: self.machine_ports.all(),
+            ingress: self.ingress_ports.held().cloned(),
+        };
+        self.persister
+            .write(&self.slots, &self.ingresses, &self.peers, reserved);
     }
 
     /// Returns whether plugins are being loaded or have unhandled changes, or their plans are not applied yet.
@@ -378,7 +430,7 @@ impl NetworkController {
     }
 
     fn end(&mut self, clear: bool) {
-        self.persister.write(&self.slots, &self.ingresses, &self.peers);
+        self.persist();
         if clear {
             self.host_network.clear();
         }

@@ -1,5 +1,5 @@
 //! Determines the sockets whose connections the datapath never redirects: those of this node, of the servers, and of
-//! other nodes' overlays.
+//! other nodes.
 use crate::{
     datapath::Listener,
     listening::{ListenerOwner, ListenersByOwner, Listening},
@@ -31,6 +31,11 @@ impl Listeners {
     /// Makes the next [`Listeners::changed`] return all sockets, since the machine's addresses may have changed.
     pub fn repeat(&mut self) {
         self.told.mark_changed();
+    }
+
+    /// Sets the sockets of one owner.
+    pub fn set(&self, owner: ListenerOwner, at: impl IntoIterator<Item = Listener>) {
+        self.listening.set(owner, at);
     }
 
     /// Returns all sockets, if they have changed. `peers` are the overlay's peers, if these have changed.

@@ -4,7 +4,7 @@
 //! A single thread, the `controller`, has the complete state: the objects from the control plane (`informers`,
 //! `objects`), the bounds that follow from them (`cluster_bounds`), the plugins (`registry`, `slots`), and the network
 //! on this machine (`host_network`): the overlay with its peers, and the datapath with the sockets that it never
-//! redirects (`listeners`). The thread also runs the plugins of the world `ingress`, which decide about the routes of
+//! redirects (`listeners`, `machine_ports`). The thread also runs the plugins of the world `ingress`, which decide about the routes of
 //! the `ingress`, and starts the plugin of the world `ipam`, which is called when a pod is set up. The last plans are
 //! stored on disk (`persist`), for starts while no server is reachable. Beside it, `endpoints` tells the agent which
 //! pods new connections may come to.
@@ -26,6 +26,7 @@ pub(crate) mod informers;
 pub(crate) mod ipam;
 pub(crate) mod isolation;
 pub(crate) mod listeners;
+pub(crate) mod machine_ports;
 pub(crate) mod objects;
 pub(crate) mod peers;
 pub(crate) mod persist;

@@ -1,14 +1,14 @@
 //! Stores the last plans on disk, so that a node that starts while no server is reachable has its peers, routes and
 //! Services.
 use super::{peers::Peers, slots::Slots};
-use crate::json_file;
+use crate::{datapath::Listener, json_file};
 use sampan_sandbox::{
     ingress::{self, IngressPlugin, Routing},
     network::{Datapath, Entry, NetworkPlugin},
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -30,10 +30,21 @@ struct PersistedNetwork {
     routings: BTreeMap<String, Vec<ingress::Entry>>,
     /// The overlay's port, by node.
     ports: BTreeMap<String, u16>,
+    #[serde(default)]
+    reserved: ReservedPorts,
+}
+
+/// The ports that the stored frontends must not take.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservedPorts {
+    /// The cluster's sockets on other machines.
+    pub machines: BTreeSet<Listener>,
+    /// The ports that the ingress holds. None: an older agent wrote the file.
+    pub ingress: Option<BTreeSet<u16>>,
 }
 
 /// Returns the plans of the previous agent; empty without a valid file.
-pub fn restore(path: &Path) -> (Slots<NetworkPlugin>, Slots<IngressPlugin>, Peers) {
+pub fn restore(path: &Path) -> (Slots<NetworkPlugin>, Slots<IngressPlugin>, Peers, ReservedPorts) {
     let persisted = match json_file::read::<PersistedNetwork>(path) {
         Ok(persisted) if persisted.version == VERSION => persisted,
         Ok(_) => return Default::default(),
@@ -53,6 +64,7 @@ pub fn restore(path: &Path) -> (Slots<NetworkPlugin>, Slots<IngressPlugin>, Peer
         Slots::resuming(datapaths),
         Slots::resuming(routings),
         Peers::resuming(persisted.ports),
+        persisted.reserved,
     )
 }
 
@@ -77,15 +89,24 @@ impl NetworkPersister {
         self.due.get_or_insert(Instant::now() + WRITE_DELAY);
     }
 
-    /// Writes the file, if it is time.
-    pub fn keep(&mut self, slots: &Slots<NetworkPlugin>, ingresses: &Slots<IngressPlugin>, peers: &Peers) {
-        if self.due.is_some_and(|due| due <= Instant::now()) {
-            self.write(slots, ingresses, peers);
-        }
+    /// Records a change that the control plane cannot send again, so that it is written at once.
+    pub fn decided(&mut self) {
+        self.due = Some(Instant::now());
+    }
+
+    /// Returns whether it is time to write the file.
+    pub fn is_due(&self) -> bool {
+        self.due.is_some_and(|due| due <= Instant::now())
     }
 
     /// Writes the file, if the state differs from it.
-    pub fn write(&mut self, slots: &Slots<NetworkPlugin>, ingresses: &Slots<IngressPlugin>, peers: &Peers) {
+    pub fn write(
+        &mut self,
+        slots: &Slots<NetworkPlugin>,
+        ingresses: &Slots<IngressPlugin>,
+        peers: &Peers,
+        reserved: ReservedPorts,
+    ) {
         if self.due.take().is_none() {
             return;
         }
@@ -98,6 +119,7 @@ impl NetworkPersister {
             datapaths: datapaths.collect(),
             routings: routings.collect(),
             ports: peers.ports().clone(),
+            reserved,
         };
         if let Err(error) = json_file::write(&self.path, &persisted) {
             let path = self.path.display();
@@ -109,7 +131,7 @@ impl NetworkPersister {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_sandbox::network::{Range, Route};
+    use sampan_sandbox::network::{Protocol, Range, Route};
     use std::{fs, net::IpAddr, os::unix::fs::PermissionsExt};
 
     #[test]
@@ -134,15 +156,24 @@ mod tests {
         let ingresses = Slots::default();
         let peers = Peers::resuming(BTreeMap::from([("b".to_owned(), 7000)]));
         let mut persister = NetworkPersister::new(path.clone());
-        persister.write(&slots, &ingresses, &peers);
+        let reserved = ReservedPorts {
+            machines: [("192.0.2.1:6443".parse().unwrap(), Protocol::Tcp)].into(),
+            ingress: Some([443].into()),
+        };
+        persister.write(&slots, &ingresses, &peers, reserved.clone());
         assert!(!path.exists(), "nothing has changed");
         persister.changed();
-        persister.keep(&slots, &ingresses, &peers);
-        assert!(!path.exists(), "it is not time yet");
-        persister.write(&slots, &ingresses, &peers);
+        assert!(!persister.is_due());
+        persister.decided();
+        assert!(persister.is_due());
+        persister.write(&slots, &ingresses, &peers, reserved.clone());
+        assert_eq!(restore(&path).3, reserved);
         assert_eq!(known(&path), [("routes".to_owned(), datapath)]);
         assert_eq!(restore(&path).2.ports()["b"], 7000);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        fs::write(&path, r#"{"version": 1, "datapaths": {}, "ports": {"b": 1}}"#).unwrap();
+        let (.., peers, reserved) = restore(&path);
+        assert_eq!((peers.ports().len(), reserved.ingress), (1, None));
         fs::write(&path, "{\"version\": 1").unwrap();
         assert!(known(&path).is_empty());
     }

@@ -257,6 +257,38 @@ fn some_services_have_no_frontends() {
 }
 
 #[test]
+fn external_addresses_take_no_port_from_another_service() {
+    let created = |name: &str, second: u8, cluster: &str, external: &[&str]| {
+        let mut service = service(
+            name,
+            &json!({"clusterIP": cluster, "clusterIPs": [cluster], "externalIPs": external}),
+        );
+        service["metadata"]["creationTimestamp"] = json!(format!("2026-03-01T11:00:0{second}Z"));
+        service
+    };
+    let mut balanced = created("z", 3, "10.96.0.1", &[]);
+    balanced["spec"]["type"] = json!("LoadBalancer");
+    balanced["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
+    let all = ["10.96.0.1", "192.0.2.1", "192.0.2.2"];
+    let mut datapath = datapath(&[
+        balanced,
+        created("m", 1, "10.96.0.2", &all),
+        created("a", 2, "10.96.0.3", &all),
+    ]);
+    let holders = |datapath: &Datapath<Service>| {
+        datapath.assert_matches_fresh_instance();
+        let names = frontends(datapath).into_iter().map(|frontend| frontend.service);
+        names.collect::<String>().replace("default/", "").replace(":http", "")
+    };
+    // The three cluster IPs, then 192.0.2.1 and 192.0.2.2.
+    assert_eq!(holders(&datapath), "zmazm");
+    datapath.apply(&[created("m", 4, "10.96.0.2", &all)]);
+    assert_eq!(holders(&datapath), "zmaza");
+    datapath.delete("Service", "default", "a");
+    assert_eq!(holders(&datapath), "zmzm");
+}
+
+#[test]
 fn clients_stay_where_they_were() {
     let seconds = |spec: Value| frontends(&datapath(&[service("web", &spec)]))[0].affinity_seconds;
     assert_eq!(seconds(json!({"sessionAffinity": "None"})), 0);

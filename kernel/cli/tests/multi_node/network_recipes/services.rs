@@ -2,6 +2,7 @@
 use super::{EXPOSED, POD, Places, object};
 use crate::{
     group::{Group, NODES},
+    network::ip,
     nodes::until,
     pod_connectivity::{REQUEST_COUNT, apply, text},
     steady_clients::{REQUEST_LIMIT, on, page_of},
@@ -32,7 +33,7 @@ fn service(group: &Group, name: &str, spec: &str) -> IpAddr {
         .unwrap()
 }
 
-pub async fn the_first_ingress_takes_its_port_from_a_pod(group: &Group, places: &Places) {
+pub async fn a_pod_keeps_its_port_when_an_ingress_comes(group: &Group, places: &Places) {
     let pod = POD
         .replace("APP", "early")
         .replace("SPACE", "default")
@@ -47,16 +48,38 @@ pub async fn the_first_ingress_takes_its_port_from_a_pod(group: &Group, places: 
         group,
         &NODES.map(|host| EXPOSED.replace('#', &host.to_string())).concat(),
     );
-    until(group, "the Ingress answers", || answers("web-3")).await;
-    until(group, "the pod has an event", || {
-        group
-            .ok(0, "describe pod early-3")
-            .contains("the node's ingress uses it")
+    let has_event = |about: &str, text: &str| group.ok(0, &format!("describe {about}")).contains(text);
+    until(group, "the Ingress has an event", || {
+        has_event("ingress web-3", "pod default/early-3 has that port")
     })
     .await;
+    assert!(answers("early-3"));
+    group.ok(0, "delete pod early-3");
+    until(group, "the Ingress answers", || answers("web-3")).await;
     group.ok(0, "annotate ingress web-3 ingress.sampan.dev/ssl-redirect=true");
     until(group, "the Ingress redirects", || answers("https://web-3/")).await;
     group.ok(0, "annotate ingress web-3 ingress.sampan.dev/ssl-redirect-");
+}
+
+pub async fn external_addresses_take_no_port_of_another_machine(group: &Group, places: &Places) {
+    let (server, node): (IpAddr, _) = (ip(0).parse().unwrap(), places[&("node", 4)].1);
+    let agent = object(group, "node/n4")["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64();
+    let agent = u16::try_from(agent.unwrap()).unwrap();
+    let ports = [81, 6443, agent].map(|port| format!("{{name: p{port}, port: {port}, targetPort: 8080}}"));
+    let spec = format!(
+        "{{selector: {{app: web, node: n3}}, externalIPs: [{server}, {node}], ports: [{}]}}",
+        ports.join(", ")
+    );
+    apply(
+        group,
+        &format!("apiVersion: v1\nkind: Service\nmetadata: {{name: external}}\nspec: {spec}"),
+    );
+    for from in [("node", 3), ("friend", 3)] {
+        let is_redirected = |address, port| get(places, from, address, port).contains("web-3");
+        until(group, "the free port is served", || is_redirected(server, 81)).await;
+        assert!(!is_redirected(server, 6443) && !is_redirected(node, agent), "{from:?}");
+    }
+    group.ok(0, "delete service external");
 }
 
 pub async fn node_ports_answer_on_localhost(group: &Group, places: &Places) {

@@ -1,0 +1,166 @@
+//! The ports that the cluster uses on other machines: those that Node objects list, and the Kubernetes API of the servers,
+//! which need not be nodes. Without them a Service's `externalIPs` would redirect this node's connections to them.
+//!
+//! Keeps the invariant N11 of `docs/networking.md`.
+use super::{
+    endpoints,
+    objects::{ObjectChange, ObjectIndex},
+};
+use crate::{datapath::Listener, listening::word};
+use sampan_api::{DEFAULT_NAMESPACE, Key, Object};
+use sampan_sandbox::network::{Bounds, Protocol};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+};
+
+/// The label of the EndpointSlices that the servers write for the Service `kubernetes`.
+const OF_SERVERS: (&str, &str) = ("endpointslice.kubernetes.io/managed-by", "servers.sampan.dev");
+
+#[derive(Default)]
+pub struct MachinePorts {
+    /// By Node or EndpointSlice.
+    listed: BTreeMap<Key, BTreeSet<Listener>>,
+    /// Those that the previous agent knew. They count until the objects are known, like its frontends.
+    stored: BTreeSet<Listener>,
+    stale: bool,
+}
+
+impl MachinePorts {
+    pub fn resuming(stored: BTreeSet<Listener>) -> Self {
+        MachinePorts {
+            listed: BTreeMap::new(),
+            stored,
+            stale: true,
+        }
+    }
+
+    /// Applies a change of an object of any resource. `bounds` must have it already.
+    pub fn update(&mut self, ObjectChange { key, object }: &ObjectChange, bounds: &Bounds) {
+        let read: fn(&Key, &Object, &Bounds) -> BTreeSet<Listener> = match &*key.resource {
+            "nodes" if *key.name != *bounds.node => of_node,
+            endpoints::RESOURCE if *key.namespace == *DEFAULT_NAMESPACE => of_servers,
+            _ => return,
+        };
+        let mut now = object
+            .as_deref()
+            .map(|object| read(key, object, bounds))
+            .unwrap_or_default();
+        // The loopback is each machine's own, and no object may turn off a cluster IP.
+        let is_service = |at: IpAddr| bounds.service_ranges.iter().any(|range| range.contains(at.into()));
+        now.retain(|(at, _)| !at.ip().is_loopback() && !at.ip().is_unspecified() && !is_service(at.ip()));
+        self.stale |= self.listed.remove(key).unwrap_or_default() != now;
+        if !now.is_empty() {
+            self.listed.insert(key.clone(), now);
+        }
+    }
+
+    pub fn all(&self) -> BTreeSet<Listener> {
+        self.listed.values().flatten().chain(&self.stored).copied().collect()
+    }
+
+    /// Returns all ports, if they may have changed.
+    pub fn changed(&mut self, objects: &ObjectIndex) -> Option<BTreeSet<Listener>> {
+        if objects.is_synced("nodes") && objects.is_synced(endpoints::RESOURCE) {
+            self.stale |= !std::mem::take(&mut self.stored).is_empty();
+        }
+        std::mem::take(&mut self.stale).then(|| self.all())
+    }
+}
+
+fn of_node(key: &Key, node: &Object, bounds: &Bounds) -> BTreeSet<Listener> {
+    let addresses = bounds
+        .nodes
+        .get(&*key.name)
+        .into_iter()
+        .flat_map(|known| &known.addresses);
+    let ports = &node.field_value("status")["daemonEndpoints"]["ports"];
+    addresses.flat_map(|address| at((*address).into(), ports)).collect()
+}
+
+fn of_servers(_: &Key, slice: &Object, _: &Bounds) -> BTreeSet<Listener> {
+    if slice
+        .metadata
+        .labels
+        .get(OF_SERVERS.0)
+        .is_none_or(|by| by != OF_SERVERS.1)
+    {
+        return BTreeSet::new();
+    }
+    let (endpoints, ports) = (slice.field_value("endpoints"), slice.field_value("ports"));
+    let endpoints = endpoints.as_array().into_iter().flatten();
+    let addresses = endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()?.parse().ok());
+    addresses.flat_map(|address| at(address, &ports)).collect()
+}
+
+/// Returns the sockets at an address for a list of objects with `port` and `protocol`.
+fn at(address: IpAddr, ports: &Value) -> impl Iterator<Item = Listener> {
+    ports.as_array().into_iter().flatten().filter_map(move |port| {
+        let number = u16::try_from(port["port"].as_u64()?).ok()?;
+        let protocol = [Protocol::Tcp, Protocol::Udp]
+            .into_iter()
+            .find(|known| port["protocol"] == word(*known))?;
+        Some((SocketAddr::new(address, number), protocol))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plugins::cluster_bounds::ClusterBounds;
+    use sampan_api::{dual_stack::DualStackRange, ranges};
+    use sampan_client::WatchEvent;
+    use serde_json::json;
+
+    #[test]
+    fn ports_follow_other_nodes_and_the_servers_slices() {
+        let mut bounds = ClusterBounds::new("here", DualStackRange::of_v4(ranges::SERVICES));
+        let mut ports = MachinePorts::resuming([("192.0.2.9:1".parse().unwrap(), Protocol::Tcp)].into());
+        let mut objects = ObjectIndex::default();
+        let mut apply = |key: Key, object: Option<Object>| {
+            let change = ObjectChange {
+                key,
+                object: object.map(Box::new),
+            };
+            bounds.update(&change);
+            ports.update(&change, bounds.bounds());
+            let all = ports.changed(&objects)?;
+            Some(Vec::from_iter(all.iter().map(|(at, by)| format!("{at}/{}", word(*by)))).join(" "))
+        };
+        let listed = json!([{"port": 10250, "protocol": "TCP"}, {"port": 7444, "protocol": "UDP"}]);
+        let addresses = ["192.0.2.2", "10.96.0.1", "127.0.0.1", "name"].map(|address| json!({"address": address}));
+        let node = Object::default().with_field(
+            "status",
+            &json!({"addresses": addresses, "daemonEndpoints": {"ports": listed}}),
+        );
+        let there = || Key::new("nodes", "", "there");
+        assert_eq!(
+            apply(Key::new("nodes", "", "here"), Some(node.clone())).unwrap(),
+            "192.0.2.9:1/TCP"
+        );
+        assert_eq!(
+            apply(there(), Some(node.clone())).unwrap(),
+            "192.0.2.2:7444/UDP 192.0.2.2:10250/TCP 192.0.2.9:1/TCP"
+        );
+        assert_eq!(apply(there(), Some(node)), None);
+        assert_eq!(apply(there(), None).unwrap(), "192.0.2.9:1/TCP");
+
+        let mut slice = Object::default()
+            .with_field("endpoints", &json!([{"addresses": ["192.0.2.1"]}]))
+            .with_field("ports", &json!([{"port": 6443, "protocol": "TCP"}]));
+        let within = |namespace| Key::new(endpoints::RESOURCE, namespace, "kubernetes");
+        assert_eq!(apply(within("default"), Some(slice.clone())), None);
+        slice.metadata.labels.insert(OF_SERVERS.0.into(), OF_SERVERS.1.into());
+        assert_eq!(apply(within("team"), Some(slice.clone())), None);
+        assert_eq!(
+            apply(within("default"), Some(slice)).unwrap(),
+            "192.0.2.1:6443/TCP 192.0.2.9:1/TCP"
+        );
+
+        for resource in ["nodes", endpoints::RESOURCE] {
+            objects.take(resource, WatchEvent::Synced(Default::default()));
+        }
+        assert_eq!(ports.changed(&objects).unwrap().len(), 1, "the stored port is gone");
+    }
+}
