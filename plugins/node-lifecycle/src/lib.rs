@@ -1,23 +1,17 @@
 //! The controller `node-lifecycle`: taints nodes that are not ready or under pressure, and evicts the pods that do not
 //! tolerate the taints.
+mod taints;
+mod zones;
+
 use sampan_sdk::{
     Value, check_keys,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     serde_json::json,
     time,
 };
+use taints::{is_about_readiness, is_away};
 use workload::pods::tolerates;
-
-const NOT_READY: &str = "node.kubernetes.io/not-ready";
-const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
-
-/// Conditions that keep new pods away while they are true, with their taints.
-const PRESSURES: [(&str, &str); 3] = [
-    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
-    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
-    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
-];
+use zones::RateLimits;
 
 /// The taint by which an operator states that an unready node is switched off.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -40,6 +34,7 @@ const EVICTION_SECONDS: u64 = 300;
 #[derive(Default)]
 pub struct NodeLifecycle {
     eviction_seconds: Option<u64>,
+    limits: RateLimits,
 }
 
 impl Controller for NodeLifecycle {
@@ -52,13 +47,14 @@ impl Controller for NodeLifecycle {
     }
 
     fn configure(&mut self, config: &Value) -> Result<(), String> {
-        check_keys(config, &["evictionSeconds"])?;
+        check_keys(config, &[&["evictionSeconds"][..], &RateLimits::KEYS].concat())?;
         let seconds = &config["evictionSeconds"];
         if !seconds.is_null() && seconds.as_u64().is_none() {
             return Err(format!(
                 "evictionSeconds is {seconds}: expected a number of seconds, 0 or more"
             ));
         }
+        self.limits = RateLimits::from_config(config)?;
         self.eviction_seconds = seconds.as_u64();
         Ok(())
     }
@@ -68,7 +64,11 @@ impl Controller for NodeLifecycle {
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
+        if *key == zones::key() {
+            return Ok(zones::reconcile(&self.limits, snapshot, now_ms));
+        }
         let mut plan = Plan::default();
+        plan.requeue_after(&zones::key(), zones::DEBOUNCE_MS);
         let Some(node) = snapshot.get(key) else {
             // Pods that have ended are kept, since their controllers count them.
             let lost = pods_on(key, snapshot);
@@ -80,11 +80,8 @@ impl Controller for NodeLifecycle {
             }
             return Ok(plan);
         };
-        let taints = taints(&node, now_ms);
-        if node.spec()["taints"].as_array().cloned().unwrap_or_default() != taints {
-            let taints_or_none = if taints.is_empty() { Value::Null } else { json!(taints) };
-            plan.patch(&node, json!({"spec": {"taints": taints_or_none}}));
-        }
+        let taints = taints::desired(&node, taints::evicting(&node).is_some(), now_ms);
+        taints::write(&mut plan, &node, &taints);
         tell(&mut plan, &node, &taints);
         let is_off = is_away(&taints) && taints.iter().any(|taint| taint["key"] == OUT_OF_SERVICE);
         if is_off {
@@ -130,60 +127,6 @@ impl Controller for NodeLifecycle {
     }
 }
 
-/// Returns the desired taints of a node. Taints of other origins stay, in the same order.
-fn taints(node: &Object, now_ms: u64) -> Vec<Value> {
-    let ready = node
-        .condition("Ready")
-        .and_then(|condition| condition["status"].as_str())
-        .unwrap_or("Unknown");
-    let mut wanted = Vec::new();
-    if node.spec()["unschedulable"] == true {
-        wanted.push((UNSCHEDULABLE, "NoSchedule"));
-    }
-    for (condition, key) in PRESSURES {
-        if node.has_condition(condition, "True") {
-            wanted.push((key, "NoSchedule"));
-        }
-    }
-    let away = match ready {
-        "True" => None,
-        "False" => Some(NOT_READY),
-        _ => Some(UNREACHABLE),
-    };
-    wanted.extend(
-        away.into_iter()
-            .flat_map(|key| [(key, "NoSchedule"), (key, "NoExecute")]),
-    );
-    let known = node.spec()["taints"].as_array().cloned().unwrap_or_default();
-    let is = |taint: &Value, (key, effect): (&str, &str)| taint["key"] == key && taint["effect"] == effect;
-    let ours = |taint: &Value| {
-        [NOT_READY, UNREACHABLE, UNSCHEDULABLE]
-            .iter()
-            .chain(PRESSURES.iter().map(|(_, key)| key))
-            .any(|key| taint["key"] == *key)
-    };
-    let mut taints: Vec<Value> = known
-        .iter()
-        .filter(|taint| !ours(taint) || wanted.iter().any(|one| is(taint, *one)))
-        .cloned()
-        .collect();
-    for one in wanted {
-        if !taints.iter().any(|taint| is(taint, one)) {
-            let mut taint = json!({"key": one.0, "effect": one.1});
-            if one.1 == "NoExecute" {
-                taint["timeAdded"] = json!(time::format(now_ms));
-            }
-            taints.push(taint);
-        }
-    }
-    taints
-}
-
-fn is_away(taints: &[Value]) -> bool {
-    let mut keys = taints.iter().map(|taint| &taint["key"]);
-    keys.any(|key| key == NOT_READY || key == UNREACHABLE)
-}
-
 /// Marks the pods of an unready node as not ready, so that they receive no connections. The node agent corrects this
 /// when it is back. Returns whether there are more pods.
 fn unready(plan: &mut Plan, node: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> bool {
@@ -206,8 +149,7 @@ fn unready(plan: &mut Plan, node: &Key, snapshot: &dyn Snapshot, now_ms: u64) ->
 
 /// Emits an event if a node became ready or not ready.
 fn tell(plan: &mut Plan, node: &Object, taints: &[Value]) {
-    let known = node.spec()["taints"].as_array().map_or(&[][..], Vec::as_slice);
-    let what = match (is_away(known), is_away(taints)) {
+    let what = match (is_away(taints::of(node)), is_away(taints)) {
         (false, true) => "NodeNotReady",
         (true, false) => "NodeReady",
         _ => return,
@@ -246,9 +188,8 @@ impl NodeLifecycle {
     /// Returns when a pod must be evicted; `None` if it tolerates all taints forever.
     fn evicted_at(&self, pod: &Object, taints: &[&Value]) -> Option<u64> {
         let tolerations = pod.spec()["tolerations"].as_array().cloned().unwrap_or_default();
-        let away = |taint: &Value| taint["key"] == NOT_READY || taint["key"] == UNREACHABLE;
         let until = |taint: &&Value| {
-            let since = taint["timeAdded"].as_str().and_then(time::parse).unwrap_or(0);
+            let since = taints::added_ms(taint);
             let borne: Vec<_> = tolerations
                 .iter()
                 .filter(|toleration| tolerates(toleration, taint))
@@ -256,7 +197,7 @@ impl NodeLifecycle {
             let seconds = if !borne.is_empty() {
                 let seconds = borne.iter().map(|t| t["tolerationSeconds"].as_u64());
                 seconds.min_by_key(|s| s.unwrap_or(u64::MAX)).flatten()
-            } else if away(taint) {
+            } else if is_about_readiness(taint) {
                 // The default for unready nodes. Other taints evict the pod immediately.
                 Some(self.eviction_seconds.unwrap_or(EVICTION_SECONDS))
             } else {
@@ -271,41 +212,4 @@ impl NodeLifecycle {
 sampan_sdk::export_controller!(NodeLifecycle);
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use sampan_sdk::controller::{FakeSnapshot, Operation};
-
-    #[test]
-    fn all_pods_are_evicted() {
-        let taint = json!({"key": "drain", "effect": "NoExecute"});
-        let node = json!({"kind": "Node", "metadata": {"name": "n"}, "spec": {"taints": [taint]},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
-        // The first pods stay.
-        let pod = |number: usize| {
-            let operator = if number < MAX_BATCH { "Exists" } else { "Equal" };
-            json!({"kind": "Pod", "metadata": {"name": format!("{number:04}"), "namespace": "default"},
-                "spec": {"nodeName": "n", "tolerations": [{"operator": operator}]}})
-        };
-        let objects: Vec<Value> = (0..=2 * MAX_BATCH).map(pod).chain([node]).collect();
-        let mut state = FakeSnapshot::from_json(&json!(objects));
-        let key = Key::new("nodes", "", "n");
-        for (evicted, wake_ups) in [(MAX_BATCH, vec![(key.clone(), 0)]), (1, vec![]), (0, vec![])] {
-            let plan = NodeLifecycle::default().reconcile(&key, &state, 0).unwrap();
-            assert!(plan.writes.iter().all(|write| write.operation == Operation::Delete));
-            assert_eq!((plan.writes.len(), plan.wake_ups.clone()), (evicted, wake_ups));
-            state.apply(&plan);
-        }
-    }
-
-    #[test]
-    fn an_unknown_key_is_refused() {
-        let refused = NodeLifecycle::default().configure(&json!({"evictionSecond": 10}));
-        let expected = "unknown key \"evictionSecond\": did you mean \"evictionSeconds\"?";
-        assert_eq!(refused, Err(expected.to_owned()));
-    }
-
-    #[test]
-    fn golden() {
-        sampan_sdk::testing::golden::<super::NodeLifecycle>(concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));
-    }
-}
+mod tests;
