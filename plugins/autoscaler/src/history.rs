@@ -4,6 +4,9 @@
 use crate::{items, millis};
 use sampan_sdk::{Value, serde_json::json};
 
+/// An entry that is further in the future comes from a wrong clock.
+const MAX_CLOCK_SKEW_MS: u64 = 60_000;
+
 /// A number of replicas and a time.
 type Entry = (i64, u64);
 
@@ -68,6 +71,17 @@ impl History {
         self.changes.last().map_or(0, |(_, at_ms)| *at_ms)
     }
 
+    /// Removes the entries that a clock which was ahead has stamped. They would hold the replicas until their time.
+    pub fn without_future(mut self, now_ms: u64) -> Self {
+        let is_past = |at_ms: u64| at_ms <= now_ms + MAX_CLOCK_SKEW_MS;
+        self.replaced.retain(|(_, at_ms)| is_past(*at_ms));
+        self.changes.retain(|(_, at_ms)| is_past(*at_ms));
+        if !is_past(self.written_ms) {
+            self.written_ms = 0;
+        }
+        self
+    }
+
     /// Removes the entries up to a time.
     pub fn expire(&mut self, until_ms: u64) {
         self.replaced.retain(|(_, at_ms)| *at_ms > until_ms);
@@ -78,4 +92,18 @@ impl History {
 fn after(entries: &[Entry], start_ms: u64) -> impl Iterator<Item = i64> {
     let recent = entries.iter().filter(move |(_, at_ms)| *at_ms > start_ms);
     recent.map(|(replicas, _)| *replicas)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_of_a_clock_that_was_ahead_do_not_count() {
+        let entries = json!([{"replicas": 2, "atMs": 1000}, {"replicas": 9, "atMs": 7_200_000}]);
+        let stored = json!({"replaced": entries, "changes": entries, "writtenMs": 7_200_000});
+        let history = History::from_json(&stored).without_future(2000);
+        assert_eq!(Vec::from_iter(history.recommendations_after(0)), [2]);
+        assert_eq!((history.last_change_ms(), history.written_ms), (1000, 0));
+    }
 }

@@ -34,7 +34,7 @@ impl<'a> Status<'a> {
     pub fn of(autoscaler: &'a Object, now_ms: u64) -> Self {
         let stored = autoscaler.status();
         Status {
-            history: History::from_json(&stored["history"]),
+            history: History::from_json(&stored["history"]).without_future(now_ms),
             autoscaler,
             now_ms,
             patch: json!({"desiredReplicas": stored["desiredReplicas"].as_i64().unwrap_or_default()}),

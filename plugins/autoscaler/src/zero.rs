@@ -71,7 +71,7 @@ pub fn is_waking(autoscaler: &Object, target: &Target<'_>, at_ms: u64) -> bool {
     let scaled_ms = time::parse(text(&autoscaler.status()["lastScaleTime"]));
     allows_zero(autoscaler)
         && target.replicas > 0
-        && scaled_ms.is_some_and(|scaled_ms| at_ms < scaled_ms + WAKING_MS)
+        && scaled_ms.is_some_and(|scaled_ms| at_ms.abs_diff(scaled_ms) < WAKING_MS)
         && !target.pods().iter().any(|pod| pod.has_condition("Ready", "True"))
 }
 

@@ -1,7 +1,7 @@
 //! The controller `cronjob`: creates Jobs at the times of a schedule.
 //!
 //! A Job and the CronJob's `lastScheduleTime` commit in one plan, and only later times are due. So neither a new leader nor a
-//! clock that is set back starts a time twice, even if its Job is gone.
+//! clock that is set back by up to three hours starts a time twice, even if its Job is gone.
 mod history;
 
 use cron_schedule::{Schedule, TimeZone};
@@ -21,6 +21,10 @@ const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 /// The longest requeue. Delays run on a monotonic clock, so this bounds how late a jump of the time is noticed.
 const MAX_WAIT_MS: u64 = 60_000;
+
+/// A last time that is further in the future comes from a wrong clock. Waiting for it could take years; up to this limit a
+/// delay does less harm than a time that starts twice.
+const MAX_SET_BACK_MS: u64 = 3 * 3_600_000;
 
 #[derive(Default)]
 pub struct CronJob;
@@ -84,12 +88,20 @@ fn due(cron: &Object, now_ms: u64, plan: &mut Plan) -> Result<Option<u64>, Strin
     let zone = cron.spec()["timeZone"].as_str().unwrap_or("UTC");
     let zone = TimeZone::named(zone).ok_or_else(|| format!("spec.timeZone: unknown time zone \"{zone}\""))?;
     let last_ms = cron.status()["lastScheduleTime"].as_str().and_then(time::parse);
-    let [since, now] = [last_ms.unwrap_or(cron.created_ms()), now_ms].map(|ms| (ms / 1000).cast_signed());
+    let last_ms = last_ms.unwrap_or(cron.created_ms());
+    // Without a usable last time nothing counts as missed: only a time that has just come is due.
+    let (since_ms, earliest_ms) = if last_ms > now_ms + MAX_SET_BACK_MS {
+        (0, now_ms.saturating_sub(MAX_WAIT_MS))
+    } else {
+        (last_ms, 0)
+    };
+    let [since, now] = [since_ms, now_ms].map(|ms| (ms / 1000).cast_signed());
     let in_ms = |seconds: i64| seconds.cast_unsigned() * 1000;
     if let Some(next) = schedule.next(&zone, since, now) {
         plan.requeue_after(&cron.key, (in_ms(next) - now_ms).min(MAX_WAIT_MS));
     }
-    Ok(schedule.latest(&zone, since, now).map(in_ms))
+    let latest_ms = schedule.latest(&zone, since, now).map(in_ms);
+    Ok(latest_ms.filter(|due_ms| *due_ms >= earliest_ms))
 }
 
 /// Why a time gets no Job now.

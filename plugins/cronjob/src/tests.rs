@@ -15,8 +15,12 @@ fn cron(start: &str, mut spec: Value) -> Value {
 
 /// Follows the requeues of a CronJob for some hours. Returns the time and the reason of each event.
 fn events(start: &str, hours: u64, spec: Value) -> Vec<String> {
+    events_of(&cron(start, spec), start, hours)
+}
+
+fn events_of(cron: &Value, start: &str, hours: u64) -> Vec<String> {
     let (mut state, key) = (
-        FakeSnapshot::from_json(&json!([cron(start, spec)])),
+        FakeSnapshot::from_json(&json!([cron])),
         Key::new(CRON_JOBS, "default", "a"),
     );
     let (mut now_ms, mut events) = (time::parse(start).unwrap(), Vec::new());
@@ -85,4 +89,21 @@ fn a_finished_job_is_pruned_by_a_plan_that_no_quota_refuses() {
         )
     };
     assert_eq!([next(), next()], [(true, false, true), (false, true, false)]);
+}
+
+#[test]
+fn a_time_from_a_clock_that_was_far_ahead_is_not_waited_for() {
+    for (schedule, last, times) in [
+        ("@hourly", "2027-03-01T00:00:00Z", &["01T01:00", "01T02:00"][..]),
+        ("@every 1h", "2027-03-01T00:00:00Z", &["01T01:00", "01T02:00"]),
+        ("@hourly", "2026-03-01T01:00:00Z", &["01T02:00"]),
+    ] {
+        let created = cron(last, json!({"schedule": schedule}));
+        let mut ran = cron("2026-01-01T00:00:00Z", json!({"schedule": schedule}));
+        ran["status"] = json!({"lastScheduleTime": last});
+        let expected = Vec::from_iter(times.iter().map(|time| format!("{time} SuccessfulCreate")));
+        for cron in [created, ran] {
+            assert_eq!(events_of(&cron, "2026-03-01T00:30:00Z", 2), expected, "{cron}");
+        }
+    }
 }

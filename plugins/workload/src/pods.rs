@@ -38,10 +38,12 @@ pub fn is_due_for_replacement(pod: &Object, owner: &Object, now_ms: u64, plan: &
         return false;
     }
     let wait_ms = (pod.created_ms() + MIN_AGE_MS).saturating_sub(now_ms);
-    if wait_ms > 0 {
+    // A pod from the future was created under a clock that was ahead.
+    let waits = (1..=2 * MIN_AGE_MS).contains(&wait_ms);
+    if waits {
         plan.requeue_after(&owner.key, wait_ms);
     }
-    wait_ms == 0
+    !waits
 }
 
 /// Decides which pods have been ready for the `minReadySeconds` of their owner.
