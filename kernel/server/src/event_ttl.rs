@@ -7,7 +7,8 @@ use tokio_util::sync::CancellationToken;
 /// Deletions in one entry of the log.
 const MAX_BATCH: usize = 500;
 
-/// Deletes events that were not updated for `keep`, while this member leads, until the server closes.
+/// Deletes events that were not updated for `keep`, or that a wrong clock has put as far into the future, while this member
+/// leads, until the server closes.
 pub async fn delete_expired_events(replica: ReplicaHandle, keep: Duration, closing: CancellationToken) {
     let pause = (keep / 60).clamp(Duration::from_millis(100), Duration::from_secs(60));
     let mut leadership = replica.leadership();
@@ -24,13 +25,12 @@ pub async fn delete_expired_events(replica: ReplicaHandle, keep: Duration, closi
 async fn forget(replica: &ReplicaHandle, term: u64, keep: Duration) -> Result<(), sampan_api::ApiError> {
     let keep = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
     let now = replica.now_millis();
-    let before = now.saturating_sub(keep);
     let old: Vec<Plan> = {
         let state = replica.snapshot();
         let selection = Selection::of("events");
         let old = state
             .list(&selection)
-            .filter(|(_, event)| last_told(event, now) < before);
+            .filter(|(_, event)| last_told(event, now).abs_diff(now) > keep);
         old.map(|(key, event)| {
             let deletion = Deletion {
                 final_: true,

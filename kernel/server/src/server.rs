@@ -353,6 +353,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         tokio::spawn(membership::status::keep_updated(api.clone())),
         tokio::spawn(membership::availability::run(replica.clone(), closing.clone())),
         tokio::spawn(crate::retention::run(api.clone())),
+        tokio::spawn(crate::api_server::keep_time(api.clone())),
         tokio::spawn(aggregation::follow(api.clone())),
         tokio::spawn(flow_control::follow(api.clone())),
         tokio::spawn(crate::pod_gc::run(replica.clone(), config.pod_gc, closing.clone())),

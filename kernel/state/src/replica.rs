@@ -185,7 +185,7 @@ impl Replica {
         let commands = |entry: &&Entry| entry.entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
         let newest = self.node.store().all().rev().find(commands);
         let logged = newest.and_then(|entry| Command::time_of(&entry.data));
-        self.store.newest_time().max(logged.unwrap_or(0))
+        logged.unwrap_or(self.store.newest_time())
     }
 
     pub fn members(&self) -> &ConfState {

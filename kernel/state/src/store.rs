@@ -40,8 +40,8 @@ pub struct Store {
     pub(crate) cluster: String,
     pub(crate) seed: u64,
     pub(crate) index: u64,
-    /// The newest time in commands, and in creation timestamps of a checkpoint. It does not affect the state, and may
-    /// differ between replicas.
+    /// The time of the last command; before the first, the newest creation timestamp of a checkpoint. It does not affect
+    /// the state, and may differ between replicas.
     pub(crate) newest_ms: u64,
     pub(crate) state: Snapshot,
     pub(crate) answers: IdempotencyCache,
@@ -75,8 +75,8 @@ impl Store {
         self.state.clone()
     }
 
-    /// Returns the newest known time, in milliseconds of Unix time. A leader that continues from this state must not
-    /// use an earlier one.
+    /// Returns the time of the last command, in milliseconds of Unix time. It is earlier than that of the command before
+    /// if the leader has set the time back.
     pub fn newest_time(&self) -> u64 {
         self.newest_ms
     }
@@ -92,7 +92,10 @@ impl Store {
             return Applied::default();
         }
         self.index = index;
-        self.newest_ms = self.newest_ms.max(command.now_ms);
+        // The entries of an election and of a change of members have no time.
+        if command.now_ms > 0 {
+            self.newest_ms = command.now_ms;
+        }
         let key = &command.idempotency_key;
         if !key.is_empty()
             && let Some(results) = self.answers.recall(key, &self.state)

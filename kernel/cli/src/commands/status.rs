@@ -9,8 +9,11 @@ use crate::{
 };
 use anyhow::Result;
 use clap::Args;
-use sampan_api::rpc;
+use sampan_api::{rpc, time::Timestamp};
 use serde_json::{Value, json};
+
+/// A clock that differs less from the cluster's time is not named. Some of the difference is the time that answers take.
+const MAX_CLOCK_SKEW_MS: i64 = 10_000;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  sampan status -o json")]
@@ -22,6 +25,7 @@ pub struct StatusArgs {
 
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let found = ask(session).await?;
+    let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
     // As the server knows them: the status must also be available without a leader.
     let request = rpc::ListRequest {
         selection: Some(Scope::default().selection(targets::kind("nodes")?, session)),
@@ -39,9 +43,10 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         "raft": {"term": found.raft_term, "index": found.raft_index, "leader": found.leader},
         "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
         "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
+        "time": time, "clockWarnings": clocks,
         "nodes": {"ready": ready, "all": nodes.len()}});
     print(args.output.as_ref(), &value, || {
-        let text = format!(
+        let mut text = format!(
             "Cluster:\t{}\nServer:\t{}\nVersion:\t{}\nFeatures:\t{}\nLeader:\t{}, term {}\nNodes:\t{ready} of {} ready\n\
              Revision:\t{} (watchable from {})\nObjects:\t{}\nLog:\t{}, index {}\n",
             found.cluster_name,
@@ -57,8 +62,42 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
             size(found.log_bytes),
             found.raft_index,
         );
+        text.extend(time.iter().map(|time| format!("Time:\t{time}\n")));
+        text.extend(clocks.iter().flatten().map(|warning| format!("Clock:\t{warning}\n")));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
+}
+
+/// Returns the cluster's time, and warnings about its last jump and about clocks that differ from it. `own_ms` is this
+/// machine's clock. Older servers send no time.
+fn time(found: &rpc::StatusResponse, own_ms: i64) -> Option<(String, Vec<String>)> {
+    let time_ms = found.time_ms?;
+    let span = |millis: i64| age::human(millis.saturating_abs().saturating_add(500) / 1000);
+    let jump = found.time_jump.map(|jump| {
+        let what = if jump.by_ms < 0 { "was set back" } else { "jumped ahead" };
+        format!(
+            "the cluster's time {what} by {}, {} ago",
+            span(jump.by_ms),
+            span(jump.ago_ms.cast_signed())
+        )
+    });
+    let of_server = |member: &rpc::Member| Some((format!("server {}", member.name), member.clock_ms?.cast_signed()));
+    let servers = found.members.iter().filter_map(of_server);
+    let differing = servers
+        .chain([("this machine".to_owned(), own_ms)])
+        .filter_map(|(whose, clock_ms)| {
+            let skew_ms = clock_ms.saturating_sub(time_ms.cast_signed());
+            let side = if skew_ms < 0 { "behind" } else { "ahead of" };
+            let warning = format!(
+                "{whose} is {} {side} the cluster's time: synchronise the clocks",
+                span(skew_ms)
+            );
+            (skew_ms.saturating_abs() > MAX_CLOCK_SKEW_MS).then_some(warning)
+        });
+    Some((
+        Timestamp::from_millis(time_ms).to_string(),
+        jump.into_iter().chain(differing).collect(),
+    ))
 }
 
 /// Requests the status from a server.
@@ -191,6 +230,36 @@ mod tests {
             level,
             ..rpc::Member::default()
         }
+    }
+
+    #[test]
+    fn jumps_of_the_time_and_clocks_that_differ_are_named() {
+        let with_clock = |name, clock_ms| rpc::Member {
+            clock_ms,
+            ..member(name, 1)
+        };
+        let found = rpc::StatusResponse {
+            time_ms: Some(3_600_000),
+            time_jump: Some(rpc::TimeJump {
+                by_ms: -14_399_990,
+                ago_ms: 30_000,
+            }),
+            members: vec![
+                with_clock("s1", Some(3_601_000)),
+                with_clock("s2", Some(0)),
+                with_clock("s3", None),
+            ],
+            ..rpc::StatusResponse::default()
+        };
+        let (now, warnings) = time(&found, 3_660_000).unwrap();
+        assert_eq!(now, "1970-01-01T01:00:00Z");
+        let expected = [
+            "the cluster's time was set back by 4h, 30s ago",
+            "server s2 is 60m behind the cluster's time: synchronise the clocks",
+            "this machine is 60s ahead of the cluster's time: synchronise the clocks",
+        ];
+        assert_eq!(warnings, expected);
+        assert_eq!(time(&rpc::StatusResponse::default(), 0), None);
     }
 
     #[test]

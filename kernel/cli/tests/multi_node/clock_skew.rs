@@ -1,8 +1,9 @@
 //! Tests of machines whose clocks differ by an hour: timestamps do not go back, no node counts as lost, and machines
-//! can join.
+//! can join. Once the wrong clock is corrected, the cluster's time follows.
 use crate::{
     group::{FAKETIME, Group, NON_MEMBER, TIMEOUT, with_group},
     load::{Load, commit, create},
+    nodes::until,
 };
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -30,6 +31,25 @@ async fn lead(group: &Group, host: usize) {
         );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+}
+
+/// Restarts server 1 with the right clock, and checks that timestamps are earlier than `ahead` again.
+async fn correct_the_clock(group: &mut Group, ahead: &str) {
+    let status = group.ok(0, "status");
+    assert!(
+        status.contains("server s0 is ") && status.contains("behind the cluster's time"),
+        "{status}"
+    );
+    group.stop(1).await;
+    group.set_clock(1, None);
+    group.start(1).await;
+    let is_right = || !group.ok(0, "status").contains("behind the cluster's time");
+    until(group, "the time is set back", is_right).await;
+    // The next leader continues from the corrected time.
+    made(group, 0, "after-the-correction").await;
+    lead(group, 2).await;
+    let corrected = made(group, 0, "by-the-next-leader").await;
+    assert!(corrected.as_str() < ahead, "{ahead}, then {corrected}");
 }
 
 #[test]
@@ -78,6 +98,7 @@ fn clocks_that_differ_by_an_hour_do_no_harm() {
         let done = group.run(NON_MEMBER, &line);
         assert!(done.err.contains("has expired at"), "{done:?}");
         group.stop(NON_MEMBER).await;
+        correct_the_clock(group, &ahead).await;
         // A server whose clock is an hour behind joins the group.
         group.move_data_away(NON_MEMBER);
         let token = group.ok(1, "token create --role server --single-use");

@@ -528,6 +528,7 @@ impl rpc::nodes_server::Nodes for Service {
             beat.map(|_| rpc::HeartbeatResponse {
                 interval_ms: 200,
                 servers: Vec::new(),
+                clock_ms: None,
             })
         });
         Ok(Response::new(Box::pin(answers)))

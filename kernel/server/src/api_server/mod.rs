@@ -22,6 +22,7 @@ mod removed;
 mod request_info;
 mod runtime;
 mod send_sync;
+mod server_clocks;
 mod snapshot;
 mod status;
 mod trace;
@@ -36,6 +37,7 @@ pub use node_clients::NodeClients;
 pub(crate) use objects::check_depth;
 pub use objects::namespace;
 pub use removed::serve_unavailable;
+pub(crate) use server_clocks::keep_time;
 pub(crate) use volumes::move_volumes;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
 use super::ApiServer;
 use crate::{
-    disk_usage,
+    clock, disk_usage,
     features::{self, Build},
     peers::{self, Peer},
     replica::ReplicaStatus,
@@ -39,6 +39,8 @@ impl ApiServer {
             log_bytes: status.log_bytes,
             server: self.peers.own().name.clone(),
             level: features::in_force(&state),
+            time_ms: Some(self.replica.now_millis()),
+            time_jump: self.replica.clock.jump(),
         }
     }
 
@@ -66,6 +68,7 @@ impl ApiServer {
             self.build.version.clone_into(&mut member.version);
             member.level = self.build.level;
             member.applied = Some(status.applied);
+            member.clock_ms = Some(clock::now_millis());
             member.disk = disk_usage::look(&self.data).ok().map(|disk| rpc::Disk {
                 state_bytes: status.state_bytes,
                 quota_bytes: status.quota_bytes,
@@ -86,7 +89,7 @@ impl ApiServer {
         merged(own, &self.status_here(), &answers)
     }
 
-    async fn status_at(&self, member: u64) -> Result<StatusResponse, String> {
+    pub(super) async fn status_at(&self, member: u64) -> Result<StatusResponse, String> {
         let ask = async {
             let mut client = ClusterClient::new(self.peers.channel(member).await?);
             let answer = client.status(StatusRequest { here: true }).await;
@@ -124,6 +127,7 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
                     member.version.clone_from(&said.version);
                     member.level = said.level;
                     member.applied = said.applied;
+                    member.clock_ms = said.clock_ms;
                     member.disk = said.disk;
                     member.stuck.clone_from(&said.stuck);
                 }

@@ -33,7 +33,7 @@ use std::{
         Arc,
         mpsc::{Receiver, RecvTimeoutError},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 use tokio::sync::oneshot;
 
@@ -75,7 +75,7 @@ pub struct Driver {
     group_log: GroupLog,
     /// Bytes proposed but not yet in the log.
     pub(super) proposed: u64,
-    pub(super) timing: StateClock,
+    pub(super) timing: Arc<StateClock>,
     /// Size of the newest checkpoint, and of the log when it was written.
     pub(super) checkpoint_bytes: u64,
     pub(super) logged_before: u64,
@@ -135,9 +135,9 @@ impl Driver {
             checkpoint_failed: None,
             log,
             snapshots,
-            waiters: Waiters::new(config.member, clock() << 20),
+            waiters: Waiters::new(config.member, crate::clock::now_millis() << 20),
             proposed: 0,
-            timing: StateClock::default(),
+            timing: Arc::default(),
             background: Background::default(),
             handed_over: None,
             no_room: None,
@@ -147,6 +147,7 @@ impl Driver {
             write_error: None,
         };
         driver.drain();
+        driver.timing.follow(&driver.replica);
         driver.unless_blocked(dir)
     }
 
@@ -179,7 +180,6 @@ impl Driver {
             checkpoint_bytes: self.checkpoint_bytes,
             state_bytes: self.replica.store().bytes(),
             quota_bytes: self.config.quota_bytes,
-            ahead_ms: self.timing.ahead(),
             stuck: self.stuck(),
         }
     }
@@ -240,6 +240,7 @@ impl Driver {
             // Checked before anything is written: while a slow disk blocks this thread, the leader's messages queue up.
             let has_leader = self.leader.is_recent();
             let answers = self.drain();
+            self.timing.follow(&self.replica);
             let woken = publisher.publish(self.snapshot(), self.status(), self.leads(), has_leader);
             // The new snapshot is published before callers are answered, so they see their own writes. Watchers are woken
             // last.
@@ -355,7 +356,7 @@ impl Driver {
     }
 
     fn propose(&mut self, mut command: Command, waiters: Vec<PendingReply>) {
-        command.now_ms = self.timing.now(&self.replica);
+        command.now_ms = self.timing.stamp(&self.replica);
         let encoded = command.encode();
         // A follower's proposal goes into the leader's log first.
         let leads = self.replica.role() == Role::Leader;
@@ -372,13 +373,4 @@ impl Driver {
             Err(error) => waiters.into_iter().for_each(|waiter| waiter.fail(&error)),
         }
     }
-}
-
-/// Returns the time in milliseconds since the Unix epoch.
-pub fn clock() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis();
-    u64::try_from(now).unwrap_or(u64::MAX)
 }

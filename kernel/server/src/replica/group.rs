@@ -66,7 +66,7 @@ impl Driver {
         self.followers.note(&message);
         if message.msg_type() == MessageType::MsgPropose && self.replica.role() == Role::Leader {
             // Members' clocks differ, so the leader stamps the command. The leader's log must have room for it.
-            let now = self.timing.now(&self.replica);
+            let now = self.timing.stamp(&self.replica);
             let mut bytes = 0;
             for entry in message.entries.iter_mut().filter(|entry| !entry.data.is_empty()) {
                 if entry.entry_type() == EntryType::EntryNormal {

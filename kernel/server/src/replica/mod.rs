@@ -35,6 +35,7 @@ pub(crate) use checkpoints::{
 pub use driver::SendMessage;
 pub use lock::Lock;
 pub(crate) use snapshot_chunks::stream as state_chunks;
+pub(crate) use timing::{MAX_CLOCK_SKEW_MS, StateClock};
 
 use bytes::Bytes;
 use deliveries::{Deliveries, Delivery};
@@ -157,8 +158,6 @@ pub struct ReplicaStatus {
     pub progress: Vec<Progress>,
     /// The other members that have answered this one as their leader within a second, and have room on disk.
     pub serving: Vec<u64>,
-    /// Milliseconds by which the state's time is ahead of this machine's clock, because an earlier leader's clock was ahead.
-    pub ahead_ms: u64,
     /// Why entries cannot be stored, such as a full disk.
     pub stuck: Option<String>,
 }
@@ -182,6 +181,7 @@ pub struct ReplicaHandle {
     requests: mpsc::SyncSender<Request>,
     published: Arc<Published>,
     deliveries: Arc<Deliveries>,
+    pub(crate) clock: Arc<StateClock>,
     /// Weak, because it sends through connections that have a handle themselves.
     slow_disk: Weak<SlowDisk>,
     /// The directory of checkpoints.
@@ -206,7 +206,7 @@ impl ReplicaHandle {
         let (requests, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
         let driver = Driver::open(config, send_message)?;
         let publisher = Publisher::new(driver.snapshot(), driver.status(), driver.leads());
-        let published = publisher.published.clone();
+        let (published, clock) = (publisher.published.clone(), driver.timing.clone());
         let (deliveries, slow_disk) = (driver.deliveries.clone(), Arc::downgrade(&driver.slow_disk));
         std::thread::Builder::new()
             .name("replica".to_owned())
@@ -223,6 +223,7 @@ impl ReplicaHandle {
             requests,
             published,
             deliveries,
+            clock,
             slow_disk,
             snapshots: config.dir.join(CHECKPOINTS).into(),
         })
@@ -328,7 +329,7 @@ impl ReplicaHandle {
 
     /// Returns the current time of the state, in milliseconds since the Unix epoch.
     pub fn now_millis(&self) -> u64 {
-        driver::clock() + self.published.status.read().ahead_ms
+        self.clock.now()
     }
 
     /// Watches the term in which this member leads, if it does. Once it is set, the latest snapshot includes everything

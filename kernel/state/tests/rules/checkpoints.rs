@@ -55,6 +55,8 @@ fn a_restored_state_knows_its_newest_time() {
     let mut world = World::new();
     world.now_ms += 5_000;
     world.create(crate::fixture::config("late", serde_json::json!({})));
+    // The empty entry of a new leader.
+    world.store.apply(world.store.applied() + 1, Command::default());
     assert_eq!(world.store.newest_time(), world.now_ms);
     // Timestamps are stored in whole seconds.
     let (restored, _) = decode_checkpoint(&bytes(&world.store)).unwrap();

@@ -101,9 +101,11 @@ impl AccountTokens {
         }
         let mut payload = json!({
             "iss": ISSUER, "sub": service_account::user(&account.namespace, &account.name), "aud": claims.audiences,
-            "iat": claims.issued, "nbf": claims.issued, "jti": super::random_id(), OBJECTS: objects,
+            "iat": claims.issued, "jti": super::random_id(), OBJECTS: objects,
         });
+        // A token without an end is never replaced, so it must not depend on the clock that issued it.
         if let Some(expires) = claims.expires {
+            payload["nbf"] = claims.issued.into();
             payload["exp"] = expires.into();
         }
         let header = json!({"alg": "ES256", "kid": key_id(key.public_key().as_ref())});
