@@ -1,6 +1,5 @@
-//! Facts about the machine: its clock, its boot, and the OOM scores that it allows.
-use sampan_client::unix_millis;
-use std::{fs, time::Instant};
+//! Facts about the machine: its boot, and the OOM scores that it allows.
+use std::fs;
 
 /// Returns the id of the current boot.
 pub fn boot_id() -> String {
@@ -34,41 +33,13 @@ pub fn oom_floor() -> i32 {
         .unwrap_or(0)
 }
 
-/// Unix time that advances steadily from its creation, even if the wall clock is set.
-#[derive(Clone, Copy, Debug)]
-pub struct Clock {
-    begun: Instant,
-    at: u64,
-}
-
-impl Clock {
-    pub fn new() -> Self {
-        Clock {
-            begun: Instant::now(),
-            at: unix_millis(),
-        }
-    }
-
-    /// Returns the time in milliseconds.
-    pub fn now(&self) -> u64 {
-        self.at + u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(0)
-    }
-}
-
-impl Default for Clock {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn clocks_and_boots() {
+    fn the_boot_and_the_floor_are_read() {
         assert!(!boot_id().is_empty());
         assert!((-1000..=1000).contains(&oom_floor()));
-        assert!(Clock::new().now() >= unix_millis() - 5);
     }
 }

@@ -12,6 +12,7 @@
 //! - a running action is recorded, and not started again before it has reported;
 //! - no workload ends because the agent ends.
 mod agent;
+mod clock;
 mod config;
 mod control;
 mod hooks;

@@ -8,7 +8,7 @@ use crate::{
     hooks,
     pod::sources::SourceNames,
     probing,
-    reconcile::{Action, Deletion, Desired, Hook, Index, ProbeKind, Report, StopCause, pull_policy},
+    reconcile::{Action, Deletion, Desired, Hook, Index, Millis, ProbeKind, Report, StopCause, pull_policy},
     runtime::{self, ShimClient},
 };
 use sampan_container::{Auth, Prepared, Store};
@@ -57,7 +57,7 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
 }
 
 /// Converts a shim's event to a report. Returns `None` for containers that are not in the pod's spec.
-pub fn report_of(desired: &Desired, event: &Event) -> Option<Report> {
+pub fn report_of(desired: &Desired, event: &Event, to_agent: impl Fn(Millis) -> Millis) -> Option<Report> {
     let (Event::Started(state) | Event::Exited(state)) = event else {
         return None;
     };
@@ -65,7 +65,7 @@ pub fn report_of(desired: &Desired, event: &Event) -> Option<Report> {
     let attempt = state.attempt;
     Some(match (state.phase, state.reason) {
         (Phase::Exited, Some(Reason::StartError)) => {
-            let at = runtime::millis(state.finished_at);
+            let at = to_agent(runtime::millis(state.finished_at));
             Report::NotStarted {
                 index,
                 attempt,
@@ -73,18 +73,18 @@ pub fn report_of(desired: &Desired, event: &Event) -> Option<Report> {
                 at,
             }
         }
-        (Phase::Exited, _) => Report::Exited {
-            index,
-            attempt,
-            exit: runtime::exit(state),
-        },
+        (Phase::Exited, _) => {
+            let mut exit = runtime::exit(state);
+            (exit.started_at, exit.finished_at) = (to_agent(exit.started_at), to_agent(exit.finished_at));
+            Report::Exited { index, attempt, exit }
+        }
         _ => {
             let container_id = runtime::container_id(&desired.uid, &state.name, attempt);
             Report::Started {
                 index,
                 attempt,
                 container_id,
-                at: runtime::millis(state.started_at),
+                at: to_agent(runtime::millis(state.started_at)),
             }
         }
     })

@@ -26,7 +26,7 @@ pub use view::{ContainerView, PodView};
 use crate::{
     config::AgentConfig,
     control::{NodeInfo, keep_certificate, keep_registered},
-    host::{self, Clock},
+    host,
     images::Images,
     metrics, pressure, serve,
     storage::Storage,
@@ -133,7 +133,7 @@ impl Agent {
             writer,
             records: records(&config)?,
             views: view::PodViews::default(),
-            clock: Clock::new(),
+            clock: identity.clock.clone(),
             mtu: interfaces::mtu(),
             oom_floor: host::oom_floor(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
@@ -179,6 +179,11 @@ impl Agent {
     /// Returns the address at which it serves logs and images.
     pub fn serves(&self) -> SocketAddr {
         self.serves
+    }
+
+    /// Returns the certificate of the node, which can be replaced.
+    pub fn credentials(&self) -> &Credentials {
+        &self.node.credentials
     }
 
     /// Returns the node's image store.

@@ -1,9 +1,9 @@
 //! State that all parts of the agent share: configuration, clients, stores, and paths.
 use super::{objects::ObjectCache, pod_controller::AgentEvent, record::RecordWriter, view::PodViews};
 use crate::{
+    clock::Clock,
     config::AgentConfig,
     control::NodeInfo,
-    host::Clock,
     images::Images,
     pod::DownwardApiContext,
     reconcile::{Actual, Desired, NodeFacts, Report},
@@ -37,7 +37,7 @@ pub struct Node {
     pub writer: BatchWriter,
     pub records: RecordWriter,
     pub views: PodViews,
-    pub clock: Clock,
+    pub clock: Arc<Clock>,
     pub mtu: u32,
     /// Lowest `oom_score_adj` that this process may set.
     pub oom_floor: i32,

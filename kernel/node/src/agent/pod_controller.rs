@@ -7,6 +7,7 @@ use super::{
     view::PodView,
 };
 use crate::{
+    clock::{self, Offsets},
     reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State, StopCause},
     runtime::{self, ShimClient},
 };
@@ -80,6 +81,8 @@ pub struct PodController {
     pods: HashMap<String, PodEntry>,
     endpoints: Arc<BTreeSet<String>>,
     sources: SourceWatches,
+    /// The offsets of the clock that the statuses and tokens were made with.
+    offsets: Offsets,
     /// Set while the node stops all its pods; notified when none is left.
     shutting_down: Option<oneshot::Sender<()>>,
 }
@@ -87,6 +90,7 @@ pub struct PodController {
 impl PodController {
     pub fn new(node: Arc<Node>, inputs: mpsc::UnboundedReceiver<AgentEvent>, pods: HashMap<String, PodEntry>) -> Self {
         PodController {
+            offsets: node.clock.offsets(),
             node,
             inputs,
             pods,
@@ -103,13 +107,13 @@ impl PodController {
         loop {
             let now = self.node.clock.now();
             let wake = self.pods.values().filter_map(|entry| entry.wake_at).min();
-            let wait = Duration::from_millis(wake.map_or(3_600_000, |at| at.saturating_sub(now)));
-            tokio::select! {
-                input = self.inputs.recv() => match input {
-                    Some(input) => self.take(input),
-                    None => return,
-                },
-                () = tokio::time::sleep(wait) => {}
+            let wait = Duration::from_millis(wake.map_or(Millis::MAX, |at| at.saturating_sub(now)));
+            let input = tokio::time::timeout(wait.min(clock::CHECK_INTERVAL), self.inputs.recv()).await;
+            self.follow_clocks();
+            match input {
+                Ok(Some(input)) => self.take(input),
+                Ok(None) => return,
+                Err(_) => {}
             }
             // Also after an input, so that a stream of inputs cannot delay probes.
             let now = self.node.clock.now();
@@ -126,6 +130,16 @@ impl PodController {
             {
                 let _ = done.send(());
             }
+        }
+    }
+
+    /// Corrects the times in the statuses and checks the tokens, if this machine's clock or the server's was set.
+    fn follow_clocks(&mut self) {
+        let offsets = self.node.clock.offsets();
+        if std::mem::replace(&mut self.offsets, offsets) != offsets {
+            self.pods.values_mut().for_each(|entry| entry.actual.volumes.expedite());
+            let all: Vec<String> = self.pods.keys().cloned().collect();
+            all.iter().for_each(|uid| self.turn(uid));
         }
     }
 
@@ -227,7 +241,7 @@ impl PodController {
             return Actual::new(desired, now);
         };
         let (reason, message) = (refusal.reason, refusal.message);
-        let told = event(desired, None, true, reason, message.clone(), now);
+        let told = event(desired, None, true, reason, message.clone(), self.offsets.wall.of(now));
         self.node.writer.event(told);
         Actual::refused(desired, reason, format!("Pod was rejected: {message}"), now)
     }
@@ -256,6 +270,7 @@ impl PodController {
 
     fn heard(&mut self, uid: &str, heard: runtime::ShimEvent) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
+        let to_agent = |wall| self.offsets.wall.to_agent(wall, self.node.clock.now());
         let report = match heard {
             runtime::ShimEvent::Closed => {
                 entry.link = None;
@@ -264,7 +279,7 @@ impl PodController {
                     _ => return,
                 }
             }
-            runtime::ShimEvent::Event(event) => match actions::report_of(&entry.desired, &event) {
+            runtime::ShimEvent::Event(event) => match actions::report_of(&entry.desired, &event, to_agent) {
                 Some(report) => report,
                 None => return,
             },
@@ -298,6 +313,7 @@ impl PodController {
     fn turn(&mut self, uid: &str) {
         let now = self.node.clock.now();
         let Some(entry) = self.pods.get_mut(uid) else { return };
+        entry.actual.wall = self.offsets.wall;
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
         entry.wake_at = step.wake_at;
@@ -314,7 +330,7 @@ impl PodController {
 
     fn perform(&mut self, uid: &str, actions: Vec<Action>) {
         let Some(entry) = self.pods.get(uid) else { return };
-        let now = self.node.clock.now();
+        let now = self.offsets.wall.of(self.node.clock.now());
         for action in actions {
             match action {
                 Action::Event {

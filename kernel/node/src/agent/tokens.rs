@@ -27,6 +27,9 @@ const UPDATE_PERIOD: i64 = 300;
 /// A token is replaced at this age in seconds at the latest.
 const MAX_AGE: i64 = 24 * 3600;
 
+/// The servers refuse a token that was issued more than this many seconds in the future.
+const MAX_CLOCK_SKEW: i64 = 60;
+
 /// The length of a signature in base64. A file may be incomplete after a crash of the machine.
 const SIGNATURE_LENGTH: usize = 86;
 
@@ -74,7 +77,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
             .iter()
             .flat_map(|projected| projected.sources.iter().flatten());
         for wanted in parts.filter_map(|part| part.service_account_token.as_ref()) {
-            let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path));
+            let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path, node));
             let fetched = match &kept {
                 Some((token, Age::Fresh)) => Ok(token.clone()),
                 _ => request_in_time(node, desired, wanted).await,
@@ -144,9 +147,9 @@ enum Age {
     Due,
 }
 
-fn read(path: &Path) -> Option<(String, Age)> {
+fn read(path: &Path, node: &Node) -> Option<(String, Age)> {
     let token = std::fs::read_to_string(path).ok()?;
-    let age = age(&token, (sampan_client::unix_millis() / 1000).cast_signed())?;
+    let age = age(&token, (node.clock.server_time() / 1000).cast_signed())?;
     Some((token, age))
 }
 
@@ -157,7 +160,8 @@ fn age(token: &str, now: i64) -> Option<Age> {
     parts.next().filter(|signature| signature.len() >= SIGNATURE_LENGTH)?;
     let (issued, expires) = (claims["iat"].as_i64()?, claims["exp"].as_i64()?);
     let due = issued + ((expires - issued) / 5 * 4).min(MAX_AGE) - UPDATE_PERIOD;
-    Some(if now < due { Age::Fresh } else { Age::Due })
+    let is_fresh = (issued - MAX_CLOCK_SKEW..due).contains(&now);
+    Some(if is_fresh { Age::Fresh } else { Age::Due })
 }
 
 async fn request_in_time(
@@ -222,6 +226,12 @@ mod tests {
             let ages = [due - 1, due].map(|now| age(&token(lifetime, SIGNATURE_LENGTH), now));
             assert_eq!(ages, [Some(Age::Fresh), Some(Age::Due)]);
         }
+        let early = [-60, -61].map(|now| age(&token(600, SIGNATURE_LENGTH), now));
+        assert_eq!(
+            early,
+            [Some(Age::Fresh), Some(Age::Due)],
+            "issued by a clock that was ahead"
+        );
         assert_eq!([age(&token(600, 10), 0), age("", 0)], [None, None]);
     }
 }

@@ -1,5 +1,6 @@
-//! Sends the node's heartbeats, and learns the servers' addresses from the answers.
+//! Sends the node's heartbeats, and learns the servers' addresses and time from the answers.
 use super::known_servers::KnownServers;
+use crate::clock::Clock;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_client::ControlPlane;
 use std::time::Duration;
@@ -19,6 +20,7 @@ pub async fn send_heartbeats(
     plane: &ControlPlane,
     node: &str,
     known_servers: &KnownServers,
+    clock: &Clock,
     interval: &mut Duration,
 ) -> Result<(), ApiError> {
     let (beats, outbound) = mpsc::channel(1);
@@ -28,6 +30,9 @@ pub async fn send_heartbeats(
     let answers = in_time(*interval, nodes.heartbeat(ReceiverStream::new(outbound))).await?;
     let mut answers = answers.into_inner();
     while let Some(answer) = in_time(*interval, answers.message()).await? {
+        if let Some(server_ms) = answer.clock_ms {
+            clock.set_server_time(server_ms);
+        }
         if plane.servers().replace(answer.servers) {
             tracing::info!(servers = ?plane.servers().all(), "the control plane's servers changed");
             known_servers.store(plane.servers()).await;

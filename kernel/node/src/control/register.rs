@@ -6,7 +6,7 @@ use super::{
     known_servers::KnownServers,
     warnings::{Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
 };
-use crate::{config::AgentConfig, host::proc_value, pressure::Conditions};
+use crate::{clock::Clock, config::AgentConfig, host::proc_value, pressure::Conditions};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_network::{NodeAddress, PreparedNetwork, interfaces::PodCidr};
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::{
     fs,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::sync::{mpsc, watch};
@@ -39,6 +40,7 @@ pub struct NodeInfo {
     known_servers: KnownServers,
     /// Whether a server runs in the same process.
     has_server: bool,
+    pub clock: Arc<Clock>,
 }
 
 impl NodeInfo {
@@ -96,6 +98,7 @@ impl NodeInfo {
         } else {
             config.pod_cidr.clone()
         };
+        let clock = Arc::new(Clock::new());
         NodeInfo {
             name: config.name.clone(),
             labels,
@@ -105,9 +108,10 @@ impl NodeInfo {
             network_established: network.map(PreparedNetwork::established),
             milli_cpu: cpus * 1000,
             memory,
-            pressure: watch::Sender::new(Conditions::new(sampan_client::unix_millis())),
+            pressure: watch::Sender::new(Conditions::new(clock.now())),
             known_servers: KnownServers::new(&config.data),
             has_server: config.control_plane,
+            clock,
         }
     }
 
@@ -141,13 +145,15 @@ impl NodeInfo {
 
     /// Returns the status with its conditions. `since` is the time at which the node became ready.
     fn status_now(&self, since: u64, now: u64) -> Value {
+        let wall = self.clock.offsets().wall;
+        let (since, now) = (wall.of(since), wall.of(now));
         let condition = |kind: &str, status: bool, reason: &str, message: &str| {
             json!({
                 "type": kind, "status": if status { "True" } else { "False" }, "reason": reason, "message": message,
                 "lastHeartbeatTime": Timestamp::from_millis(now), "lastTransitionTime": Timestamp::from_millis(since),
             })
         };
-        let [memory, disk, pids] = self.pressure.borrow().status(now);
+        let [memory, disk, pids] = self.pressure.borrow().status(wall, now);
         let mut status = self.status.clone();
         status["conditions"] = json!([
             memory,
@@ -211,7 +217,7 @@ async fn register(
     since: u64,
     uid: &mut Option<String>,
 ) -> Result<(), RegisterError> {
-    let now = sampan_client::unix_millis();
+    let now = identity.clock.now();
     let status = identity.status_now(since, now);
     let kind = kinds::of_resource("nodes").ok_or_else(|| ApiError::internal("the kind Node is unknown"))?;
     let mut object = Object::new(kind, "", &identity.name);
@@ -264,7 +270,7 @@ pub async fn keep_registered(
     node_address: NodeAddress,
     ready: watch::Sender<bool>,
 ) {
-    let since = sampan_client::unix_millis();
+    let since = identity.clock.now();
     let mut address = node_address.changes();
     let mut retry = Backoff::default();
     let mut interval = Duration::MAX;
@@ -283,13 +289,15 @@ pub async fn keep_registered(
             ready.send_replace(true);
             stay_ready(&plane, &identity, since, &mut uid).await
         };
-        let beating = send_heartbeats(&plane, &identity.name, &identity.known_servers, &mut interval);
+        let (servers, clock) = (&identity.known_servers, &identity.clock);
+        let beating = send_heartbeats(&plane, &identity.name, servers, clock, &mut interval);
         let result = tokio::select! {
             // They do not wait for the registration, which may take as long as the election of a leader.
             result = beating => result.map_err(RegisterError::Api),
             result = registering => result,
             Ok(()) = address.changed() => Ok(()),
             Ok(()) = pressure.changed() => Ok(()),
+            () = clock.stepped(clock.offsets().wall) => Ok(()),
             () = node_address.listening.others_than(&identity.status["daemonEndpoints"]["ports"]) => Ok(()),
         };
         match result {

@@ -3,7 +3,7 @@ use super::{
     eviction::is_critical,
     thresholds::{Shortage, Signal},
 };
-use crate::reconcile::{Millis, qos_class};
+use crate::reconcile::{Millis, WallTime, qos_class};
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 use sampan_api::time::Timestamp;
 use serde_json::{Value, json};
@@ -88,15 +88,15 @@ impl Conditions {
         changed
     }
 
-    /// Returns the conditions as the node's status has them.
-    pub(crate) fn status(&self, now: Millis) -> [Value; 3] {
+    /// Returns the conditions as the node's status has them. `now` is by the wall clock.
+    pub(crate) fn status(&self, wall: WallTime, now: Millis) -> [Value; 3] {
         self.0.each_ref().map(|condition| {
             let holds = usize::from(condition.shortage.is_some());
             let (status, reason) = (["False", "True"][holds], condition.reasons[holds]);
             json!({
                 "type": condition.name, "status": status, "reason": reason, "message": condition.message(),
                 "lastHeartbeatTime": Timestamp::from_millis(now),
-                "lastTransitionTime": Timestamp::from_millis(condition.since),
+                "lastTransitionTime": Timestamp::from_millis(wall.of(condition.since)),
             })
         })
     }
@@ -147,7 +147,9 @@ mod tests {
         assert!(conditions.update(&low, 30, 100) && !conditions.update(&low, 30, 110));
         assert!(!conditions.update(&[], 30, 139));
         assert_eq!(
-            conditions.status(139).map(|condition| condition["status"] == "True"),
+            conditions
+                .status(WallTime::default(), 139)
+                .map(|condition| condition["status"] == "True"),
             [false, true, false]
         );
         assert!(conditions.admit(&Pod::default()).is_err());

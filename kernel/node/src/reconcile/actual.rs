@@ -1,5 +1,5 @@
 //! Actual state of a pod, as far as the agent knows it.
-use super::{Backoff, Desired, Millis, ProbeKind, resize::Resize};
+use super::{Backoff, Desired, Millis, ProbeKind, WallTime, resize::Resize};
 use std::collections::BTreeMap;
 
 /// Actual state of a pod.
@@ -33,6 +33,8 @@ pub struct Actual {
     /// Schedules of periodic work.
     pub volumes: Periodic,
     pub storage: Periodic,
+    /// Converts these times for the status.
+    pub wall: WallTime,
 }
 
 /// A pod's place among the endpoints of Services.

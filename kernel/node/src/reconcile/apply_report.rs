@@ -353,13 +353,18 @@ pub(super) fn exited(actual: &mut Actual, index: Index, attempt: u32, exit: Exit
         (false, 0) => "Completed",
         (false, _) => "Error",
     };
+    // The wall clock, by which the shim has noted the start, may have been set since.
+    let started_at = match container.state {
+        State::Running { since } => since,
+        _ => exit.started_at.min(now),
+    };
     container.ran = true;
     container.end(Terminated {
         code: exit.code,
         signal: exit.signal,
         reason: reason.to_owned(),
         message: exit.message,
-        started_at: exit.started_at,
+        started_at,
         finished_at: exit.finished_at.min(now),
         container_id: container.container_id.clone(),
     });

@@ -17,6 +17,7 @@ mod step;
 mod stop;
 #[cfg(test)]
 mod tests;
+mod wall_time;
 
 pub use actual::{Actual, Container, Image, Pull, Sandbox, State, StopCause, Terminated, Waiting};
 pub use apply_report::apply_report;
@@ -29,8 +30,9 @@ pub use resize::ResizeResult;
 pub use restore::{RestoredContainer, restore};
 pub use status::{NodeFacts, qos_class, status};
 pub use step::{has_finished, reconcile};
+pub use wall_time::WallTime;
 
-/// Milliseconds of Unix time. The agent's clock is monotonic within one run.
+/// Milliseconds of Unix time by the agent's clock, which is monotonic within one run. [`WallTime`] converts them.
 pub type Millis = u64;
 
 /// Index into [`Desired::containers`].

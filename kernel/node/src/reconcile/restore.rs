@@ -29,7 +29,11 @@ pub fn restore(
     now: Millis,
 ) -> Actual {
     let mut actual = Actual::new(desired, now);
-    actual.start_time = status.start_time.as_ref().map(millis).or(actual.start_time);
+    actual.start_time = status
+        .start_time
+        .as_ref()
+        .map(|at| millis(at, now))
+        .or(actual.start_time);
     actual.ips = status.pod_ips.iter().flatten().map(|one| one.ip.clone()).collect();
     if let Some(ip) = status
         .pod_ip
@@ -39,7 +43,10 @@ pub fn restore(
         actual.ips.push(ip);
     }
     for condition in status.conditions.iter().flatten() {
-        let since = condition.last_transition_time.as_ref().map_or(now, millis);
+        let since = condition
+            .last_transition_time
+            .as_ref()
+            .map_or(now, |at| millis(at, now));
         actual
             .conditions
             .insert(condition.type_.clone(), (condition.status == "True", since));
@@ -102,7 +109,7 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
         container.ran = true;
         if !container.state.is_running() {
             container.state = State::Running {
-                since: survivor.started_at,
+                since: survivor.started_at.min(now),
             };
             probe::begin(&desired.containers[survivor.index], container, now);
         }
@@ -145,14 +152,14 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now:
             .last_state
             .as_ref()
             .and_then(|state| state.terminated.as_ref())
-            .map(ended),
+            .map(|last| ended(last, now)),
         ..Container::default()
     };
     container.ran = container.last.is_some();
     let state = seen.state.clone().unwrap_or_default();
     if let Some(running) = state.running {
         container.state = State::Running {
-            since: running.started_at.as_ref().map_or(now, millis),
+            since: running.started_at.as_ref().map_or(now, |at| millis(at, now)),
         };
         container.ran = true;
         probe::begin(&desired.containers[index], &mut container, now);
@@ -161,7 +168,7 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now:
             container.ready = seen.ready;
         }
     } else if let Some(terminated) = state.terminated {
-        container.state = State::Terminated(ended(&terminated));
+        container.state = State::Terminated(ended(&terminated, now));
         container.ran = true;
     } else {
         container.state = State::Waiting(Waiting::default());
@@ -169,18 +176,19 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now:
     container
 }
 
-fn ended(terminated: &core::ContainerStateTerminated) -> Terminated {
+fn ended(terminated: &core::ContainerStateTerminated, now: Millis) -> Terminated {
     Terminated {
         code: terminated.exit_code,
         signal: terminated.signal.unwrap_or(0),
         reason: terminated.reason.clone().unwrap_or_default(),
         message: terminated.message.clone().unwrap_or_default(),
-        started_at: terminated.started_at.as_ref().map_or(0, millis),
-        finished_at: terminated.finished_at.as_ref().map_or(0, millis),
+        started_at: terminated.started_at.as_ref().map_or(0, |at| millis(at, now)),
+        finished_at: terminated.finished_at.as_ref().map_or(0, |at| millis(at, now)),
         container_id: terminated.container_id.clone().unwrap_or_default(),
     }
 }
 
-fn millis(time: &Time) -> Millis {
-    u64::try_from(time.0.as_millisecond()).unwrap_or(0)
+/// Converts a time, to at most `now`: a clock that was ahead must not delay restarts, or the availability of the pod.
+fn millis(time: &Time, now: Millis) -> Millis {
+    u64::try_from(time.0.as_millisecond()).unwrap_or(0).min(now)
 }

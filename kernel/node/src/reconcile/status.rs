@@ -53,7 +53,7 @@ pub fn status(desired: &Desired, actual: &mut Actual, facts: &NodeFacts, now: Mi
         ),
         pod_ip: actual.ips.first().cloned(),
         pod_ips: (!actual.ips.is_empty()).then(|| actual.ips.iter().map(|ip| core::PodIP { ip: ip.clone() }).collect()),
-        start_time: actual.start_time.map(time),
+        start_time: actual.start_time.map(|at| time(actual.wall.of(at))),
         qos_class: Some(qos_class(&desired.pod).to_owned()),
         observed_generation: desired.pod.metadata.generation,
         ..core::PodStatus::default()
@@ -77,10 +77,10 @@ fn container_status(
     match &container.state {
         State::Running { since } => {
             state.running = Some(core::ContainerStateRunning {
-                started_at: Some(time(*since)),
+                started_at: Some(time(actual.wall.of(*since))),
             });
         }
-        State::Terminated(ended) => state.terminated = Some(terminated(desired, ended)),
+        State::Terminated(ended) => state.terminated = Some(terminated(desired, actual, ended)),
         State::Starting(reason) | State::Waiting(reason) => {
             state.waiting = Some(waiting(desired, actual, spec, reason))
         }
@@ -113,7 +113,7 @@ fn container_status(
         started: Some(started),
         state: Some(state),
         last_state: container.last.as_ref().map(|ended| core::ContainerState {
-            terminated: Some(terminated(desired, ended)),
+            terminated: Some(terminated(desired, actual, ended)),
             ..Default::default()
         }),
         ..core::ContainerStatus::default()
@@ -137,7 +137,7 @@ fn waiting(desired: &Desired, actual: &Actual, spec: &ContainerSpec, waiting: &W
     }
 }
 
-fn terminated(desired: &Desired, ended: &Terminated) -> core::ContainerStateTerminated {
+fn terminated(desired: &Desired, actual: &Actual, ended: &Terminated) -> core::ContainerStateTerminated {
     let share = MAX_POD_MESSAGES / desired.containers.len().max(1);
     let message = &ended.message[..ended.message.floor_char_boundary(share)];
     core::ContainerStateTerminated {
@@ -145,8 +145,8 @@ fn terminated(desired: &Desired, ended: &Terminated) -> core::ContainerStateTerm
         signal: (ended.signal != 0).then_some(ended.signal),
         reason: Some(ended.reason.clone()),
         message: (!message.is_empty()).then(|| message.to_owned()),
-        started_at: Some(time(ended.started_at)),
-        finished_at: Some(time(ended.finished_at)),
+        started_at: Some(time(actual.wall.of(ended.started_at))),
+        finished_at: Some(time(actual.wall.of(ended.finished_at))),
         container_id: Some(ended.container_id.clone()).filter(|id| !id.is_empty()),
     }
 }
@@ -300,7 +300,7 @@ fn condition(
         status: if value { "True" } else { "False" }.to_owned(),
         reason: because.0,
         message: because.1,
-        last_transition_time: Some(time(entry.1)),
+        last_transition_time: Some(time(actual.wall.of(entry.1))),
         ..core::PodCondition::default()
     }
 }
@@ -321,7 +321,7 @@ fn scheduled(desired: &Desired, actual: &Actual) -> core::PodCondition {
         .unwrap_or_else(|| core::PodCondition {
             type_: "PodScheduled".to_owned(),
             status: "True".to_owned(),
-            last_transition_time: actual.start_time.map(time),
+            last_transition_time: actual.start_time.map(|at| time(actual.wall.of(at))),
             ..core::PodCondition::default()
         })
 }

@@ -156,3 +156,32 @@ fn a_pod_that_only_finalizers_keep_is_left_alone() {
     assert!(kept(&mut fixture, 0));
     assert!(!kept(&mut fixture, 30), "its node has not reported its end yet");
 }
+
+#[test]
+fn times_from_a_clock_that_was_ahead_are_not_restored() {
+    let mut fixture = Fixture::new(simple("Always"));
+    fixture.settle();
+    fixture.exit(0, 1);
+    let written = fixture.status();
+    fixture.now -= 7_200_000;
+    fixture.actual = restore(&fixture.desired, &written, Vec::new(), false, fixture.now);
+    assert_eq!(fixture.status().start_time, Some(status::time(fixture.now)));
+    fixture.actual.sandbox = Sandbox::Absent { not_before: 0 };
+    fixture.settle();
+    assert!(fixture.actual.containers[0].state.is_running());
+}
+
+#[test]
+fn times_of_this_agent_follow_the_wall_clock_and_those_of_earlier_ones_stay() {
+    let mut fixture = Fixture::new(simple("Never"));
+    let (accepted, begun) = (fixture.now, fixture.now + 60_000);
+    fixture.now = begun;
+    fixture.settle();
+    let offset_ms = -7_200_000;
+    fixture.actual.wall = WallTime { begun, offset_ms };
+    let (shown, corrected) = (fixture.status(), Some(status::time(begun - 7_200_000)));
+    assert_eq!(shown.start_time, Some(status::time(accepted)));
+    assert_eq!(shown.conditions.unwrap()[2].last_transition_time, corrected);
+    let state = shown.container_statuses.unwrap().remove(0).state.unwrap();
+    assert_eq!(state.running.unwrap().started_at, corrected);
+}
