@@ -6,6 +6,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Lifetime of the authority's certificate. It is not renewed.
 pub const AUTHORITY: Duration = DAY.saturating_mul(3650);
 
+/// The start of 2025, since the Unix epoch. A clock that shows less is wrong.
+pub const EARLIEST: Duration = Duration::from_secs(1_735_689_600);
+
 /// Certificates are valid from this long before their issue, so that clocks an hour apart break neither a join nor a
 /// renewal. The time of issue is therefore `notBefore` plus this.
 pub const BACKDATED: Duration = Duration::from_secs(24 * 60 * 60);
@@ -14,10 +17,11 @@ pub const BACKDATED: Duration = Duration::from_secs(24 * 60 * 60);
 pub const WARN: Duration = DAY.saturating_mul(30);
 
 /// Longest interval between checks of the wall clock: the machine may have slept, or its clock may have been set.
-pub const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Delay after a failed renewal. It doubles with each failure, with jitter, up to [`CHECK_INTERVAL`].
+/// Delay after a failed renewal. It doubles with each failure, with jitter, up to [`MAX_RETRY_DELAY`].
 pub const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+pub const MAX_RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 
 /// Lifetimes of certificates, from their issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Renews certificates when they are due by the wall clock, or on request.
 use crate::{
     credentials::{Credentials, KeyPair},
-    lifetimes::{CHECK_INTERVAL, MIN_RETRY_DELAY},
+    lifetimes::{CHECK_INTERVAL, MAX_RETRY_DELAY, MIN_RETRY_DELAY},
 };
 use jiff::Timestamp;
 use rand::Rng;
@@ -104,7 +104,7 @@ fn until(due: Timestamp, now: Timestamp) -> Duration {
 fn after_failures(failures: u32) -> Duration {
     let pause = MIN_RETRY_DELAY
         .saturating_mul(1 << (failures - 1).min(16))
-        .min(CHECK_INTERVAL);
+        .min(MAX_RETRY_DELAY);
     pause.mul_f64(rand::rng().random_range(0.75..1.25))
 }
 
@@ -117,7 +117,7 @@ mod tests {
     fn the_wall_clock_is_asked_again_and_again() {
         let due: Timestamp = "2026-03-01T00:00:00Z".parse().unwrap();
         assert_eq!(until(due, due - 1000.hours()), CHECK_INTERVAL);
-        assert_eq!(until(due, due - 7.seconds()), Duration::from_secs(7));
+        assert_eq!(until(due, due - 3.seconds()), Duration::from_secs(3));
         assert_eq!(until(due, due + 1000.hours()), Duration::ZERO, "a machine that slept");
     }
 
@@ -132,6 +132,6 @@ mod tests {
         };
         within(1, MIN_RETRY_DELAY, MIN_RETRY_DELAY);
         within(4, MIN_RETRY_DELAY * 8, MIN_RETRY_DELAY * 8);
-        within(u32::MAX, CHECK_INTERVAL, CHECK_INTERVAL);
+        within(u32::MAX, MAX_RETRY_DELAY, MAX_RETRY_DELAY);
     }
 }

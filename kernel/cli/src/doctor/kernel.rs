@@ -195,8 +195,11 @@ pub fn memory() -> Finding {
 }
 
 /// With a wrong clock, certificates are invalid.
-pub fn clock() -> Finding {
+pub fn clock(data: &std::path::Path) -> Finding {
     let now = jiff::Timestamp::now();
+    if let Some((found, remedy)) = crate::up::clock_behind(data, now) {
+        return Finding::fail("clock", format!("{found}, so `sampan up` waits"), remedy);
+    }
     let found = format!("{now:.0}");
     match now.as_second() {
         // 2025 to 2100.

@@ -107,7 +107,7 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
         disk::directory(&data),
         disk::space(&data),
         disk::sync(&data),
-        kernel::clock(),
+        kernel::clock(&data),
     ];
     match args.output {
         Some(Output::Json) => print!("{}", format::pretty(&serde_json::to_value(&findings)?)),

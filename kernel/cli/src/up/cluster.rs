@@ -203,6 +203,8 @@ impl Cluster {
     pub async fn wait_until_ready(&self) -> Result<()> {
         if let Some(server) = &self.server {
             quorum::wait_for_quorum(server).await?;
+            // The other servers may have been unreachable because of this machine's clock.
+            self.replace_invalid_node_certificate();
         } else {
             // With an expired certificate a node reaches no server; the agent logs what to do.
             let reached = servers::wait_for_one(&self.access, self.has_expired()?).await;
@@ -275,9 +277,37 @@ impl Cluster {
         self.reached.get().unwrap_or(&self.access.server)
     }
 
-    /// Returns the access to the cluster.
+    /// Returns the access to the cluster. On a server it has a new certificate if the first one is due, as after a correction of
+    /// the clock.
     pub fn access(&self) -> Access {
-        self.access.clone()
+        let mut access = self.access.clone();
+        if let Some(server) = &self.server
+            && Certificate::of_pem(&access.cert_pem).is_ok_and(|first| first.is_due(jiff::Timestamp::now()))
+            && let Ok(keys) = server.authority().issue_admin()
+        {
+            (access.cert_pem, access.key_pem) = (keys.cert_pem, keys.key_pem);
+        }
+        access
+    }
+
+    /// Issues a certificate for the node beside the server if its own is not valid now: it may be unable to ask for one.
+    pub(super) fn replace_invalid_node_certificate(&self) {
+        let (Some(server), Some(agent)) = (&self.server, &self.agent) else {
+            return;
+        };
+        let current = agent.credentials().certificate();
+        if current.validity(jiff::Timestamp::now()) == Validity::Good {
+            return;
+        }
+        let addresses = current.addresses.iter().map(ToString::to_string);
+        let names: Vec<String> = addresses.chain(current.names.clone()).collect();
+        let replace = || -> Result<()> {
+            let keys = server.authority().issue_node(&self.node, &names)?;
+            Ok(agent.credentials().replace(&keys)?)
+        };
+        if let Err(error) = replace() {
+            tracing::warn!("cannot replace the node's certificate: {error:#}");
+        }
     }
 
     /// Describes the node in the message that the cluster is ready.

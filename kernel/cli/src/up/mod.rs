@@ -2,6 +2,7 @@
 mod access;
 mod addresses;
 mod args;
+mod clock;
 mod cluster;
 mod context;
 mod data_dir;
@@ -19,6 +20,7 @@ mod servers;
 mod settings;
 
 pub use args::{LISTEN, UpArgs};
+pub use clock::behind as clock_behind;
 pub use cluster::Cluster;
 pub use data_dir::{data_dir, install_shim, node_name};
 pub use join::{JoinArgs, join};
@@ -63,6 +65,12 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
     settings.compiler = compile::apart();
+    let data = settings.data.clone();
+    tokio::select! {
+        () = clock::wait(&data) => {}
+        _ = terminate.recv() => return Ok(()),
+        _ = interrupt.recv() => return Ok(()),
+    }
     let Some(cluster) = full_disk::launch(settings, &mut terminate, &mut interrupt).await? else {
         return Ok(());
     };
@@ -72,6 +80,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         _ = interrupt.recv() => None,
     };
     if let Some(ready) = ready {
+        clock::record(&data);
         if let Err(error) = ready.and_then(|()| announce(&cluster, &config, started)) {
             cluster.stop(false).await;
             return Err(error);
@@ -81,6 +90,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
             () = context::keep_servers(&cluster, &config), if cluster.has_server() => {}
+            () = clock::follow(&cluster, &data, &config) => {}
         }
         releasing.abort();
     }

@@ -40,6 +40,8 @@ pub struct TestServer {
     pub dir: tempfile::TempDir,
     /// Further arguments of `up`.
     pub args: Vec<String>,
+    /// Variables of `up` from its next start on.
+    pub env: Vec<(&'static str, String)>,
     up: Child,
 }
 
@@ -60,8 +62,8 @@ impl TestServer {
     /// Starts a cluster on a free port with further arguments of `up`.
     pub fn with(dir: tempfile::TempDir, args: &[&str]) -> Self {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let up = start(dir.path(), &args);
-        TestServer { dir, args, up }
+        let (up, env) = (start(up_with(dir.path()).args(&args)), Vec::new());
+        TestServer { dir, args, env, up }
     }
 
     /// Runs a command to its end.
@@ -148,7 +150,7 @@ impl TestServer {
 
     /// Starts the control plane again with the same data.
     pub fn again(&mut self) {
-        self.up = start(self.dir.path(), &self.args);
+        self.up = start(up_with(self.dir.path()).args(&self.args).envs(self.env.clone()));
     }
 
     /// Returns the process ID of the control plane.
@@ -194,8 +196,8 @@ fn up_with(dir: &Path) -> Command {
     command
 }
 
-fn start(dir: &Path, args: &[String]) -> Child {
-    let mut child = up_with(dir).args(args).stdout(Stdio::piped()).spawn().unwrap();
+fn start(up: &mut Command) -> Child {
+    let mut child = up.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let first = lines
         .next()

@@ -34,3 +34,4 @@ mod tools;
 mod volume_files;
 mod volumes;
 mod workloads;
+mod wrong_clock;

@@ -178,7 +178,7 @@ pub fn node_identity(dir: &Path) -> Result<(String, KeyPair), EnrollError> {
     Ok((ca_pem.map_err(io_error(authority))?, pair.map_err(io_error(own))?))
 }
 
-/// Returns whether a node may join again: its certificate has expired, and the token belongs to the same cluster. The pods
+/// Returns whether a node may join again: its certificate is not valid now, and the token belongs to the same cluster. The pods
 /// on its disk are that cluster's.
 ///
 /// # Errors
@@ -189,8 +189,8 @@ pub fn may_join_again(dir: &Path, token: &Token) -> Result<bool, EnrollError> {
         path: node_file(dir),
         reason: error.to_string(),
     })?;
-    let over = certificate.validity(jiff::Timestamp::now()) == Validity::Over;
-    Ok(over && fingerprint(&ca_pem) == token.fingerprint)
+    let is_invalid = certificate.validity(jiff::Timestamp::now()) != Validity::Good;
+    Ok(is_invalid && fingerprint(&ca_pem) == token.fingerprint)
 }
 
 /// Joins a cluster. The machine's role is stored in `dir`, a server's authority in `server`.

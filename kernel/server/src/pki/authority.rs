@@ -9,19 +9,21 @@ use super::{
     request::{self, RequestError, SigningRequest},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SigningKey,
     SubjectPublicKeyInfo,
 };
 use sampan_tls::{
-    Certificate, KeyPair, Lifetimes,
+    Certificate, KeyPair, Lifetimes, Validity,
     files::{private_dir, read_small, write_private},
     lifetimes,
 };
 use std::{
     collections::BTreeSet,
     io,
+    ops::Range,
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -51,6 +53,20 @@ pub enum PkiError {
     #[error("{} cannot be used ({reason}): restore it, or move it and its pair away to create a new authority (all contexts \
              and nodes must then be created anew)", path.display())]
     Damaged { path: PathBuf, reason: String },
+    #[error("this machine's clock says {now:.0}, but {} is valid only from {from} on: set the clock", path.display())]
+    ClockBehind {
+        path: PathBuf,
+        now: Timestamp,
+        from: Timestamp,
+    },
+    #[error("this machine's clock says {now:.0}, but {} was valid only until {until}: set the clock if it is ahead. If it is \
+             right, the authority has expired: move the file and ca.key away to create a new one (all contexts and nodes \
+             must then be created anew)", path.display())]
+    Expired {
+        path: PathBuf,
+        now: Timestamp,
+        until: Timestamp,
+    },
     #[error("a certificate for {subject} cannot be issued: {reason}")]
     Issue { subject: String, reason: String },
     #[error(transparent)]
@@ -139,7 +155,7 @@ impl Authority {
             KeyUsagePurpose::CrlSign,
             KeyUsagePurpose::DigitalSignature,
         ];
-        set_validity(&mut params, lifetimes::AUTHORITY, None);
+        set_validity(&mut params, authority_validity(since_epoch()));
         let ca_pem = params.self_signed(&key).map_err(failed)?.pem();
         let certificate = Certificate::of_pem(&ca_pem).map_err(|error| PkiError::Issue {
             subject: subject.clone(),
@@ -170,14 +186,8 @@ impl Authority {
                 &format_args!("it is not the key of {}", cert_path.display()),
             ));
         }
-        if !certificate.validity().is_valid() {
-            let (from, until) = (certificate.validity().not_before, certificate.validity().not_after);
-            return Err(damaged(
-                cert_path,
-                &format_args!("it is valid from {from} to {until}, and not now"),
-            ));
-        }
         let certificate = Certificate::of_pem(&ca_pem).map_err(|error| damaged(cert_path, &error))?;
+        check_validity(&certificate, cert_path, Timestamp::now())?;
         let issuer = Issuer::from_ca_cert_pem(&ca_pem, key).map_err(|error| damaged(cert_path, &error))?;
         Ok(Authority {
             issuer,
@@ -400,7 +410,11 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = leaf.usages.to_vec();
         params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, leaf.life, Some(&self.certificate));
+        let (now, end) = (since_epoch(), self.certificate.not_after.as_duration().unsigned_abs());
+        set_validity(
+            &mut params,
+            now.saturating_sub(lifetimes::BACKDATED)..(now + leaf.life).min(end),
+        );
         Ok(params)
     }
 }
@@ -441,13 +455,29 @@ fn new_key() -> Result<rcgen::KeyPair, rcgen::Error> {
     rcgen::KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// Sets the validity: from a little before now, and no longer than the issuer's.
-fn set_validity(params: &mut CertificateParams, life: Duration, issuer: Option<&Certificate>) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+fn since_epoch() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns the validity of a new authority. It cannot be renewed, so it must cover the right time even if `now` is wrong.
+fn authority_validity(now: Duration) -> Range<Duration> {
+    let start = now.saturating_sub(lifetimes::BACKDATED).min(lifetimes::EARLIEST);
+    start..now.max(lifetimes::EARLIEST) + lifetimes::AUTHORITY
+}
+
+/// Sets the validity, in times since the Unix epoch.
+fn set_validity(params: &mut CertificateParams, valid: Range<Duration>) {
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    let end = issuer.map_or(Duration::MAX, |issuer| issuer.not_after.as_duration().unsigned_abs());
-    params.not_before = epoch + now.saturating_sub(lifetimes::BACKDATED);
-    params.not_after = epoch + (now + life).min(end);
+    (params.not_before, params.not_after) = (epoch + valid.start, epoch + valid.end);
+}
+
+fn check_validity(authority: &Certificate, path: &Path, now: Timestamp) -> Result<(), PkiError> {
+    let (path, from, until) = (path.to_owned(), authority.not_before, authority.not_after);
+    match authority.validity(now) {
+        Validity::Good => Ok(()),
+        Validity::NotYet => Err(PkiError::ClockBehind { path, now, from }),
+        Validity::Over => Err(PkiError::Expired { path, now, until }),
+    }
 }
 
 #[cfg(test)]
@@ -515,6 +545,30 @@ mod tests {
         let request = sampan_tls::Request::new().unwrap().csr_pem;
         let error = authority.sign_client(&more, &request).err().unwrap().to_string();
         assert!(error.contains("2 groups"), "no group is lost in silence: {error}");
+    }
+
+    #[test]
+    fn an_authority_made_under_a_wrong_clock_is_valid_under_the_right_one() {
+        let years = |count: u64| Duration::from_secs(count * 365 * 24 * 3600);
+        for clock in [years(0), years(57), years(100)] {
+            let valid = authority_validity(clock);
+            assert!(valid.contains(&clock) && valid.contains(&years(57)), "{valid:?}");
+        }
+    }
+
+    #[test]
+    fn a_clock_outside_of_the_validity_is_named() {
+        let authority = Authority::make("one").unwrap();
+        let error = |now: &str| {
+            let checked = check_validity(authority.certificate(), Path::new("ca.crt"), now.parse().unwrap());
+            checked.unwrap_err().to_string()
+        };
+        let (behind, ahead) = (error("1970-01-02T00:00:00Z"), error("2200-01-01T00:00:00Z"));
+        assert!(
+            behind.contains("clock says 1970-01-02") && behind.ends_with("set the clock"),
+            "{behind}"
+        );
+        assert!(ahead.contains("clock says 2200-01-01"), "{ahead}");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use sampan_api::rpc;
-use sampan_tls::{Certificate, Validity};
+use sampan_tls::{Certificate, Validity, lifetimes};
 use serde_json::{Value, json};
 
 const UNKNOWN: &str = "<unknown>";
@@ -45,6 +45,13 @@ impl Row {
         }
     }
 
+    /// Time of issue. The authority is valid from long before that, so its end tells the time.
+    fn issued(&self, certificate: &Certificate) -> Timestamp {
+        let of_authority = certificate.not_after.checked_sub(lifetimes::AUTHORITY).ok();
+        let of_authority = of_authority.filter(|_| self.role == "authority");
+        of_authority.unwrap_or_else(|| certificate.issued())
+    }
+
     /// Time of the next automatic renewal; only servers and nodes renew automatically.
     fn renews(&self, certificate: &Certificate) -> Option<Timestamp> {
         matches!(self.role.as_str(), "server" | "node").then(|| certificate.renews())
@@ -79,7 +86,7 @@ impl Row {
                 value["key"] = json!(certificate.key);
                 value["notBefore"] = json!(certificate.not_before);
                 value["notAfter"] = json!(certificate.not_after);
-                value["issued"] = json!(certificate.issued());
+                value["issued"] = json!(self.issued(certificate));
                 value["renews"] = json!(self.renews(certificate));
             }
         }
@@ -107,7 +114,7 @@ pub fn table(rows: &[Row], wide: bool, now: Timestamp) -> String {
             None => cells.extend([UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN].map(str::to_owned)),
             Some(certificate) => {
                 cells.push(certificate.user.clone());
-                cells.push(certificate.issued().to_string());
+                cells.push(row.issued(certificate).to_string());
                 cells.push(Row::expires(certificate, now).0);
                 cells.push(row.renews_in(certificate, now));
                 if wide {
@@ -158,7 +165,7 @@ pub fn page(row: &Row, now: Timestamp) -> String {
         certificate.key,
         certificate.serial,
         certificate.fingerprint,
-        certificate.issued(),
+        row.issued(certificate),
         certificate.not_before,
     );
     tabwriter::align(&text, 2)
@@ -198,6 +205,8 @@ mod tests {
             "{text}"
         );
         assert!(lines[2].ends_with('d'), "{text}");
+        let age = rows[0].issued(authority.certificate()).duration_until(node.issued());
+        assert_eq!(age.as_hours(), 0, "{text}");
         assert!(lines[3].contains("<unknown>"), "{text}");
         assert!(table(&rows, true, node.issued()).contains("n1,10.0.0.1"));
         let late = table(&rows, false, node.not_after + jiff::SignedDuration::from_secs(1));
