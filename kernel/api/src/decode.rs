@@ -10,7 +10,11 @@ use serde::de::DeserializeOwned;
 /// # Errors
 /// The cause, with a path such as `spec.containers[0].name`.
 pub fn from_str<T: DeserializeOwned>(root: &str, json: &str) -> Result<T, Cause> {
-    serde_json::from_str(json).map_err(|error| cause(root, json, &error))
+    serde_json::from_str(json).or_else(|error| {
+        let again = crate::json::without_repeated_keys(json.as_bytes(), &error);
+        let value = again.and_then(|json| serde_json::from_str(&json).ok());
+        value.ok_or_else(|| cause(root, json, &error))
+    })
 }
 
 /// Deserialises a JSON value by way of its text.

@@ -77,6 +77,20 @@ impl Fields {
         self.place(name).ok().map(|at| self.0.remove(at).1)
     }
 
+    /// Removes the fields that are not selected.
+    pub fn retain(&mut self, which: impl Fn(&str) -> bool) {
+        self.0.retain(|(name, _)| which(name));
+    }
+
+    /// Gives each field its canonical text.
+    ///
+    /// # Errors
+    /// The name of a field whose text has no value, and why.
+    pub(crate) fn make_canonical(&mut self) -> Result<(), String> {
+        let mut fields = self.0.iter_mut();
+        fields.try_for_each(|(name, raw)| crate::json::make_canonical(raw).map_err(|error| format!("{name}: {error}")))
+    }
+
     /// Copies a field from another object, or removes it if the other object does not have it.
     pub fn take_from(&mut self, other: &Fields, name: &str) {
         match other.get(name) {

@@ -6,7 +6,7 @@ use serde::{
     ser::SerializeMap,
 };
 use serde_json::value::RawValue;
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 /// The weight of an object without labels, annotations, managers and fields.
 const EMPTY_WEIGHT: usize = 344;
@@ -36,19 +36,46 @@ impl Object {
         }
     }
 
-    /// Parses an object of up to [`MAX_OBJECT_BYTES`].
+    /// Parses an object of up to [`MAX_OBJECT_BYTES`]. Its fields get their canonical text, so equal values are equal objects
+    /// to every later reader.
     ///
     /// # Errors
     /// `TooLarge`, or `BadRequest` with the position of the JSON error.
     pub fn from_json(json: &[u8]) -> Result<Self, ApiError> {
-        if json.len() > MAX_OBJECT_BYTES {
-            let message = format!(
-                "the object has {} bytes, and {MAX_OBJECT_BYTES} are the limit",
-                json.len()
-            );
-            return Err(ApiError::new(Reason::TooLarge, message));
-        }
-        serde_json::from_slice(json).map_err(|e| ApiError::bad_request(format!("the object is not valid JSON: {e}")))
+        check_size(json)?;
+        let mut object: Object = crate::json::read(json).map_err(malformed)?;
+        object.fields.make_canonical().map_err(malformed)?;
+        Ok(object)
+    }
+
+    /// Parses an object that a server has written, and keeps the text of its fields: all replicas must hold the same text,
+    /// also of a server that did not make it canonical.
+    ///
+    /// # Errors
+    /// As [`Object::from_json`].
+    pub fn from_stored(json: &[u8]) -> Result<Self, ApiError> {
+        check_size(json)?;
+        serde_json::from_slice(json).map_err(malformed)
+    }
+
+    /// Reads apiVersion, kind, namespace and name, and skips the rest. That suffices to authorize a write.
+    ///
+    /// # Errors
+    /// As [`Object::from_json`].
+    pub fn head(json: &[u8]) -> Result<Self, ApiError> {
+        check_size(json)?;
+        let fields: Members<'_> = serde_json::from_slice(json).map_err(malformed)?;
+        let metadata: Members<'_> = member(&fields, "metadata")?;
+        Ok(Object {
+            api_version: member(&fields, "apiVersion")?,
+            kind: member(&fields, "kind")?,
+            metadata: Meta {
+                name: member(&metadata, "name")?,
+                namespace: member(&metadata, "namespace")?,
+                ..Meta::default()
+            },
+            fields: Fields::default(),
+        })
     }
 
     /// Returns the object as JSON text.
@@ -122,6 +149,15 @@ impl Object {
             .unwrap_or_default()
     }
 
+    /// Returns false only if no key and no string in a field contains the word, so that the field need not be parsed. Older
+    /// servers have stored texts in any spelling, so one with an escape may contain every word.
+    pub fn may_mention(&self, field: &str, word: &str) -> bool {
+        let text = self.fields.get(field).map(RawValue::get);
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
+        let escape = if word.bytes().all(is_plain) { "\\u" } else { "\\" };
+        text.is_some_and(|text| text.contains(word) || text.contains(escape))
+    }
+
     /// Sets a field.
     pub fn set_field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) {
         if let Ok(raw) = serde_json::value::to_raw_value(value) {
@@ -180,6 +216,31 @@ impl Object {
         let lists: usize = finalizers.chain(owners).chain(managers).sum();
         self.weight() + self.api_version.len() + self.kind.len() + names + lists
     }
+}
+
+fn check_size(json: &[u8]) -> Result<(), ApiError> {
+    if json.len() <= MAX_OBJECT_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "the object has {} bytes, and {MAX_OBJECT_BYTES} are the limit",
+        json.len()
+    );
+    Err(ApiError::new(Reason::TooLarge, message))
+}
+
+fn malformed(why: impl fmt::Display) -> ApiError {
+    ApiError::bad_request(format!("the object is not valid JSON: {why}"))
+}
+
+/// The members of a JSON object, unparsed.
+type Members<'a> = BTreeMap<String, &'a RawValue>;
+
+/// Parses a member. Returns the type's default if it is absent or null.
+fn member<'a, T: Deserialize<'a> + Default>(members: &Members<'a>, name: &str) -> Result<T, ApiError> {
+    let text = members.get(name).copied().map_or("null", RawValue::get);
+    let value: Option<T> = serde_json::from_str(text).map_err(|error| malformed(format!("{name}: {error}")))?;
+    Ok(value.unwrap_or_default())
 }
 
 /// Compares the fields as JSON, not as text.

@@ -104,6 +104,19 @@ impl From<&Plan> for rpc::Plan {
     }
 }
 
+impl Plan {
+    /// Reads the plan of a client. Its objects get their canonical text, unlike those of a log entry.
+    ///
+    /// # Errors
+    /// `BadRequest` or `TooLarge` for the first write that cannot be read.
+    pub fn of_request(plan: &rpc::Plan) -> Result<Self, ApiError> {
+        let read = |write| Write::read(write, Object::from_json, crate::json::read);
+        Ok(Plan {
+            writes: plan.writes.iter().map(read).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
 impl TryFrom<&rpc::Plan> for Plan {
     type Error = ApiError;
     fn try_from(plan: &rpc::Plan) -> Result<Self, ApiError> {
@@ -144,15 +157,24 @@ impl From<&Write> for rpc::Write {
 impl TryFrom<&rpc::Write> for Write {
     type Error = ApiError;
     fn try_from(write: &rpc::Write) -> Result<Self, ApiError> {
+        Write::read(write, Object::from_stored, |json| serde_json::from_slice(json))
+    }
+}
+
+impl Write {
+    fn read(
+        write: &rpc::Write,
+        object: fn(&[u8]) -> Result<Object, ApiError>,
+        value: fn(&[u8]) -> serde_json::Result<serde_json::Value>,
+    ) -> Result<Self, ApiError> {
         use rpc::write::Operation as Message;
         let missing = |what| ApiError::bad_request(format!("a write has no {what}"));
-        let patch = |json: &[u8]| {
-            serde_json::from_slice(json).map_err(|e| ApiError::bad_request(format!("the patch is not valid JSON: {e}")))
-        };
+        let patch =
+            |json: &[u8]| value(json).map_err(|e| ApiError::bad_request(format!("the patch is not valid JSON: {e}")));
         let operation = match write.operation.as_ref().ok_or_else(|| missing("operation"))? {
-            Message::Create(json) => Operation::Create(Object::from_json(json)?),
-            Message::Replace(json) => Operation::Replace(Object::from_json(json)?),
-            Message::ReplaceStatus(json) => Operation::ReplaceStatus(Object::from_json(json)?),
+            Message::Create(json) => Operation::Create(object(json)?),
+            Message::Replace(json) => Operation::Replace(object(json)?),
+            Message::ReplaceStatus(json) => Operation::ReplaceStatus(object(json)?),
             Message::Merge(json) => Operation::Merge(patch(json)?),
             Message::MergeStatus(json) => Operation::MergeStatus(patch(json)?),
             Message::Delete(deletion) => Operation::Delete(Deletion {

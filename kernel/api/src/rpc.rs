@@ -63,7 +63,7 @@ impl Object {
     /// # Errors
     /// `BadRequest` if the JSON is not an object.
     pub fn object(&self) -> Result<crate::Object, ApiError> {
-        crate::Object::from_json(&self.json)
+        crate::Object::from_stored(&self.json)
     }
 }
 

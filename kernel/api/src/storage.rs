@@ -60,8 +60,7 @@ impl PodClaim {
     /// Returns the claims of a pod.
     pub fn of(pod: &Object) -> Vec<Self> {
         // Most pods have none, and are not parsed.
-        let text = pod.fields.get("spec").map_or("", |raw| raw.get());
-        if !text.contains("\"claimName\"") && !text.contains("\"volumeClaimTemplate\"") {
+        if !pod.may_mention("spec", "claimName") && !pod.may_mention("spec", "volumeClaimTemplate") {
             return Vec::new();
         }
         Self::among(

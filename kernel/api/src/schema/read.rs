@@ -39,15 +39,13 @@ pub fn complete(object: &mut Object) {
     let Some(of) = object.kind_info().ok().and_then(|kind| schema.of_kind(kind)) else {
         return;
     };
+    object.fields.retain(|name| of.field(name).is_some());
     let names: Vec<String> = object.fields.iter().map(|(name, _)| name.to_owned()).collect();
     for name in names {
-        let Some(field) = of.field(&name) else {
-            object.fields.remove(&name);
-            continue;
-        };
+        let Some(field) = of.field(&name) else { continue };
         let has_defaults = schema.fields_of(&field.value).is_some_and(|of| of.has_defaults);
         let text = object.fields.get(&name).map_or("null", |raw| raw.get());
-        // Most data needs no change, and may be large.
+        // Most data needs no change, and may be large. A null has only one spelling.
         if !has_defaults && !text.contains("null") {
             continue;
         }

@@ -2,9 +2,12 @@
 use super::{add, containers, list};
 use crate::Cause;
 use serde_json::Value;
+use std::collections::HashSet;
 
 /// Checks the ephemeral containers of a pod's spec; `path` is its position in the object.
 pub(super) fn containers(path: &str, spec: &Value, is_template: bool, causes: &mut Vec<Cause>) {
+    let others = list(&spec["containers"]).chain(list(&spec["initContainers"]));
+    let others: HashSet<&str> = others.filter_map(|(_, other)| other["name"].as_str()).collect();
     for (number, container) in list(&spec["ephemeralContainers"]) {
         let at = format!("{path}.ephemeralContainers[{number}]");
         if is_template {
@@ -15,9 +18,8 @@ pub(super) fn containers(path: &str, spec: &Value, is_template: bool, causes: &m
             );
         }
         containers::variables(&at, container, causes);
-        let mut others = list(&spec["containers"]).chain(list(&spec["initContainers"]));
         let target = container["targetContainerName"].as_str().unwrap_or_default();
-        if !target.is_empty() && !others.any(|(_, other)| other["name"] == target) {
+        if !target.is_empty() && !others.contains(target) {
             let message = format!("\"{target}\" is not a container or init container of the pod");
             add(format!("{at}.targetContainerName"), message, causes);
         }

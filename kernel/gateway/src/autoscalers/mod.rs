@@ -146,7 +146,9 @@ impl StoredField {
         let name = self.annotation();
         let malformed = |why: String| Failure::bad_request(format!("the annotation {name} is malformed: {why}"));
         let value = match take(object, "/metadata/annotations", &name) {
-            Some(Value::String(text)) => serde_json::from_str(&text).map_err(|error| malformed(error.to_string()))?,
+            Some(Value::String(text)) => {
+                sampan_api::json::read(text.as_bytes()).map_err(|error| malformed(error.to_string()))?
+            }
             _ => Value::Null,
         };
         let Some((side, field)) = self.metrics else {

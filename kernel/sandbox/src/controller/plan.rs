@@ -126,7 +126,7 @@ fn kernel_write(write: types::Write) -> Result<Write, String> {
             ));
         }
         let value: Value =
-            serde_json::from_str(json).map_err(|error| format!("the patch is not valid JSON: {error}"))?;
+            sampan_api::json::read(json.as_bytes()).map_err(|error| format!("the patch is not valid JSON: {error}"))?;
         if value.is_object() {
             Ok(value)
         } else {

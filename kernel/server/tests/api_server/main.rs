@@ -27,6 +27,7 @@ mod pod_sources;
 mod resizing;
 mod roles;
 mod services;
+mod spelling;
 mod starting;
 mod system_objects;
 mod test_server;

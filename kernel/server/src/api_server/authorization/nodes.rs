@@ -105,9 +105,8 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
 }
 
 fn bound_to(pod: &Object, node: &str) -> bool {
-    // The pods of most other nodes are not parsed. A name may be written with escapes.
-    let text = pod.fields.get("spec").map_or("", |spec| spec.get());
-    (text.contains(node) || text.contains('\\')) && pod.field_value("spec")["nodeName"] == *node
+    // The pods of most other nodes are not parsed.
+    pod.may_mention("spec", node) && pod.field_value("spec")["nodeName"] == *node
 }
 
 /// Returns whether a pod's spec names a Secret: in a volume, in the environment, or for pulling images.

@@ -19,7 +19,7 @@ use sampan_api::{
 };
 use sampan_state::{Snapshot, claims, priority};
 use serde_json::{Value, json};
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::HashMap};
 
 /// Maximum nesting depth of JSON.
 const MAX_DEPTH: usize = 100;
@@ -133,8 +133,7 @@ pub fn complete(object: &mut Object) {
 
 /// Removes the line breaks from values in base64, which `base64` writes and Kubernetes ignores.
 fn join_lines(object: &mut Object, field: &str) {
-    let text = object.fields.get(field).map_or("", |raw| raw.get());
-    if !text.contains("\\n") && !text.contains("\\r") {
+    if !object.may_mention(field, "\n") && !object.may_mention(field, "\r") {
         return;
     }
     let Value::Object(mut values) = object.field_value(field) else {
@@ -208,7 +207,8 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         super::jobs::admit(next, stored, state)?;
     }
     let mut completed = None;
-    if features::enabled(state, Feature::Defaults) && stored.is_none_or(|stored| !same_text(stored, next)) {
+    let is_changed = |stored: &Object| !stored.fields.same(&next.fields, |name| name != "status");
+    if features::enabled(state, Feature::Defaults) && stored.is_none_or(is_changed) {
         let given = (stored.is_none() && has_incomplete_deployment(key, next, state)).then(|| next.clone());
         schema::complete(next);
         if let Some(given) = given {
@@ -316,15 +316,6 @@ fn keep_template(stored: &Object, completed: &Object, next: &mut Object) {
     }
 }
 
-/// Returns whether two versions of an object have the same text in all fields but the status.
-fn same_text(stored: &Object, next: &Object) -> bool {
-    fn texts(object: &Object) -> impl Iterator<Item = (&str, &str)> {
-        let fields = object.fields.iter().filter(|(name, _)| *name != "status");
-        fields.map(|(name, raw)| (name, raw.get()))
-    }
-    texts(stored).eq(texts(next))
-}
-
 /// Validates an update. Only errors that the stored object does not have are reported.
 pub fn as_sound_as(stored: &Object, next: &[u8]) -> Result<(), ApiError> {
     let known = || validate::manifest(&stored.to_json()).map_or_else(|error| error.causes, |_| Vec::new());
@@ -341,11 +332,13 @@ pub fn unless_known(error: ApiError, known: impl FnOnce() -> Vec<Cause>) -> Resu
         return Err(error);
     }
     // An item of a list gets another number if the update removes one before it.
-    let mut known: Vec<(String, String)> = known().into_iter().map(without_number).collect();
+    let mut counts: HashMap<(String, String), usize> = HashMap::new();
+    for cause in known() {
+        *counts.entry(without_number(cause)).or_default() += 1;
+    }
     let is_known = |cause: &Cause| {
-        let cause = without_number(cause.clone());
-        let found = known.iter().position(|known| *known == cause);
-        found.map(|at| known.swap_remove(at)).is_some()
+        let left = counts.get_mut(&without_number(cause.clone())).filter(|left| **left > 0);
+        left.map(|left| *left -= 1).is_some()
     };
     if error.causes.iter().all(is_known) {
         Ok(())

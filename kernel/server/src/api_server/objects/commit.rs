@@ -137,7 +137,7 @@ impl Earlier {
 }
 
 fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot, earlier: &mut Earlier) -> Result<Plan, ApiError> {
-    let mut admitted = Plan::try_from(plan)?;
+    let mut admitted = Plan::of_request(plan)?;
     let mut admission = PlanAdmission::new(&admitted.writes, state);
     let has_only_roles = || who.node().is_none() && !authorization::is_admin(who, state);
     let mut roles = HashSet::new();

@@ -130,7 +130,7 @@ pub fn prune(custom: &KindVersion, object: &mut Object, json: &[u8]) -> Result<S
         #[serde(default)]
         metadata: Value,
     }
-    let head: Head = serde_json::from_slice(json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let head: Head = sampan_api::json::read(json).map_err(|error| ApiError::bad_request(error.to_string()))?;
     // All kinds have the same metadata.
     let mut report = schema::check(
         kinds::of_name(definition::RESOURCE)?,

@@ -1,6 +1,6 @@
 //! Admission of ephemeral containers: they are added to a pod that exists, and never changed or removed.
 use crate::features::{self, Feature};
-use sampan_api::{ApiError, Cause, Object, validate};
+use sampan_api::{ApiError, Cause, Key, Object, validate};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -25,7 +25,10 @@ pub fn check(stored: Option<&Object>, next: &Object, state: &Snapshot) -> Result
 ///
 /// # Errors
 /// `Invalid`.
-pub fn refuse_new(stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
+pub fn refuse_new(key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
+    if &*key.resource != "pods" {
+        return Ok(());
+    }
     let count = containers(next).len();
     if count == 0 || stored.is_some_and(|stored| count <= containers(stored).len()) {
         return Ok(());
@@ -44,7 +47,7 @@ fn invalid(pod: &Object, message: &str) -> ApiError {
 
 fn containers(pod: &Object) -> Vec<Value> {
     // Few pods have any, and the others need not be parsed.
-    if !pod.fields.get("spec").is_some_and(|spec| spec.get().contains(FIELD)) {
+    if !pod.may_mention("spec", FIELD) {
         return Vec::new();
     }
     pod.field_value("spec")[FIELD].as_array().cloned().unwrap_or_default()

@@ -9,7 +9,7 @@ use super::{
     ApiServer,
     admission::{as_new, check, check_depth, complete, deletion, let_in, text_of},
     apply::check_uid,
-    pod_specs, scheduling, service_accounts,
+    ephemeral, pod_specs, scheduling, service_accounts,
 };
 use crate::{
     api_server::{field_manager, merge::difference},
@@ -141,6 +141,7 @@ impl<'a> PlanAdmission<'a> {
         if object.kind == "Pod" {
             let has_defaults = || features::enabled(self.state, Feature::Defaults);
             pod_specs::complete(object, json, *self.has_defaults.get_or_init(has_defaults))?;
+            ephemeral::check(None, object, self.state)?;
             service_accounts::admit(key, object, self.state);
             super::runtime_classes::admit(key, object, self.state)?;
             super::storage::check_pod(object, self.state)?;
@@ -171,6 +172,7 @@ impl<'a> PlanAdmission<'a> {
             scheduling::keep_priority(stored, &mut manifest.object);
         }
         check(key, stored.as_deref(), &mut manifest.object, self.state)?;
+        ephemeral::refuse_new(key, stored.as_deref(), &manifest.object)?;
         if let Some(stored) = &stored {
             record_update(None, stored, &mut manifest.object)?;
         }
@@ -201,6 +203,7 @@ impl<'a> PlanAdmission<'a> {
         let mut next = merged.clone();
         complete(&mut next);
         check(key, Some(&stored), &mut next, self.state)?;
+        ephemeral::refuse_new(key, Some(&stored), &next)?;
         record_update(None, &stored, &mut next)?;
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {

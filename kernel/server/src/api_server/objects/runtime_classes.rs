@@ -12,9 +12,8 @@ use serde_json::Value;
 /// # Errors
 /// `Forbidden`, in Kubernetes' words, if the class is missing or the pod contradicts it.
 pub fn admit(key: &Key, pod: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
-    // The spec of most pods is not parsed. The name of a field may be written with escapes.
-    let text = pod.fields.get("spec").map_or("", |spec| spec.get());
-    if !text.contains("runtimeClassName") && !text.contains("\\u00") {
+    // The spec of most pods is not parsed.
+    if !pod.may_mention("spec", "runtimeClassName") {
         return Ok(());
     }
     let mut spec = pod.field_value("spec");

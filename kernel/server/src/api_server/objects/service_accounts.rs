@@ -34,11 +34,11 @@ struct AccountFields {
 /// Completes a new pod. Its node may then read the Secrets for pulling images, and request its token.
 pub fn admit(key: &Key, pod: &mut Object, state: &Snapshot) {
     // The spec of most pods is not parsed.
-    let spec = pod.fields.get("spec").map(RawValue::get);
-    let spec = spec.filter(|spec| spec.contains("serviceAccountName") || spec.contains(AUTOMOUNT));
-    let given: AccountFields = spec
-        .and_then(|spec| serde_json::from_str(spec).ok())
-        .unwrap_or_default();
+    let given: AccountFields = if pod.may_mention("spec", "serviceAccountName") || pod.may_mention("spec", AUTOMOUNT) {
+        pod.field("spec").unwrap_or_default()
+    } else {
+        AccountFields::default()
+    };
     let name = given.service_account_name.as_deref().filter(|name| !name.is_empty());
     let account = state.get(&Key::new(
         service_account::RESOURCE,

@@ -183,11 +183,7 @@ fn check_node_label(volume: &Object, state: &Snapshot) -> Result<(), ApiError> {
 /// As [`features::require`].
 pub fn check_pod(pod: &Object, state: &Snapshot) -> Result<(), ApiError> {
     // Pods are parsed only during an upgrade.
-    let has_volumes = pod
-        .fields
-        .get("spec")
-        .is_some_and(|spec| spec.get().contains("\"volumes\""));
-    if !has_volumes || features::enabled(state, Feature::ImageVolumes) {
+    if features::enabled(state, Feature::ImageVolumes) {
         return Ok(());
     }
     if !PodClaim::of(pod).is_empty() {

@@ -32,11 +32,7 @@ fn has_csi_volume(object: &Object) -> bool {
         "spec"
     };
     // Most objects have none, and are not parsed.
-    if !object
-        .fields
-        .get(field)
-        .is_some_and(|raw| raw.get().contains("\"csi\""))
-    {
+    if !object.may_mention(field, "csi") {
         return false;
     }
     let value = object.field_value(field);

@@ -84,9 +84,8 @@ impl RevisionReader {
 
 /// Returns whether an object is a pod that is bound to a node.
 fn is_on(object: &Object, node: &str) -> bool {
-    let spec = object.fields.get("spec").map(|raw| raw.get()).unwrap_or_default();
-    // Without an index, most pods are on other nodes: they are not parsed. A name may be written with escapes.
-    (spec.contains(node) || spec.contains('\\')) && node_of(object).is_some_and(|name| name == node)
+    // Without an index, most pods are on other nodes: they are not parsed.
+    object.may_mention("spec", node) && node_of(object).is_some_and(|name| name == node)
 }
 
 impl SnapshotReader for RevisionReader {

@@ -88,8 +88,8 @@ impl ApiServer {
                 .map(|stored| super::resize::check(stored, object, state))
                 .transpose()?;
             admission::check(request.key, resized.as_ref().or(request.old), object, state)?;
-            if &*request.key.resource == "pods" && request.subresource != "ephemeralcontainers" {
-                super::ephemeral::refuse_new(request.old, object)?;
+            if request.subresource != "ephemeralcontainers" {
+                super::ephemeral::refuse_new(request.key, request.old, object)?;
             }
             Ok(())
         };

@@ -36,11 +36,10 @@ impl PodState {
     pub fn of(object: &Object) -> Self {
         let status = object.fields.get("status").map_or("{}", |raw| raw.get());
         let status: Status<'_> = serde_json::from_str(status).unwrap_or_default();
-        let spec = object.fields.get("spec").map_or("{}", |raw| raw.get());
         let meta = &object.metadata;
         let start = status.start_time.or(meta.creation_timestamp);
         PodState {
-            node: node(spec),
+            node: node(object),
             finished: matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")),
             deleting: meta.deletion_timestamp.is_some(),
             start: start.map_or(0, |time| seconds(time.as_millis())),
@@ -56,16 +55,17 @@ pub fn seconds(millis: u64) -> u32 {
     u32::try_from(millis / 1000).unwrap_or(u32::MAX)
 }
 
-/// Returns the node of a spec. A binding writes it first, so that the rest need not be parsed.
-fn node(spec: &str) -> String {
-    if !spec.contains("\"nodeName\"") {
+/// Returns the node of a pod. A binding writes it first, so that the rest need not be parsed.
+fn node(pod: &Object) -> String {
+    if !pod.may_mention("spec", "nodeName") {
         return String::new();
     }
-    match first_field(spec) {
+    match pod.fields.get("spec").and_then(|spec| first_field(spec.get())) {
         Some((name, _)) => name.to_owned(),
-        None => serde_json::from_str::<Spec>(spec)
-            .ok()
-            .and_then(|spec| spec.node_name)
+        None => pod
+            .field::<Spec>("spec")
+            .unwrap_or_default()
+            .node_name
             .unwrap_or_default(),
     }
 }
@@ -92,7 +92,9 @@ mod tests {
     fn a_spec_is_the_same_text_before_and_after_it_was_bound() {
         let bound = r#"{"nodeName":"n","containers":[]}"#;
         assert_eq!(without_node(bound), without_node(r#"{"containers":[]}"#));
+        let node = |spec: &str| node(&Object::from_stored(format!(r#"{{"spec":{spec}}}"#).as_bytes()).unwrap());
         assert_eq!(node(bound), "n");
+        assert_eq!(node(r#"{"node\u004eame":"e"}"#), "e");
         assert_eq!(node(r#"{"containers":[],"nodeName":"m"}"#), "m");
         assert_eq!(node(r#"{"containers":[]}"#), "");
     }

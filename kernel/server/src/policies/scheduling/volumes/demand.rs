@@ -217,11 +217,8 @@ fn free_volumes(
     );
     let mut found = Vec::new();
     for (key, volume) in state.list(&Selection::of(storage::VOLUMES)) {
-        // Most volumes are bound, and are not parsed.
-        let is_bound = volume
-            .fields
-            .get("status")
-            .is_some_and(|status| status.get().contains("\"Bound\""));
+        // Most volumes are bound, and their spec is not parsed.
+        let is_bound = volume.field_value("status")["phase"] == "Bound";
         if is_bound || volume.metadata.deletion_timestamp.is_some() {
             continue;
         }
