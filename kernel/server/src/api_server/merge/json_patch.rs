@@ -23,10 +23,10 @@ enum Operation {
 /// Applies a patch to an object.
 ///
 /// # Errors
-/// `BadRequest` for an invalid patch, `Invalid` with the operation that fails, `TooLarge` if its copies exceed the size
-/// limit of an object.
+/// `BadRequest` for an invalid patch, `Invalid` with the operation that fails, `TooLarge` if its copies and its moves to
+/// a deeper place exceed the size limit of an object.
 pub fn patch(object: &Value, patch: &[u8]) -> Result<Value, ApiError> {
-    let operations: Vec<Operation> = serde_json::from_slice(patch)
+    let operations: Vec<Operation> = sampan_api::json::read(patch)
         .map_err(|error| ApiError::bad_request(format!("the patch is not a JSON patch (RFC 6902): {error}")))?;
     if operations.len() > MAX_OPERATIONS {
         let message = format!(
@@ -39,7 +39,10 @@ pub fn patch(object: &Value, patch: &[u8]) -> Result<Value, ApiError> {
     let mut copied = 0;
     for (index, operation) in operations.into_iter().enumerate() {
         apply(&mut object, operation, &mut copied).map_err(|problem| match problem {
-            Problem::TooLarge => ApiError::new(Reason::TooLarge, "the patch copies more data than an object may have"),
+            Problem::TooLarge => ApiError::new(
+                Reason::TooLarge,
+                "the patch copies or moves more data than an object may have",
+            ),
             Problem::Unfit(why) => ApiError::invalid(format!("operation {index} of the patch failed: {why}"), vec![]),
         })?;
     }
@@ -67,14 +70,16 @@ fn apply(object: &mut Value, operation: Operation, copied: &mut usize) -> Result
                 return Err(Problem::Unfit(format!("\"{from}\" cannot be moved into itself")));
             }
             let value = remove(object, &from)?;
+            // Only a value that gets deeper has to be measured.
+            if path.matches('/').count() <= from.matches('/').count() {
+                return insert(object, &path, value);
+            }
+            charge(copied, &value)?;
             add(object, &path, value)
         }
         Operation::Copy { from, path } => {
             let value = find(object, &from)?.clone();
-            *copied += value.to_string().len();
-            if *copied > MAX_OBJECT_BYTES {
-                return Err(Problem::TooLarge);
-            }
+            charge(copied, &value)?;
             add(object, &path, value)
         }
         Operation::Test { path, value } => {
@@ -86,6 +91,15 @@ fn apply(object: &mut Value, operation: Operation, copied: &mut usize) -> Result
             }
         }
     }
+}
+
+/// Counts a value that an operation reads as a whole, although the patch only names it.
+fn charge(copied: &mut usize, value: &Value) -> Result<(), Problem> {
+    *copied += value.to_string().len();
+    if *copied > MAX_OBJECT_BYTES {
+        return Err(Problem::TooLarge);
+    }
+    Ok(())
 }
 
 fn nothing_at(path: &str) -> Problem {
@@ -157,6 +171,10 @@ fn check_depth(path: &str, value: &Value) -> Result<(), Problem> {
 
 fn add(object: &mut Value, path: &str, value: Value) -> Result<(), Problem> {
     check_depth(path, &value)?;
+    insert(object, path, value)
+}
+
+fn insert(object: &mut Value, path: &str, value: Value) -> Result<(), Problem> {
     if path.is_empty() {
         *object = value;
         return Ok(());
@@ -280,6 +298,18 @@ mod tests {
         let wraps: Vec<Value> = (0..200).flat_map(|_| wrap.as_array().cloned().unwrap()).collect();
         let error = patched(&json!({"a": 1}), &json!(wraps)).unwrap_err();
         assert!(error.message.contains("nested"), "{error}");
+    }
+
+    #[test]
+    fn moves_do_not_read_a_large_value_again_and_again() {
+        let object = json!({"a": vec![0; 100_000], "b": {}});
+        let there_and_back = |place: &str| {
+            let moves =
+                [("/a", place), (place, "/a")].map(|(from, path)| json!({"op": "move", "from": from, "path": path}));
+            patched(&object, &moves.into_iter().cycle().take(MAX_OPERATIONS).collect())
+        };
+        assert!(there_and_back("/c").unwrap() == object);
+        assert_eq!(there_and_back("/b/c").err().unwrap().reason, Reason::TooLarge);
     }
 
     #[test]

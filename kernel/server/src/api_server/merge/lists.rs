@@ -76,7 +76,7 @@ pub fn keyed<'a>(list: &'a [Value], by: &str) -> Option<Vec<(&'a Value, &'a Map<
     for item in list {
         let map = item.as_object()?;
         let key = map.get(by).filter(|key| key.is_string() || key.is_number())?;
-        if !seen.insert(key.to_string()) {
+        if !seen.insert(key) {
             return None;
         }
         items.push((key, map));

@@ -42,7 +42,7 @@ impl Patch {
     pub fn read(of: PatchType, patch: &[u8]) -> Result<Self, ApiError> {
         let value = || -> Result<Value, ApiError> {
             let wrong = |error| ApiError::bad_request(format!("the patch is not valid JSON: {error}"));
-            let value: Value = serde_json::from_slice(patch).map_err(wrong)?;
+            let value: Value = sampan_api::json::read(patch).map_err(wrong)?;
             match value {
                 Value::Object(_) => Ok(value),
                 _ => Err(ApiError::bad_request("the patch must be a JSON object")),
@@ -70,7 +70,7 @@ impl Patch {
                     "a custom object takes no strategic merge patch: use a merge patch (--type merge) or a JSON patch";
                 strategic::patch(
                     Lists::of(kind.into().ok_or_else(|| ApiError::bad_request(message))?),
-                    &object,
+                    object,
                     patch,
                 )
             }

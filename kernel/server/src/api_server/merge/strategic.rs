@@ -3,24 +3,21 @@
 use super::lists::{Lists, keyed};
 use sampan_api::{ApiError, schema::ListMerge};
 use serde_json::{Map, Value};
+use std::collections::{HashMap, HashSet};
 
-/// Applies a patch to an object.
+/// Applies a patch to an object, in a time that is linear in their sizes.
 ///
 /// # Errors
 /// `BadRequest` for an invalid directive.
-pub fn patch(lists: Lists, object: &Value, patch: &Value) -> Result<Value, ApiError> {
-    let empty = Map::new();
+pub fn patch(lists: Lists, object: Value, patch: &Value) -> Result<Value, ApiError> {
     match patch {
-        Value::Object(patch) => objects(lists, object.as_object().unwrap_or(&empty), patch).map(Value::Object),
+        Value::Object(patch) => objects(lists, object, patch).map(Value::Object),
         _ => Err(ApiError::bad_request("a strategic merge patch must be a JSON object")),
     }
 }
 
-fn objects(
-    lists: Lists,
-    object: &Map<String, Value>,
-    patch: &Map<String, Value>,
-) -> Result<Map<String, Value>, ApiError> {
+/// Patches an object. Any other value counts as an empty one.
+fn objects(lists: Lists, object: Value, patch: &Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
     let plain = || patch.iter().filter(|(name, _)| !name.starts_with('$'));
     match patch.get("$patch").map(Value::as_str) {
         None | Some(Some("merge")) => {}
@@ -32,38 +29,32 @@ fn objects(
             ));
         }
     }
-    let mut merged = object.clone();
-    if let Some(keep) = patch.get("$retainKeys").and_then(Value::as_array) {
-        merged.retain(|name, _| keep.iter().any(|kept| kept == name));
-    }
-    if lists.changes_variant(object, patch) {
+    let mut merged = match object {
+        Value::Object(fields) => fields,
+        _ => Map::new(),
+    };
+    if lists.changes_variant(&merged, patch) {
         merged.retain(|name, _| name == "name" || patch.contains_key(name));
+    }
+    if let Some(keep) = patch.get("$retainKeys").and_then(Value::as_array) {
+        let keep: HashSet<&str> = keep.iter().filter_map(Value::as_str).collect();
+        merged.retain(|name, _| keep.contains(name.as_str()));
     }
     for (name, value) in plain() {
         let (merge, inner) = lists.field(name);
-        match (value, merged.get(name)) {
-            (Value::Null, _) => {
-                merged.remove(name);
-            }
-            (Value::Object(patch), there) => {
-                let empty = Map::new();
-                let there = there.and_then(Value::as_object).unwrap_or(&empty);
-                let value = objects(inner, there, patch)?;
-                merged.insert(name.clone(), Value::Object(value));
-            }
-            (Value::Array(patch), there) => {
-                let there = there.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-                let value = list(merge, inner, there, patch)?;
-                merged.insert(name.clone(), Value::Array(value));
-            }
-            (value, _) => {
-                merged.insert(name.clone(), value.clone());
-            }
-        }
+        let value = match (value, merged.remove(name).unwrap_or_default()) {
+            (Value::Null, _) => continue,
+            (Value::Object(patch), there) => Value::Object(objects(inner, there, patch)?),
+            (Value::Array(patch), Value::Array(there)) => Value::Array(list(merge, inner, there, patch)?),
+            (Value::Array(patch), _) => Value::Array(list(merge, inner, Vec::new(), patch)?),
+            (value, _) => value.clone(),
+        };
+        merged.insert(name.clone(), value);
     }
     for (name, value) in patch {
         if let Some(field) = name.strip_prefix("$deleteFromPrimitiveList/") {
             if let (Some(Value::Array(there)), Some(gone)) = (merged.get_mut(field), value.as_array()) {
+                let gone: HashSet<&Value> = gone.iter().collect();
                 there.retain(|item| !gone.contains(item));
             }
         } else if let Some(field) = name.strip_prefix("$setElementOrder/")
@@ -75,37 +66,42 @@ fn objects(
     Ok(merged)
 }
 
+fn directive(item: &Value) -> Option<&str> {
+    item.get("$patch")?.as_str()
+}
+
 /// Merges lists; `lists` are the rules for the fields of their items.
-fn list(merge: ListMerge, lists: Lists, there: &[Value], patch: &[Value]) -> Result<Vec<Value>, ApiError> {
-    let directive = |item: &Value| item.get("$patch").and_then(Value::as_str).map(str::to_owned);
-    let items = || {
-        patch
-            .iter()
-            .filter(|item| directive(item).as_deref() != Some("replace"))
-    };
+fn list(merge: ListMerge, lists: Lists, mut there: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, ApiError> {
+    let items = || patch.iter().filter(|item| directive(item) != Some("replace"));
     if items().count() < patch.len() {
         return Ok(items().cloned().collect());
     }
-    let by = match merge {
-        ListMerge::Key(by) if keyed(there, by).is_some() && keyed(patch, by).is_some() => by,
+    let (by, changes) = match merge {
+        ListMerge::Key(by) => match (keyed(&there, by), keyed(patch, by)) {
+            (Some(_), Some(changes)) => (by, changes),
+            _ => return Ok(patch.to_vec()),
+        },
         ListMerge::Set => {
-            let new = patch.iter().filter(|item| !there.contains(item));
-            return Ok(there.iter().chain(new).cloned().collect());
+            let known: HashSet<&Value> = there.iter().collect();
+            let new: Vec<Value> = patch.iter().filter(|item| !known.contains(item)).cloned().collect();
+            there.extend(new);
+            return Ok(there);
         }
-        _ => return Ok(patch.to_vec()),
+        ListMerge::Atomic => return Ok(patch.to_vec()),
     };
-    let mut merged = there.to_vec();
-    for item in patch {
-        let at = merged.iter().position(|known| known.get(by) == item.get(by));
-        match (at, directive(item).as_deref(), item.as_object()) {
-            (Some(at), Some("delete"), _) => drop(merged.remove(at)),
-            (None, Some("delete"), _) | (_, _, None) => {}
-            (Some(at), _, Some(patch)) => {
-                let empty = Map::new();
-                let known = merged[at].as_object().unwrap_or(&empty);
-                merged[at] = Value::Object(objects(lists, known, patch)?);
-            }
-            (None, _, Some(patch)) => merged.push(Value::Object(objects(lists, &Map::new(), patch)?)),
+    let deletes = |change: &Map<String, Value>| change.get("$patch").is_some_and(|name| name == "delete");
+    let mut unused: HashMap<_, _> = changes.iter().copied().collect();
+    let mut merged = Vec::with_capacity(there.len());
+    for item in there {
+        match unused.remove(&item[by]) {
+            None => merged.push(item),
+            Some(change) if deletes(change) => {}
+            Some(change) => merged.push(Value::Object(objects(lists, item, change)?)),
+        }
+    }
+    for (key, change) in changes {
+        if unused.contains_key(key) && !deletes(change) {
+            merged.push(Value::Object(objects(lists, Value::Null, change)?));
         }
     }
     Ok(merged)
@@ -113,14 +109,22 @@ fn list(merge: ListMerge, lists: Lists, there: &[Value], patch: &[Value]) -> Res
 
 /// Sorts the items named in the order first, in that order.
 fn sort(list: &mut [Value], order: &[Value], merge: ListMerge) {
-    let place = |item: &Value| {
-        let same = |named: &Value| match merge {
-            ListMerge::Key(by) => named.get(by).is_some_and(|key| item.get(by) == Some(key)),
-            ListMerge::Set | ListMerge::Atomic => named == item,
-        };
-        order.iter().position(same).unwrap_or(order.len())
-    };
-    list.sort_by_cached_key(place);
+    fn identity(item: &Value, merge: ListMerge) -> Option<&Value> {
+        match merge {
+            ListMerge::Key(by) => item.get(by),
+            ListMerge::Set | ListMerge::Atomic => Some(item),
+        }
+    }
+    // Of an item that is named twice, the first place counts.
+    let named = order.iter().enumerate().rev();
+    let places: HashMap<&Value, usize> = named
+        .filter_map(|(at, item)| Some((identity(item, merge)?, at)))
+        .collect();
+    list.sort_by_cached_key(|item| {
+        identity(item, merge)
+            .and_then(|key| places.get(key).copied())
+            .unwrap_or(order.len())
+    });
 }
 
 #[cfg(test)]
@@ -134,7 +138,7 @@ mod tests {
     }
 
     fn patched(object: &Value, change: &Value) -> Value {
-        patch(of("pod"), object, change).unwrap()
+        patch(of("pod"), object.clone(), change).unwrap()
     }
 
     #[test]
@@ -168,8 +172,29 @@ mod tests {
             patched(&object, &change),
             json!({"containers": [{"name": "b"}, {"name": "a"}]})
         );
-        assert!(patch(of("pod"), &object, &json!({"$patch": "eat"})).is_err());
-        assert!(patch(of("pod"), &object, &json!([])).is_err());
+        assert!(patch(of("pod"), object.clone(), &json!({"$patch": "eat"})).is_err());
+        assert!(patch(of("pod"), object, &json!([])).is_err());
+    }
+
+    /// Comparing each pair of items would take 10^10 steps for each of the lists.
+    #[test]
+    fn long_lists_are_patched_in_linear_time() {
+        const ITEMS: usize = 100_000;
+        let names = |numbers: std::ops::Range<usize>| Vec::from_iter(numbers.map(|number| format!("n{number}")));
+        let named = |names: Vec<String>| Vec::from_iter(names.into_iter().map(|name| json!({"name": name})));
+        let (old, new) = (names(0..ITEMS), names(ITEMS / 2..ITEMS * 3 / 2));
+        let order = named(names(0..ITEMS * 3 / 2).into_iter().rev().collect());
+        let labels = Value::from_iter(old.iter().map(|name| (name.as_str(), "")));
+        let object =
+            json!({"metadata": {"finalizers": old, "labels": labels}, "spec": {"volumes": named(old.clone())}});
+        let change = json!({
+            "metadata": {"finalizers": new, "$deleteFromPrimitiveList/finalizers": old, "labels": {"$retainKeys": new}},
+            "spec": {"volumes": named(new.clone()), "$setElementOrder/volumes": order},
+        });
+        let result = patch(of("pod"), object, &change).unwrap();
+        assert!(result["spec"]["volumes"] == Value::from(order));
+        assert!(result["metadata"]["finalizers"] == json!(names(ITEMS..ITEMS * 3 / 2)));
+        assert_eq!(result["metadata"]["labels"].as_object().unwrap().len(), ITEMS / 2);
     }
 
     #[test]
@@ -197,7 +222,7 @@ mod tests {
         }
         let strategy = |strategy: Value| json!({"spec": {"strategy": strategy}});
         let rolling = strategy(json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}}));
-        let changed = |change: Value| patch(of("deployment"), &rolling, &strategy(change)).unwrap();
+        let changed = |change: Value| patch(of("deployment"), rolling.clone(), &strategy(change)).unwrap();
         assert_eq!(
             changed(json!({"type": "Recreate"})),
             strategy(json!({"type": "Recreate"}))

@@ -4,6 +4,7 @@
 use super::lists::{Lists, keyed};
 use sampan_api::schema::ListMerge;
 use serde_json::{Map, Value};
+use std::collections::{HashMap, HashSet};
 
 /// Returns the merged object.
 pub fn merge(lists: Lists, last: &Value, now: &Value, current: &Value) -> Value {
@@ -71,36 +72,28 @@ fn values(rules: (ListMerge, Lists), last: &Value, now: &Value, current: &Value)
 /// Merges lists by key; none if some items have no key, or keys are not unique.
 fn named(lists: Lists, by: &str, last: &[Value], now: &[Value], current: &[Value]) -> Option<Value> {
     let (now, current) = (keyed(now, by)?, keyed(current, by)?);
-    let last = keyed(last, by).unwrap_or_default();
-    let of = |items: &[(&Value, &Map<String, Value>)], key: &Value| {
-        items
-            .iter()
-            .find(|(known, _)| *known == key)
-            .map(|(_, item)| (*item).clone())
-    };
+    let last: HashMap<_, _> = keyed(last, by).into_iter().flatten().collect();
+    let mut others: HashMap<_, _> = current.iter().copied().collect();
+    let empty = Map::new();
     let mut merged = Vec::with_capacity(current.len().max(now.len()));
-    for (key, wanted) in &now {
-        let item = match of(&current, key) {
-            Some(there) => objects(lists, &of(&last, key).unwrap_or_default(), wanted, &there),
-            None => objects(lists, &Map::new(), wanted, &Map::new()),
+    for (key, wanted) in now {
+        let item = match others.remove(key) {
+            Some(there) => objects(lists, last.get(key).copied().unwrap_or(&empty), wanted, there),
+            None => objects(lists, &empty, wanted, &empty),
         };
         merged.push(Value::Object(item));
     }
-    let others = current
-        .iter()
-        .filter(|(key, _)| of(&now, key).is_none() && of(&last, key).is_none());
-    merged.extend(others.map(|(_, item)| Value::Object((*item).clone())));
+    let kept = current
+        .into_iter()
+        .filter(|(key, _)| others.contains_key(key) && !last.contains_key(key));
+    merged.extend(kept.map(|(_, item)| Value::Object(item.clone())));
     Some(Value::Array(merged))
 }
 
 fn set(last: &[Value], now: &[Value], current: &[Value]) -> Value {
-    let mut merged = now.to_vec();
-    for value in current.iter().filter(|value| !last.contains(value)) {
-        if !merged.contains(value) {
-            merged.push(value.clone());
-        }
-    }
-    Value::Array(merged)
+    let mut seen: HashSet<&Value> = last.iter().chain(now).collect();
+    let others = current.iter().filter(|value| seen.insert(*value));
+    now.iter().chain(others).cloned().collect()
 }
 
 fn without_nulls(value: &Value) -> Value {
@@ -170,6 +163,19 @@ mod tests {
                 json!([{"name": "web", "image": "b", "stdin": true}, {"name": "new", "image": "n"}, {"name": "sidecar"}]),
             ),
         );
+    }
+
+    /// Comparing each pair of items would take 10^10 steps for each of the lists.
+    #[test]
+    fn long_lists_merge_in_linear_time() {
+        const ITEMS: usize = 100_000;
+        let pod = |numbers: std::ops::Range<usize>| {
+            let volumes = Value::from_iter(numbers.clone().map(|number| json!({"name": number})));
+            json!({"metadata": {"finalizers": Value::from_iter(numbers)}, "spec": {"volumes": volumes}})
+        };
+        let lists = Lists::of(kinds::of_name("pod").unwrap());
+        let (last, now, current) = (pod(0..ITEMS / 2), pod(ITEMS / 2..ITEMS), pod(0..ITEMS * 2));
+        assert!(merge(lists, &last, &now, &current) == pod(ITEMS / 2..ITEMS * 2));
     }
 
     #[test]

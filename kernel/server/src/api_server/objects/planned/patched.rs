@@ -1,9 +1,9 @@
 //! Merge patches of plans: the objects that they lead to, and the rules for those that change the metadata alone.
 use crate::api_server::objects::admission::{as_sound_as, unless_known};
-use sampan_api::{ApiError, Cause, Meta, Object, schema, validate};
+use sampan_api::{ApiError, Cause, Fields, Meta, Object, schema, validate};
 use sampan_state::merge_patch;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::to_raw_value};
 
 pub fn names_only_metadata(patch: &Value) -> bool {
     let fields = patch.as_object();
@@ -17,6 +17,7 @@ pub fn merged(stored: &Object, patch: &Value) -> Result<Object, ApiError> {
     };
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut next = stored.clone();
+    let mut changed = Vec::new();
     for (name, patch) in patch {
         match name.as_str() {
             "apiVersion" => next.api_version = text(patch),
@@ -27,13 +28,19 @@ pub fn merged(stored: &Object, patch: &Value) -> Result<Object, ApiError> {
             _ => {
                 let mut value = stored.field_value(name);
                 merge_patch(&mut value, patch);
-                if value.is_null() {
-                    next.fields.remove(name);
-                } else {
-                    next.set_field(name, &value);
-                }
+                changed.extend(to_raw_value(&value).map(|raw| (name.clone(), raw)));
             }
         }
+    }
+    if !changed.is_empty() {
+        // Setting the fields one by one would take quadratic time.
+        let kept = stored
+            .fields
+            .iter()
+            .map(|(name, raw)| (name.to_owned(), raw.to_owned()));
+        next.fields = Fields::gathered(kept.chain(changed).collect());
+        next.fields
+            .retain(|name| name == "status" || !patch.get(name).is_some_and(Value::is_null));
     }
     Ok(next)
 }
