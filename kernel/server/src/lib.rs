@@ -37,6 +37,7 @@ pub mod snapshot_schedule;
 mod storage_classes;
 mod storage_migration;
 mod system_objects;
+mod transport_threads;
 pub mod webhooks;
 
 pub use builtins::{BUILTIN, BuiltinPlugin};

@@ -27,6 +27,7 @@ use crate::{
     shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
     storage_migration, system_objects,
+    transport_threads::TransportThreads,
 };
 use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
 use sampan_sandbox::PluginEngine;
@@ -53,6 +54,7 @@ pub struct Server {
     pub(crate) api: Arc<ApiServer>,
     running: RunningServer,
     tasks: Vec<JoinHandle<()>>,
+    threads: TransportThreads,
 }
 
 impl Server {
@@ -134,7 +136,7 @@ impl Server {
     ) -> Result<Self, StartError> {
         let refused = |error: ApiError| StartError::TooOld(error.message);
         config.build.check(&replica.snapshot()).map_err(refused)?;
-        let (listener, address) = bind(config.listen).await?;
+        let (listener, address, threads) = listen(config.listen).await?;
         let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), config.oidc.clone());
         let audit = config.audit.clone().map(AuditLog::open).transpose()?;
@@ -143,7 +145,7 @@ impl Server {
         let kube_api = config.advertised_kube_api(&advertised);
         let certificate = OwnCertificate::issue(&authority, &config.name, names)?;
         let credentials = certificate.credentials().clone();
-        let peers = connect_peers(&config, cluster, advertised, credentials.clone(), &replica);
+        let peers = connect_peers(&config, cluster, advertised, credentials.clone(), &replica, &threads);
         let _ = post.set(peers.clone());
         let closing = CancellationToken::new();
         let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
@@ -185,7 +187,7 @@ impl Server {
         });
         api.policies.review_by(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
-        let running = serve_clients(&api, listener).await?;
+        let running = serve_clients(&api, listener, &threads).await?;
         tasks.extend(spawn_background_tasks(&api, &config));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
@@ -194,6 +196,7 @@ impl Server {
             api,
             running,
             tasks,
+            threads,
         })
     }
 
@@ -253,7 +256,11 @@ impl Server {
     /// Transfers leadership, closes the clients' connections, stops the policies, and closes the log after its last write.
     pub async fn shutdown(self) {
         let Server {
-            api, running, tasks, ..
+            api,
+            running,
+            tasks,
+            threads,
+            ..
         } = self;
         running
             .health
@@ -275,12 +282,25 @@ impl Server {
         // Shutting down the replica ends the loops that wait for changes. Decisions in progress are lost and made again by
         // the next leader, since policies decide on the state.
         tokio::join!(stop_policies(&api.policies), api.replica.shutdown());
+        drop(threads);
     }
 }
 
+/// Binds the server's port, and starts the threads that serve the other servers on it.
+async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr, TransportThreads), StartError> {
+    let (listener, address) = bind(address).await?;
+    let threads = TransportThreads::start().map_err(listen_error(address))?;
+    let listener = threads.register(listener).map_err(listen_error(address))?;
+    Ok((listener, address, threads))
+}
+
 /// Starts to serve. If that fails, the policies and the replica are stopped.
-async fn serve_clients(api: &Arc<ApiServer>, listener: TcpListener) -> Result<RunningServer, StartError> {
-    let started = serve(api.clone(), listener).await;
+async fn serve_clients(
+    api: &Arc<ApiServer>,
+    listener: TcpListener,
+    threads: &TransportThreads,
+) -> Result<RunningServer, StartError> {
+    let started = serve(api.clone(), listener, threads).await;
     if started.is_err() {
         api.closing.cancel();
         tokio::join!(stop_policies(&api.policies), api.replica.shutdown());
@@ -316,6 +336,7 @@ fn connect_peers(
     advertised: String,
     credentials: Arc<Credentials>,
     replica: &ReplicaHandle,
+    threads: &TransportThreads,
 ) -> Arc<Peers> {
     let own = LocalMember {
         cluster,
@@ -332,6 +353,7 @@ fn connect_peers(
             .flat_map(|enrolled| enrolled.peers.clone())
             .collect();
     }
+    let _links_run_there = threads.peers.enter();
     let peers = Peers::new(own, credentials, AddressBook::new(known));
     peers.serve(replica.clone());
     peers

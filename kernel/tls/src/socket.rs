@@ -2,6 +2,7 @@
 use std::{
     io::{self, IoSlice},
     ops::Deref,
+    os::fd::AsFd,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -33,6 +34,15 @@ impl Socket {
             taken: 0,
             is_streaming: false,
         }
+    }
+
+    /// Moves the socket to the current runtime, so that its events no longer depend on the threads of the former one.
+    ///
+    /// # Errors
+    /// If the process has no file descriptors left.
+    pub fn register_here(&mut self) -> io::Result<()> {
+        self.stream = TcpStream::from_std(self.stream.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     /// Replaces the buffer's content by the data that has arrived, or frees the buffer.

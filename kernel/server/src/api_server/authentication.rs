@@ -31,6 +31,8 @@ use std::{
     task::{Context, Poll},
     time::{Duration, Instant},
 };
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{
     Code, Status,
     body::Body,
@@ -59,14 +61,20 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Adds authentication to all services.
 #[derive(Clone)]
-pub struct AuthLayer(pub Arc<ApiServer>);
+pub struct AuthLayer {
+    pub api: Arc<ApiServer>,
+    /// The runtime for all calls but those of the service `Peers`, if it is not that of the connection. Servers forward the
+    /// requests of users, which must not run on the thread of Raft's messages.
+    pub handlers: Option<Handle>,
+}
 
 impl<S> Layer<S> for AuthLayer {
     type Service = AuthService<S>;
     fn layer(&self, inner: S) -> AuthService<S> {
         AuthService {
             inner,
-            api: self.0.clone(),
+            api: self.api.clone(),
+            handlers: self.handlers.clone(),
         }
     }
 }
@@ -76,6 +84,7 @@ impl<S> Layer<S> for AuthLayer {
 pub struct AuthService<S> {
     inner: S,
     api: Arc<ApiServer>,
+    handlers: Option<Handle>,
 }
 
 type ResponseFuture<E> = Pin<Box<dyn Future<Output = Result<http::Response<Body>, E>> + Send>>;
@@ -101,10 +110,15 @@ where
         let lasts = request.uri().path().starts_with(HEARTBEAT_PATHS);
         let answer = answer(self.api.clone(), ready, request);
         if lasts {
-            Box::pin(answer)
-        } else {
-            Box::pin(self.api.calls.track_future(answer))
+            return Box::pin(answer);
         }
+        let answer: Self::Future = Box::pin(self.api.calls.track_future(answer));
+        let Some(handlers) = &self.handlers else { return answer };
+        let task = AbortOnDropHandle::new(handlers.spawn(answer));
+        Box::pin(async {
+            let failed = |error| Status::from(ApiError::internal(format!("the call failed: {error}")));
+            task.await.unwrap_or_else(|error| Ok(failed(error).into_http()))
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use super::{
     authentication::{AuthLayer, AuthService},
     certificates::{Certificates, OwnCertificateService},
     cluster::Cluster,
+    connections::{self, Connection},
     membership::Membership,
     nodes::Nodes,
     objects::Objects,
@@ -12,8 +13,8 @@ use super::{
     runtime::Runtime,
     volumes::Volumes,
 };
-use crate::{metrics, peers::PeersService};
-use futures::TryStreamExt;
+use crate::{peers::PeersService, transport_threads::TransportThreads};
+use futures::{FutureExt, future::join_all};
 use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
     membership_server::MembershipServer, nodes_server::NodesServer, objects_server::ObjectsServer,
@@ -22,7 +23,8 @@ use sampan_api::rpc::{
 };
 use sampan_tls::{Clients, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, runtime::Handle, sync::mpsc};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{
     service::Routes,
     transport::{Server, server::TcpIncoming},
@@ -50,11 +52,15 @@ pub struct RunningServer {
     pub health: HealthReporter,
 }
 
-/// Serves on a listener until `serving` is cancelled.
+/// Serves on a listener until `serving` is cancelled. The listener must be registered with the thread that accepts.
 ///
 /// # Errors
 /// If the server's credentials cannot be used.
-pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<RunningServer, CredentialsError> {
+pub async fn serve(
+    api: Arc<ApiServer>,
+    listener: TcpListener,
+    threads: &TransportThreads,
+) -> Result<RunningServer, CredentialsError> {
     // Fails if a provider is installed already, which is always this one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let incoming = TcpIncoming::from(listener)
@@ -62,8 +68,7 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         .with_keepalive(Some(KEEP_ALIVE));
     // Clients without a certificate may connect for health checks and joins; the authentication layer refuses their other
     // calls.
-    let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?
-        .inspect_ok(|_| metrics::count("sampan_connections_total", &[], 1.0));
+    let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?;
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ObjectsServer<Objects>>().await;
     let reflection = tonic_reflection::server::Builder::configure()
@@ -73,23 +78,72 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
     let reflection = reflection
         .inspect_err(|error| tracing::error!(%error, "cannot offer gRPC reflection"))
         .ok();
-    let serving = api.serving.clone();
+    let (local, mut routes) = routes(&api);
+    routes = routes.add_service(health_service);
+    if let Some(reflection) = reflection {
+        routes = routes.add_service(reflection);
+    }
+    let authentication = |handlers| AuthLayer {
+        api: api.clone(),
+        handlers,
+    };
+    let (to_servers, servers) = mpsc::unbounded_channel();
+    let (to_clients, clients) = mpsc::unbounded_channel();
+    let (serving, distribute) = (
+        api.serving.clone(),
+        connections::distribute(incoming, to_servers, to_clients),
+    );
+    let tasks = [
+        threads
+            .accept
+            .spawn(serving.run_until_cancelled_owned(distribute).map(drop)),
+        threads.peers.spawn(serve_queue(
+            servers,
+            authentication(Some(Handle::current())),
+            routes.clone(),
+        )),
+        tokio::spawn(serve_queue(clients, authentication(None), routes)),
+    ];
+    Ok(RunningServer {
+        local: authentication(None).layer(local.prepare()),
+        task: tokio::spawn(join_all(tasks.map(AbortOnDropHandle::new)).map(drop)),
+        health,
+    })
+}
+
+/// Returns the services for callers in this process, and all of the protocol.
+fn routes(api: &Arc<ApiServer>) -> (Routes, Routes) {
     let peers = PeersService {
         peers: api.peers.clone(),
         replica: api.replica.clone(),
         liveness: api.liveness.clone(),
         closing: api.closing.clone(),
     };
-    let authentication = AuthLayer(api.clone());
     let objects = ObjectsServer::new(Objects(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     let cluster = ClusterServer::new(Cluster(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     let runtime = RuntimeServer::new(Runtime(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES);
     let extensions = ExtensionsServer::new(Extensions(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let routes = Routes::new(objects)
+    let local = Routes::new(objects)
         .add_service(cluster)
         .add_service(runtime)
         .add_service(extensions);
-    let local = authentication.layer(routes.clone().prepare());
+    let all = local
+        .clone()
+        .add_service(MembershipServer::new(Membership::new(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(CertificatesServer::new(Certificates(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(
+            OwnCertificateServer::new(OwnCertificateService(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES),
+        )
+        .add_service(PeersServer::new(peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
+        .add_service(NodesServer::new(Nodes(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(VolumesServer::new(Volumes(api.clone())))
+        .add_service(PluginsServer::new(Plugins::new(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES));
+    (local, all)
+}
+
+/// Serves the connections of a queue on the current runtime.
+async fn serve_queue(queue: mpsc::UnboundedReceiver<Connection>, authentication: AuthLayer, routes: Routes) {
+    let serving = authentication.api.serving.clone();
     let router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
@@ -100,25 +154,9 @@ pub async fn serve(api: Arc<ApiServer>, listener: TcpListener) -> Result<Running
         .max_concurrent_streams(MAX_STREAMS)
         .concurrency_limit_per_connection(MAX_CALLS)
         .layer(authentication)
-        .add_routes(routes)
-        .add_service(health_service)
-        .add_optional_service(reflection)
-        .add_service(MembershipServer::new(Membership::new(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(CertificatesServer::new(Certificates(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(
-            OwnCertificateServer::new(OwnCertificateService(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES),
-        )
-        .add_service(PeersServer::new(peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
-        .add_service(NodesServer::new(Nodes(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(VolumesServer::new(Volumes(api.clone())))
-        .add_service(PluginsServer::new(Plugins::new(api)).max_decoding_message_size(MAX_CHUNK_BYTES));
-    let task = tokio::spawn(async move {
-        if let Err(error) = router
-            .serve_with_incoming_shutdown(incoming, serving.cancelled_owned())
-            .await
-        {
-            tracing::error!(%error, "the listener failed");
-        }
-    });
-    Ok(RunningServer { local, task, health })
+        .add_routes(routes);
+    let served = router.serve_with_incoming_shutdown(connections::taken_from(queue), serving.cancelled_owned());
+    if let Err(error) = served.await {
+        tracing::error!(%error, "the listener failed");
+    }
 }

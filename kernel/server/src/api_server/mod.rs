@@ -5,6 +5,7 @@ mod authentication;
 mod authorization;
 mod certificates;
 mod cluster;
+mod connections;
 mod field_manager;
 pub(crate) mod flow_control;
 mod join;
@@ -31,7 +32,8 @@ mod wake;
 
 pub use audit::{AuditConfig, AuditLog};
 pub use authentication::{Authenticator, OIDC_ALGORITHMS, OidcConfig};
-pub use listener::{LocalService, RunningServer, serve};
+pub(crate) use listener::serve;
+pub use listener::{LocalService, RunningServer};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
 pub(crate) use objects::check_depth;

@@ -1,0 +1,47 @@
+//! Accepts the connections to the server's port, and separates those of other servers from those of clients.
+use crate::{metrics, pki::Identity};
+use futures::{Stream, StreamExt};
+use sampan_tls::Socket;
+use std::{io, time::Duration};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio_rustls::server::TlsStream;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+
+/// Delay after a failure to accept, such as for lack of file descriptors.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub type Connection = TlsStream<Socket>;
+
+/// Passes each connection to one of two queues. Only the limit of file descriptors bounds them: a full queue of clients would
+/// keep the servers out.
+pub async fn distribute(
+    mut incoming: impl Stream<Item = io::Result<Connection>> + Unpin,
+    servers: UnboundedSender<Connection>,
+    clients: UnboundedSender<Connection>,
+) {
+    while let Some(accepted) = incoming.next().await {
+        match accepted {
+            Ok(connection) => {
+                metrics::count("sampan_connections_total", &[], 1.0);
+                let queue = if is_of_server(&connection) { &servers } else { &clients };
+                // The queue is closed only when the server stops.
+                let _ = queue.send(connection);
+            }
+            Err(error) => {
+                tracing::warn!(%error, "the server cannot accept a connection");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+fn is_of_server(connection: &Connection) -> bool {
+    let shown = connection.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    shown.is_some_and(|certificate| Identity::of_certificate(certificate).is_ok_and(|who| who.server().is_some()))
+}
+
+/// Returns the connections of a queue, each registered with the runtime that polls the stream.
+pub fn taken_from(queue: UnboundedReceiver<Connection>) -> impl Stream<Item = io::Result<Connection>> {
+    UnboundedReceiverStream::new(queue)
+        .map(|mut connection| connection.get_mut().0.register_here().map(|()| connection))
+}
