@@ -14,6 +14,9 @@ use std::{
 /// Maximum size of the config file. Bytes.
 const MAX_FILE: u64 = 4 << 20;
 
+/// Maximum number of values in it, after the expansion of aliases.
+const MAX_NODES: usize = 250_000;
+
 /// Content of the config file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
@@ -144,7 +147,8 @@ impl Contexts {
         if text.trim().is_empty() {
             return Ok(Contexts::default());
         }
-        serde_saphyr::from_str(&text).map_err(|error| {
+        let options = sampan_gateway::yaml::options(&text, crate::manifest::MAX_BYTES, MAX_NODES);
+        serde_saphyr::from_str_with_options(&text, options).map_err(|error| {
             anyhow!(
                 "{} is not a valid config file: {}",
                 path.display(),

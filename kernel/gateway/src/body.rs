@@ -1,10 +1,10 @@
 //! Reads the body of a request within limits, and converts it to JSON.
-use crate::{backend::Backend, status::Failure};
+use crate::{backend::Backend, offload::offload, status::Failure, yaml};
 use bytes::Bytes;
 use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::BoxBody};
 use hyper::body::{Body, Incoming};
-use sampan_api::{ApiError, Reason};
+use sampan_api::{ApiError, Reason, rpc};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -15,6 +15,12 @@ const MAX_BYTES: usize = 3 << 20;
 const MAX_UNAUTHENTICATED_BYTES: u64 = 16 << 10;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time for which the body of a refused request is discarded.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Factor by which the conversion of YAML, with its aliases, may take longer than that of as much JSON.
+const YAML_COST: usize = 16;
 
 /// Limit of the values in YAML, after the expansion of aliases.
 const MAX_NODES: usize = 1_000_000;
@@ -52,15 +58,30 @@ fn too_large() -> ApiError {
     )
 }
 
-pub async fn read(api: &Backend, content_type: &str, body: RequestBody) -> Result<Bytes, Failure> {
-    let size = body.size_hint();
-    if size.lower() > MAX_BYTES as u64 {
-        return Err(too_large().into());
+/// Reads the body of a write, if the client has the right to it.
+pub async fn read_authorized(
+    api: &Backend,
+    write: rpc::AuthorizeRequest,
+    mut body: RequestBody,
+) -> Result<Bytes, Failure> {
+    let Err(refusal) = api.objects().authorize(write).await else {
+        return collect(body).await;
+    };
+    if refusal.code() == tonic::Code::PermissionDenied {
+        // A client that is still sending may not get to read the response.
+        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
     }
-    // Aliases expand a few hundred bytes of YAML to a million values.
-    let is_costly =
-        content_type.ends_with("yaml") || size.upper().is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES);
-    if !api.has_certificate() && is_costly {
+    Err(refusal.into())
+}
+
+/// Reads a body that is passed on unparsed. A large one is only read from a client that the server knows.
+pub async fn read_authenticated(api: &Backend, body: RequestBody) -> Result<Bytes, Failure> {
+    let is_large = body
+        .size_hint()
+        .upper()
+        .is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES);
+    if !api.has_certificate() && is_large {
         // The cheapest call. Only its authentication counts.
         if let Err(error) = api.discover("v1", "pods").await
             && error.reason == Reason::Unauthorized
@@ -72,12 +93,21 @@ pub async fn read(api: &Backend, content_type: &str, body: RequestBody) -> Resul
 }
 
 async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
+    if body.size_hint().lower() > MAX_BYTES as u64 {
+        return Err(too_large().into());
+    }
     match tokio::time::timeout(READ_TIMEOUT, Limited::new(body, MAX_BYTES).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large().into()),
         Ok(Err(error)) => Err(Failure::bad_request(format!("cannot read the body: {error}"))),
         Err(_) => Err(ApiError::new(Reason::Timeout, "the body did not arrive within a minute").into()),
     }
+}
+
+/// Runs a conversion of a body, on another thread if it may take long.
+pub async fn convert<T>(content_type: &str, body: Bytes, work: impl FnOnce(Bytes) -> T) -> T {
+    let cost = if content_type.ends_with("yaml") { YAML_COST } else { 1 };
+    offload(body.len() * cost, || work(body)).await
 }
 
 /// Converts an object in any of the media types to JSON.
@@ -94,9 +124,9 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
     if serde_json::from_slice::<serde::de::IgnoredAny>(&body).is_ok() {
         return Ok(body);
     }
-    let options = crate::yaml::options(MAX_BYTES, MAX_NODES);
     let text = std::str::from_utf8(&body).map_err(|_| Failure::bad_request("the body is not in UTF-8"))?;
-    let value: Value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+    let options = yaml::options(text, MAX_BYTES, MAX_NODES);
+    let json: yaml::Json = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let why = match error.without_snippet() {
             serde_saphyr::Error::DuplicateMappingKey {
                 key: Some(key),
@@ -104,13 +134,14 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
             } => {
                 format!("line {}: key {key:?} already set in map", location.line())
             }
+            other if yaml::is_over_budget(other) => yaml::OVER_BUDGET.to_owned(),
             other => other.to_string(),
         };
         Failure::bad_request(format!("error decoding YAML: {why}"))
     })?;
-    Ok(value.to_string().into())
+    Ok(json.0.into())
 }
 
 pub fn parse(json: &[u8]) -> Result<Value, Failure> {
-    serde_json::from_slice(json).map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))
+    sampan_api::json::read(json).map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))
 }

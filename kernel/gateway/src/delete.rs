@@ -47,12 +47,16 @@ struct Eviction {
     delete_options: Option<DeleteOptions>,
 }
 
-fn read<T: DeserializeOwned + Default>(call: &Call, body: Bytes) -> Result<T, Failure> {
+async fn read<T: DeserializeOwned + Default>(call: &Call, body: Bytes) -> Result<T, Failure> {
     if body.is_empty() {
         return Ok(T::default());
     }
-    let json = body::to_json(&call.content_type, body)?;
-    serde_json::from_slice(&json).map_err(|error| Failure::bad_request(format!("the options are malformed: {error}")))
+    let read = |body| {
+        let json = body::to_json(&call.content_type, body)?;
+        sampan_api::json::read(&json)
+            .map_err(|error| Failure::bad_request(format!("the options are malformed: {error}")))
+    };
+    body::convert(&call.content_type, body, read).await
 }
 
 /// Returns the request for the options of the body, and for those of the query where the body has none.
@@ -102,13 +106,13 @@ fn request(call: &Call, options: DeleteOptions) -> Result<rpc::DeleteRequest, Fa
 }
 
 pub async fn delete(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let request = request(call, read(call, body)?)?;
+    let request = request(call, read(call, body).await?)?;
     let deleted = call.api.objects().delete(request).await?.into_inner();
     let kind = &call.target.kind;
     let (group, _) = kind.group_version();
     let is_returned = RETURNED.contains(&&*kind.resource) || group == "storage.k8s.io";
     let response = if is_returned || deleted.outcome() == Outcome::Deleting {
-        call.output.respond(StatusCode::OK, deleted.object)?
+        call.output.respond(StatusCode::OK, deleted.object).await?
     } else {
         let uid = deleted
             .object
@@ -126,14 +130,14 @@ pub async fn delete(call: &Call, body: Bytes) -> Result<Response, Failure> {
 pub async fn collection(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let request = rpc::DeleteCollectionRequest {
         selection: Some(call.target.selection(&call.query)),
-        options: Some(request(call, read(call, body)?)?),
+        options: Some(request(call, read(call, body).await?)?),
     };
     let deleted = call.api.objects().delete_collection(request).await?;
-    call.output.respond_with_list(deleted.into_inner())
+    call.output.respond_with_list(deleted.into_inner()).await
 }
 
 pub async fn evict(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let eviction: Eviction = read(call, body)?;
+    let eviction: Eviction = read(call, body).await?;
     let request = rpc::DeleteRequest {
         evict: true,
         ..request(call, eviction.delete_options.unwrap_or_default())?

@@ -42,7 +42,7 @@ pub async fn serve(api: &Backend, request: Request<RequestBody>) -> Result<Respo
             _ => head.uri.path().to_owned(),
         },
         headers,
-        body: body::read(api, "", incoming).await?,
+        body: body::read_authenticated(api, incoming).await?,
     };
     let mut messages = api.extensions().send_request(request).await?.into_inner();
     let first = messages.message().await?.unwrap_or_default();

@@ -13,6 +13,7 @@ mod duplicates;
 mod events;
 mod extensions;
 mod listener;
+mod offload;
 mod openapi;
 mod output;
 mod protobuf;

@@ -1,6 +1,7 @@
 //! Puts objects and lists into the form that the header `Accept` asks for: as they are, as a Table, or their metadata alone.
 use crate::{
     autoscalers, events,
+    offload::offload,
     query::Query,
     response::{self, JSON, Response},
     status::Failure,
@@ -129,12 +130,17 @@ impl Output {
         json!({"kind": kind, "apiVersion": api_version, "metadata": metadata})
     }
 
-    pub fn respond(&self, code: StatusCode, object: Option<rpc::Object>) -> Result<Response, Failure> {
+    pub async fn respond(&self, code: StatusCode, object: Option<rpc::Object>) -> Result<Response, Failure> {
         let object = object.ok_or_else(|| malformed("the server sent none"))?;
-        self.encode(code, self.object(object.json, true)?)
+        offload(object.json.len(), || self.encode(code, self.object(object.json, true)?)).await
     }
 
-    pub fn respond_with_list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
+    pub async fn respond_with_list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
+        let bytes = list.objects.iter().map(|object| object.json.len()).sum();
+        offload(bytes, || self.list(list)).await
+    }
+
+    fn list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
         let mut head = match &self.form {
             Form::Objects => json!({"kind": self.kind.list_kind, "apiVersion": self.kind.api_version}),
             Form::Metadata => json!({"kind": "PartialObjectMetadataList", "apiVersion": META}),

@@ -15,7 +15,7 @@ pub async fn get(call: &Call) -> Result<Response, Failure> {
         subresource: call.target.subresource.clone(),
     };
     let object = call.api.objects().get(request).await?.into_inner();
-    call.output.respond(StatusCode::OK, Some(object))
+    call.output.respond(StatusCode::OK, Some(object)).await
 }
 
 pub async fn list(call: &Call) -> Result<Response, Failure> {
@@ -24,7 +24,7 @@ pub async fn list(call: &Call) -> Result<Response, Failure> {
         ..list_options(&call.query)?
     };
     match call.api.objects().list(request).await {
-        Ok(list) => call.output.respond_with_list(list.into_inner()),
+        Ok(list) => call.output.respond_with_list(list.into_inner()).await,
         Err(status) => refusal(status.into()),
     }
 }

@@ -170,7 +170,13 @@ async fn resource(api: Backend, target: Target, request: Request<RequestBody>) -
         "watch" => return watch::watch(call).await,
         _ => {}
     }
-    let body = body::read(&call.api, &call.content_type, incoming).await?;
+    let is_apply = verb == "patch" && call.content_type == write::APPLY;
+    let wanted = rpc::AuthorizeRequest {
+        verb: if is_apply { "apply" } else { verb }.to_owned(),
+        key: Some(call.target.key()),
+        subresource: call.target.subresource.clone(),
+    };
+    let body = body::read_authorized(&call.api, wanted, incoming).await?;
     match verb {
         "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,
         "create" => write::create(&call, body).await,

@@ -30,6 +30,8 @@ const CREATED_BY_UPDATE: [&str; 10] = [
     "services",
 ];
 
+pub const APPLY: &str = "application/apply-patch+yaml";
+
 const PATCH_TYPES: &str = "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml";
 
 /// The fields of a body that must agree with the path.
@@ -53,7 +55,7 @@ struct Names {
 fn object_for(target: &Target, json: Bytes, is_apply: bool) -> Result<Bytes, Failure> {
     let (api_version, kind) = target.body_kind();
     let unfit = |why: String| Err(Failure::bad_request(why));
-    let head: Head = match serde_json::from_slice(&json) {
+    let head: Head = match sampan_api::json::read(&json) {
         Ok(head) if json.trim_ascii_start().starts_with(b"{") => head,
         Ok(_) => {
             return unfit(format!(
@@ -125,7 +127,7 @@ fn check_duplicates(call: &Call, options: &str, json: &[u8]) -> Result<Vec<Strin
 
 /// Returns a message for each unknown field of a built-in kind's object. The server finds them in the objects that reach it.
 fn unknown_fields(json: &[u8]) -> Vec<String> {
-    let object: Value = serde_json::from_slice(json).unwrap_or_default();
+    let object: Value = sampan_api::json::read(json).unwrap_or_default();
     let text = |field: &str| object[field].as_str().unwrap_or_default();
     let report = kinds::of_manifest(text("apiVersion"), text("kind")).map(|kind| schema::check(kind, &object));
     let fields = report.unwrap_or_default().unknown;
@@ -135,14 +137,28 @@ fn unknown_fields(json: &[u8]) -> Vec<String> {
         .collect()
 }
 
-fn respond(call: &Call, written: rpc::WriteResponse, mut warnings: Vec<String>) -> Result<Response, Failure> {
+/// Returns the object of a body as [`object_for`] does, and the warnings about its text.
+async fn read_object(call: &Call, options: &str, body: Bytes, is_apply: bool) -> Result<(Bytes, Vec<String>), Failure> {
+    let read = |body| {
+        let json = if is_apply {
+            body::yaml_to_json(body)
+        } else {
+            body::to_json(&call.content_type, body)
+        }?;
+        let warnings = check_duplicates(call, options, &json)?;
+        Ok((object_for(&call.target, json, is_apply)?, warnings))
+    };
+    body::convert(&call.content_type, body, read).await
+}
+
+async fn respond(call: &Call, written: rpc::WriteResponse, mut warnings: Vec<String>) -> Result<Response, Failure> {
     let code = match written.outcome() {
         Outcome::Created => StatusCode::CREATED,
         _ => StatusCode::OK,
     };
     let response = match written.object {
         None => success(code),
-        object => call.output.respond(code, object)?,
+        object => call.output.respond(code, object).await?,
     };
     warnings.extend(written.warnings);
     Ok(response::with_warnings(response, &warnings))
@@ -156,10 +172,9 @@ pub fn success(code: StatusCode) -> Response {
 }
 
 pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let json = body::to_json(&call.content_type, body)?;
-    let warnings = check_duplicates(call, "CreateOptions", &json)?;
-    let written = create_object(call, object_for(&call.target, json, false)?).await?;
-    respond(call, written, warnings)
+    let (json, warnings) = read_object(call, "CreateOptions", body, false).await?;
+    let written = create_object(call, json).await?;
+    respond(call, written, warnings).await
 }
 
 async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, Failure> {
@@ -177,9 +192,7 @@ async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, F
 
 pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let (target, options) = (&call.target, "UpdateOptions");
-    let json = body::to_json(&call.content_type, body)?;
-    let warnings = check_duplicates(call, options, &json)?;
-    let json = object_for(target, json, false)?;
+    let (json, warnings) = read_object(call, options, body, false).await?;
     let request = rpc::ReplaceRequest {
         json: json.clone(),
         default_namespace: target.namespace.clone(),
@@ -195,13 +208,13 @@ pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
         Err(status) if creates && status.code() == tonic::Code::NotFound => create_object(call, json).await?,
         written => written?.into_inner(),
     };
-    respond(call, written, warnings)
+    respond(call, written, warnings).await
 }
 
-pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
+pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
     let (target, options) = (&call.target, "PatchOptions");
     let patch_type = match call.content_type.as_str() {
-        "application/apply-patch+yaml" => return apply(call, patch).await,
+        APPLY => return apply(call, patch).await,
         "application/json-patch+json" => PatchType::Json,
         "application/merge-patch+json" => PatchType::Merge,
         "application/strategic-merge-patch+json" if !target.kind.custom => PatchType::Strategic,
@@ -211,12 +224,16 @@ pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
         let message = "Forbidden: may not be specified for non-apply patch";
         return Err(Failure::invalid_option(options, "force", message));
     }
-    let warnings = check_duplicates(call, options, &patch)?;
-    if events::is_translated(&target.kind) {
+    let read = |patch: Bytes| -> Result<(Bytes, Vec<String>), Failure> {
+        let warnings = check_duplicates(call, options, &patch)?;
+        if !events::is_translated(&target.kind) {
+            return Ok((patch, warnings));
+        }
         let mut value = body::parse(&patch)?;
         events::to_stored(&mut value);
-        patch = value.to_string().into();
-    }
+        Ok((value.to_string().into(), warnings))
+    };
+    let (patch, warnings) = body::convert(&call.content_type, patch, read).await?;
     let request = rpc::PatchRequest {
         key: Some(target.key()),
         r#type: patch_type.into(),
@@ -232,7 +249,7 @@ pub async fn patch(call: &Call, mut patch: Bytes) -> Result<Response, Failure> {
     } else {
         call.api.objects().patch(request).await?.into_inner()
     };
-    respond(call, written, warnings)
+    respond(call, written, warnings).await
 }
 
 async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
@@ -242,10 +259,9 @@ async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
         let message = "Required value: is required for apply patch";
         return Err(Failure::invalid_option(options, "fieldManager", message));
     }
-    let json = body::yaml_to_json(body)?;
-    let warnings = check_duplicates(call, options, &json)?;
+    let (json, warnings) = read_object(call, options, body, true).await?;
     let request = rpc::ServerSideApplyRequest {
-        json: object_for(target, json, true)?,
+        json,
         default_namespace: target.namespace.clone(),
         dry_run: call.query.dry_run(options)?,
         field_manager,
@@ -254,5 +270,5 @@ async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
         key: Some(target.key()),
     };
     let written = call.api.objects().server_side_apply(request).await?.into_inner();
-    respond(call, written, warnings)
+    respond(call, written, warnings).await
 }

@@ -1,22 +1,188 @@
 //! The dialect of YAML in manifests. `sampan` reads files in it, too, so that both APIs take the same text.
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_saphyr::{Error, Options, budget::BudgetBreach};
+use std::fmt;
 
 /// Maximum nesting of collections.
 const MAX_DEPTH: usize = 100;
 
-/// Returns the parser's options for a text of up to `max_bytes`, and `max_nodes` values after the expansion of aliases.
-pub fn options(max_bytes: usize, max_nodes: usize) -> serde_saphyr::Options {
+/// Values, and bytes of scalars, that each byte of a text may expand to. A manifest without aliases has about one value in ten
+/// bytes, and no such text has more than two in a byte.
+const NODES_PER_BYTE: usize = 4;
+const SCALAR_BYTES_PER_BYTE: usize = 64;
+
+/// A short text has the budget of one with this length.
+const MIN_BYTES: usize = 1024;
+
+/// The explanation of an error for which [`is_over_budget`] holds.
+pub const OVER_BUDGET: &str =
+    "the text expands to too many or too long values: repeat fewer of them by aliases, or split it";
+
+/// Returns the parser's options for a text. Its aliases may expand it in proportion to its length, and at most to `max_bytes` of
+/// scalars and `max_nodes` values.
+pub fn options(text: &str, max_bytes: usize, max_nodes: usize) -> Options {
+    let length = text.len().max(MIN_BYTES);
+    let nodes = max_nodes.min(length.saturating_mul(NODES_PER_BYTE));
+    let bytes = max_bytes.min(length.saturating_mul(SCALAR_BYTES_PER_BYTE));
     serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_depth: MAX_DEPTH,
-            max_nodes: max_nodes,
-            max_events: 2 * max_nodes,
+            max_nodes: nodes,
+            max_events: 2 * nodes,
+            // Each anchor keeps a copy of its value, also within another anchor.
+            max_recorded_anchor_events: max_nodes.min(2 * nodes),
+            max_recorded_anchor_bytes: 2 * bytes,
             max_documents: 10_000,
-            max_total_scalar_bytes: max_bytes,
+            max_total_scalar_bytes: bytes,
             simple_key_max_lookahead: 65_536,
         },
         emit_comments: false,
         strict_booleans: false,
         // As in Kubernetes, `defaultMode: 0400` is octal.
         legacy_octal_numbers: true,
+    }
+}
+
+/// Returns whether a text has expanded beyond the budget of its [`options`].
+pub fn is_over_budget(error: &Error) -> bool {
+    match error.without_snippet() {
+        Error::AliasError { error, .. } => is_over_budget(error),
+        Error::Budget { breach, .. } => matches!(
+            breach,
+            BudgetBreach::Nodes { .. }
+                | BudgetBreach::Events { .. }
+                | BudgetBreach::ScalarBytes { .. }
+                | BudgetBreach::RecordedAnchorEvents { .. }
+                | BudgetBreach::RecordedAnchorBytes { .. }
+        ),
+        _ => false,
+    }
+}
+
+/// A document as JSON text. A tree of values would take a hundred times the memory.
+pub(crate) struct Json(pub Vec<u8>);
+
+impl<'de> Deserialize<'de> for Json {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut json = Json(Vec::new());
+        DeserializeSeed::deserialize(&mut json, deserializer)?;
+        Ok(json)
+    }
+}
+
+impl Json {
+    fn scalar<E: serde::de::Error>(&mut self, value: impl serde::Serialize) -> Result<(), E> {
+        serde_json::to_writer(&mut self.0, &value).map_err(E::custom)
+    }
+
+    /// Ends a collection, each of whose items is followed by a comma.
+    fn close(&mut self, bracket: u8) {
+        self.0.pop_if(|last| *last == b',');
+        self.0.push(bracket);
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Json {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+macro_rules! scalars {
+    ($($visit:ident($value:ty)),*) => {
+        $(fn $visit<E: serde::de::Error>(self, value: $value) -> Result<(), E> { self.scalar(value) })*
+    };
+}
+
+impl<'de> Visitor<'de> for &mut Json {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value that JSON has")
+    }
+
+    scalars!(
+        visit_bool(bool),
+        visit_i64(i64),
+        visit_u64(u64),
+        visit_f64(f64),
+        visit_str(&str)
+    );
+
+    fn visit_unit<E: serde::de::Error>(self) -> Result<(), E> {
+        self.scalar(())
+    }
+
+    fn visit_none<E: serde::de::Error>(self) -> Result<(), E> {
+        self.scalar(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        self.0.push(b'[');
+        while items.next_element_seed(&mut *self)?.is_some() {
+            self.0.push(b',');
+        }
+        self.close(b']');
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        self.0.push(b'{');
+        while let Some(name) = fields.next_key::<String>()? {
+            self.scalar::<A::Error>(name)?;
+            self.0.push(b':');
+            fields.next_value_seed(&mut *self)?;
+            self.0.push(b',');
+        }
+        self.close(b'}');
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Box<Error>> {
+        serde_saphyr::from_str_with_options(text, options(text, 3 << 20, 1_000_000)).map_err(Box::new)
+    }
+
+    /// Returns a text whose last list has 9 to the power of `levels` copies of a value.
+    fn nested_aliases(value: &str, levels: usize) -> String {
+        let level = |at: usize| format!("a{}: &a{0} [{}]\n", at + 1, vec![format!("*a{at}"); 9].join(","));
+        format!("a0: &a0 {value}\n{}", String::from_iter((0..levels).map(level)))
+    }
+
+    #[test]
+    fn aliases_expand_in_proportion_to_the_text() {
+        // Each of them is within the limits of the largest body.
+        for text in [nested_aliases("{k: {}}", 4), nested_aliases(&"x".repeat(1000), 3)] {
+            let error = parse::<Json>(&text).err().unwrap();
+            assert!(is_over_budget(&error), "{error}");
+            let longer = format!("{text}other: {}\n", "x".repeat(20_000));
+            assert!(parse::<Json>(&longer).is_ok());
+        }
+        assert!(parse::<Json>(&nested_aliases("{k: {}}", 3)).is_ok());
+        assert!(parse::<Json>(&format!("[{}]", "{a},".repeat(20_000))).is_ok());
+        assert!(!is_over_budget(&parse::<Json>("a: [").err().unwrap()));
+    }
+
+    #[test]
+    fn the_json_text_has_the_value_of_the_document() {
+        for text in [
+            "",
+            "a: &a {b: [1, -2, 1.5, 0400, on, ~, '', [], {}], c: \"x,\\n\\\"\"}\nd: {<<: *a, c: ','}\n80: x\nyes:\n",
+            "80: a\n1.5: b\nn: 18446744073709551615\nm: 99999999999999999999\nt: 2026-01-01\nl: |\n  a\n",
+            "[a, {b: }]",
+        ] {
+            let json = parse::<Json>(text).unwrap().0;
+            assert_eq!(
+                serde_json::from_slice::<Value>(&json).unwrap(),
+                parse::<Value>(text).unwrap()
+            );
+        }
     }
 }

@@ -66,6 +66,36 @@ fn kubectl_grants_roles_and_acts_as_others() {
     tokens_work_until_their_account_is_deleted(&server, &clients);
 }
 
+#[test]
+fn a_write_without_the_right_is_refused_before_its_body_is_parsed() {
+    let Some((_server, api)) = control_plane() else { return };
+    let (pods, pod) = ("/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/pods/p");
+    let large = format!("[{}", " ".repeat(1 << 20));
+    for (method, path, media_type, body) in [
+        ("POST", pods, "yaml", "["),
+        ("POST", pods, "json", &large),
+        ("POST", &format!("{pod}/eviction"), "json", "["),
+        ("POST", &format!("{pod}/binding"), "json", "["),
+        (
+            "POST",
+            "/api/v1/namespaces/default/serviceaccounts/a/token",
+            "json",
+            "[",
+        ),
+        ("PUT", pod, "yaml", "["),
+        ("PUT", &format!("{pod}/status"), "json", "["),
+        ("PATCH", pod, "strategic-merge-patch+json", "["),
+        ("PATCH", &format!("{pod}?fieldManager=m"), "apply-patch+yaml", "["),
+        ("DELETE", pod, "yaml", "["),
+        ("DELETE", pods, "yaml", "["),
+    ] {
+        let media_type = format!("Content-Type: application/{media_type}");
+        let codes = [&[&*media_type][..], &[&media_type, "Impersonate-User: bob"]]
+            .map(|headers| api.http(method, path, headers, body).code);
+        assert_eq!(codes, [400, 403], "{method} {path}");
+    }
+}
+
 fn tokens_work_until_their_account_is_deleted(server: &TestServer, clients: &Clients) {
     let get = |path: &str, token: &str| {
         send(

@@ -78,6 +78,8 @@ fn bad_bodies_are_refused() {
             .code
     };
     assert_eq!(post("application/yaml", "metadata:\n  name: a\n"), 201);
+    let twice = r#"{"metadata": {"name": "x"}, "metadata": {"name": "y", "n\u0061me": "last"}}"#;
+    assert_eq!(api.http("POST", MAPS, &[], twice).is(201)["metadata"]["name"], "last");
     assert_eq!(post("text/plain", "{}"), 415);
     assert_eq!(post("application/json", "[]"), 400);
     let deep = format!(

@@ -454,6 +454,10 @@ impl rpc::objects_server::Objects for Service {
         Err(Status::unimplemented("agents do not discover kinds"))
     }
 
+    async fn authorize(&self, _: Request<rpc::AuthorizeRequest>) -> Result<Response<rpc::AuthorizeResponse>, Status> {
+        Err(Status::unimplemented("agents do not ask for their rights"))
+    }
+
     async fn commit(&self, request: Request<rpc::CommitRequest>) -> Result<Response<rpc::CommitResponse>, Status> {
         let _commits = self.commits.read().await;
         let mut results = Vec::new();

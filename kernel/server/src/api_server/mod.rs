@@ -16,6 +16,7 @@ pub mod merge;
 mod node_clients;
 mod nodes;
 mod objects;
+mod offload;
 mod pagination;
 mod plugins;
 mod pod_connection;
@@ -52,7 +53,8 @@ use crate::{
 pub(crate) use authentication::{AccountTokens, caller, kept_objects};
 pub(crate) use authorization::roles;
 pub(crate) use join::spec_of;
-pub(crate) use objects::chain::{Author, computing};
+pub(crate) use objects::chain::Author;
+pub(crate) use offload::computing;
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
 use sampan_sandbox::PluginEngine;

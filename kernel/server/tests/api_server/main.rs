@@ -8,6 +8,7 @@ mod auditing;
 mod certificates;
 mod committing;
 mod conversion_plugins;
+mod costly_requests;
 mod custom_conversion;
 mod custom_resources;
 mod custom_schemas;

@@ -12,8 +12,9 @@ use crate::{
     pki::{Identity, MASTERS},
 };
 use sampan_api::{
-    ApiError, Key, Object, Operation, Reason, Write,
+    ApiError, Key, Object, Reason,
     rbac::{ALL, Action, ResourceAction, Subject},
+    rpc::write::Operation,
 };
 use sampan_state::{Grant, Snapshot};
 
@@ -52,13 +53,13 @@ pub enum Verb {
 
 impl Verb {
     /// Returns the verb that a write needs.
-    pub fn of_write(write: &Write) -> Self {
-        match &write.operation {
+    pub fn of_write(operation: &Operation) -> Self {
+        match operation {
             Operation::Create(_) => Verb::Create,
             Operation::Replace(_) => Verb::Update,
             Operation::Merge(_) => Verb::Patch,
             Operation::ReplaceStatus(_) | Operation::MergeStatus(_) => Verb::UpdateStatus,
-            Operation::Delete(deletion) if deletion.final_ => Verb::Finish,
+            Operation::Delete(deletion) if deletion.r#final => Verb::Finish,
             Operation::Delete(_) => Verb::Delete,
             Operation::Bind(_) => Verb::Bind,
         }

@@ -21,6 +21,8 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::ApplyRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
+        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        self.authorize_apply(who, &key, "")?;
         for _ in 0..ATTEMPTS {
             let manifest = self
                 .read_manifest(&request.json, &request.default_namespace, request.field_validation())
@@ -131,7 +133,7 @@ pub fn without_server_fields(object: &Object) -> Object {
 fn merged(lists: Lists, wanted: &Value, stored: &Object) -> Result<Object, ApiError> {
     let last = stored.metadata.annotations.get(LAST_APPLIED);
     let last: Value = last
-        .and_then(|text| serde_json::from_str(text).ok())
+        .and_then(|text| sampan_api::json::read(text.as_bytes()).ok())
         .unwrap_or_default();
     let merged = three_way::merge(lists, &last, wanted, &stored.to_value());
     let mut object = admission::object_of(&merged)?;

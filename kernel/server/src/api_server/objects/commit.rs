@@ -14,6 +14,16 @@ const MAX_PLANS: usize = 20_000;
 const MAX_KEY: usize = 128;
 
 impl ApiServer {
+    /// Returns the size of a request together with the stored objects that its patches are applied to.
+    pub(super) fn bytes_of(&self, request: &rpc::CommitRequest) -> usize {
+        use rpc::write::Operation::{Merge, MergeStatus};
+        let state = self.replica.snapshot();
+        let writes = request.plans.iter().flat_map(|plan| &plan.writes);
+        let patches = writes.filter(|write| matches!(write.operation, Some(Merge(_) | MergeStatus(_))));
+        let stored = patches.filter_map(|write| state.get(&write.key.as_ref()?.into()));
+        prost::Message::encoded_len(request) + stored.map(|object| object.weight()).sum::<usize>()
+    }
+
     pub(super) async fn commit(
         &self,
         who: &Identity,
@@ -137,12 +147,17 @@ impl Earlier {
 }
 
 fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot, earlier: &mut Earlier) -> Result<Plan, ApiError> {
+    for write in &plan.writes {
+        let missing = |what| ApiError::bad_request(format!("a write has no {what}"));
+        let verb = Verb::of_write(write.operation.as_ref().ok_or_else(|| missing("operation"))?);
+        let key = Key::from(write.key.as_ref().ok_or_else(|| missing("key"))?);
+        authorization::check(who, verb, &key, state)?;
+    }
     let mut admitted = Plan::of_request(plan)?;
     let mut admission = PlanAdmission::new(&admitted.writes, state);
     let has_only_roles = || who.node().is_none() && !authorization::is_admin(who, state);
     let mut roles = HashSet::new();
     for (write, message) in admitted.writes.iter_mut().zip(&plan.writes) {
-        authorization::check(who, Verb::of_write(write), &write.key, state)?;
         // The patch would be checked against the stored role, but applied to what the earlier write leaves.
         if rbac::is_resource(&write.key.resource)
             && !roles.insert(write.key.clone())

@@ -24,6 +24,7 @@ mod ranges;
 mod read;
 mod resize;
 mod reviews;
+mod rights;
 mod runtime_classes;
 mod scheduling;
 mod server_side_apply;
@@ -41,7 +42,8 @@ mod write;
 pub use admission::{check_depth, namespace};
 pub use watch::RecentJson;
 
-use super::{ApiServer, ResponseStream, caller};
+use super::{ApiServer, ResponseStream, caller, offload::offload};
+use futures::FutureExt;
 use sampan_api::{ApiError, Key, kinds, rpc};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -97,27 +99,32 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn create(&self, request: Request<rpc::CreateRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(self.0.create(&who, &request.into_inner()).await)
+        let request = request.into_inner();
+        answer(offload(request.json.len(), self.0.create(&who, &request).boxed()).await)
     }
 
     async fn replace(&self, request: Request<rpc::ReplaceRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(self.0.replace(&who, &request.into_inner()).await)
+        let request = request.into_inner();
+        answer(offload(request.json.len(), self.0.replace(&who, &request).boxed()).await)
     }
 
     async fn apply(&self, request: Request<rpc::ApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(self.0.apply(&who, &request.into_inner()).await)
+        let request = request.into_inner();
+        answer(offload(request.json.len(), self.0.apply(&who, &request).boxed()).await)
     }
 
     async fn server_side_apply(&self, request: Request<rpc::ServerSideApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(self.0.server_side_apply(&who, &request.into_inner()).await)
+        let request = request.into_inner();
+        answer(offload(request.json.len(), self.0.server_side_apply(&who, &request).boxed()).await)
     }
 
     async fn patch(&self, request: Request<rpc::PatchRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(self.0.patch(&who, &request.into_inner()).await)
+        let request = request.into_inner();
+        answer(offload(request.patch.len(), self.0.patch(&who, &request).boxed()).await)
     }
 
     async fn delete(&self, request: Request<rpc::DeleteRequest>) -> RpcResult<rpc::WriteResponse> {
@@ -132,11 +139,18 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn commit(&self, request: Request<rpc::CommitRequest>) -> RpcResult<rpc::CommitResponse> {
         let who = caller(&request)?;
-        answer(self.0.commit(&who, &request.into_inner()).await)
+        let request = request.into_inner();
+        answer(offload(self.0.bytes_of(&request), self.0.commit(&who, &request).boxed()).await)
     }
 
     async fn discover(&self, request: Request<rpc::DiscoverRequest>) -> RpcResult<rpc::DiscoverResponse> {
         let who = caller(&request)?;
         answer(self.0.discover(&who, request.get_ref()))
+    }
+
+    async fn authorize(&self, request: Request<rpc::AuthorizeRequest>) -> RpcResult<rpc::AuthorizeResponse> {
+        let who = caller(&request)?;
+        self.0.authorize(&who, &request.into_inner()).await?;
+        Ok(Response::new(rpc::AuthorizeResponse {}))
     }
 }

@@ -8,16 +8,19 @@ use crate::{
     api_server::{
         authorization::{self, Verb},
         liveness::leases,
+        offload::offload,
         pagination::Token,
     },
     custom::KindVersion,
     pki::Identity,
 };
+use futures::FutureExt;
 use sampan_api::{
-    ApiError, FieldSelector, Key, LabelSelector, Selection, kinds,
+    ApiError, FieldSelector, Key, LabelSelector, Object, Revision, Selection, kinds,
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_state::Snapshot;
+use std::sync::Arc;
 use tonic::transport::Channel;
 
 /// Maximum number of objects in a page.
@@ -176,13 +179,28 @@ impl ApiServer {
             }
             None => Vec::new(),
         };
+        let selected: Vec<_> = {
+            let stored = custom.is_none().then(|| listing.list_after(selection, after));
+            let all = viewed.into_iter().chain(stored.into_iter().flatten());
+            all.take(limit.saturating_add(1)).collect()
+        };
+        let bytes = selected.iter().map(|(_, object)| object.weight()).sum();
+        let encode = async move { self.encode_page(listing.revision, selected, limit) };
+        offload(bytes, encode.boxed()).await
+    }
+
+    fn encode_page(
+        &self,
+        revision: Revision,
+        selected: Vec<(Key, Arc<Object>)>,
+        limit: usize,
+    ) -> Result<(rpc::ListResponse, Option<Key>), ApiError> {
         let mut response = rpc::ListResponse {
-            revision: listing.revision,
+            revision,
             ..rpc::ListResponse::default()
         };
         let (mut bytes, mut last) = (0, None);
-        let stored = custom.is_none().then(|| listing.list_after(selection, after));
-        for (key, object) in viewed.into_iter().chain(stored.into_iter().flatten()) {
+        for (key, object) in selected {
             if response.objects.len() == limit {
                 return Ok((response, last));
             }

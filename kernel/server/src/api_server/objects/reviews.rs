@@ -1,7 +1,7 @@
 //! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
 use super::{ApiServer, admission, write::response};
 use crate::{
-    api_server::authorization::{self, Decision, Verb},
+    api_server::authorization::{self, Decision},
     pki::{Identity, MASTERS},
 };
 use k8s_openapi::api::{
@@ -17,7 +17,7 @@ use sampan_api::{
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
-fn is_review(resource: &str) -> bool {
+pub fn is_review(resource: &str) -> bool {
     let group = resource.split_once('.').map(|(_, group)| group);
     matches!(group, Some("authentication.k8s.io" | "authorization.k8s.io"))
 }
@@ -36,33 +36,18 @@ pub fn refuse_storing(key: &Key) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns the review in a request, if it has one.
-pub fn read(request: &rpc::CreateRequest) -> Option<admission::Manifest> {
-    // Other manifests are not parsed twice.
-    str::from_utf8(&request.json)
-        .ok()
-        .filter(|json| json.contains("Review\""))?;
-    admission::check_depth(&request.json).ok()?;
-    let manifest = admission::let_in(
-        Object::from_json(&request.json).ok()?,
-        &request.default_namespace,
-        Vec::new(),
-    );
-    manifest.ok().filter(|manifest| is_review(&manifest.key.resource))
-}
-
 impl ApiServer {
-    /// Returns a review with its status.
+    /// Returns a review with its status, to a user who may create it.
     pub(super) async fn review(
         &self,
         who: &Identity,
-        manifest: admission::Manifest,
+        key: Key,
+        request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let admission::Manifest {
-            key, object: review, ..
-        } = manifest;
+        admission::check_depth(&request.json)?;
+        let review = Object::from_json(&request.json)?;
+        let review = admission::let_in(review, &request.default_namespace, Vec::new())?.object;
         let state = self.replica.snapshot();
-        authorization::check(who, Verb::Create, &key, &state)?;
         let status = match review.kind.as_str() {
             "TokenReview" => self.review_token(&review).await?,
             "SelfSubjectReview" => json!({"userInfo": who.user_info()}),

@@ -22,10 +22,25 @@ impl ApiServer {
         request: &rpc::ServerSideApplyRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
+        let key = if request.subresource == "scale" {
+            self.resolve_key(request.key.as_ref()).await?.0
+        } else {
+            self.key_of_manifest(&request.json, &request.default_namespace).await?
+        };
+        self.authorize_apply(who, &key, &request.subresource)?;
         let object = parse(request)?;
         if request.subresource == "scale" {
             return self.apply_scale(who, request, &object).boxed().await;
         }
+        self.apply_object(who, request, object).await
+    }
+
+    async fn apply_object(
+        &self,
+        who: &Identity,
+        request: &rpc::ServerSideApplyRequest,
+        object: Object,
+    ) -> Result<rpc::WriteResponse, ApiError> {
         let custom = self.kind_of_manifest(&object).await?;
         let admission::Manifest { key, object, warnings } = read(request, object, custom.as_ref())?;
         let mut apply = Apply {

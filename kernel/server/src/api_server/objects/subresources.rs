@@ -175,18 +175,20 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::ReplaceRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        admission::check_depth(&request.json)?;
-        let given = Object::from_json(&request.json)?;
         let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
         let change = Change {
             custom,
+            subresource: Some(subresource),
             manager: Some(manager_or(&request.field_manager, "sampan-replace")),
             dry_run: request.dry_run,
             unknown: request.field_validation(),
             ..Change::new(key, Verb::Update)
         };
-        self.change_view(who, change, &request.subresource, |_| Ok(given.clone()))
-            .await
+        change.authorize(who, &self.replica.snapshot())?;
+        admission::check_depth(&request.json)?;
+        let given = Object::from_json(&request.json)?;
+        self.change_view(who, change, subresource, |_| Ok(given.clone())).await
     }
 
     /// Patches the view of a subresource.
@@ -194,30 +196,27 @@ impl ApiServer {
         &self,
         who: &Identity,
         change: Change<'_>,
-        name: &str,
+        subresource: Subresource,
         patch: &Patch,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let patched =
             |stored: &Object, view: Object| Object::from_value(&patch.apply(stored.kind_info().ok(), view.to_value())?);
         let custom = change.custom.clone();
-        let subresource = Subresource::named(name, &change.key, custom.as_ref())?;
-        self.change_view(who, change, name, |stored| {
+        self.change_view(who, change, subresource, |stored| {
             patched(stored, subresource.view(stored, custom.as_ref()))
         })
         .await
     }
 
     /// Writes the view that `given` makes of the stored object, and responds with the new view.
-    pub(super) async fn change_view(
+    async fn change_view(
         &self,
         who: &Identity,
-        mut change: Change<'_>,
-        name: &str,
+        change: Change<'_>,
+        subresource: Subresource,
         given: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = (change.key.clone(), change.custom.clone());
-        let subresource = Subresource::named(name, &key, custom.as_ref())?;
-        change.subresource = Some(subresource);
         let next = |stored: &Object| {
             let given = given(stored)?;
             apply::check_uid(&key, &given, stored)?;
@@ -252,7 +251,6 @@ impl ApiServer {
         request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let key = key_of(request.key.as_ref())?;
-        admission::check_depth(&request.json)?;
         match (&*key.resource, request.subresource.as_str()) {
             ("serviceaccounts", "token") => self.request_token(who, key, request).boxed().await,
             ("pods", "binding") => self.bind(who, key, request).await,
@@ -268,6 +266,7 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         let state = self.replica.snapshot();
         authorization::check_subresource(who, Verb::Create, &key, "binding", &state)?;
+        admission::check_depth(&request.json)?;
         let binding = Object::from_json(&request.json)?;
         let target = binding.field_value("target");
         let Some(node) = target["name"].as_str().filter(|name| !name.is_empty()) else {

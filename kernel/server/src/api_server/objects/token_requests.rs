@@ -35,6 +35,8 @@ impl ApiServer {
         key: Key,
         request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
+        self.authorize_token(who, &key).await?;
+        super::check_depth(&request.json)?;
         let mut answer = Object::from_json(&request.json)?;
         (answer.api_version, answer.kind) = ("authentication.k8s.io/v1".to_owned(), "TokenRequest".to_owned());
         let mut spec = read(&answer)?;

@@ -4,12 +4,13 @@ use super::{
         authorization::{self, Verb},
         field_manager,
         merge::Patch,
+        offload::offload,
     },
     ATTEMPTS, ApiServer, admission,
     chain::Request,
     change::Change,
     custom, namespaces, scheduling, services,
-    subresources::manager_or,
+    subresources::{Subresource, manager_or},
 };
 use crate::{custom::KindVersion, pki::Identity};
 use futures::FutureExt;
@@ -46,8 +47,10 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.create_subresource(who, request).await;
         }
-        if let Some(review) = super::reviews::read(request) {
-            return self.review(who, review).boxed().await;
+        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
+        if super::reviews::is_review(&key.resource) {
+            return self.review(who, key, request).boxed().await;
         }
         let mut manifest = self
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
@@ -128,15 +131,17 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.replace_subresource(who, request).await;
         }
-        let manifest = self
-            .read_manifest(&request.json, &request.default_namespace, request.field_validation())
-            .await?;
-        custom::require_revision(&manifest.object)?;
         let verb = if request.status {
             Verb::UpdateStatus
         } else {
             Verb::Update
         };
+        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
+        let manifest = self
+            .read_manifest(&request.json, &request.default_namespace, request.field_validation())
+            .await?;
+        custom::require_revision(&manifest.object)?;
         let expect = manifest.object.metadata.resource_version;
         let change = Change {
             custom: self.kind_of_manifest(&manifest.object).await?,
@@ -164,14 +169,15 @@ impl ApiServer {
         request: &rpc::PatchRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
-        admission::check_depth(&request.patch)?;
         let verb = if request.status {
             Verb::UpdateStatus
         } else {
             Verb::Patch
         };
-        let patch = Patch::read(request.r#type(), &request.patch)?;
+        let subresource = Some(&request.subresource).filter(|name| !name.is_empty());
+        let subresource = subresource.map(|name| Subresource::named(name, &key, custom.as_ref()));
         let change = Change {
+            subresource: subresource.transpose()?,
             manager: Some(manager_or(&request.field_manager, "sampan-patch")),
             expect: request.expect,
             dry_run: request.dry_run,
@@ -180,8 +186,11 @@ impl ApiServer {
             unknown: request.field_validation(),
             ..Change::new(key, verb)
         };
-        if !request.subresource.is_empty() {
-            return self.patch_subresource(who, change, &request.subresource, &patch).await;
+        change.authorize(who, &self.replica.snapshot())?;
+        admission::check_depth(&request.patch)?;
+        let patch = Patch::read(request.r#type(), &request.patch)?;
+        if let Some(subresource) = change.subresource {
+            return self.patch_subresource(who, change, subresource, &patch).await;
         }
         let next = |stored: &Object| admission::object_of(&patch.apply(stored.kind_info().ok(), stored.to_value())?);
         self.change(who, change, next).await
@@ -194,8 +203,13 @@ impl ApiServer {
         change: Change<'_>,
         next: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Result<rpc::WriteResponse, ApiError> {
+        let bytes = self
+            .replica
+            .snapshot()
+            .get(&change.key)
+            .map_or(0, |stored| stored.weight());
         // Without its types, the large future is compiled and checked once, not for each caller.
-        self.change_by(who, change, &next).boxed().await
+        offload(bytes, self.change_by(who, change, &next).boxed()).await
     }
 
     async fn change_by(

@@ -34,7 +34,12 @@ impl Node {
                 report: &mut report,
                 budget: &mut Budget::default(),
             };
-            evaluation.run(self, &value, old.as_ref(), false, Path::Root);
+            let mut run = || evaluation.run(self, &value, old.as_ref(), false, Path::Root);
+            if self.rules_cost > 0 {
+                crate::api_server::computing(run);
+            } else {
+                run();
+            }
         }
         Ok(report)
     }

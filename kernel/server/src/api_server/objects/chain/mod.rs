@@ -20,7 +20,7 @@ pub use plans::Author;
 pub use request::{Operation, Request};
 
 use super::{ApiServer, admission, signing_requests, subresources::Subresource};
-use crate::{custom::KindVersion, policies::AdmissionSlots};
+use crate::{api_server::computing, custom::KindVersion, policies::AdmissionSlots};
 use configuration::Configuration;
 use futures::FutureExt;
 use review::Review;
@@ -30,7 +30,6 @@ use std::sync::{
     LazyLock,
     atomic::{AtomicU64, Ordering},
 };
-use tokio::runtime::{Handle, RuntimeFlavor};
 use webhooks::all_of;
 
 /// The chain of one state.
@@ -217,12 +216,4 @@ fn generated_name(prefix: &str) -> String {
     static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(rand::random::<u32>().into()));
     // The step has no factor 3, so it has none in common with the 27^5 suffixes.
     names::cut(prefix).to_owned() + &names::letters(NEXT.fetch_add(8_868_113, Ordering::Relaxed))
-}
-
-/// Runs expressions or plugins, which may take long, without holding up the other tasks of this thread.
-pub fn computing<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::current().runtime_flavor() {
-        RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
-        _ => work(),
-    }
 }

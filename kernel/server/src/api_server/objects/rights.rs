@@ -1,0 +1,71 @@
+//! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
+//! on the state that it is decided on.
+use super::{ApiServer, admission, custom};
+use crate::{
+    api_server::authorization::{self, Verb},
+    pki::Identity,
+};
+use sampan_api::{ApiError, Key, Object, rpc};
+
+impl ApiServer {
+    /// Answers the call `Authorize`, which the gateway makes before it reads a body.
+    pub(super) async fn authorize(&self, who: &Identity, request: &rpc::AuthorizeRequest) -> Result<(), ApiError> {
+        let key = request.key.as_ref();
+        let key = key.ok_or_else(|| ApiError::bad_request("the request names no resource"))?;
+        let collection = rpc::Selection {
+            resource: key.resource.clone(),
+            namespace: key.namespace.clone(),
+            ..rpc::Selection::default()
+        };
+        let (collection, _) = self.resolve_selection(Some(&collection)).await?;
+        let mut key = Key::new(&collection.resource, &collection.namespace, &key.name);
+        let subresource = request.subresource.as_str();
+        let verb = match request.verb.as_str() {
+            "apply" => return self.authorize_apply(who, &key, subresource),
+            "create" if subresource == "token" => return self.authorize_token(who, &key).await,
+            "create" => Verb::Create,
+            "update" => Verb::Update,
+            "patch" => Verb::Patch,
+            "delete" => Verb::Delete,
+            "deletecollection" => Verb::DeleteCollection,
+            other => return Err(ApiError::bad_request(format!("{other:?} is not the verb of a write"))),
+        };
+        if verb == Verb::DeleteCollection {
+            // As the deletion does, which sees a binding that another server has just written.
+            self.replica.barrier().await?;
+        }
+        // An agent may create its own node, whose name only the body has.
+        if let Some(node) = who.node().filter(|_| verb == Verb::Create && key.resource == "nodes") {
+            key = key.sibling(node);
+        }
+        authorization::check_subresource(who, verb, &key, subresource, &self.replica.snapshot())
+    }
+
+    /// Checks the right to apply a manifest: `create` for a new object, else `patch`.
+    pub(super) fn authorize_apply(&self, who: &Identity, key: &Key, subresource: &str) -> Result<(), ApiError> {
+        let state = self.replica.snapshot();
+        let is_new = subresource.is_empty() && state.get(key).is_none();
+        let verb = if is_new { Verb::Create } else { Verb::Patch };
+        authorization::check_subresource(who, verb, key, subresource, &state)
+    }
+
+    /// Checks the right to a token. That of a node depends on the pod in the request, and is checked later.
+    pub(super) async fn authorize_token(&self, who: &Identity, key: &Key) -> Result<(), ApiError> {
+        let check = || authorization::check_subresource(who, Verb::Create, key, "token", &self.replica.snapshot());
+        if who.node().is_some() || check().is_ok() {
+            return Ok(());
+        }
+        // This server may not have the binding yet.
+        self.replica.barrier().await?;
+        check()
+    }
+
+    /// Returns the key of a manifest without parsing its other fields.
+    pub(super) async fn key_of_manifest(&self, json: &[u8], default_namespace: &str) -> Result<Key, ApiError> {
+        let head = Object::head(json)?;
+        Ok(match self.kind_of_manifest(&head).await? {
+            Some(kind) => custom::manifest(&kind, head, default_namespace, Vec::new()).key,
+            None => admission::let_in(head, default_namespace, Vec::new())?.key,
+        })
+    }
+}
