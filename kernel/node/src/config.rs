@@ -1,8 +1,12 @@
 //! Configuration of an agent.
-use crate::pressure::PressureConfig;
+use crate::{
+    pressure::PressureConfig,
+    reconcile::{Desired, Millis},
+};
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_network::{IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
 use sampan_sandbox::Compiler;
+use sampan_shim::RuntimeCgroup;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -68,7 +72,7 @@ pub struct AgentConfig {
     pub pressure: PressureConfig,
     /// Parent cgroup of the pods' cgroups, without a leading slash: `sampan`.
     pub cgroup: String,
-    /// Longest time to stop pods when the node shuts down with them.
+    /// Longest grace period of pods that are stopped with the node or with the host.
     pub shutdown_grace: Duration,
 }
 
@@ -106,12 +110,26 @@ impl AgentConfig {
             max_pods: 250,
             pressure: PressureConfig::default(),
             cgroup: "sampan".to_owned(),
-            shutdown_grace: Duration::from_secs(2),
+            shutdown_grace: Duration::MAX,
         }
     }
 
     pub(crate) fn pods_dir(&self) -> PathBuf {
         self.data.join("pods")
+    }
+
+    /// Returns the grace period of a pod that is stopped with the node or with the host.
+    pub(crate) fn grace_of(&self, pod: &Desired) -> Millis {
+        let most = Millis::try_from(self.shutdown_grace.as_millis());
+        pod.grace.min(most.unwrap_or(Millis::MAX))
+    }
+
+    /// Returns the cgroup of shims and FUSE daemons. Without root they stay in the agent's.
+    pub(crate) fn runtime_cgroup(&self) -> RuntimeCgroup {
+        if self.rootless {
+            return RuntimeCgroup::default();
+        }
+        RuntimeCgroup::below(&self.cgroup)
     }
 
     /// Returns the configuration of the network of pods.

@@ -12,6 +12,7 @@
 //! - a running action is recorded, and not started again before it has reported;
 //! - no workload ends because the agent ends.
 mod agent;
+pub mod apparmor;
 mod clock;
 mod config;
 mod control;
@@ -28,6 +29,7 @@ mod runtime;
 mod serve;
 mod storage;
 
-pub use agent::{Agent, StartError, StoppedNode, signal_number};
+pub use agent::{Agent, RemovalError, StartError, StoppedNode, remove_node, signal_number};
 pub use config::{AgentConfig, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
+pub use sampan_shim::{ControllerState, cgroup_controllers};

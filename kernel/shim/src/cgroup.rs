@@ -1,10 +1,12 @@
 //! Cgroups, version 1, version 2, or both at once: their location, limits, usage, and OOM kills.
 mod detect;
 mod limit;
+mod runtime;
 mod usage;
 
-pub use detect::Hierarchy;
-pub use limit::resize;
+pub use detect::{ControllerState, Hierarchy, controllers};
+pub use limit::{resize, set_weight};
+pub use runtime::RuntimeCgroup;
 pub use usage::{Usage, measure, pressure};
 
 use crate::{

@@ -23,7 +23,7 @@ use rustix::{
     io::{Errno, read},
 };
 use session::Attachment;
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 use stdio::Stdio;
 
 /// Bytes read from a pipe at once.
@@ -69,6 +69,8 @@ pub struct Container {
     pub cgroup: Cgroup,
     /// True if its processes have a namespace of their own, and end with the first of them.
     owns_processes: bool,
+    /// Time from the shim's SIGTERM to the container's stop signal, once that is sent.
+    pub signalled_after: Option<Duration>,
 }
 
 impl Container {
@@ -97,6 +99,7 @@ impl Container {
                 signal: None,
                 reason: None,
                 message: String::new(),
+                interrupted: false,
             },
             spec: spec.clone(),
             streams: [None, None],
@@ -110,6 +113,7 @@ impl Container {
             output: OutputEnd::default(),
             cgroup: Cgroup::default(),
             owns_processes: false,
+            signalled_after: None,
         }
     }
 
@@ -262,6 +266,18 @@ impl Container {
             kind,
             format!("cannot target container \"{}\": {why}", self.state.name),
         ))
+    }
+
+    pub fn stop_order(&self) -> u32 {
+        self.spec.stop_order
+    }
+
+    /// Sends the stop signal if the program runs. Before that the signal would be lost.
+    pub fn stop(&mut self, after: Duration) {
+        if self.state.phase == Phase::Running {
+            self.signalled_after = Some(after);
+            let _ = self.signal(self.spec.stop_signal.unwrap_or(libc::SIGTERM));
+        }
     }
 
     /// Sends a signal to the first process, or SIGKILL to all of them.

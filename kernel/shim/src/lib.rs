@@ -36,7 +36,8 @@ mod sys;
 mod termination;
 
 pub use cgroup::{
-    Usage as CgroupUsage, measure as measure_cgroups, pressure as cgroup_pressure, resize as resize_cgroup,
+    ControllerState, RuntimeCgroup, Usage as CgroupUsage, controllers as cgroup_controllers,
+    measure as measure_cgroups, pressure as cgroup_pressure, resize as resize_cgroup, set_weight as set_cgroup_weight,
     sweep as sweep_cgroups,
 };
 pub use client::{Client, ClientError, Launched, launch};

@@ -1,5 +1,5 @@
 //! Reads `/proc`: the start times of processes, which identify them since pids are reused, and their processor time.
-use std::fs;
+use std::{fs, path::Path};
 
 /// Length of the kernel's unit of time in `/proc` (`USER_HZ`), in microseconds.
 const TICK_MICROS: u64 = 10_000;
@@ -14,6 +14,12 @@ pub fn start_ticks(pid: i32) -> Option<(u64, bool)> {
 /// there is no such process.
 pub fn cpu_micros(pid: i32) -> Option<u64> {
     parse_times(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Returns the parent of a process. `proc` is the mount point of procfs.
+pub fn parent(proc: &Path, pid: i32) -> Option<i32> {
+    let stat = fs::read_to_string(proc.join(format!("{pid}/stat"))).ok()?;
+    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
 }
 
 /// Returns the id of the current boot, or an empty string if the kernel does not provide one.

@@ -45,6 +45,8 @@ pub struct PodSpec {
     pub cgroup: Option<String>,
     /// Namespaced kernel parameters (`net.*`, `kernel.shm*`, `kernel.msg*`, `kernel.sem`, `fs.mqueue.*`).
     pub sysctls: BTreeMap<String, String>,
+    /// Time between the stop signals and the kill when the shim gets SIGTERM, in milliseconds.
+    pub grace_period: u64,
 }
 
 /// A container to start.
@@ -81,6 +83,12 @@ pub struct ContainerSpec {
     pub no_new_privileges: bool,
     /// Run without the default system call filter.
     pub unconfined: bool,
+    /// A loaded AppArmor profile for the program and for commands in the container. None: the shim's own.
+    pub apparmor_profile: Option<String>,
+    /// The signal that the container gets when the shim gets SIGTERM. None: SIGTERM.
+    pub stop_signal: Option<i32>,
+    /// The container gets that signal after all containers with a lower number have ended.
+    pub stop_order: u32,
     /// Mounts besides `/proc`, `/sys` and `/dev`, in this order.
     pub mounts: Vec<Mount>,
     /// The image's `VOLUME`s by their path in the container, each with a directory of the node that the shim may create
@@ -359,6 +367,9 @@ pub struct ContainerState {
     pub reason: Option<Reason>,
     /// Why it could not be started, or its termination message. Possibly empty.
     pub message: String,
+    /// Whether the shim stopped it because of SIGTERM. Its exit code then does not say that its work is done.
+    #[serde(default)]
+    pub interrupted: bool,
 }
 
 /// Phase of a container's life cycle.

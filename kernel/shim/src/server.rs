@@ -3,6 +3,7 @@ mod exec;
 mod peer;
 mod requests;
 mod sessions;
+mod stop;
 
 use crate::{
     container::{Command, Container, Exec, PodContext},
@@ -97,6 +98,8 @@ pub struct Server {
     /// Cgroups of removed containers that still contain processes.
     leftover: Vec<crate::cgroup::Cgroup>,
     next: u32,
+    /// Time of the first SIGTERM.
+    stopping: Option<Instant>,
     /// Start of the shutdown, and the client and call to answer when it is done.
     closing: Option<(Instant, Option<(u32, u64)>)>,
 }
@@ -117,6 +120,7 @@ impl Server {
             commands: BTreeMap::new(),
             leftover: Vec::new(),
             next: 1,
+            stopping: None,
             closing: None,
         })
     }
@@ -125,12 +129,13 @@ impl Server {
     pub fn serve(mut self) -> io::Result<()> {
         let mut events = Vec::with_capacity(64);
         loop {
+            let grace = self.continue_stop();
             self.tidy();
             if self.closed() {
                 return Ok(());
             }
             let retry = (self.closing.is_some() || self.untidy()).then_some(RETRY_DELAY);
-            let timeouts = [retry, self.expire_execs(), self.expire_commands()];
+            let timeouts = [retry, grace, self.expire_execs(), self.expire_commands()];
             let timeout = timeouts.into_iter().flatten().min().map(timespec);
             events.clear();
             match epoll::wait(&self.epoll, spare_capacity(&mut events), timeout.as_ref()) {
@@ -266,7 +271,7 @@ impl Server {
     fn take_signals(&mut self) {
         while let Some(signal) = sys::next_signal(&self.signals) {
             if signal == libc::SIGTERM.cast_unsigned() {
-                self.shut_down(None);
+                self.begin_stop();
             }
         }
         self.reap();

@@ -5,7 +5,7 @@ use rustix::{
     fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
     io::{self, Errno},
 };
-use std::{ffi::CString, mem, ptr};
+use std::{ffi::CString, fs::File, mem, os::unix::process::CommandExt, process::Command, ptr};
 
 /// This flag does not fit in the type of the libc crate.
 const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
@@ -57,6 +57,17 @@ pub fn execve(path: &CString, args: &[CString], env: &[CString]) -> Errno {
     // SAFETY: both lists end with null and their strings outlive the call.
     unsafe { libc::execve(path.as_ptr(), args.as_ptr(), env.as_ptr()) };
     last_error()
+}
+
+/// Makes the child of a command write a text to these files before it executes its program.
+pub fn write_before_exec(command: &mut Command, files: Vec<File>, text: &'static [u8]) {
+    let write = move || {
+        files
+            .iter()
+            .try_for_each(|file| io::write(file, text).map(drop).map_err(Into::into))
+    };
+    // SAFETY: the closure makes system calls on open descriptors. It allocates nothing and takes no lock.
+    unsafe { command.pre_exec(write) };
 }
 
 /// Exits immediately, without running exit handlers.

@@ -79,8 +79,8 @@ fn unsupported_fields_are_refused_by_name(server: &TestServer) {
         ("resourceClaims", "resourceClaims: [{name: gpu}]"),
         ("hostUsers", "hostUsers: false"),
         (
-            "securityContext.appArmorProfile.type",
-            "securityContext: {appArmorProfile: {type: Localhost}}",
+            "securityContext.seccompProfile.type",
+            "securityContext: {seccompProfile: {type: Localhost}}",
         ),
         ("volumes[0].iscsi", "volumes: [{name: v, iscsi: {lun: 1}}]"),
     ];

@@ -84,6 +84,14 @@ fn exec(cluster: &Cluster, name: &str, script: &str) -> String {
     done.out.replace(" 100000\n", "\n")
 }
 
+/// Returns the weight of a container's cgroup, or with an empty name of the pod's, with either version of cgroups.
+fn weight(cluster: &Cluster, pod: &str, container: &str) -> String {
+    let uid = cluster.ok(&format!("get pod {pod} -o jsonpath={{.metadata.uid}}"));
+    let v2 = fs::read_to_string(format!("/sys/fs/cgroup/sampan/{uid}/{container}/cpu.weight"));
+    v2.or_else(|_| fs::read_to_string(format!("/sys/fs/cgroup/cpu/sampan/{uid}/{container}/cpu.shares")))
+        .unwrap()
+}
+
 fn a_container_changes_in_place(cluster: &Cluster) {
     run(cluster, "live", shell(SLEEP));
     for (size, limits) in [
@@ -93,6 +101,7 @@ fn a_container_changes_in_place(cluster: &Cluster) {
         resize(cluster, "live", "resources", &size);
         has_size(cluster, "live", &size, 0);
         assert_eq!(exec(cluster, "live", LIMITS), limits);
+        assert_eq!(weight(cluster, "live", ""), weight(cluster, "live", "c"));
     }
     // A limit below the usage waits until the memory is free.
     exec(cluster, "live", "busybox head -c 20000000 /dev/zero >/ram/file");

@@ -11,7 +11,8 @@ use crate::{
     reconcile::{Action, Deletion, Desired, Hook, Index, Millis, ProbeKind, Report, StopCause, pull_policy},
     runtime::{self, ShimClient},
 };
-use sampan_container::{Auth, Prepared, Store};
+use k8s_openapi::api::core::v1::Container;
+use sampan_container::{Auth, ImageConfig, Prepared, Store};
 use sampan_shim::{Event, Phase, Reason, Request};
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -28,19 +29,17 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
         Action::CreateSandbox => drop(tokio::spawn(sandbox::create(node, desired))),
         Action::RemoveSandbox => drop(tokio::spawn(sandbox::remove(node, desired, link))),
         Action::Start { index, attempt } => drop(tokio::spawn(start::start(node, desired, link, ips, index, attempt))),
-        Action::Stop { index } => drop(tokio::spawn(stop(node, desired, link, index))),
+        Action::Stop { index } => drop(tokio::spawn(async move {
+            stop(&node.images.store, desired, link, index).await;
+        })),
         Action::Kill { index } => drop(tokio::spawn(signal(desired, link, index, libc::SIGKILL))),
         Action::Probe { index, kind, attempt } => {
             drop(tokio::spawn(probe(node, desired, (ip, link), (index, kind, attempt))));
         }
-        Action::RunHook { index, hook, attempt } => {
-            drop(tokio::spawn(run_hook(
-                node,
-                desired,
-                (ip, link),
-                (index, hook, attempt),
-            )));
-        }
+        Action::RunHook { index, hook, attempt } => drop(tokio::spawn(async move {
+            let uid = desired.uid.clone();
+            node.report(&uid, run_hook(desired, (ip, link), (index, hook, attempt)).await);
+        })),
         Action::Resize {
             index,
             attempt,
@@ -150,28 +149,31 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     configs.collect()
 }
 
-async fn stop(node: Arc<Node>, desired: Desired, link: Option<ShimClient>, index: Index) {
-    let number = stop_signal(&node.images.store, &desired, index)
-        .await
-        .unwrap_or(libc::SIGTERM);
-    signal(desired, link, index, number).await;
+/// Sends a container its stop signal.
+pub async fn stop(images: &Store, desired: Desired, link: Option<ShimClient>, index: Index) {
+    let Some(container) = desired.container(index) else {
+        return;
+    };
+    let number = match stop_signal(container, None) {
+        None => stop_signal(container, image_config(images, container).await.as_deref()),
+        of_spec => of_spec,
+    };
+    signal(desired, link, index, number.unwrap_or(libc::SIGTERM)).await;
+}
+
+async fn image_config(images: &Store, container: &Container) -> Option<Box<ImageConfig>> {
+    let image = container.image.as_deref()?.parse().ok()?;
+    match images.prepare(&image).await.ok()? {
+        Prepared::Container { config, .. } => Some(config),
+        Prepared::Wasm { .. } => None,
+    }
 }
 
 /// Returns the stop signal of the pod's spec, or else the image's.
-pub async fn stop_signal(store: &Store, desired: &Desired, index: Index) -> Option<i32> {
-    let container = desired.container(index)?;
-    if let Some(name) = container
-        .lifecycle
-        .as_ref()
-        .and_then(|lifecycle| lifecycle.stop_signal.as_deref())
-    {
-        return signal_number(name);
-    }
-    let image = container.image.as_deref()?.parse().ok()?;
-    match store.prepare(&image).await.ok()? {
-        Prepared::Container { config, .. } => signal_number(config.stop_signal.as_deref()?),
-        Prepared::Wasm { .. } => None,
-    }
+pub fn stop_signal(container: &Container, image: Option<&ImageConfig>) -> Option<i32> {
+    let lifecycle = container.lifecycle.as_ref();
+    let of_spec = lifecycle.and_then(|lifecycle| lifecycle.stop_signal.as_deref());
+    signal_number(of_spec.or_else(|| image?.stop_signal.as_deref())?)
 }
 
 /// Parses a signal: `SIGQUIT`, `QUIT`, `3` or `SIGRTMIN+3`.
@@ -201,7 +203,7 @@ pub fn signal_number(name: &str) -> Option<i32> {
     })
 }
 
-async fn signal(desired: Desired, link: Option<ShimClient>, index: Index, number: i32) {
+pub async fn signal(desired: Desired, link: Option<ShimClient>, index: Index, number: i32) {
     let (Some(link), Some(spec)) = (link, desired.containers.get(index)) else {
         return;
     };
@@ -236,15 +238,13 @@ async fn probe(
     );
 }
 
-async fn run_hook(
-    node: Arc<Node>,
+/// Runs a hook, and returns the report of its end.
+pub async fn run_hook(
     desired: Desired,
     (ip, link): (String, Option<ShimClient>),
     (index, hook, attempt): (Index, Hook, u32),
-) {
-    let Some(container) = desired.container(index) else {
-        return;
-    };
+) -> Report {
+    let container = &desired.container(index).cloned().unwrap_or_default();
     let lifecycle = container.lifecycle.as_ref();
     let handler = lifecycle.and_then(|lifecycle| match hook {
         Hook::PostStart => lifecycle.post_start.as_ref(),
@@ -263,16 +263,12 @@ async fn run_hook(
             "a lifecycle hook failed"
         );
     }
-    let succeeded = result.is_ok();
-    node.report(
-        &desired.uid,
-        Report::HookEnded {
-            index,
-            hook,
-            attempt,
-            succeeded,
-        },
-    );
+    Report::HookEnded {
+        index,
+        hook,
+        attempt,
+        succeeded: result.is_ok(),
+    }
 }
 
 /// Removes everything of the pod, including its logs and its object.
@@ -310,7 +306,7 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
 ///
 /// Files can appear meanwhile: a late watch event of the pod writes its record again, and the start of a container may
 /// still be under way.
-fn remove_pod_dir(dir: &Path, volumes: &Path) -> io::Result<()> {
+pub fn remove_pod_dir(dir: &Path, volumes: &Path) -> io::Result<()> {
     let remove = || crate::pod::volumes::remove(volumes).and_then(|()| fs::remove_dir_all(dir));
     for _ in 0..REMOVE_RETRIES {
         match remove() {

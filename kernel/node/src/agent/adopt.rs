@@ -2,6 +2,7 @@
 //!
 //! Keeps the invariant N1 of `docs/node.md`.
 use super::{
+    directory,
     node::{Node, ipam_pod, is_uid},
     pod_controller::PodEntry,
     record::PodRecord,
@@ -10,7 +11,7 @@ use super::{
 use crate::{
     pod::volumes,
     reconcile::{Desired, RestoredContainer, restore},
-    runtime,
+    runtime, storage,
 };
 use sampan_network::interfaces;
 use sampan_shim::ContainerState;
@@ -18,6 +19,7 @@ use std::{collections::HashMap, fs, sync::Arc};
 
 /// Returns the pods that have a directory. Invalid and incomplete directories are removed.
 pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
+    move_processes(node).await;
     let mut pods = HashMap::new();
     let entries = fs::read_dir(node.config.pods_dir()).into_iter().flatten().flatten();
     let uids = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -38,6 +40,23 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
         tracing::warn!(%error, "cannot remove interfaces of former pods");
     }
     pods
+}
+
+/// Moves the processes that pods need out of the cgroup of an earlier agent, if that has not done so.
+async fn move_processes(node: &Arc<Node>) {
+    let node = node.clone();
+    let work = move || {
+        let dirs = directory::pod_dirs(&node.config).into_iter();
+        let shims = dirs.filter_map(|dir| runtime::alive(&dir.join("shim")));
+        let shims: Vec<i32> = shims.map(|shim| shim.pid).collect();
+        if shims.is_empty() {
+            return Ok(());
+        }
+        node.runtime_cgroup.adopt(&shims, storage::FUSE_VARIABLE)
+    };
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(work).await {
+        tracing::warn!(%error, "pods end with the agent's unit, unless KillMode=process");
+    }
 }
 
 async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
@@ -72,7 +91,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
     PodEntry::new(desired, actual, link)
 }
 
-fn survivors(desired: &Desired, states: &[ContainerState]) -> Vec<RestoredContainer> {
+pub fn survivors(desired: &Desired, states: &[ContainerState]) -> Vec<RestoredContainer> {
     let known = states
         .iter()
         .filter_map(|state| Some((desired.index_of(&state.name)?, state)));

@@ -1,13 +1,13 @@
 //! Builds a container's spec for the shim from the pod's spec and the image's configuration.
-use super::{node::Node, wasm};
+use super::{actions::stop_signal, node::Node, wasm};
 use crate::{
     pod::{
         ConfigError, DownwardApiContext, Sources, command, env,
         limits::{self, Limits},
-        security::{self, SecuritySettings},
+        security::{self, AppArmorRequest, SecuritySettings},
         volumes,
     },
-    reconcile::Desired,
+    reconcile::{Desired, Report, Role},
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_container::{ImageConfig, Prepared, resolve_user};
@@ -70,6 +70,9 @@ impl ContainerSpecBuilder {
             oom_score_adj: limits.oom_score_adj.max(node.oom_floor),
             log: Some(log),
             termination_message: Some(self.termination_message()?),
+            apparmor_profile: self.apparmor_profile(is_wasm)?,
+            stop_signal: stop_signal(&self.container, None),
+            stop_order: self.stop_order(),
             ..ContainerSpec::default()
         };
         match prepared {
@@ -91,6 +94,39 @@ impl ContainerSpecBuilder {
                 spec
             }
         }
+    }
+
+    /// Returns the container's AppArmor profile. The Wasm runner is a program of the node, and has none.
+    fn apparmor_profile(&self, is_wasm: bool) -> Result<Option<String>, ConfigError> {
+        let request = security::apparmor(&self.desired.pod, &self.container)?;
+        match request {
+            AppArmorRequest::Localhost(name) if is_wasm => {
+                return Err(ConfigError::config(format!(
+                    "cannot apply the AppArmor profile \"{name}\" to a Wasm workload: give the container the type \
+                     RuntimeDefault"
+                )));
+            }
+            _ if is_wasm => return Ok(None),
+            _ => {}
+        }
+        let confinement = self.node.apparmor.confinement(&request)?;
+        if let Some(message) = confinement.warning {
+            let note = Report::Note {
+                container: self.desired.index_of(&self.container.name),
+                warning: true,
+                reason: "Degraded",
+                message,
+            };
+            self.node.report(&self.desired.uid, note);
+        }
+        Ok(confinement.profile)
+    }
+
+    /// Returns the container's place when the shim stops the pod: sidecars follow the others, in reverse order.
+    fn stop_order(&self) -> u32 {
+        let mut backwards = self.desired.containers.iter().rev().zip(1..);
+        let own = backwards.find(|(spec, _)| spec.name == self.container.name && spec.role == Role::Sidecar);
+        own.map_or(0, |(_, order)| order)
     }
 
     /// Creates the directory of the pod's volumes, but not that of the pod, which may have been removed while the image
@@ -147,6 +183,7 @@ impl ContainerSpecBuilder {
             readonly_rootfs: rights.read_only_root,
             no_new_privileges: rights.no_new_privileges,
             unconfined: rights.unconfined,
+            stop_signal: stop_signal(container, Some(image)),
             mounts: self.mounts(places, variables, base.termination_message.as_ref())?,
             limits: shim_limits(&limits),
             ..base
@@ -328,7 +365,7 @@ pub fn shim_limits(limits: &Limits) -> sampan_shim::Limits {
         // 1000 milli-CPUs are the whole period. The kernel's minimum is 1 ms.
         cpu_quota: limits.milli_cpu.map(|milli| (milli * PERIOD / 1000).max(1000)),
         cpu_period: limits.milli_cpu.map(|_| PERIOD),
-        cpu_shares: Some((limits.requested_milli_cpu * 1024 / 1000).clamp(2, 262_144)),
+        cpu_shares: Some(limits::cpu_shares(limits.requested_milli_cpu)),
         memory: limits.memory,
         pids: None,
     }

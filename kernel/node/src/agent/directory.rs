@@ -1,8 +1,20 @@
 //! The node's data directory: creates it, locks it for one agent, and removes remains after all pods have been stopped.
 use super::StartError;
-use crate::config::AgentConfig;
+use crate::{config::AgentConfig, storage::FUSE_VARIABLE};
 use sampan_container::{ImageError, Store};
-use std::{fs, os::unix::fs::DirBuilderExt, path::Path, time::Duration};
+use sampan_network::interfaces::PodCidr;
+use std::{
+    fs,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// File with the address range of the node's pods, by which its routes are found when no agent runs.
+const POD_RANGE: &str = "pod-range";
+
+/// Time in which a FUSE daemon ends after its last mount.
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates the data directory and its subdirectories.
 ///
@@ -61,15 +73,42 @@ fn lock(data: &Path) -> Result<fs::File, StartError> {
     }
 }
 
-/// Removes empty pod directories and cgroups after all pods have been stopped.
-pub fn clear(config: &AgentConfig) {
-    for entry in fs::read_dir(config.pods_dir()).into_iter().flatten().flatten() {
-        // It is empty, or about to be emptied by the task that removes the pod.
-        let _ = fs::remove_dir_all(entry.path());
+/// Records the address range of the node's pods. A full disk must not prevent a start, so a failure is only logged.
+pub fn note_pod_range(config: &AgentConfig) {
+    if last_pod_range(config).as_ref() != Some(&config.pod_cidr)
+        && let Err(error) = fs::write(config.data.join(POD_RANGE), &config.pod_cidr)
+    {
+        tracing::warn!(%error, "cannot record the address range of pods");
     }
+}
+
+/// Returns the range of [`note_pod_range`].
+pub fn last_pod_range(config: &AgentConfig) -> Option<String> {
+    let text = fs::read_to_string(config.data.join(POD_RANGE)).ok();
+    text.filter(|text| text.parse::<PodCidr>().is_ok())
+}
+
+pub fn pod_dirs(config: &AgentConfig) -> Vec<PathBuf> {
+    let entries = fs::read_dir(config.pods_dir()).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).collect()
+}
+
+/// Removes empty pod directories after all pods have been stopped.
+pub fn clear(config: &AgentConfig) {
+    for dir in pod_dirs(config) {
+        // It is empty, or about to be emptied by the task that removes the pod.
+        let _ = fs::remove_dir_all(dir);
+    }
+}
+
+/// Removes the node's own cgroups after its pods and the mounts of their volumes. Blocks.
+pub fn remove_cgroups(config: &AgentConfig) {
     if config.rootless {
         return;
     }
+    let runtime = config.runtime_cgroup();
+    runtime.wait_for_end(FUSE_VARIABLE, DAEMON_TIMEOUT);
+    runtime.remove();
     let root = Path::new("/sys/fs/cgroup");
     let _ = fs::remove_dir(root.join(&config.cgroup));
     for hierarchy in fs::read_dir(root).into_iter().flatten().flatten() {

@@ -8,6 +8,7 @@ mod node;
 mod objects;
 mod pod_controller;
 mod record;
+mod removal;
 mod resize;
 mod sandbox;
 mod source_watches;
@@ -20,15 +21,19 @@ pub mod wasm;
 
 pub use actions::signal_number;
 pub use node::Node;
+pub use removal::{RemovalError, remove_node};
 pub use stopped::StoppedNode;
 pub use view::{ContainerView, PodView};
 
 use crate::{
+    apparmor::AppArmor,
     config::AgentConfig,
     control::{NodeInfo, keep_certificate, keep_registered},
     host,
     images::Images,
-    metrics, pressure, serve,
+    metrics, pressure,
+    reconcile::StopCause,
+    serve,
     storage::Storage,
 };
 use futures::future::OptionFuture;
@@ -58,6 +63,9 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
 };
+
+/// Time after the longest grace period in which the pods of a stopping node are killed and removed.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why an agent could not start.
 #[derive(Debug, thiserror::Error)]
@@ -107,6 +115,7 @@ impl Agent {
         let cidr = pod_range(&config)?;
         directory::make(&config)?;
         let (lock, store) = directory::claim(&config.data).await?;
+        directory::note_pod_range(&config);
         let (listener, serves) = listen(config.listen).await?;
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;
@@ -136,6 +145,8 @@ impl Agent {
             clock: identity.clock.clone(),
             mtu: interfaces::mtu(),
             oom_floor: host::oom_floor(),
+            runtime_cgroup: config.runtime_cgroup(),
+            apparmor: AppArmor::default(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
             dns,
             network: network.transpose().map_err(StartError::Config)?,
@@ -191,9 +202,27 @@ impl Agent {
         &self.node.images.store
     }
 
+    /// Returns the longest time that stopping the current pods can take.
+    pub async fn stop_timeout(&self) -> Duration {
+        let pods = self.node.pods().await.unwrap_or_default();
+        let longest = pods.iter().map(|(pod, _)| self.node.config.grace_of(pod)).max();
+        Duration::from_millis(longest.unwrap_or(0)) + REMOVAL_TIMEOUT
+    }
+
     /// Stops the agent. With `stop_pods` all pods are stopped first and removed from the machine; their objects remain,
     /// and the next agent starts them again. Otherwise the pods keep running, and the next agent adopts them.
-    pub async fn shutdown(mut self, stop_pods: bool) {
+    pub async fn shutdown(self, stop_pods: bool) {
+        self.stop(stop_pods.then_some(StopCause::NodeShutdown)).await;
+    }
+
+    /// Stops all containers and then the agent, because the host shuts down. The pods keep their logs and volumes, and
+    /// the next agent starts them again.
+    pub async fn shutdown_with_host(self) {
+        self.stop(Some(StopCause::HostShutdown)).await;
+    }
+
+    async fn stop(mut self, cause: Option<StopCause>) {
+        let removes = cause == Some(StopCause::NodeShutdown);
         // First, since current requests need the pods and the network.
         if let Some(network) = &self.node.network {
             network.close_ingress().await;
@@ -201,15 +230,11 @@ impl Agent {
         for task in &self.tasks {
             task.abort();
         }
-        if stop_pods {
-            let grace = self.node.config.shutdown_grace;
+        if let Some(cause) = cause {
+            let limit = self.stop_timeout().await;
             let (done, wait) = oneshot::channel();
-            let millis = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
-            let _ = self.node.inputs.send(AgentEvent::Shutdown { grace: millis, done });
-            if tokio::time::timeout(grace + Duration::from_secs(30), wait)
-                .await
-                .is_err()
-            {
+            let _ = self.node.inputs.send(AgentEvent::Shutdown { cause, done });
+            if tokio::time::timeout(limit, wait).await.is_err() {
                 tracing::warn!("some pods did not stop in time; the next agent will remove them");
             }
         }
@@ -218,11 +243,13 @@ impl Agent {
         self.pod_controller.abort();
         let _ = (&mut self.pod_controller).await;
         if let Some(network) = &self.node.network {
-            network.shutdown(stop_pods);
+            network.shutdown(removes);
         }
-        if stop_pods {
+        if removes {
             directory::clear(&self.node.config);
             self.node.storage.unmount_all().await;
+            let node = self.node.clone();
+            let _ = tokio::task::spawn_blocking(move || directory::remove_cgroups(&node.config)).await;
         }
     }
 }

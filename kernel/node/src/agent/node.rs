@@ -1,6 +1,7 @@
 //! State that all parts of the agent share: configuration, clients, stores, and paths.
 use super::{objects::ObjectCache, pod_controller::AgentEvent, record::RecordWriter, view::PodViews};
 use crate::{
+    apparmor::AppArmor,
     clock::Clock,
     config::AgentConfig,
     control::NodeInfo,
@@ -18,6 +19,7 @@ use sampan_network::{
     interfaces::{AddressPool, Addresses, Bandwidth, VethPair},
 };
 use sampan_sandbox::ipam;
+use sampan_shim::RuntimeCgroup;
 use sampan_tls::{Credentials, Renewer};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
@@ -41,6 +43,8 @@ pub struct Node {
     pub mtu: u32,
     /// Lowest `oom_score_adj` that this process may set.
     pub oom_floor: i32,
+    pub runtime_cgroup: RuntimeCgroup,
+    pub apparmor: AppArmor,
     /// The node's addresses on the pod network.
     pub gateway: Addresses,
     /// DNS configuration of pods.

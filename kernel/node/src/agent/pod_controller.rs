@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     clock::{self, Offsets},
+    pod::limits,
     reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State, StopCause},
     runtime::{self, ShimClient},
 };
@@ -47,7 +48,7 @@ pub enum AgentEvent {
     List(oneshot::Sender<Vec<(Desired, Actual)>>),
     /// Stop all pods of the node.
     Shutdown {
-        grace: Millis,
+        cause: StopCause,
         done: oneshot::Sender<()>,
     },
 }
@@ -60,6 +61,8 @@ pub struct PodEntry {
     /// Status that was last sent to the control plane.
     pub shown: Option<PodStatus>,
     wake_at: Option<Millis>,
+    /// Weight that the cgroup of the current sandbox has got.
+    cpu_shares: Option<u64>,
 }
 
 impl PodEntry {
@@ -70,7 +73,18 @@ impl PodEntry {
             link,
             shown: None,
             wake_at: None,
+            cpu_shares: None,
         }
+    }
+
+    /// Gives the pod's cgroup the weight of its requests. The shim has created the cgroup once a container runs.
+    fn update_weight(&mut self, node: &Node) {
+        let runs = self.actual.containers.iter().any(|one| one.state.is_running());
+        let wanted = (runs && !node.config.rootless).then(|| limits::pod_cpu_shares(&self.desired.pod));
+        if let Some(shares) = wanted.filter(|_| wanted != self.cpu_shares) {
+            sampan_shim::set_cgroup_weight(&node.cgroup(&self.desired.uid), shares);
+        }
+        self.cpu_shares = wanted;
     }
 }
 
@@ -83,8 +97,10 @@ pub struct PodController {
     sources: SourceWatches,
     /// The offsets of the clock that the statuses and tokens were made with.
     offsets: Offsets,
-    /// Set while the node stops all its pods; notified when none is left.
-    shutting_down: Option<oneshot::Sender<()>>,
+    /// Whether the node stops all its pods.
+    is_shutting_down: bool,
+    /// Notified when no pod is left.
+    when_empty: Option<oneshot::Sender<()>>,
 }
 
 impl PodController {
@@ -96,7 +112,8 @@ impl PodController {
             pods,
             endpoints: Arc::default(),
             sources: SourceWatches::default(),
-            shutting_down: None,
+            is_shutting_down: false,
+            when_empty: None,
         }
     }
 
@@ -126,7 +143,7 @@ impl PodController {
                 due.iter().for_each(|uid| self.turn(uid));
             }
             if self.pods.is_empty()
-                && let Some(done) = self.shutting_down.take()
+                && let Some(done) = self.when_empty.take()
             {
                 let _ = done.send(());
             }
@@ -171,13 +188,14 @@ impl PodController {
                     .map(|entry| (entry.desired.clone(), entry.actual.clone()));
                 let _ = reply.send(pods.collect());
             }
-            AgentEvent::Shutdown { grace, done } => {
-                self.shutting_down = Some(done);
+            AgentEvent::Shutdown { cause, done } => {
+                (self.is_shutting_down, self.when_empty) = (true, Some(done));
                 let now = self.node.clock.now();
                 let all: Vec<String> = self.pods.keys().cloned().collect();
                 for uid in &all {
                     if let Some(entry) = self.pods.get_mut(uid) {
-                        entry.actual.shut_down(grace.min(entry.desired.grace), now);
+                        let grace = self.node.config.grace_of(&entry.desired);
+                        entry.actual.shut_down(cause, grace, now);
                     }
                     self.turn(uid);
                 }
@@ -221,7 +239,7 @@ impl PodController {
                     entry.desired = desired;
                 }
             }
-            None if self.shutting_down.is_some() || desired.is_kept_by_finalizers() => return,
+            None if self.is_shutting_down || desired.is_kept_by_finalizers() => return,
             None => {
                 // The pod may have run here before, if the node's directory was lost or its pods were stopped with it.
                 let status = desired.pod.status.as_ref().filter(|status| status.start_time.is_some());
@@ -317,6 +335,7 @@ impl PodController {
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
         entry.wake_at = step.wake_at;
+        entry.update_weight(&self.node);
         match entry.actual.stop {
             None => self.sources.add(&self.node, &entry.desired),
             Some(_) => self.sources.remove(&self.node, uid),
@@ -367,14 +386,7 @@ impl PodController {
         self.node
             .records
             .write(self.node.pod_dir(uid), PodRecord { pod, manifests });
-        let shutdown = entry
-            .actual
-            .stop
-            .as_ref()
-            .is_some_and(|stop| stop.cause == StopCause::NodeShutdown);
-        // The status is not sent if the pod's object is gone, or if the pod was stopped with the node and will run
-        // again.
-        if !shutdown && desired.deletion != Deletion::Gone {
+        if desired.deletion != Deletion::Gone {
             let phase = |status: &PodStatus| status.phase.clone();
             let pending = entry
                 .shown

@@ -15,7 +15,7 @@ use std::{fs, io, net::Ipv4Addr, os::unix::fs::DirBuilderExt, path::Path, sync::
 use tokio::{task::spawn_blocking, time::timeout};
 
 /// Longest time that a shim may take to kill its containers.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Creates the sandbox, and reports the result.
 pub async fn create(node: Arc<Node>, desired: Desired) {
@@ -122,10 +122,16 @@ async fn start_shim(node: &Arc<Node>, desired: &Desired, network: Option<fs::Fil
         share_processes: asks(|spec| spec.share_process_namespace),
         cgroup: (!node.config.rootless).then(|| node.cgroup(uid)),
         sysctls: sysctls(desired),
+        grace_period: node.config.grace_of(desired),
     };
     let dir = node.shim_dir(uid);
     let launched = runtime::launch(&node.config.shim, &dir, &spec, network).await;
-    launched.map_err(|error| error.to_string())?;
+    let pid = launched.map_err(|error| error.to_string())?.pid;
+    // Before the first container, which inherits the shim's cgroup in the hierarchies without controllers.
+    let cgroup = node.runtime_cgroup.clone();
+    if let Ok(Err(error)) = spawn_blocking(move || cgroup.add(pid)).await {
+        tracing::warn!(pod = desired.name, %error, "the pod ends with the agent's unit, unless KillMode=process");
+    }
     let connected = connect(node, uid, &dir).await;
     Ok(connected.map_err(|error| format!("the pod's shim: {error}"))?.0)
 }
@@ -251,6 +257,7 @@ pub async fn clear_remains(node: &Arc<Node>, uid: &str) -> io::Result<()> {
             return remove_dirs(&node, uid);
         }
         sampan_shim::sweep_cgroups(&node.cgroup(uid))?;
+        node.runtime_cgroup.remove();
         node.veth(uid, Ipv4Addr::UNSPECIFIED.into())
             .disconnect()
             .map_err(io::Error::other)?;
@@ -260,7 +267,7 @@ pub async fn clear_remains(node: &Arc<Node>, uid: &str) -> io::Result<()> {
 }
 
 /// Waits for the shim to exit, and kills it if it takes too long.
-fn end_shim(info: sampan_shim::ShimInfo) -> io::Result<()> {
+pub fn end_shim(info: sampan_shim::ShimInfo) -> io::Result<()> {
     for wait in 0..200 {
         if !info.is_alive() {
             return Ok(());

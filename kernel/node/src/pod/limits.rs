@@ -59,6 +59,17 @@ pub fn limits(pod: &Pod, container: &core::Container, node_memory: u64) -> Resul
     })
 }
 
+/// Converts a CPU request to the weight of a cgroup, in which 1024 stands for one core.
+pub fn cpu_shares(milli_cpu: u64) -> u64 {
+    (milli_cpu.saturating_mul(1024) / 1000).clamp(2, 262_144)
+}
+
+/// Returns the weight of a pod among the others: that of the request by which it was scheduled.
+pub fn pod_cpu_shares(pod: &Pod) -> u64 {
+    let requests = pod.spec.as_ref().and_then(|spec| quantity::pod_requests(spec).ok());
+    cpu_shares(requests.map_or(0, |requests| requests.milli_cpu))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,6 +25,59 @@ pub struct SecuritySettings {
     pub unconfined: bool,
 }
 
+/// The AppArmor profile that a container asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AppArmorRequest {
+    Unspecified,
+    RuntimeDefault,
+    Localhost(String),
+    Unconfined,
+}
+
+/// Prefix of the annotations that name the profiles of containers, which preceded `appArmorProfile`.
+const APPARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
+
+/// Reads a container's AppArmor profile in the kubelet's order: its own field, its annotation, the pod's field.
+///
+/// # Errors
+/// If the profile's type is unknown, or its name is missing.
+pub fn apparmor(pod: &Pod, container: &core::Container) -> Result<AppArmorRequest, ConfigError> {
+    let own = container.security_context.as_ref();
+    if own.is_some_and(|own| own.privileged == Some(true)) {
+        return Ok(AppArmorRequest::Unconfined);
+    }
+    fn of_field(profile: &core::AppArmorProfile) -> (&str, &str) {
+        (&profile.type_, profile.localhost_profile.as_deref().unwrap_or_default())
+    }
+    let (annotations, key) = (
+        &pod.metadata.annotations,
+        format!("{APPARMOR_ANNOTATION}{}", container.name),
+    );
+    let annotated = annotations.as_ref().and_then(|all| all.get(&key));
+    let annotated = annotated
+        .filter(|text| !text.is_empty())
+        .map(|text| match text.as_str() {
+            "runtime/default" => ("RuntimeDefault", ""),
+            "unconfined" => ("Unconfined", ""),
+            text => text
+                .strip_prefix("localhost/")
+                .map_or((text, ""), |name| ("Localhost", name)),
+        });
+    let of_pod = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
+    let of_pod = of_pod.and_then(|context| context.app_armor_profile.as_ref());
+    let own = own.and_then(|own| own.app_armor_profile.as_ref());
+    match own.map(of_field).or(annotated).or(of_pod.map(of_field)) {
+        None => Ok(AppArmorRequest::Unspecified),
+        Some(("RuntimeDefault", "")) => Ok(AppArmorRequest::RuntimeDefault),
+        Some(("Unconfined", "")) => Ok(AppArmorRequest::Unconfined),
+        Some(("Localhost", name)) if !name.is_empty() => Ok(AppArmorRequest::Localhost(name.to_owned())),
+        Some((kind, _)) => Err(ConfigError::config(format!(
+            "invalid AppArmor profile \"{kind}\": expected RuntimeDefault, Unconfined, or Localhost, which alone has a \
+             localhostProfile"
+        ))),
+    }
+}
+
 /// Reads the security contexts of a pod and its container. The container's settings take precedence.
 ///
 /// # Errors
@@ -178,6 +231,27 @@ mod tests {
         assert_eq!(of(json!(["CHOWN"]), json!(["ALL"])).unwrap(), others);
         assert!(of(json!(["ALL", "KILL"]), json!(["ALL", "KILL"])).unwrap().is_empty());
         assert!(of(json!([]), json!(["FLY"])).unwrap_err().contains("\"FLY\""));
+    }
+
+    #[test]
+    fn the_apparmor_profile_is_the_containers_then_the_annotations_then_the_pods() {
+        use AppArmorRequest::{Localhost, RuntimeDefault, Unconfined, Unspecified};
+        let of = |own: &Value, annotation: &str, of_pod: &Value| {
+            let spec = json!({"securityContext": of_pod, "containers": [{"name": "c", "securityContext": own}]});
+            let metadata = json!({"annotations": {format!("{APPARMOR_ANNOTATION}c"): annotation}});
+            let pod: Pod = serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
+            apparmor(&pod, &pod.spec.as_ref().unwrap().containers[0]).ok()
+        };
+        let kind = |kind: &str| json!({"appArmorProfile": {"type": kind}});
+        let named = json!({"appArmorProfile": {"type": "Localhost", "localhostProfile": "web"}});
+        let (none, default) = (json!({}), kind("RuntimeDefault"));
+        assert_eq!(of(&none, "", &none), Some(Unspecified));
+        assert_eq!(of(&none, "", &default), Some(RuntimeDefault));
+        assert_eq!(of(&none, "localhost/a/b", &default), Some(Localhost("a/b".into())));
+        assert_eq!(of(&named, "unconfined", &default), Some(Localhost("web".into())));
+        assert_eq!(of(&json!({"privileged": true}), "", &named), Some(Unconfined));
+        assert_eq!(of(&kind("Localhost"), "", &none), None);
+        assert_eq!(of(&none, "strict", &none), None);
     }
 
     #[test]

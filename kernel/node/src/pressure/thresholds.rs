@@ -160,6 +160,13 @@ impl FromStr for Thresholds {
 }
 
 impl Thresholds {
+    /// Describes the resources of the disk with this directory that are below their thresholds now.
+    pub fn disk_shortages(&self, dir: &Path) -> Vec<String> {
+        let shortages = self.shortages(|signal| signal.measure(dir).filter(|_| signal.is_of_disk()));
+        let describe = |short: Shortage| format!("{}<{}", short.signal.name(), short.signal.quantity(short.threshold));
+        shortages.into_iter().map(describe).collect()
+    }
+
     /// Returns the signals below their thresholds, memory first.
     pub(crate) fn shortages(&self, measure: impl Fn(Signal) -> Option<Supply>) -> Vec<Shortage> {
         let shortage = |(&signal, threshold): (&Signal, &Threshold)| {

@@ -28,7 +28,7 @@ pub struct Actual {
     pub disruption: Option<String>,
     /// Value and time of the last transition of each condition.
     pub conditions: BTreeMap<String, (bool, Millis)>,
-    /// Whether [`super::Action::Forget`] was emitted.
+    /// Whether the agent is done with the pod: [`super::Action::Forget`] was emitted, or the host shuts down.
     pub forgotten: bool,
     /// Schedules of periodic work.
     pub volumes: Periodic,
@@ -96,6 +96,8 @@ pub enum StopCause {
     Finished,
     /// The node stops all of its pods. They will run again.
     NodeShutdown,
+    /// As `NodeShutdown`, but only the containers end: the pod keeps its logs and volumes over the reboot.
+    HostShutdown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -222,6 +224,16 @@ pub struct Probing {
     pub tries: u32,
     /// Whether it has succeeded since the start.
     pub was_good: bool,
+}
+
+impl Terminated {
+    /// Reason of a run that was stopped with the node.
+    pub(super) const INTERRUPTED: &str = "NodeShutdown";
+
+    /// Returns whether the run has done its work. Many programs also exit with 0 at their stop signal.
+    pub fn has_succeeded(&self) -> bool {
+        self.code == 0 && self.reason != Self::INTERRUPTED
+    }
 }
 
 impl Periodic {

@@ -344,12 +344,14 @@ fn not_started(
 /// Records the end of a run. Its time is at most `now`, even if another clock is ahead, since the restart would
 /// otherwise be delayed.
 pub(super) fn exited(actual: &mut Actual, index: Index, attempt: u32, exit: Exit, now: Millis) {
+    let interrupted = exit.interrupted || actual.is_shutting_down();
     let container = &mut actual.containers[index];
     if container.attempt != attempt || !container.state.is_alive() {
         return;
     }
     let reason = match (exit.oom, exit.code) {
         (true, _) => "OOMKilled",
+        _ if interrupted => Terminated::INTERRUPTED,
         (false, 0) => "Completed",
         (false, _) => "Error",
     };

@@ -194,6 +194,8 @@ pub struct Exit {
     pub signal: i32,
     /// Whether it was killed for exceeding its memory limit.
     pub oom: bool,
+    /// Whether the shim stopped it because the host shuts down.
+    pub interrupted: bool,
     pub started_at: Millis,
     pub finished_at: Millis,
     /// The container's termination message, or empty.

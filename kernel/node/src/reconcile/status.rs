@@ -88,7 +88,7 @@ fn container_status(
     // An init container is ready when it has succeeded.
     let mut ready = container.ready && spec.role != Role::Ephemeral;
     if spec.role == Role::Init {
-        ready = container.state.ended().is_some_and(|ended| ended.code == 0);
+        ready = container.state.ended().is_some_and(Terminated::has_succeeded);
         started = container.state.is_running();
     }
     let image = if container.image.name.is_empty() {
@@ -175,7 +175,7 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
         .as_ref()
         .is_some_and(|stop| stop.cause == StopCause::Deleted);
     if deleted && !actual.is_alive() && mains().any(|(_, container)| container.state.ended().is_some()) {
-        return outcome(mains().all(|(_, container)| container.state.ended().is_some_and(|ended| ended.code == 0)));
+        return outcome(mains().all(|(_, container)| container.state.ended().is_some_and(Terminated::has_succeeded)));
     }
     if !actual.initialized {
         return "Pending";
@@ -197,7 +197,7 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         matches!(spec.role, Role::Sidecar | Role::Main) && !c.ready
     });
     let incomplete: Vec<&str> = names(desired, actual, |spec, c| match spec.role {
-        Role::Init => c.state.ended().is_none_or(|ended| ended.code != 0),
+        Role::Init => c.state.ended().is_none_or(|ended| !ended.has_succeeded()),
         Role::Sidecar => !c.started,
         Role::Main | Role::Ephemeral => false,
     });

@@ -1,7 +1,7 @@
 //! Decides the next actions of a pod: images, sandbox, init containers in order, then the other containers.
 use super::{
     Action, Actual, Container, ContainerSpec, Deletion, Desired, Index, Millis, Pull, ReconcileOutcome, Restart, Role,
-    Sandbox, State, StopCause, Waiting,
+    Sandbox, State, StopCause, Terminated, Waiting,
     actual::{Stop, Terminal},
     hook, periodic, probe,
     resize::{self, Resize},
@@ -50,7 +50,7 @@ fn images(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconc
             (_, State::Running { .. } | State::Starting(_)) => false,
             (Pull::Unknown, State::Waiting(waiting)) => now >= waiting.not_before,
             // A container that will not run again needs no image.
-            (Pull::Unknown, State::Terminated(ended)) => restarts(desired, spec, ended.code) == RestartDecision::Run,
+            (Pull::Unknown, State::Terminated(ended)) => restarts(desired, spec, ended) == RestartDecision::Run,
             (Pull::Failed { at, retry_at }, _) => {
                 let (at, retry_at) = (*at, *retry_at);
                 pull_back_off(index, spec, container, (at, now), step);
@@ -108,16 +108,16 @@ enum RestartDecision {
     Failed,
 }
 
-fn restarts(desired: &Desired, spec: &ContainerSpec, code: i32) -> RestartDecision {
+fn restarts(desired: &Desired, spec: &ContainerSpec, ended: &Terminated) -> RestartDecision {
     let always = match spec.role {
         Role::Sidecar => true,
         Role::Init => false,
         Role::Ephemeral => return RestartDecision::Done,
         Role::Main => desired.restart == Restart::Always,
     };
-    match (always, code, desired.restart) {
+    match (always, ended.has_succeeded(), desired.restart) {
         (true, ..) => RestartDecision::Run,
-        (false, 0, _) => RestartDecision::Done,
+        (false, true, _) => RestartDecision::Done,
         (false, _, Restart::Never) => RestartDecision::Failed,
         (false, ..) => RestartDecision::Run,
     }
@@ -137,7 +137,7 @@ fn start(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconci
         start_one(desired, actual, index, now, step);
         let container = &actual.containers[index];
         initialized &= match spec.role {
-            Role::Init => container.state.ended().is_some_and(|ended| ended.code == 0),
+            Role::Init => container.state.ended().is_some_and(Terminated::has_succeeded),
             Role::Sidecar => actual.initialized || container.started,
             Role::Main | Role::Ephemeral => true,
         };
@@ -154,7 +154,7 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
         State::Waiting(waiting) if now < waiting.not_before => return step.wake(waiting.not_before),
         State::Waiting(_) => {}
         State::Terminated(ended) => {
-            if restarts(desired, spec, ended.code) != RestartDecision::Run {
+            if restarts(desired, spec, ended) != RestartDecision::Run {
                 return;
             }
             let due = container.backoff.until(ended.finished_at);
@@ -212,7 +212,7 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
 /// Returns whether a container has ended and will not run again in this sandbox.
 pub fn has_finished(desired: &Desired, actual: &Actual, index: Index) -> bool {
     let ended = actual.containers[index].state.ended();
-    ended.is_some_and(|ended| restarts(desired, &desired.containers[index], ended.code) != RestartDecision::Run)
+    ended.is_some_and(|ended| restarts(desired, &desired.containers[index], ended) != RestartDecision::Run)
 }
 
 /// Returns whether the pod has succeeded, once all containers that had to run have ended.
@@ -220,7 +220,7 @@ pub(super) fn result(desired: &Desired, actual: &Actual) -> Option<bool> {
     let mut succeeded = true;
     let mut all_done = true;
     for (spec, container) in desired.containers.iter().zip(&actual.containers) {
-        let next = container.state.ended().map(|ended| restarts(desired, spec, ended.code));
+        let next = container.state.ended().map(|ended| restarts(desired, spec, ended));
         match (spec.role, next) {
             (Role::Init, Some(RestartDecision::Failed)) => return Some(false),
             (Role::Main, Some(RestartDecision::Done)) => {}

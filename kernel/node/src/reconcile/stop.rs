@@ -27,7 +27,7 @@ impl Stop {
         let wait = match cause {
             StopCause::Deleted | StopCause::DeadlineExceeded | StopCause::Evicted => MAX_ENDPOINT_WAIT.min(grace / 2),
             // The containers that take connections have ended, or the node has no time.
-            StopCause::Finished | StopCause::NodeShutdown => 0,
+            StopCause::Finished | StopCause::NodeShutdown | StopCause::HostShutdown => 0,
         };
         Stop {
             cause,
@@ -209,7 +209,9 @@ fn kill_overdue(actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
 
 /// Removes the sandbox once nothing runs, or processes could not be killed. Then removes the pod if it was deleted.
 fn clear_away(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcome) {
+    let cause = actual.stop.as_ref().map(|stop| stop.cause);
     match actual.sandbox {
+        _ if cause == Some(StopCause::HostShutdown) => actual.forgotten = true,
         Sandbox::Ready | Sandbox::Lost => {
             actual.sandbox = Sandbox::Removing;
             step.act(Action::RemoveSandbox);
@@ -221,11 +223,7 @@ fn clear_away(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcom
             clear_away(desired, actual, step);
         }
         Sandbox::Removed => {
-            let shutdown = actual
-                .stop
-                .as_ref()
-                .is_some_and(|stop| stop.cause == StopCause::NodeShutdown);
-            if is_deleted(desired) || shutdown {
+            if is_deleted(desired) || cause == Some(StopCause::NodeShutdown) {
                 actual.forgotten = true;
                 step.act(Action::Forget);
             }
@@ -234,9 +232,15 @@ fn clear_away(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcom
 }
 
 impl Actual {
-    /// Stops the pod with the node, within `grace` milliseconds. The agent then removes it from this node.
-    pub fn shut_down(&mut self, grace: Millis, now: Millis) {
-        let stop = Stop::new(StopCause::NodeShutdown, now, grace);
-        self.stop = Some(stop.after(self.stop.as_ref()));
+    /// Stops the pod with the node or with the host, within `grace` milliseconds. It is not ready from now on, so that
+    /// Services turn to the pods of other nodes.
+    pub fn shut_down(&mut self, cause: StopCause, grace: Millis, now: Millis) {
+        self.stop = Some(Stop::new(cause, now, grace).after(self.stop.as_ref()));
+        self.containers.iter_mut().for_each(|container| container.ready = false);
+    }
+
+    pub(super) fn is_shutting_down(&self) -> bool {
+        let cause = self.stop.as_ref().map(|stop| stop.cause);
+        matches!(cause, Some(StopCause::NodeShutdown | StopCause::HostShutdown))
     }
 }

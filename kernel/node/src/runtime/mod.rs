@@ -29,6 +29,7 @@ pub fn exit(state: &ContainerState) -> Exit {
         code: state.exit_code.unwrap_or(0),
         signal: state.signal.unwrap_or(0),
         oom: state.reason == Some(Reason::OomKilled),
+        interrupted: state.interrupted,
         started_at: millis(state.started_at),
         finished_at: millis(state.finished_at),
         message: state.message.clone(),

@@ -25,6 +25,8 @@ mod store;
 mod stream;
 mod usage;
 
+pub use share::FUSE_VARIABLE;
+
 use crate::AgentConfig;
 use drivers::Drivers;
 use parking_lot::Mutex;
@@ -85,6 +87,15 @@ pub struct Storage {
     room_changed: Notify,
 }
 
+fn store_of(config: &AgentConfig) -> Store {
+    Store::new(config.data.join("volumes"), config.pods_dir()).with_daemons_in(config.runtime_cgroup())
+}
+
+/// Unmounts the volumes of a node that has no agent and no pods. Blocks.
+pub fn unmount_volumes(config: &AgentConfig) -> io::Result<()> {
+    store_of(config).unmount_unused(true)
+}
+
 impl Storage {
     pub fn new(config: &AgentConfig, plane: &ControlPlane, writer: &BatchWriter) -> Arc<Self> {
         Arc::new(Storage {
@@ -92,7 +103,7 @@ impl Storage {
             rootless: config.rootless,
             plane: plane.clone(),
             drivers: Drivers::new(config, plane.clone(), writer.clone()),
-            store: Store::new(config.data.join("volumes"), config.pods_dir()),
+            store: store_of(config),
             fences: fence::Fences::default(),
             sizes: usage::DirectorySizes::default(),
             volumes_dir: config.data.join("volumes"),

@@ -6,6 +6,7 @@ use rustix::{
 };
 use sampan_api::plugin::mounts;
 use sampan_sandbox::storage::{Fuse, Nfs, Share};
+use sampan_shim::RuntimeCgroup;
 use std::{
     ffi::CString,
     fs::File,
@@ -17,17 +18,20 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The environment variable with the volume's name, by which FUSE daemons are also recognized.
+pub const FUSE_VARIABLE: &str = "SAMPAN_VOLUME";
+
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_MESSAGE_BYTES: u64 = 500;
 
-/// Blocks. A FUSE program writes its messages to `log`.
-pub fn mount(staging: &Staging, volume: &str, at: &Path, log: &Path) -> io::Result<()> {
+/// Blocks. A FUSE program runs in `cgroup`, and writes its messages to `log`.
+pub fn mount(staging: &Staging, volume: &str, at: &Path, log: &Path, cgroup: &RuntimeCgroup) -> io::Result<()> {
     let flags = mount_flags(&staging.plan.mount_flags);
     match &staging.plan.share {
         Some(Share::Nfs(nfs)) => mount_nfs(nfs, at, flags),
         Some(Share::Fuse(fuse)) => {
-            run_program(fuse, staging, volume, at, log)?;
+            run_program(fuse, staging, volume, at, log, cgroup)?;
             let remounted = mount::mount_remount(at, flags | MountFlags::BIND, "");
             remounted.map_err(|error| io::Error::other(format!("{} has mounted nothing: {error}", fuse.program)))
         }
@@ -55,19 +59,30 @@ fn mount_nfs(nfs: &Nfs, at: &Path, flags: MountFlags) -> io::Result<()> {
 }
 
 /// The daemon that the program leaves is in no way tied to the agent, and ends with its last mount.
-fn run_program(fuse: &Fuse, staging: &Staging, volume: &str, at: &Path, log: &Path) -> io::Result<()> {
+fn run_program(
+    fuse: &Fuse,
+    staging: &Staging,
+    volume: &str,
+    at: &Path,
+    log: &Path,
+    cgroup: &RuntimeCgroup,
+) -> io::Result<()> {
     let failed = |why: String| io::Error::other(format!("cannot mount {} with {}: {why}", fuse.source, fuse.program));
     let command = mounts::fuse_command(&staging.grants, &fuse.program);
     let (path, arguments) = command.ok_or_else(|| failed("the program was not granted".to_owned()))?;
     let mut options = File::options();
     let output = options.write(true).create(true).truncate(true).mode(0o600).open(log)?;
-    let mut child = Command::new(path)
+    let mut command = Command::new(path);
+    if let Err(error) = cgroup.add_at_spawn(&mut command) {
+        tracing::warn!(volume, %error, "the FUSE daemon ends with the agent's unit, unless KillMode=process");
+    }
+    let mut child = command
         .arg(&fuse.source)
         .arg(at)
         .args(arguments)
         .env_clear()
         .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-        .env("SAMPAN_VOLUME", volume)
+        .env(FUSE_VARIABLE, volume)
         .env("SAMPAN_EPOCH", staging.epoch.to_string())
         .env("SAMPAN_TOKEN", &staging.token)
         .stdin(Stdio::null())

@@ -26,6 +26,7 @@ use rustix::{
     io::Errno,
 };
 use sampan_sandbox::storage::{Backing, Image, Layout, MountFlag};
+use sampan_shim::RuntimeCgroup;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{HashMap, HashSet},
@@ -74,6 +75,7 @@ enum StoredLayout {
 pub struct Store {
     root: PathBuf,
     pods: PathBuf,
+    daemons: RuntimeCgroup,
     locked: Mutex<HashSet<String>>,
     unlocked: Condvar,
 }
@@ -90,9 +92,15 @@ impl Store {
         Store {
             root,
             pods,
+            daemons: RuntimeCgroup::default(),
             locked: Mutex::default(),
             unlocked: Condvar::new(),
         }
+    }
+
+    /// Sets the cgroup of FUSE daemons.
+    pub fn with_daemons_in(self, daemons: RuntimeCgroup) -> Self {
+        Store { daemons, ..self }
     }
 
     fn dir(&self, name: &str) -> io::Result<PathBuf> {

@@ -13,5 +13,7 @@ mod renewing;
 mod restarts;
 mod running;
 mod serving;
+mod shutdowns;
 mod support;
 mod volumes;
+mod weights;

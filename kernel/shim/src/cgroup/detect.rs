@@ -1,6 +1,7 @@
 //! Detects in which cgroup hierarchy each controller is.
-use super::limit;
+use super::{limit, runtime::processes};
 use crate::{error::SetupError, protocol::Limits};
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
     fs,
     io::{self, Write},
@@ -12,6 +13,9 @@ const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
 /// Controllers of version 1 that limit nothing here. A JVM ignores all limits unless it finds both.
 const EXPECTED: [&str; 2] = ["cpuacct", "cpuset"];
+
+/// Controllers of version 2 that limit nothing here. Programs in containers read their files.
+const EXPECTED_V2: [&str; 2] = ["cpuset", "io"];
 
 /// Controllers of version 1 that only privileged containers get, for a container runtime in them.
 const PRIVILEGED: [&str; 3] = ["blkio", "devices", "freezer"];
@@ -29,7 +33,32 @@ pub(super) struct Mounted {
     pub v2: bool,
 }
 
+/// Whether a controller can enforce the limits of containers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ControllerState {
+    /// It can.
+    Usable,
+    /// No mounted hierarchy has it.
+    Missing,
+    /// Its hierarchy is mounted read-only.
+    ReadOnly,
+    /// The mounted cgroup of version 2 is a container's and has processes, so it cannot enable controllers below it.
+    Occupied,
+}
+
+/// Returns the states of the controllers `cpu`, `memory` and `pids` on this host.
+pub fn controllers() -> [(&'static str, ControllerState); 3] {
+    Hierarchy::detect().states()
+}
+
 impl Hierarchy {
+    fn states(&self) -> [(&'static str, ControllerState); 3] {
+        CONTROLLERS.map(|name| {
+            let mount = self.mounts.iter().find(|mount| mount.controllers.contains(&name));
+            (name, mount.map_or(ControllerState::Missing, Mounted::state))
+        })
+    }
+
     /// Reads the hierarchies from this process's mounts. Returns none if they cannot be read.
     pub fn detect() -> Hierarchy {
         let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
@@ -74,11 +103,9 @@ impl Hierarchy {
             let there = of_v2(&path);
             let new = |name: &&str| !mounts.iter().any(|mount| mount.controllers.contains(name));
             let there = |name: &&str| there.split_ascii_whitespace().any(|there| there == *name);
-            let controllers: Vec<&str> = CONTROLLERS
-                .into_iter()
-                .filter(|name| new(name) && there(name))
-                .collect();
-            if !controllers.is_empty() {
+            let all = CONTROLLERS.into_iter().chain(EXPECTED_V2);
+            let controllers: Vec<&str> = all.filter(|name| new(name) && there(name)).collect();
+            if controllers.iter().any(|name| CONTROLLERS.contains(name)) {
                 mounts.push(Mounted {
                     path,
                     controllers,
@@ -114,6 +141,31 @@ impl Hierarchy {
 }
 
 impl Mounted {
+    fn state(&self) -> ControllerState {
+        if statvfs(&self.path).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+            return ControllerState::ReadOnly;
+        }
+        // The root of the hierarchy has no type, and is the one cgroup that may have both processes and controllers.
+        if self.v2 && self.path.join("cgroup.type").exists() && !processes(&self.path).is_empty() {
+            return ControllerState::Occupied;
+        }
+        ControllerState::Usable
+    }
+
+    /// Enables the controllers for the children of a cgroup of version 2.
+    ///
+    /// This may fail, for example in a container with processes in its root cgroup. The file of the limit is then
+    /// missing below, which is reported later. Single controllers are not tried: there `cpu` alone would succeed, and
+    /// make all children invalid for processes.
+    fn enable_below(&self, dir: &Path) {
+        let enable = |names: &[&str]| {
+            let there = self.controllers.iter().filter(|name| names.contains(name));
+            let words: Vec<String> = there.map(|name| format!("+{name}")).collect();
+            fs::write(dir.join("cgroup.subtree_control"), words.join(" "))
+        };
+        let _ = enable(&self.controllers).or_else(|_| enable(&CONTROLLERS));
+    }
+
     /// Returns whether only privileged containers have a cgroup here.
     pub fn is_privileged(&self) -> bool {
         self.controllers.iter().all(|name| PRIVILEGED.contains(name))
@@ -121,23 +173,20 @@ impl Mounted {
 
     /// Creates a cgroup below the mount, and with version 2 enables the controllers for it.
     pub fn make(&self, name: &str) -> io::Result<()> {
-        let enable: String = self.controllers.iter().map(|name| format!("+{name} ")).collect();
         // A parent that is empty for a moment may be removed with another pod.
         let mut attempts = 0;
         loop {
             let mut path = self.path.clone();
             let made = name.split('/').try_for_each(|part| {
                 if self.v2 {
-                    // This may fail, for example in a container with processes in its root cgroup. The file of the
-                    // limit is then missing below, which is reported later.
-                    let _ = fs::write(path.join("cgroup.subtree_control"), enable.trim_end());
+                    self.enable_below(&path);
                 }
                 path.push(part);
                 match fs::create_dir(&path) {
                     Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                     made => made?,
                 }
-                if self.controllers.contains(&"cpuset") {
+                if !self.v2 && self.controllers.contains(&"cpuset") {
                     inherit_cpuset(&path)?;
                 }
                 Ok(())
@@ -152,7 +201,7 @@ impl Mounted {
 }
 
 /// The open files of a removed cgroup answer `ENODEV`.
-fn is_removed(error: &io::Error) -> bool {
+pub(super) fn is_removed(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV))
 }
 
@@ -204,13 +253,46 @@ mod tests {
         );
         assert_eq!(hybrid[1].1, ["cpuset"]);
         assert_eq!(hybrid[2], ("/sys/fs/cgroup/memory".to_owned(), vec!["memory"], false));
-        assert_eq!(hybrid[3], ("/sys/fs/cgroup/unified".to_owned(), vec!["pids"], true));
+        assert_eq!(
+            hybrid[3],
+            ("/sys/fs/cgroup/unified".to_owned(), vec!["pids", "io"], true)
+        );
+        assert_eq!(found(HYBRID, "io").len(), 3);
         let v2 = found(
             "30 23 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw,nsdelegate",
             "cpuset cpu io memory pids",
         );
-        assert_eq!(v2, [("/sys/fs/cgroup".to_owned(), vec!["cpu", "memory", "pids"], true)]);
+        let all = vec!["cpu", "memory", "pids", "cpuset", "io"];
+        assert_eq!(v2, [("/sys/fs/cgroup".to_owned(), all, true)]);
         assert!(found("", "").is_empty());
+    }
+
+    fn version_two(dir: &Path, controllers: &str) -> Hierarchy {
+        let table = format!("1 1 0:1 / {} rw - cgroup2 cgroup2 rw", dir.display());
+        Hierarchy::parse(&table, |_| controllers.to_owned())
+    }
+
+    #[test]
+    fn version_two_enables_the_controllers_down_to_a_container() {
+        let dir = tempfile::tempdir().unwrap();
+        let hierarchy = version_two(dir.path(), "cpuset cpu io memory hugetlb pids");
+        hierarchy.mounts[0].make("sampan/pod/web").unwrap();
+        let enabled = |name| fs::read_to_string(dir.path().join(name).join("cgroup.subtree_control")).ok();
+        for name in ["", "sampan", "sampan/pod"] {
+            assert_eq!(enabled(name).unwrap(), "+cpu +memory +pids +cpuset +io");
+        }
+        assert_eq!(enabled("sampan/pod/web"), None);
+    }
+
+    #[test]
+    fn a_controller_is_usable_missing_or_occupied() {
+        use ControllerState::{Missing, Occupied, Usable};
+        let dir = tempfile::tempdir().unwrap();
+        let states = || version_two(dir.path(), "cpu pids").states().map(|(_, state)| state);
+        fs::write(dir.path().join("cgroup.procs"), "1\n").unwrap();
+        assert_eq!(states(), [Usable, Missing, Usable]);
+        fs::write(dir.path().join("cgroup.type"), "domain\n").unwrap();
+        assert_eq!(states(), [Occupied, Missing, Occupied]);
     }
 
     #[test]

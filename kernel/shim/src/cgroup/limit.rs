@@ -39,6 +39,26 @@ pub fn resize(name: &str, limits: &Limits) -> io::Result<()> {
     resize_in(&Hierarchy::detect(), name, limits)
 }
 
+/// Sets the weight of a pod's cgroup, such as `sampan/<uid>`, in [`Limits::cpu_shares`]. The weights of its containers
+/// count only among themselves. Does nothing where the pod has no cgroup with the controller `cpu`.
+pub fn set_weight(name: &str, shares: u64) {
+    set_weight_in(&Hierarchy::detect(), name, shares);
+}
+
+fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) {
+    let limits = Limits {
+        cpu_shares: Some(shares),
+        ..Limits::default()
+    };
+    for mount in hierarchy
+        .mounts
+        .iter()
+        .filter(|mount| mount.controllers.contains(&"cpu"))
+    {
+        let _ = apply(&mount.path.join(name), mount.v2, &["cpu"], &limits);
+    }
+}
+
 fn resize_in(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
     hierarchy.missing(limits).map_err(|error| io::Error::other(error.0))?;
     if let Some((limit, used)) = limits.memory.zip(usage_of(hierarchy, name).memory)
@@ -94,8 +114,9 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(&'static str, Stri
             if let Some(memory) = limits.memory {
                 files.push(("memory.max", memory.to_string(), true));
                 files.push(("memory.swap.max", "0".to_owned(), false));
-                files.push(("memory.oom.group", "1".to_owned(), false));
             }
+            // As with the kubelet, a container ends as a whole, also one without a limit.
+            files.push(("memory.oom.group", "1".to_owned(), false));
         }
         ("memory", false) => {
             if let Some(memory) = limits.memory {
@@ -139,6 +160,27 @@ mod tests {
         };
         assert_eq!(resize(6000), (true, "6000".to_owned()));
         assert_eq!(resize(4000), (false, "6000".to_owned()));
+    }
+
+    #[test]
+    fn a_pod_gets_its_weight_in_both_versions() {
+        for (kind, file, weight) in [("cgroup2", "cpu.weight", "100"), ("cgroup", "cpu.shares", "1024")] {
+            let dir = tempfile::tempdir().unwrap();
+            let table = format!("1 1 0:1 / {} rw - {kind} cgroup rw,cpu", dir.path().display());
+            let hierarchy = Hierarchy::parse(&table, |_| "cpu memory pids".to_owned());
+            fs::create_dir(dir.path().join("pod")).unwrap();
+            set_weight_in(&hierarchy, "pod", 1024);
+            set_weight_in(&hierarchy, "gone", 1024);
+            assert_eq!(fs::read_to_string(dir.path().join("pod").join(file)).unwrap(), weight);
+            assert_eq!(fs::read_dir(dir.path().join("pod")).unwrap().count(), 1);
+            assert!(!dir.path().join("gone").exists());
+        }
+    }
+
+    #[test]
+    fn a_container_without_a_limit_is_killed_as_a_whole() {
+        let written = files("memory", true, &Limits::default());
+        assert_eq!(written, [("memory.oom.group", "1".to_owned(), false)]);
     }
 
     #[test]

@@ -54,6 +54,12 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
         let adjusted = fs::write("/proc/self/oom_score_adj", spec.oom_score_adj.to_string());
         adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
     }
+    if let Some(profile) = &spec.apparmor_profile {
+        // The kernel changes the profile when the program is executed. The request is made here, while `/proc` is
+        // still the node's: a container could put another file in its place.
+        let requested = fs::write("/proc/self/attr/apparmor/exec", format!("exec {profile}"));
+        requested.doing(|| format!("cannot apply the AppArmor profile \"{profile}\""))?;
+    }
     dup2_stdin(&plan.stdio[0])
         .and_then(|()| dup2_stdout(&plan.stdio[1]))
         .doing(|| "cannot set up the streams".to_owned())?;

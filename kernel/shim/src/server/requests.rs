@@ -69,7 +69,7 @@ impl Server {
             let message = format!("container name \"{name}\": expected a DNS label, as in \"web-1\"");
             return Err(ShimError::new(ErrorKind::Invalid, message));
         }
-        if self.closing.is_some() {
+        if self.closing.is_some() || self.stopping.is_some() {
             return Err(ShimError::new(ErrorKind::Conflict, "this pod is being shut down"));
         }
         let join = target.map(|target| self.containers[&self.find(target)?].as_target(spec));

@@ -1,8 +1,8 @@
 //! Containers outlive the agent, and end with the shim.
-use crate::test_pod::{SHIM, exit_of, is_running, pod, pod_with, wait_for};
+use crate::test_pod::{Pod, SHIM, exit_of, is_running, pod, pod_with, wait_for};
 use sampan_shim::{
     Client, ClientError, ErrorKind, Mount, Phase, PodSpec, Request, Rootfs, ShimInfo, Source, client, launch,
-    sweep_cgroups,
+    read_exit, sweep_cgroups,
 };
 use std::{
     fs,
@@ -139,6 +139,59 @@ fn a_shim_is_shut_down_by_sigterm_too() {
         .unwrap();
     assert!(killed.success() && pod.launched.child.wait().unwrap().success());
     assert!(!is_running(pid) && pod.cgroups().is_empty());
+}
+
+fn terminate(pod: &mut Pod) {
+    let shim = rustix::process::Pid::from_child(&pod.launched.child);
+    rustix::process::kill_process(shim, rustix::process::Signal::TERM).unwrap();
+    assert!(pod.launched.child.wait().unwrap().success());
+}
+
+/// Starts a container that runs `on_signal` at a signal, and waits until it has set the handler.
+fn start_handling(pod: &mut Pod, name: &str, (signal, order): (i32, u32), on_signal: &str) {
+    let script = format!("trap '{on_signal}' {signal}; echo ready; while :; do sleep 1000 & wait; done");
+    let mut spec = pod.script(name, &script);
+    (spec.stop_signal, spec.stop_order) = (Some(signal), order);
+    pod.start(&spec).unwrap();
+    wait_for("the handler", || pod.printed(name) == "ready\n");
+}
+
+#[test]
+fn at_sigterm_containers_get_their_signals_and_their_time_and_sidecars_go_last() {
+    let Some(mut pod) = pod_with(|spec| spec.grace_period = u64::MAX) else {
+        return;
+    };
+    start_handling(&mut pod, "proxy", (libc::SIGTERM, 1), "exit 4");
+    start_handling(&mut pod, "db", (libc::SIGUSR1, 0), "sleep 0.3; exit 0");
+    terminate(&mut pod);
+    let [db, proxy] = ["db", "proxy"].map(|name| read_exit(&pod.dir, name).unwrap().unwrap());
+    assert_eq!((db.exit_code, proxy.exit_code), (Some(0), Some(4)));
+    assert!(db.interrupted && db.finished_at < proxy.finished_at, "{db:?} {proxy:?}");
+    assert!(pod.cgroups().is_empty());
+}
+
+#[test]
+fn after_the_grace_period_a_container_is_killed_and_a_sidecar_gets_its_signal() {
+    let Some(mut pod) = pod_with(|spec| spec.grace_period = 200) else {
+        return;
+    };
+    start_handling(&mut pod, "proxy", (libc::SIGTERM, 1), "exit 4");
+    start_handling(&mut pod, "deaf", (libc::SIGTERM, 0), "true");
+    terminate(&mut pod);
+    let code = |name| read_exit(&pod.dir, name).unwrap().unwrap().exit_code;
+    assert_eq!(["deaf", "proxy"].map(code), [Some(137), Some(4)]);
+}
+
+#[test]
+fn a_container_does_not_run_without_its_apparmor_profile() {
+    let Some(mut pod) = pod() else { return };
+    let mut spec = pod.script("web", "true");
+    spec.apparmor_profile = Some("sampan-test-missing".to_owned());
+    let error = pod.start(&spec).unwrap_err().to_string();
+    assert!(
+        error.contains("cannot apply the AppArmor profile \"sampan-test-missing\""),
+        "{error}"
+    );
 }
 
 #[test]

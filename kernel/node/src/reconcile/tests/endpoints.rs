@@ -64,12 +64,12 @@ fn slices_may_change_before_the_node_hears_of_the_deletion() {
 #[test]
 fn a_node_that_shuts_down_does_not_wait() {
     let mut fixture = endpoint();
-    fixture.actual.shut_down(2000, fixture.now);
+    fixture.actual.shut_down(StopCause::NodeShutdown, 2000, fixture.now);
     assert_eq!(fixture.turn(), [Action::Stop { index: 0 }]);
 
     let mut fixture = endpoint();
     assert!(fixture.delete(30).is_empty());
-    fixture.actual.shut_down(2000, fixture.now);
+    fixture.actual.shut_down(StopCause::NodeShutdown, 2000, fixture.now);
     assert_eq!(fixture.turn(), [Action::Stop { index: 0 }]);
 }
 

@@ -150,6 +150,7 @@ impl Fixture {
             code,
             signal,
             oom: false,
+            interrupted: false,
             started_at: since,
             finished_at: self.now,
             message: String::new(),

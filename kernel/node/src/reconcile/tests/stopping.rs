@@ -140,7 +140,7 @@ fn an_active_deadline_fails_the_pod() {
 fn a_node_that_shuts_down_lets_go_of_its_pods() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.settle();
-    fixture.actual.shut_down(2000, fixture.now);
+    fixture.actual.shut_down(StopCause::NodeShutdown, 2000, fixture.now);
     assert_eq!(fixture.turn(), [Action::Stop { index: 0 }]);
     assert_eq!(fixture.after(2000), [Action::Kill { index: 0 }]);
     assert_eq!(fixture.exit(0, 137), [Action::RemoveSandbox]);
@@ -153,4 +153,29 @@ fn a_lost_shim_of_a_deleted_pod_is_still_cleared_away() {
     fixture.settle();
     fixture.delete(30);
     assert_eq!(fixture.report(Report::SandboxLost), [Action::RemoveSandbox]);
+}
+
+#[test]
+fn a_run_that_the_hosts_shutdown_has_ended_is_no_success() {
+    for (restart, phase) in [("Always", "Running"), ("OnFailure", "Running"), ("Never", "Failed")] {
+        let mut fixture = Fixture::new(simple(restart));
+        fixture.settle();
+        fixture.actual.shut_down(StopCause::HostShutdown, 30_000, fixture.now);
+        assert_eq!(fixture.turn(), [Action::Stop { index: 0 }]);
+        assert!(!fixture.status().container_statuses.unwrap()[0].ready);
+        assert!(fixture.after(29_999).is_empty());
+        assert!(fixture.exit(0, 0).is_empty(), "its volumes stay");
+        assert!(fixture.actual.forgotten);
+
+        // The next boot begins with a clock that is behind.
+        let written = fixture.status();
+        fixture.now -= 3_600_000;
+        fixture.actual = restore(&fixture.desired, &written, Vec::new(), false, fixture.now);
+        fixture.settle();
+        assert_eq!(fixture.phase(), phase, "{restart}");
+        let container = &fixture.actual.containers[0];
+        assert_eq!(container.state.is_running(), phase == "Running", "{restart}");
+        let ended = container.state.ended().or(container.last.as_ref()).unwrap();
+        assert_eq!((ended.code, ended.reason.as_str()), (0, "NodeShutdown"));
+    }
 }

@@ -143,7 +143,7 @@ impl Entry<'_> {
         let path = self.dir.join(SHARE);
         detach(&path)?;
         create_private(&path)?;
-        let done = share::mount(staging, &self.name, &path, &self.dir.join(LOG))
+        let done = share::mount(staging, &self.name, &path, &self.dir.join(LOG), &self.store.daemons)
             .and_then(|()| work(&path).map_err(|error| io::Error::other(format!("in the share: {error}"))));
         done.and(detach(&path))
     }

@@ -1,0 +1,136 @@
+//! Stops the pods of a node whose agent does not run, and removes everything of the node from the machine but its data.
+//!
+//! Keeps the invariant N3 of `docs/node.md`.
+use super::{StartError, actions, adopt, directory, node::is_uid, record::PodRecord, sandbox};
+use crate::{
+    clock::Clock,
+    config::{AgentConfig, sweep_network},
+    reconcile::{self, Action, Desired, Report, Sandbox, StopCause},
+    runtime::{self, ShimClient, ShimEvent},
+    storage,
+};
+use sampan_container::Store;
+use sampan_network::interfaces;
+use sampan_shim::Request;
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::mpsc, task::spawn_blocking, time::timeout};
+
+/// Why a node could not be removed completely.
+#[derive(Debug, thiserror::Error)]
+pub enum RemovalError {
+    /// The node's directory is in use, or cannot be opened.
+    #[error(transparent)]
+    Directory(#[from] StartError),
+    /// All other steps were done.
+    #[error("cannot remove everything of the node: {}", .0.join("; "))]
+    Incomplete(Vec<String>),
+}
+
+/// Stops all pods of a node as their deletion would, and removes their processes, directories, mounts, interfaces,
+/// rules and cgroups. Images and PersistentVolumes stay. It needs no server, and can be repeated.
+///
+/// Of the configuration it reads `data`, which must be spelled as the agent had it, `cgroup`, `rootless` and
+/// `shutdown_grace`.
+///
+/// # Errors
+/// See [`RemovalError`].
+pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
+    if !config.pods_dir().exists() {
+        return Ok(());
+    }
+    let (_lock, store) = directory::claim(&config.data).await?;
+    if let Some(range) = directory::last_pod_range(&config) {
+        config.pod_cidr = range;
+    }
+    let dirs = directory::pod_dirs(&config);
+    let stopping = dirs.iter().filter_map(|dir| {
+        let desired = Desired::new(Arc::new(PodRecord::read(dir)?.pod));
+        Some(stop_pod(&config, &store, dir, desired))
+    });
+    futures::future::join_all(stopping).await;
+    let failures = spawn_blocking(move || remove_remains(&config, &dirs)).await;
+    let failures = failures.unwrap_or_else(|error| vec![error.to_string()]);
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(RemovalError::Incomplete(failures))
+    }
+}
+
+/// Stops the containers of a pod and ends its shim. Returns `None` if the pod has no shim that answers.
+pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: Desired) -> Option<()> {
+    let (reports, mut inbox) = mpsc::unbounded_channel();
+    let (of, sender) = (desired.clone(), reports.clone());
+    let heard = move |heard| {
+        let report = match heard {
+            ShimEvent::Event(event) => actions::report_of(&of, &event, |at| at),
+            ShimEvent::Closed => Some(Report::SandboxLost),
+        };
+        if let Some(report) = report {
+            let _ = sender.send(report);
+        }
+    };
+    let shim_dir = dir.join("shim");
+    let connected = timeout(sandbox::SHUTDOWN_TIMEOUT, ShimClient::connect(&shim_dir, heard)).await;
+    let (link, states) = connected.ok()?.ok()?;
+    let (clock, status) = (Clock::new(), desired.pod.status.clone().unwrap_or_default());
+    let survivors = adopt::survivors(&desired, &states);
+    let mut actual = reconcile::restore(&desired, &status, survivors, true, clock.now());
+    actual.shut_down(StopCause::NodeShutdown, config.grace_of(&desired), clock.now());
+    while actual.sandbox == Sandbox::Ready {
+        let step = reconcile::reconcile(&desired, &mut actual, clock.now());
+        for action in step.actions {
+            let (desired, link) = (desired.clone(), Some(link.clone()));
+            match action {
+                Action::Stop { index } => actions::stop(store, desired, link, index).await,
+                Action::Kill { index } => actions::signal(desired, link, index, libc::SIGKILL).await,
+                Action::RunHook { index, hook, attempt } => {
+                    let ended = actions::run_hook(desired, (actual.ip(), link), (index, hook, attempt));
+                    let reports = reports.clone();
+                    tokio::spawn(async move { reports.send(ended.await).is_ok() });
+                }
+                _ => {}
+            }
+        }
+        let wait = Duration::from_millis(step.wake_at.map_or(0, |at| at.saturating_sub(clock.now())));
+        if let Ok(Some(report)) = timeout(wait, inbox.recv()).await {
+            reconcile::apply_report(&desired, &mut actual, report, clock.now());
+        }
+    }
+    let _ = timeout(sandbox::SHUTDOWN_TIMEOUT, link.call(Request::Shutdown)).await;
+    Some(())
+}
+
+/// Goes on after an error, and returns all. Blocks.
+fn remove_remains(config: &AgentConfig, pods: &[PathBuf]) -> Vec<String> {
+    let mut failures = Vec::new();
+    for dir in pods {
+        let removed = remove_pod(config, dir);
+        failures.extend(removed.err().map(|error| format!("{}: {error}", dir.display())));
+    }
+    if !config.rootless {
+        let swept = interfaces::sweep(&config.data.to_string_lossy(), |_| false);
+        failures.extend(swept.err().map(|error| format!("the interfaces of pods: {error}")));
+    }
+    sweep_network(config);
+    let unmounted = storage::unmount_volumes(config);
+    failures.extend(unmounted.err().map(|error| format!("the mounts of volumes: {error}")));
+    directory::remove_cgroups(config);
+    failures
+}
+
+fn remove_pod(config: &AgentConfig, dir: &Path) -> io::Result<()> {
+    if let Some(shim) = runtime::alive(&dir.join("shim")) {
+        sandbox::end_shim(shim)?;
+    }
+    let uid = dir.file_name().and_then(|name| name.to_str());
+    if let Some(uid) = uid.filter(|uid| is_uid(uid) && !config.rootless) {
+        sampan_shim::sweep_cgroups(&format!("{}/{uid}", config.cgroup))?;
+    }
+    actions::remove_pod_dir(dir, &dir.join("volumes"))
+}
