@@ -134,6 +134,9 @@ pub struct UpArgs {
     /// Terminate the pods when this process ends
     #[arg(long)]
     pub(super) stop_pods: bool,
+    /// Longest grace period of pods at a shutdown of the host, and with --stop-pods [default: each pod's own]
+    #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
+    shutdown_grace_period: Option<Duration>,
     #[command(flatten)]
     access: AccessArgs,
 }
@@ -231,6 +234,7 @@ impl UpArgs {
             quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
+            shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),
             snapshots,
             force_new_cluster: self.force_new_cluster,
             ..Settings::new(data)

@@ -342,6 +342,19 @@ impl Cluster {
         }
     }
 
+    /// Stops the containers, the agent and the server, because the host shuts down.
+    pub(super) async fn stop_with_host(mut self) {
+        if let Some(agent) = self.agent.take() {
+            agent.shutdown_with_host().await;
+        }
+        self.stop(false).await;
+    }
+
+    /// Returns the longest time that stopping the pods can take; `None` without a node.
+    pub(super) async fn pods_stop_timeout(&self) -> Option<Duration> {
+        Some(self.agent.as_ref()?.stop_timeout().await)
+    }
+
     /// Returns the addresses of all servers, as `HOST:PORT`; none on a machine without a server.
     pub(super) fn servers(&self) -> Vec<String> {
         let server = self.server.iter();

@@ -18,6 +18,7 @@ mod rejoin;
 mod saved_flags;
 mod servers;
 mod settings;
+mod stop;
 
 pub use args::{LISTEN, UpArgs};
 pub use clock::behind as clock_behind;
@@ -94,14 +95,8 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         }
         releasing.abort();
     }
-    notify::stopping();
-    print_line(if stop_pods {
-        "stopping the node and its pods"
-    } else {
-        "stopping; pods keep running, and the next `sampan up` manages them again (--stop-pods terminates them)"
-    });
     tokio::select! {
-        () = cluster.stop(stop_pods) => {}
+        () = stop::stop(cluster, stop_pods) => {}
         // A second signal exits at once. No acknowledged write is lost.
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}

@@ -1,5 +1,5 @@
-//! Notifies systemd that the service is ready, is stopping, or needs more time to start, see sd_notify(3). Does nothing
-//! without `NOTIFY_SOCKET`.
+//! Notifies systemd that the service is ready, is stopping, or needs more time, see sd_notify(3). Does nothing without
+//! `NOTIFY_SOCKET`.
 use std::{
     ffi::OsStr,
     io,
@@ -16,6 +16,9 @@ use std::{
 /// Extension of the start timeout per notification; without another one in this time, systemd ends the service.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Time to stop the ingress and the server, besides the pods.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
 pub fn ready() {
     notify("READY=1\nSTATUS=");
 }
@@ -28,6 +31,13 @@ pub fn stopping() {
 pub fn still_starting(status: &str) {
     let micros = START_TIMEOUT.as_micros();
     notify(&format!("EXTEND_TIMEOUT_USEC={micros}\nSTATUS={status}"));
+}
+
+/// Extends the stop timeout by the time that the pods may take.
+pub fn still_stopping(pods: Duration) {
+    // systemd ignores a number that has more than 64 bits.
+    let micros = (pods + STOP_TIMEOUT).as_micros().min(u128::from(u64::MAX / 2));
+    notify(&format!("EXTEND_TIMEOUT_USEC={micros}\nSTATUS=stopping the pods"));
 }
 
 fn notify(state: &str) {

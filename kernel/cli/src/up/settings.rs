@@ -59,6 +59,9 @@ pub struct Settings {
     pub node_grace: Duration,
     /// Number of terminated pods that are kept; 0 keeps all.
     pub terminated_pods: usize,
+    /// Longest grace period of pods that are stopped with the node or with the host. It is short by default, for the
+    /// temporary clusters of the demo and the benchmarks.
+    pub shutdown_grace: Duration,
     /// Schedule of automatic snapshots.
     pub snapshots: Option<SnapshotSchedule>,
     /// Continue with this server alone, after the loss of the others.
@@ -100,6 +103,7 @@ impl Settings {
             quota_bytes: sampan_server::QUOTA,
             node_grace: sampan_server::NODE_GRACE,
             terminated_pods: sampan_server::PodGcConfig::default().threshold,
+            shutdown_grace: Duration::from_secs(2),
             snapshots: None,
             force_new_cluster: false,
             audit: None,
@@ -171,6 +175,7 @@ impl Settings {
         config.cgroup.clone_from(&self.cgroup);
         config.trusted_proxies.clone_from(&self.trusted_proxies);
         config.rootless = self.rootless;
+        config.shutdown_grace = self.shutdown_grace;
         config.compiler = self.compiler.clone();
         config.pressure = self.pressure.clone();
         config.metrics = self.metrics;

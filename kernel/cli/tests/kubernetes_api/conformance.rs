@@ -90,6 +90,7 @@ impl TwoNodes {
         command
             .args(args.split_whitespace())
             .arg(format!("--insecure-registry={}:5000", ip(OURS)))
+            .arg("--shutdown-grace-period=2s")
             .args(["--stop-pods", &format!("--name=node-{}", host + 1), "--data-dir"])
             .arg(self.data(host))
             .env("SAMPAN_CONFIG", self.path(&format!("config-{host}")))

@@ -71,6 +71,7 @@ impl Cluster {
         let cidr = format!("10.{}.{}.0/24", 192 + number / 256 % 32, number % 256);
         let mut all = vec![
             "--stop-pods",
+            "--shutdown-grace-period=2s",
             "--name",
             "n1",
             "--cluster-cidr",

@@ -27,6 +27,7 @@ mod rootless;
 mod scale_to_zero;
 mod sessions;
 mod stored_volumes;
+mod systemd;
 #[path = "../commands/test_server.rs"]
 mod test_server;
 mod toolchains;

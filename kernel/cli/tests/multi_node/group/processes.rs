@@ -76,6 +76,10 @@ impl Group {
         let path = self.home(host).join("output");
         let output = OpenOptions::new().create(true).append(true).open(path).unwrap();
         let mut command = self.command(host, args);
+        // Many pods of tests ignore SIGTERM. Older builds have no such flag, and always give them 2 s.
+        if args.contains("--stop-pods") && self.binaries[host] == std::path::Path::new(env!("CARGO_BIN_EXE_sampan")) {
+            command.arg("--shutdown-grace-period=2s");
+        }
         command
             .stdin(Stdio::null())
             .stdout(output.try_clone().unwrap())
