@@ -1,7 +1,8 @@
 //! Checks of the data directory: permissions, free space and disk latency.
 use super::Finding;
 use crate::progress::size;
-use rustix::fs::Access;
+use rustix::fs::{Access, StatVfsMountFlags};
+use sampan_node::pressure::Thresholds;
 use std::{
     io::Write,
     os::unix::fs::{MetadataExt, PermissionsExt},
@@ -16,7 +17,7 @@ const MIN_FREE_BYTES: u64 = 2 << 30;
 const SYNCS: usize = 15;
 
 /// Returns the directory itself, or its nearest existing parent.
-fn existing(data: &Path) -> &Path {
+pub fn existing(data: &Path) -> &Path {
     data.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"))
 }
 
@@ -31,31 +32,34 @@ pub fn directory(data: &Path) -> Finding {
             "sudo, or --data-dir DIR",
         );
     }
+    let Some(metadata) = there.metadata().ok().filter(std::fs::Metadata::is_dir) else {
+        let found = format!("{} is not a directory", there.display());
+        return Finding::fail(check, found, "--data-dir DIR");
+    };
+    if rustix::fs::statvfs(there).is_ok_and(|disk| disk.f_flag.contains(StatVfsMountFlags::NOEXEC)) {
+        return Finding::fail(
+            check,
+            format!("{shown} is mounted noexec: the shims of pods do not start"),
+            "mount it without noexec, or --data-dir DIR",
+        );
+    }
     if there != data {
         return Finding::ok(check, format!("{shown} can be created"));
     }
-    let Ok(metadata) = std::fs::metadata(data) else {
-        return Finding::fail(check, format!("{shown} cannot be read"), "--data-dir DIR");
-    };
-    let mode = metadata.permissions().mode() & 0o7777;
-    if !metadata.is_dir() {
-        return Finding::fail(check, format!("{shown} is not a directory"), "--data-dir DIR");
-    }
     if metadata.uid() != rustix::process::geteuid().as_raw() {
-        return Finding::warn(
+        return Finding::fail(
             check,
             format!("{shown} belongs to another user"),
             "run as that user, or --data-dir DIR",
         );
     }
-    if mode & 0o077 != 0 {
-        return Finding::warn(
-            check,
-            format!("{shown} is accessible to other users (mode {mode:o})"),
-            format!("chmod 700 {shown}"),
-        );
-    }
-    Finding::ok(check, format!("{shown} (mode {mode:o})"))
+    let mode = metadata.permissions().mode() & 0o7777;
+    let change = if mode & 0o077 == 0 {
+        ""
+    } else {
+        "; `sampan up` sets 700"
+    };
+    Finding::ok(check, format!("{shown} (mode {mode:o}{change})"))
 }
 
 pub fn space(data: &Path) -> Finding {
@@ -64,7 +68,11 @@ pub fn space(data: &Path) -> Finding {
         Ok(stat) => {
             let free = stat.f_bavail.saturating_mul(stat.f_frsize);
             let found = format!("{} free", size(free));
-            if free >= MIN_FREE_BYTES {
+            let shortages = Thresholds::default().disk_shortages(existing(data));
+            if !shortages.is_empty() {
+                let found = format!("{found}; with {} the node evicts pods", shortages.join(" and "));
+                Finding::warn(check, found, "make room, or change the thresholds with --eviction-hard")
+            } else if free >= MIN_FREE_BYTES {
                 Finding::ok(check, found)
             } else {
                 Finding::warn(check, found, "at least 2 GiB are recommended for images and logs")
@@ -113,4 +121,23 @@ fn median(directory: &Path) -> std::io::Result<Duration> {
     }
     took.sort_unstable();
     Ok(took[SYNCS / 2])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Level, *};
+
+    #[test]
+    fn a_directory_fails_where_up_refuses_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let level = |name: &str| directory(&dir.path().join(name)).level;
+        std::fs::write(dir.path().join("file"), "").unwrap();
+        assert_eq!(["file", "file/data"].map(level), [Level::Fail; 2]);
+        std::fs::create_dir(dir.path().join("open")).unwrap();
+        assert_eq!(["open", "new/data"].map(level), [Level::Ok; 2]);
+        // Only root can give a directory away.
+        if std::os::unix::fs::chown(dir.path().join("open"), Some(4242), None).is_ok() {
+            assert_eq!(level("open"), Level::Fail);
+        }
+    }
 }

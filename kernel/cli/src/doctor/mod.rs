@@ -1,4 +1,5 @@
 //! `doctor`: checks the requirements of a node on this machine, without changing anything.
+mod containers;
 mod disk;
 mod kernel;
 mod network;
@@ -41,7 +42,7 @@ pub enum Level {
     Ok,
     /// A feature is missing or slow.
     Warn,
-    /// A node cannot run.
+    /// A node cannot run, or cannot start containers.
     Fail,
 }
 
@@ -92,10 +93,10 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
     let findings = vec![
         kernel::version(),
         kernel::rights(root),
-        kernel::user_namespaces(root),
-        kernel::cgroups(root),
-        kernel::overlay(root),
-        kernel::seccomp(),
+        containers::cgroups(root),
+        containers::overlay(root, &data),
+        containers::seccomp(),
+        containers::apparmor(root),
         network::namespaces(root),
         network::veth(root),
         network::nft(root),
@@ -136,7 +137,7 @@ fn page(findings: &[Finding], colours: bool) -> String {
     let verdict = match (warn, fail) {
         (0, 0) => "This machine meets all requirements of a node.".to_owned(),
         (warn, 0) => format!("A node can run on this machine (warnings: {warn})."),
-        (_, fail) => format!("A node cannot run on this machine: {fail} of the checks failed."),
+        (_, fail) => format!("A node or its containers cannot run on this machine: {fail} of the checks failed."),
     };
     format!("{}\n{verdict}\n", table.take(false))
 }
@@ -159,7 +160,7 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.ends_with("A node cannot run on this machine: 1 of the checks failed.\n"),
+            text.ends_with("A node or its containers cannot run on this machine: 1 of the checks failed.\n"),
             "{text}"
         );
     }
