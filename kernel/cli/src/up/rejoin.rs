@@ -100,13 +100,14 @@ impl Rejoin {
         ));
         let mut earlier = AgentConfig::new(data.join("node"), &joined.name, "");
         earlier.rootless = settings.rootless;
+        earlier.shutdown_grace = settings.shutdown_grace;
         earlier.ranges = self.before.as_ref().unwrap_or(&joined).ranges().unwrap_or_default();
         earlier.pod_cidr = match self.before {
             Some(before) => before.pod_cidr,
             // A cluster's first server has the first range, and a restored cluster has the same ranges.
             None => earlier.ranges.nodes().take(1).map(|range| range.to_string()).collect(),
         };
-        self.node.stop_pods(&earlier).await;
+        self.node.stop_pods(earlier).await;
         Ok(joined)
     }
 }

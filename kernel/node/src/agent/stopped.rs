@@ -60,11 +60,14 @@ impl StoppedNode {
     }
 
     /// Stops the forgotten pods within their grace periods, and removes the network that `earlier` describes.
-    pub async fn stop_pods(self, earlier: &AgentConfig) {
+    pub async fn stop_pods(self, mut earlier: AgentConfig) {
+        if let Some(range) = directory::last_pod_range(&earlier) {
+            earlier.pod_cidr = range;
+        }
         let pods = self.pods.iter();
         // Without a shim nothing runs, and the next agent kills one that does not answer.
-        join_all(pods.map(|(dir, pod)| stop_pod(earlier, &self.store, dir, pod.clone()))).await;
-        sweep_network(earlier);
+        join_all(pods.map(|(dir, pod)| stop_pod(&earlier, &self.store, dir, pod.clone()))).await;
+        sweep_network(&earlier);
     }
 }
 
