@@ -30,7 +30,7 @@ struct Measured {
 
 fn main() {
     if let Some(lacking) = stage::lacking() {
-        return eprintln!("SKIPPED: {lacking}");
+        return eprintln!("cannot measure: {lacking}");
     }
     let seconds = std::env::args().nth(1).unwrap_or_else(|| "5".to_owned());
     let lab = Lab::running(2, 1500);

@@ -221,6 +221,15 @@ pub fn too_long(files: &[(PathBuf, String)]) -> Vec<String> {
         .collect()
 }
 
+/// Returns the files that report a skip with a macro whose output libtest captures.
+pub fn hidden_skips(files: &[(PathBuf, String)]) -> Vec<String> {
+    let is_skip = |call: &str| call.trim_start().to_lowercase().starts_with("\"skip");
+    let hiding = files
+        .iter()
+        .filter(|(_, text)| text.split("println!(").skip(1).any(is_skip));
+    hiding.map(|(path, _)| path.display().to_string()).collect()
+}
+
 /// Returns modules with a banned name.
 pub fn badly_named(files: &[(PathBuf, String)]) -> Vec<String> {
     let banned = |part: &str| BANNED.contains(&part.trim_end_matches(".rs"));

@@ -60,6 +60,14 @@ fn module_headers_say_what_the_module_is() {
 }
 
 #[test]
+fn skips_are_reported() {
+    none(
+        "use `skips::skip!`, since libtest hides what a passing test prints",
+        tidy::hidden_skips(&tidy::sources(&tidy::root())),
+    );
+}
+
+#[test]
 fn api_and_state_are_sans_io() {
     let root = tidy::root();
     none("give these as inputs", tidy::not_sans_io(&root, &tidy::sources(&root)));
@@ -79,6 +87,8 @@ fn the_checks_find_violations() {
         tidy::too_long(&[file("kernel/x.rs", &"\n".repeat(tidy::MAX_LINES + 1))]).len(),
         1
     );
+    let hidden = [file("kernel/x.rs", "return eprintln!(\n    \"SKIPPED: needs root\");")];
+    assert_eq!(tidy::hidden_skips(&hidden).len(), 1);
     let vague = [file("kernel/x.rs", "//! Who is heard.\npub(crate) struct LineUp {\n")];
     assert_eq!(tidy::vague_headers(&vague).len(), 1);
     assert_eq!(tidy::metaphors(&vague).len(), 1);

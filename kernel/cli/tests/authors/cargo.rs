@@ -34,7 +34,7 @@ pub fn succeeds_or_skips(cargo: &mut Command) -> bool {
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(OFFLINE_MESSAGES.iter().any(|words| said.contains(words)), "{said}");
-        eprintln!("SKIPPED: needs crates, from the network or in CARGO_HOME:\n{said}");
+        skips::skip!("needs crates, from the network or in CARGO_HOME:\n{said}");
     }
     output.status.success()
 }

@@ -59,7 +59,7 @@ fn a_policy_in_rust_with_the_sdk_answers_like_the_native_one() {
 fn a_policy_in_c_without_the_sdk_answers_like_the_native_one() {
     let tools = ["clang", "wasm-ld"].iter().all(|tool| find(tool).is_some());
     if !tools || !Path::new("/usr/lib/wasm32-wasi/libc.a").exists() {
-        return eprintln!("SKIPPED: needs clang, lld, wasi-libc, libclang-rt-dev-wasm32; `.ci/packages` installs them");
+        return skips::skip!("needs clang, lld, wasi-libc, libclang-rt-dev-wasm32; `.ci/packages` installs them");
     }
     let expected = Expected::new();
     header(expected.dir.path());
@@ -101,7 +101,7 @@ fn header(dir: &Path) {
 fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
     let installed = root().join("target/python/bin/componentize-py");
     let Some(tool) = find("componentize-py").or(installed.is_file().then_some(installed)) else {
-        return eprintln!("SKIPPED: needs componentize-py; `.ci/packages` installs it");
+        return skips::skip!("needs componentize-py; `.ci/packages` installs it");
     };
     let expected = Expected::new();
     let wit = expected.path("wit");

@@ -118,7 +118,7 @@ fn answer(stream: &mut BufReader<impl Read + Write>) -> Option<()> {
 #[test]
 fn a_webhook_behind_a_service_mutates_the_pods_of_a_deployment() {
     if !is_root() || tools::find("busybox").is_none() {
-        return eprintln!("SKIPPED: needs root and busybox");
+        return skips::skip!("needs root and busybox");
     }
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     let Some(kubectl) = Clients::of(&cluster) else { return };

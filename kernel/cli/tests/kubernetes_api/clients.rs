@@ -21,7 +21,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
         .join(name);
     let found = installed.is_file().then_some(installed).or_else(|| tools::find(name));
     if found.is_none() {
-        eprintln!("SKIPPED: needs {name}; `.ci/packages` installs it");
+        skips::skip!("needs {name}; `.ci/packages` installs it");
     }
     found
 }

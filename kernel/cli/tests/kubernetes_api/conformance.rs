@@ -216,7 +216,7 @@ fn defer_signals() {
 fn the_conformance_cases_pass() {
     let environment = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../python/bin");
     if !environment.join("pytest").is_file() {
-        eprintln!("SKIPPED: needs pytest; `.ci/packages` installs it");
+        skips::skip!("needs pytest; `.ci/packages` installs it");
         return;
     }
     let Some(kubectl) = program("kubectl") else { return };

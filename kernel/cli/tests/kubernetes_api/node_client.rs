@@ -10,7 +10,7 @@ use std::{os::unix::fs::symlink, path::Path};
 fn the_client_for_node_js_writes_informs_and_executes() {
     let modules = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../node/node_modules");
     if !modules.join("@kubernetes/client-node").is_dir() {
-        return eprintln!("SKIPPED: needs @kubernetes/client-node; `.ci/packages` installs it");
+        return skips::skip!("needs @kubernetes/client-node; `.ci/packages` installs it");
     }
     if !have(&["busybox", "node"]) || !is_root() {
         return;

@@ -14,7 +14,7 @@ use std::{
 fn python() -> Option<PathBuf> {
     let environment = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../python/bin");
     if !environment.join("kopf").is_file() {
-        eprintln!("SKIPPED: needs kopf; `.ci/packages` installs it");
+        skips::skip!("needs kopf; `.ci/packages` installs it");
         return None;
     }
     Some(environment.join("python"))

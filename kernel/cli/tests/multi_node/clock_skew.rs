@@ -55,7 +55,7 @@ async fn correct_the_clock(group: &mut Group, ahead: &str) {
 #[test]
 fn clocks_that_differ_by_an_hour_do_no_harm() {
     if !std::path::Path::new(FAKETIME).exists() {
-        eprintln!("SKIPPED: needs libfaketime; `.ci/packages` installs it");
+        skips::skip!("needs libfaketime; `.ci/packages` installs it");
         return;
     }
     with_group(None, async |group| {

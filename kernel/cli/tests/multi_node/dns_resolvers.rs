@@ -141,7 +141,7 @@ impl Resolver {
         let linked = Command::new("ldd").arg(&getent).output().unwrap();
         let linked = String::from_utf8_lossy(&linked.stdout).into_owned();
         if !linked.contains("libc.so.6") {
-            eprintln!("SKIPPED: needs a getent that is linked with glibc");
+            skips::skip!("needs a getent that is linked with glibc");
             return false;
         }
         fs::create_dir_all(root.join("usr/bin")).unwrap();

@@ -32,13 +32,13 @@ pub fn ip_v6(host: usize) -> String {
 /// Checks whether this machine can create network namespaces, and prints why a test is skipped if not.
 pub fn possible() -> bool {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: needs root, to make network namespaces");
+        skips::skip!("needs root, to make network namespaces");
         return false;
     }
     let there = Command::new("ip").args(["netns", "list"]).output();
     let can = there.is_ok_and(|output| output.status.success());
     if !can {
-        eprintln!("SKIPPED: needs `ip netns`; `.ci/packages` installs it");
+        skips::skip!("needs `ip netns`; `.ci/packages` installs it");
     }
     can
 }

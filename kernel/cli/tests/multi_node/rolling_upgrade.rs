@@ -97,7 +97,7 @@ async fn run_pods(group: &mut Group) -> Shims {
 fn have_busybox() -> bool {
     let there = find("busybox").is_some();
     if !there {
-        eprintln!("SKIPPED: needs busybox; `.ci/packages` installs it");
+        skips::skip!("needs busybox; `.ci/packages` installs it");
     }
     there
 }

@@ -102,7 +102,7 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
         return;
     }
     if !Path::new("/dev/fuse").exists() {
-        return eprintln!("SKIPPED: needs FUSE");
+        return skips::skip!("needs FUSE");
     }
     with_group(None, async |group| {
         let server = file_server(group).await;

@@ -45,7 +45,7 @@ pub fn claim(name: &str, class: &str) -> Value {
 pub fn have_images() -> bool {
     let has_devices = Path::new("/dev/loop-control").exists();
     if !has_devices {
-        eprintln!("SKIPPED: needs loop devices");
+        skips::skip!("needs loop devices");
     }
     has_devices && have(&["busybox", "mkfs.ext4"])
 }

@@ -50,7 +50,7 @@ impl From<TestServer> for Cluster {
 pub fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {
-        eprintln!("SKIPPED: needs root, to run containers");
+        skips::skip!("needs root, to run containers");
     }
     root
 }

@@ -128,7 +128,7 @@ fn postgres_keeps_every_committed_row() {
         return;
     }
     if !Path::new("/dev/loop-control").exists() {
-        return eprintln!("SKIPPED: needs loop devices");
+        return skips::skip!("needs loop devices");
     }
     let registry = Registry::start();
     registry.push_postgres();

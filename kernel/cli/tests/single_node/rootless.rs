@@ -13,11 +13,11 @@ const NOBODY: u32 = 65534;
 /// Creates a home directory for `nobody`, with the binary beside it because build directories may not be readable.
 fn home() -> Option<tempfile::TempDir> {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: needs root, to become nobody");
+        skips::skip!("needs root, to become nobody");
         return None;
     }
     if find("setpriv").is_none() {
-        eprintln!("SKIPPED: needs setpriv, of the package util-linux");
+        skips::skip!("needs setpriv, of the package util-linux");
         return None;
     }
     let dir = tempfile::tempdir().unwrap();

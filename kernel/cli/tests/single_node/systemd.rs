@@ -71,7 +71,7 @@ fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     }
     let unit = Unit::create();
     if unit.0.is_empty() {
-        return eprintln!("SKIPPED: needs a cgroup hierarchy of version 2, or the one named systemd");
+        return skips::skip!("needs a cgroup hierarchy of version 2, or the one named systemd");
     }
     let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     cluster.load_busybox("busybox:1");

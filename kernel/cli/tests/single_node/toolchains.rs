@@ -58,7 +58,7 @@ fn a_c_program_runs_as_a_module_and_as_a_component() {
     let (source, module) = (dir.path().join("job.c"), dir.path().join("job.wasm"));
     fs::write(&source, format!("{C}{REALLOC}")).unwrap();
     if !PathBuf::from("/usr/lib/wasm32-wasi/libc.a").exists() {
-        return eprintln!("SKIPPED: needs Debian's wasi-libc and libclang-rt-dev-wasm32; `.ci/packages` installs them");
+        return skips::skip!("needs Debian's wasi-libc and libclang-rt-dev-wasm32; `.ci/packages` installs them");
     }
     let (source, output) = (source.display().to_string(), module.display().to_string());
     run("clang", &["--target=wasm32-wasi", "-O1", "-o", &output, &source]);
@@ -127,7 +127,7 @@ fn a_python_program_runs_as_a_job() {
     }
     let installed = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../target/python/bin/componentize-py");
     let Some(tool) = find("componentize-py").or(installed.is_file().then_some(installed)) else {
-        return eprintln!("SKIPPED: needs componentize-py; `.ci/packages` installs it");
+        return skips::skip!("needs componentize-py; `.ci/packages` installs it");
     };
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();

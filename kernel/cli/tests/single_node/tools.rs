@@ -8,7 +8,7 @@ use std::{
 pub fn have(programs: &[&str]) -> bool {
     let missing: Vec<_> = programs.iter().filter(|program| find(program).is_none()).collect();
     if !missing.is_empty() {
-        eprintln!("SKIPPED: needs {missing:?}; `.ci/packages` installs them");
+        skips::skip!("needs {missing:?}; `.ci/packages` installs them");
     }
     missing.is_empty()
 }

@@ -20,7 +20,7 @@ fn users_reach_the_files_of_volumes() {
         return;
     }
     if !Path::new("/dev/loop-control").exists() {
-        return eprintln!("SKIPPED: needs loop devices");
+        return skips::skip!("needs loop devices");
     }
     let metrics = ports::reserve().unwrap().to_string();
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--metrics", &metrics]);

@@ -92,7 +92,7 @@ fn claims_keep_their_data_and_leave_nothing_behind() {
         return;
     }
     if !Path::new("/dev/loop-control").exists() {
-        return eprintln!("SKIPPED: needs loop devices");
+        return skips::skip!("needs loop devices");
     }
     let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     cluster.load_busybox("busybox:1");

@@ -34,7 +34,7 @@ struct Clock(PathBuf);
 impl Clock {
     fn new(dir: &Path, offset: &str) -> Option<Self> {
         if !Path::new(FAKETIME).exists() {
-            eprintln!("SKIPPED: needs libfaketime; `.ci/packages` installs it");
+            skips::skip!("needs libfaketime; `.ci/packages` installs it");
             return None;
         }
         let clock = Clock(dir.join("clock"));

@@ -19,7 +19,7 @@ pub fn have(tools: &[&str]) -> bool {
         .filter(|tool| !Path::new("/usr/bin").join(tool).exists())
         .collect();
     if !missing.is_empty() {
-        eprintln!("SKIPPED: needs {missing:?} in /usr/bin");
+        skips::skip!("needs {missing:?} in /usr/bin");
     }
     missing.is_empty()
 }
@@ -28,7 +28,7 @@ pub fn have(tools: &[&str]) -> bool {
 pub fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {
-        eprintln!("SKIPPED: needs root");
+        skips::skip!("needs root");
     }
     root
 }

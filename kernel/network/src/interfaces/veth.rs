@@ -249,7 +249,7 @@ mod tests {
     impl Namespace {
         fn new() -> Option<Self> {
             if !rustix::process::geteuid().is_root() {
-                eprintln!("SKIPPED: needs root");
+                skips::skip!("needs root");
                 return None;
             }
             let mut command = Command::new("sleep");
@@ -360,12 +360,12 @@ mod tests {
     #[tokio::test]
     async fn both_families_are_there_at_once() {
         if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: needs root");
+            return skips::skip!("needs root");
         }
         let played = std::thread::spawn(|| {
             crate::interfaces::enter_new_namespace().unwrap();
             if let Err(why) = ipv6::available() {
-                return eprintln!("SKIPPED: {why}");
+                return skips::skip!("{why}");
             }
             fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").unwrap();
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -442,7 +442,7 @@ mod tests {
     #[tokio::test]
     async fn a_limited_pod_is_slower_both_ways() {
         if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: needs root");
+            return skips::skip!("needs root");
         }
         // In a separate network namespace, since it sends much.
         let played = std::thread::spawn(|| {
@@ -467,7 +467,7 @@ mod tests {
                 open.clone().connect(free.handle()).await.unwrap();
                 if let Err(error) = limited.clone().connect(slow.handle()).await {
                     assert!(error.to_string().contains("sch_tbf"), "{error}");
-                    return eprintln!("SKIPPED: {error}");
+                    return skips::skip!("{error}");
                 }
                 // The first 128 KiB go at once; the rest takes 1.4 s, where it takes milliseconds without a limit.
                 const BYTES: usize = 1_500_000;

@@ -37,7 +37,7 @@ fn the_node_opens_iptables_for_its_pods_and_removes_its_rules() {
         };
         assert_eq!(node.within(firewall::find), []);
         if run("-A FORWARD -p tcp --dport 9090 -j REJECT").is_none() {
-            eprintln!("SKIPPED: needs {program}");
+            skips::skip!("needs {program}");
             continue;
         }
         lab.servers.start(&lab.pods[1].namespace, "forbidden", 9090);
@@ -80,7 +80,7 @@ fn tables_of_other_programs_are_reported_with_a_remedy_that_works() {
         format!("table inet {name} {{ chain passing {{ type filter hook forward priority 0; {end}; }}; }}")
     };
     if lab.node.nft(&[&table("own", "counter drop")]).is_none() {
-        return eprintln!("SKIPPED: needs nft");
+        return skips::skip!("needs nft");
     }
     lab.node.nft(&[&table("harmless", "tcp dport 1 drop")]);
     let found = lab.node.within(firewall::find);

@@ -42,8 +42,7 @@ pub fn lacking() -> Option<String> {
 macro_rules! or_skip {
     () => {
         if let Some(lacking) = $crate::lab::lacking() {
-            let name = std::thread::current().name().unwrap_or("a test").to_owned();
-            eprintln!("SKIPPED {name}: {lacking}");
+            skips::skip!("{lacking}");
             return;
         }
     };

@@ -82,7 +82,7 @@ fn ask_by_tcp(server: SocketAddr, of: &str) -> Message {
 #[tokio::test]
 async fn a_pod_that_comes_later_is_answered() {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: needs root");
+        skips::skip!("needs root");
         return;
     }
     let node = Ipv4Addr::new(10, 201, 9, 1);

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 #[tokio::test(flavor = "multi_thread")]
 async fn dig_understands_it() {
     if Command::new("dig").arg("-v").output().is_err() {
-        eprintln!("SKIPPED: needs dig (bind9-dnsutils)");
+        skips::skip!("needs dig (bind9-dnsutils)");
         return;
     }
     let upstream = Server::new(|request, _| vec![address(request, 1)]).await;

@@ -101,7 +101,7 @@ async fn backends_see_the_client_and_its_request() {
 async fn both_families_are_served() {
     let any = "[::1]:0".parse().unwrap();
     if tokio::net::TcpListener::bind(any).await.is_err() {
-        return eprintln!("SKIPPED: the loopback of this machine has no IPv6");
+        return skips::skip!("the loopback of this machine has no IPv6");
     }
     let backend = Backend::named_at(any, "web").await;
     let mut both = config();

@@ -81,7 +81,7 @@ async fn silence_and_refusal_are_failures() {
 #[tokio::test]
 async fn hosts_may_be_addresses_of_ipv6() {
     let Ok(listener) = tokio::net::TcpListener::bind("[::1]:0").await else {
-        return eprintln!("SKIPPED: the loopback of this machine has no IPv6");
+        return skips::skip!("the loopback of this machine has no IPv6");
     };
     let port = listener.local_addr().unwrap().port();
     for (host, pod) in [("::1", "192.0.2.1"), ("[::1]", "192.0.2.1"), ("", "::1")] {

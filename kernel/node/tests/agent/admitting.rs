@@ -75,7 +75,7 @@ async fn of_two_pods_with_one_port_of_the_node_the_second_is_turned_away() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_port_that_the_node_itself_uses_is_told_to_lead_nowhere() {
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("SKIPPED: needs root");
+        return skips::skip!("needs root");
     }
     let mut bench = TestNode::prepare(false).await;
     bench.load_busybox().await;
@@ -112,7 +112,7 @@ async fn a_node_says_no_more_pods_than_its_range_has_addresses_for() {
         ("10.231.200.0/29", true, "250"),
     ] {
         if !rootless && !rustix::process::geteuid().is_root() {
-            eprintln!("SKIPPED: {range} needs root");
+            skips::skip!("{range} needs root");
             continue;
         }
         let mut bench = TestNode::prepare(rootless).await;

@@ -126,7 +126,7 @@ async fn without_root_wasm_runs_on_the_loopback_and_containers_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wasm_runs_beside_containers() {
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("SKIPPED: needs root");
+        return skips::skip!("needs root");
     }
     let mut bench = TestNode::prepare(false).await;
     stand_in(&mut bench);

@@ -40,7 +40,7 @@ impl TestNode {
     /// Starts a node. Prints a message and returns `None` if the test cannot run here.
     pub async fn start() -> Option<Self> {
         if !rustix::process::geteuid().is_root() {
-            eprintln!("SKIPPED: needs root");
+            skips::skip!("needs root");
             return None;
         }
         let mut bench = Self::prepare(false).await;

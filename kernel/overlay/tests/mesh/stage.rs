@@ -44,10 +44,7 @@ pub fn lacking() -> Option<&'static str> {
 macro_rules! or_skip {
     () => {
         if let Some(lacking) = $crate::stage::lacking() {
-            eprintln!(
-                "SKIPPED {}: {lacking}",
-                std::thread::current().name().unwrap_or("a test")
-            );
+            skips::skip!("{lacking}");
             return;
         }
     };

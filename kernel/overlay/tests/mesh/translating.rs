@@ -64,7 +64,7 @@ fn seen_at(by: &Host, of: &str) -> Option<IpAddr> {
 fn a_transfer_lives_through_a_change_of_what_a_router_translates_to() {
     or_skip!();
     if Command::new("nft").arg("-v").output().is_err() {
-        return eprintln!("SKIPPED: it takes the command nft; `.ci/packages` installs it");
+        return skips::skip!("it takes the command nft; `.ci/packages` installs it");
     }
     // In both roles, since the names determine which node dials first.
     for shielded in [1, 0] {

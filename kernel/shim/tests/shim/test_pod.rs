@@ -32,11 +32,11 @@ pub fn pod() -> Option<Pod> {
 
 pub fn pod_with(change: impl FnOnce(&mut PodSpec)) -> Option<Pod> {
     if !fs::metadata("/proc/self/ns/net").is_ok_and(|_| is_root()) {
-        eprintln!("SKIPPED: needs root");
+        skips::skip!("needs root");
         return None;
     }
     if !Path::new(BUSYBOX).exists() {
-        eprintln!("SKIPPED: needs {BUSYBOX} (Debian: apt install busybox-static)");
+        skips::skip!("needs {BUSYBOX} (Debian: apt install busybox-static)");
         return None;
     }
     let home = tempfile::tempdir().unwrap();

@@ -198,7 +198,7 @@ fn empty_dirs_are_kept_until_removed() {
 #[test]
 fn memory_volumes_are_mounted_and_unmounted() {
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("SKIPPED: needs root");
+        return skips::skip!("needs root");
     }
     let bench = Fixture::new();
     let place = bench

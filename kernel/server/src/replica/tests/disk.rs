@@ -23,7 +23,7 @@ const DIR: &str = "SAMPAN_TEST_FULL_DIR";
 #[test]
 fn a_full_disk_refuses_writes_and_no_more() {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: needs root, to mount a small disk in a namespace of its own");
+        skips::skip!("needs root, to mount a small disk in a namespace of its own");
         return;
     }
     let dir = tempfile::tempdir().unwrap();
