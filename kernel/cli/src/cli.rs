@@ -1,8 +1,9 @@
 //! Command line: the commands, their global flags, and dispatch.
 use crate::{
-    command_line, commands,
+    command_line,
+    commands::{self, label},
     contexts::{self, Access, Contexts},
-    demo, doctor, failure,
+    demo, doctor, failure, install,
     print::age,
     session::{Impersonation, Session},
     terminal, up,
@@ -59,6 +60,10 @@ pub enum Command {
     Up(up::UpArgs),
     /// Join this machine to a cluster, as a node or a server, and run it
     Join(up::JoinArgs),
+    /// Run this machine's server and node as a service of systemd
+    Install(install::InstallArgs),
+    /// Stop the service and its pods, and remove them from this machine
+    Uninstall(install::UninstallArgs),
     /// Run a demo on a temporary cluster
     Demo(demo::DemoArgs),
     /// Check whether this machine can run a node
@@ -122,9 +127,9 @@ pub enum Command {
     /// Update the taints on one or more nodes
     Taint(commands::taint::TaintArgs),
     /// Update the labels on a resource
-    Label(commands::label::LabelArgs),
+    Label(label::LabelArgs),
     /// Update the annotations on a resource
-    Annotate(commands::label::LabelArgs),
+    Annotate(label::LabelArgs),
     /// Update fields of a resource
     Patch(commands::patch::PatchArgs),
     /// Print the supported API resources
@@ -260,6 +265,8 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
     match command {
         Command::Up(args) => done(up::run(args, global).await),
         Command::Join(args) => done(up::join(args, global).await),
+        Command::Install(args) => done(install::install(args, global).await),
+        Command::Uninstall(args) => done(install::uninstall(args, global).await),
         Command::Demo(args) => demo::run(args).await,
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Member(args) => {
@@ -310,10 +317,8 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Cordon(args) => done(commands::cordon::run(args, true, &global.session()?).await),
         Command::Uncordon(args) => done(commands::cordon::run(args, false, &global.session()?).await),
         Command::Drain(args) => done(commands::drain::run(args, &global.session()?).await),
-        Command::Label(args) => done(commands::label::run(args, &commands::label::LABELS, &global.session()?).await),
-        Command::Annotate(args) => {
-            done(commands::label::run(args, &commands::label::ANNOTATIONS, &global.session()?).await)
-        }
+        Command::Label(args) => done(label::run(args, &label::LABELS, &global.session()?).await),
+        Command::Annotate(args) => done(label::run(args, &label::ANNOTATIONS, &global.session()?).await),
         Command::Patch(args) => done(commands::patch::run(args, &global.session()?).await),
         Command::Plugin(args) => commands::plugin::run(args, global).await,
         Command::Image(args) => done(commands::image::run(args, global).await),

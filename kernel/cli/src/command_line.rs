@@ -1,27 +1,45 @@
 //! Parses the command line, and reports errors in it.
 use crate::{
-    cli::{self, Cli},
+    cli::{self, Cli, Command},
     commands::{diff, unsupported},
     terminal,
+    up::config_file::ConfigFile,
 };
 use clap::{
-    Parser,
+    ArgMatches, FromArgMatches,
     error::{ContextKind, ErrorKind},
 };
-use std::{ffi::OsString, process::ExitCode};
+use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
-/// Parses arguments, the program first. As in kubectl, flags without a value also accept one: `--overwrite=true`,
-/// `--watch=false`.
+/// Parses arguments, the program first. `up` and `join` also get the flags of their configuration file.
 ///
 /// # Errors
 /// The first mistake, or the help or the version if the arguments ask for it.
 pub fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let mut all = matches(&mut args)?;
+    if let Some(("up" | "join", given)) = all.subcommand()
+        && let Some(path) = given.get_one::<PathBuf>("config_file")
+    {
+        let invalid = |error| clap::Error::raw(ErrorKind::Io, format!("{error:#}\n"));
+        let file = ConfigFile::read(path).map_err(invalid)?;
+        args.extend(file.flags_besides(given).map(OsString::from));
+        all = matches(&mut args)?;
+    }
+    let mut cli = Cli::from_arg_matches(&all)?;
+    if let (Command::Install(install), Some((_, given))) = (&mut cli.command, all.remove_subcommand()) {
+        install.given = given;
+    }
+    Ok(cli)
+}
+
+/// As in kubectl, flags without a value also accept one: `--overwrite=true`, `--watch=false`.
+fn matches(args: &mut Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     loop {
-        let error = match Cli::try_parse_from(&args) {
-            Ok(cli) => return Ok(cli),
+        let error = match cli::command().try_get_matches_from(&*args) {
+            Ok(matches) => return Ok(matches),
             Err(error) => error,
         };
-        match switch(&args, &error) {
+        match switch(args, &error) {
             Some((at, flag, true)) => args[at] = flag.into(),
             Some((at, _, false)) => drop(args.remove(at)),
             None => return Err(error),
@@ -64,7 +82,6 @@ pub fn refuse(error: &clap::Error) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Command;
 
     fn read(line: &str) -> Result<Cli, clap::Error> {
         parse(line.split_whitespace().map(OsString::from).collect())

@@ -1,4 +1,4 @@
-//! The `sampan` command: the client, which uses gRPC, and `up`, `join`, `demo` and `doctor`.
+//! The `sampan` command: the client, which uses gRPC, and `up`, `join`, `install`, `demo` and `doctor`.
 //!
 //! Each client command is a module of [`commands`]. It parses resource arguments with [`targets`] and [`manifest`],
 //! sends requests through a [`session`], and prints objects with [`print`] or [`describe`].
@@ -14,6 +14,7 @@ pub mod doc;
 pub mod doctor;
 pub mod failure;
 pub mod harness;
+pub mod install;
 pub mod kustomize;
 pub mod manifest;
 pub mod owner_pods;

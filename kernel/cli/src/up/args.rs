@@ -26,6 +26,7 @@ const EXAMPLES: &str = "Examples:
   sampan up                                   # without root: Wasm workloads only
   sudo sampan up --data-dir /srv/sampan --listen 127.0.0.1:7444 --cluster-name lab
   sudo sampan up --cluster-cidr 10.42.0.0/16,fd42::/56 --service-cidr 10.96.0.0/12,fd96::/112
+  sudo sampan up --config-file /etc/sampan/config.yaml
   sudo sampan up --insecure-registry 127.0.0.1:5000
   sudo sampan up --snapshot-every 6h --snapshot-keep 8     # automatic backups
   sudo sampan up --server 10.0.0.9:7443       # on a node whose server has a new address
@@ -34,6 +35,9 @@ const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct UpArgs {
+    /// YAML file with further flags as its keys; the command line overrides them
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config_file: Option<PathBuf>,
     /// Data directory [default: /var/lib/sampan as root, else ~/.local/share/sampan]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -130,7 +134,7 @@ pub struct UpArgs {
     terminated_pod_gc_threshold: usize,
     /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
     #[arg(long)]
-    pub(super) force_new_cluster: bool,
+    pub(crate) force_new_cluster: bool,
     /// Terminate the pods when this process ends
     #[arg(long)]
     pub(super) stop_pods: bool,
@@ -179,7 +183,7 @@ fn size(text: &str) -> Result<u64, String> {
 }
 
 impl UpArgs {
-    pub(super) fn settings(self) -> Result<Settings> {
+    pub(crate) fn settings(self) -> Result<Settings> {
         let data = data_dir::data_dir(self.data_dir.as_deref())?;
         // A restored cluster has the names given to `snapshot restore`.
         let restored = sampan_server::backup::names(&data)?;

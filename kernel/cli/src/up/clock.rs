@@ -15,7 +15,7 @@ use std::{
 };
 
 /// The file with the earliest time at which this machine has run in its cluster.
-const FIRST_START: &str = "first-start";
+pub const FIRST_START: &str = "first-start";
 
 /// The authority's certificate on a server and on a node.
 const AUTHORITY: [&str; 2] = ["server/ca.crt", "ca.crt"];

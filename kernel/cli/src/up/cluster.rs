@@ -1,14 +1,10 @@
 //! Server and node agent of this machine in one process. They communicate over gRPC as if they were remote.
-use super::{Settings, addresses, data_dir, kube_api, ports, quorum, ranges, saved_flags::SavedFlags, servers};
-use crate::{
-    contexts::Access,
-    doc::is_true,
-    failure,
-    session::{Session, WatchEvent},
-    terminal,
+use super::{
+    Settings, addresses, data_dir, kube_api, ports, quorum, ranges, readiness, saved_flags::SavedFlags, servers,
 };
+use crate::{contexts::Access, failure, terminal};
 use anyhow::{Context, Result, bail};
-use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT, rpc};
+use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
 use sampan_gateway::Gateway;
 use sampan_node::{Agent, AgentConfig};
 use sampan_server::{
@@ -20,14 +16,8 @@ use sampan_tls::{Certificate, Validity};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::OnceLock,
-    time::Duration,
+    time::{Duration, Instant},
 };
-
-/// Time after which a warning says that the node is not ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The same, while the node waits for its network plugins, which a first start may have to compile.
-const NETWORK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The server and node agent of this machine.
 pub struct Cluster {
@@ -238,32 +228,14 @@ impl Cluster {
             server: self.address().to_owned(),
             ..self.access()
         };
-        // The session's own timeout would be an error, so it must be longer.
-        let session = Session::open(&access, 2 * READY_TIMEOUT)?;
-        let field_selector = format!("metadata.name={}", self.node);
-        let selection = rpc::Selection {
-            resource: "nodes".to_owned(),
-            field_selector,
-            ..rpc::Selection::default()
-        };
-        let mut watcher = session.watch(selection, 0);
-        let (begun, mut limit) = (tokio::time::Instant::now(), READY_TIMEOUT);
-        while let Ok(event) = tokio::time::timeout_at(begun + limit, watcher.next()).await {
-            let (WatchEvent::Added(node) | WatchEvent::Modified(node)) = event? else {
-                continue;
-            };
-            if is_true(&node.value, "Ready") {
-                return Ok(());
-            }
-            let conditions = crate::doc::list(&node.value, "/status/conditions");
-            if conditions.iter().any(|one| one["reason"] == "NetworkPluginNotReady") {
-                limit = NETWORK_TIMEOUT;
-            }
+        let begun = Instant::now();
+        if !readiness::is_node_ready(&access, &self.node).await? {
+            terminal::warn(&format!(
+                "node {} is not ready after {}s: see `sampan describe node`",
+                self.node,
+                begun.elapsed().as_secs()
+            ));
         }
-        terminal::warn(&format!(
-            "node {} is not ready after {limit:?}: see `sampan describe node`",
-            self.node
-        ));
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! `join`: joins this machine to a cluster and runs its server and node. `up` with the same data directory runs them
 //! again.
-use super::{UpArgs, addresses, data_dir, print_line, rejoin::Rejoin, serve};
+use super::{Settings, UpArgs, addresses, data_dir, print_line, rejoin::Rejoin, serve};
 use crate::cli::Global;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
@@ -17,7 +17,7 @@ const EXAMPLES: &str = "Examples:
   sudo sampan join 10.0.0.1:7443 --token T --role server --learner --listen 10.0.0.4:7443
   sudo sampan join 10.0.0.1:7443 --token T    # as a node
   sudo sampan join 10.0.0.1:7443 --token-file /run/secrets/token
-  sudo sampan join 10.0.0.9:7443 --token T --rejoin    # to a restored cluster, with the volumes and images
+  sudo sampan join 10.0.0.9:7443 --token T --rejoin    # to a restored cluster; keeps the volumes
   sudo sampan up                              # later: runs the joined server or node again";
 
 /// Role of the machine.
@@ -35,6 +35,15 @@ pub struct JoinArgs {
     /// Address of a server of the cluster
     #[arg(value_name = "HOST:PORT")]
     address: String,
+    #[command(flatten)]
+    flags: JoinFlags,
+    #[command(flatten)]
+    up: UpArgs,
+}
+
+/// The flags of a join, which `install` also has.
+#[derive(Debug, Args)]
+pub struct JoinFlags {
     /// Token from `sampan token create` [env: SAMPAN_TOKEN]
     #[arg(long, env = "SAMPAN_TOKEN", hide_env = true, conflicts_with = "token_file")]
     token: Option<String>,
@@ -51,19 +60,17 @@ pub struct JoinArgs {
     /// volumes and images
     #[arg(long)]
     rejoin: bool,
-    #[command(flatten)]
-    up: UpArgs,
 }
 
-impl JoinArgs {
+impl JoinFlags {
     /// Checks the flags before the first request.
-    fn check(&self) -> Result<()> {
-        if !self.up.pod_cidr.is_empty() {
+    fn check(&self, up: &UpArgs) -> Result<()> {
+        if !up.pod_cidr.is_empty() {
             bail!(
                 "--pod-cidr cannot be used with `sampan join`: the servers assign a range to each machine that joins"
             );
         }
-        if self.up.force_new_cluster {
+        if up.force_new_cluster {
             bail!(
                 "--force-new-cluster cannot be used with `sampan join`: use it with `sampan up` on a remaining server"
             );
@@ -93,27 +100,36 @@ impl JoinArgs {
 /// # Errors
 /// If the cluster refuses the join, or the server or node cannot start.
 pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
-    args.check()?;
     if global.server.is_some() {
         bail!("--server cannot be used with `sampan join`: the server's address is its argument");
     }
-    let token = args.token()?;
-    let role = match args.role {
+    let stop_pods = args.up.stop_pods;
+    let settings = enroll_machine(args.address, &args.flags, args.up).await?;
+    serve(settings, stop_pods, global).await
+}
+
+/// Joins the cluster of the server at `address`, and stores what a later `up` needs.
+///
+/// # Errors
+/// If the cluster refuses the join.
+pub async fn enroll_machine(address: String, flags: &JoinFlags, up: UpArgs) -> Result<Settings> {
+    flags.check(&up)?;
+    let token = flags.token()?;
+    let role = match flags.role {
         RoleArg::Server => Role::Server,
         RoleArg::Node => Role::Node,
     };
-    let stop_pods = args.up.stop_pods;
-    let mut settings = args.up.settings()?;
+    let mut settings = up.settings()?;
     data_dir::prepare(&settings.data)?;
-    let rejoin = Rejoin::prepare(&mut settings, &token, role, args.rejoin).await?;
+    let rejoin = Rejoin::prepare(&mut settings, &token, role, flags.rejoin).await?;
     if settings.advertise.is_empty() {
         settings.advertise = match role {
-            Role::Server => server_address(settings.listen, addresses::is_remote(&args.address).await)?,
-            Role::Node => addresses::local_address_toward(&args.address).await?.to_string(),
+            Role::Server => server_address(settings.listen, addresses::is_remote(&address).await)?,
+            Role::Node => addresses::local_address_toward(&address).await?.to_string(),
         };
     }
     let request = Enroll {
-        address: args.address,
+        address,
         token,
         role,
         name: settings.name.clone(),
@@ -122,7 +138,7 @@ pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
             Role::Node => String::new(),
         },
         advertise: settings.advertise.clone(),
-        standby: args.learner,
+        standby: flags.learner,
         build: Build::this(),
     };
     let joined = match rejoin {
@@ -134,11 +150,12 @@ pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
         let name = flags.cluster_name.get_or_insert_with(|| joined.cluster_name.clone());
         settings.cluster_name.clone_from(name);
     }
+    settings.save_flags();
     print_line(&format!(
         "joined cluster \"{}\" as {} \"{}\"",
         joined.cluster_name, joined.role, joined.name
     ));
-    serve(settings, stop_pods, global).await
+    Ok(settings)
 }
 
 /// Returns the address at which the other servers reach this one: where it listens, if that is possible. `is_remote` says
@@ -180,7 +197,12 @@ mod tests {
         ] {
             let line = format!("join 10.0.0.1:7443 --token t {flags}");
             let args = Line::try_parse_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{error}"));
-            let error = args.args.check().err().map(|error| error.to_string());
+            let error = args
+                .args
+                .flags
+                .check(&args.args.up)
+                .err()
+                .map(|error| error.to_string());
             match expected {
                 None => assert_eq!(error, None, "{flags}"),
                 Some(expected) => assert!(

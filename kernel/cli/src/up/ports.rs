@@ -16,7 +16,7 @@ use std::{
 /// Default port of the agent: that of the kubelet.
 const AGENT_PORT: u16 = 10250;
 
-const FILE: &str = "ports.json";
+pub const FILE: &str = "ports.json";
 
 /// Size limit of the file. Bytes.
 const MAX_FILE: u64 = 4 << 10;

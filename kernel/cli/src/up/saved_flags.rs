@@ -6,7 +6,7 @@ use sampan_tls::files::{read_small, write_private};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, path::Path};
 
-const FILE: &str = "flags.json";
+pub const FILE: &str = "flags.json";
 
 /// Size limit of the file. Bytes.
 const MAX_FILE: u64 = 64 << 10;

@@ -53,6 +53,15 @@ pub fn access(cluster_name: &str, servers: &[String], ca_pem: &str, keys: &KeyPa
     }
 }
 
+/// Returns the access of a machine that has joined as a node.
+///
+/// # Errors
+/// If its certificate cannot be read.
+pub fn node_access(data: &Path, node: &Enrolled) -> Result<Access> {
+    let (ca_pem, keys) = node_identity(data)?;
+    Ok(access(&node.cluster_name, &known(data, &node.servers), &ca_pem, &keys))
+}
+
 /// Asks all servers at once for an object, and returns the first answer.
 ///
 /// # Errors

@@ -12,6 +12,7 @@ mod debian_images;
 mod drivers;
 mod full_disk;
 mod host_network;
+mod installing;
 mod leftovers;
 mod listening;
 mod manifests;

@@ -1,0 +1,108 @@
+//! Deletes the contents of a data directory. Other files in it stay, since `--data-dir` may name any directory.
+use super::{clock, ports, saved_flags};
+use anyhow::{Context, Result, bail};
+use sampan_server::enroll::IDENTITY_FILES;
+use std::{fs, io, path::Path};
+
+/// The directories that a start creates.
+const DIRECTORIES: [&str; 4] = ["node", "cache", "snapshots", "server"];
+
+/// The files that a start creates, besides those of a join.
+const FILES: [&str; 3] = [clock::FIRST_START, ports::FILE, saved_flags::FILE];
+
+/// A directory is a data directory if it has one of these.
+const MARKS: [&str; 3] = [saved_flags::FILE, "enrolled.json", "server/cluster"];
+
+/// Deletes state, volumes, images and backups, and the directory itself if it is empty then.
+///
+/// # Errors
+/// If a file system is mounted in it, which deletes nothing, or if a file cannot be removed.
+pub fn purge(data: &Path) -> Result<()> {
+    if MARKS.iter().any(|mark| data.join(mark).exists()) {
+        let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read the table of mounts")?;
+        if let Some(mount) = mount_below(&mounts, &data.canonicalize()?) {
+            bail!("{mount} is still mounted: unmount it, and repeat this command");
+        }
+        let mut paths: Vec<_> = [(data.join("bin"), "sampan-shim-"), (data.to_owned(), "before-rejoin-")]
+            .into_iter()
+            .flat_map(|(dir, prefix)| {
+                let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+                entries.filter(move |entry| entry.file_name().to_string_lossy().starts_with(prefix))
+            })
+            .map(|entry| entry.path())
+            .collect();
+        // The saved flags go last, so that an interrupted call can be repeated.
+        paths.extend(
+            DIRECTORIES
+                .iter()
+                .chain(&IDENTITY_FILES)
+                .chain(&FILES)
+                .map(|name| data.join(name)),
+        );
+        for path in paths {
+            remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+        }
+    }
+    for name in DIRECTORIES.iter().chain(&["bin", ""]) {
+        // This removes only empty directories.
+        let _ = fs::remove_dir(data.join(name));
+    }
+    Ok(())
+}
+
+/// Returns a mount point inside a directory from the table of proc_pid_mountinfo(5).
+fn mount_below(table: &str, dir: &Path) -> Option<String> {
+    let points = table.lines().filter_map(|line| line.split(' ').nth(4));
+    let unescaped = |point: &str| {
+        let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+        escapes
+            .iter()
+            .fold(point.to_owned(), |text, (from, to)| text.replace(from, to))
+    };
+    points
+        .map(unescaped)
+        .find(|point| Path::new(point).starts_with(dir) && Path::new(point) != dir)
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Ok(file) if file.is_dir() => fs::remove_dir_all(path),
+        Ok(_) => fs::remove_file(path),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_files_of_a_data_directory_are_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let create = |name: &str| {
+            let path = dir.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, "").unwrap();
+            path
+        };
+        let ours = ["node/volumes/a", "bin/sampan-shim-1", "cache/x"].map(create);
+        let others = ["bin/ls", "notes"].map(create);
+        purge(dir.path()).unwrap();
+        assert!(ours.iter().all(|path| path.exists()), "no mark shows a data directory");
+        let mark = create("flags.json");
+        purge(dir.path()).unwrap();
+        assert!(!mark.exists() && !ours.iter().any(|path| path.exists()));
+        assert!(others.iter().all(|path| path.exists()));
+    }
+
+    #[test]
+    fn mounts_inside_the_directory_are_found() {
+        let table =
+            "30 1 8:1 / /my\\040data rw - ext4 /dev/sda1 rw\n31 1 8:2 / /my\\040data2/x rw - ext4 /dev/sda2 rw\n";
+        assert_eq!(mount_below(table, Path::new("/my data")), None);
+        let table = format!("{table}32 30 0:50 / /my\\040data/node/volumes/a rw - nfs4 server:/ rw\n");
+        let found = mount_below(&table, Path::new("/my data"));
+        assert_eq!(found.as_deref(), Some("/my data/node/volumes/a"));
+    }
+}
