@@ -273,21 +273,20 @@ fn deleting_a_pod_and_its_claim_frees_the_disk_that_they_filled() {
     cluster.note();
     let free_blocks = || rustix::fs::statvfs(&disk.path).unwrap().f_bfree;
     cluster.until("get pod hog", |_| free_blocks() == 0);
-    let mut count = 0;
-    for bytes in [200_000, 30_000, 4_000, 1] {
+    let mut names = 0..200;
+    let mut first_refusal = |cluster: &Cluster, bytes: usize| {
         let file = cluster.file("value", &"x".repeat(bytes));
-        while cluster
-            .run(&format!("create configmap m{count} --from-file={file}"))
-            .code
-            == 0
-        {
-            count += 1;
-            assert!(count < 200, "the disk does not become full");
-        }
+        let create = |name| cluster.run(&format!("create configmap m{name} --from-file={file}"));
+        let refused = names.by_ref().map(create).find(|done| done.code != 0);
+        refused.expect("the disk does not become full").err
+    };
+    for bytes in [200_000, 30_000, 4_000, 1] {
+        first_refusal(&cluster, bytes);
     }
     cluster.kill();
     cluster.again();
-    let refused = cluster.refused("create configmap refused --from-literal=a=1");
+    // The start may free a block, which the log can get before the pod does.
+    let refused = first_refusal(&cluster, 1);
     assert!(refused.contains("Deletions are still accepted"), "{refused}");
 
     cluster.ok("delete pod hog");
