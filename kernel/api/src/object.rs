@@ -6,7 +6,10 @@ use serde::{
     ser::SerializeMap,
 };
 use serde_json::value::RawValue;
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
+
+/// The weight of an object without labels, annotations, managers and fields.
+const EMPTY_WEIGHT: usize = 344;
 
 /// A Kubernetes object. All fields but apiVersion, kind and metadata (`spec`, `status`, `data`, …) keep their JSON
 /// text, so a change of the metadata or status does not touch the others.
@@ -33,19 +36,46 @@ impl Object {
         }
     }
 
-    /// Parses an object of up to [`MAX_OBJECT_BYTES`].
+    /// Parses an object of up to [`MAX_OBJECT_BYTES`]. Its fields get their canonical text, so equal values are equal objects
+    /// to every later reader.
     ///
     /// # Errors
     /// `TooLarge`, or `BadRequest` with the position of the JSON error.
     pub fn from_json(json: &[u8]) -> Result<Self, ApiError> {
-        if json.len() > MAX_OBJECT_BYTES {
-            let message = format!(
-                "the object has {} bytes, and {MAX_OBJECT_BYTES} are the limit",
-                json.len()
-            );
-            return Err(ApiError::new(Reason::TooLarge, message));
-        }
-        serde_json::from_slice(json).map_err(|e| ApiError::bad_request(format!("the object is not valid JSON: {e}")))
+        check_size(json)?;
+        let mut object: Object = crate::json::read(json).map_err(malformed)?;
+        object.fields.make_canonical().map_err(malformed)?;
+        Ok(object)
+    }
+
+    /// Parses an object that a server has written, and keeps the text of its fields: all replicas must hold the same text,
+    /// also of a server that did not make it canonical.
+    ///
+    /// # Errors
+    /// As [`Object::from_json`].
+    pub fn from_stored(json: &[u8]) -> Result<Self, ApiError> {
+        check_size(json)?;
+        serde_json::from_slice(json).map_err(malformed)
+    }
+
+    /// Reads apiVersion, kind, namespace and name, and skips the rest. That suffices to authorize a write.
+    ///
+    /// # Errors
+    /// As [`Object::from_json`].
+    pub fn head(json: &[u8]) -> Result<Self, ApiError> {
+        check_size(json)?;
+        let fields: Members<'_> = serde_json::from_slice(json).map_err(malformed)?;
+        let metadata: Members<'_> = member(&fields, "metadata")?;
+        Ok(Object {
+            api_version: member(&fields, "apiVersion")?,
+            kind: member(&fields, "kind")?,
+            metadata: Meta {
+                name: member(&metadata, "name")?,
+                namespace: member(&metadata, "namespace")?,
+                ..Meta::default()
+            },
+            fields: Fields::default(),
+        })
     }
 
     /// Returns the object as JSON text.
@@ -119,6 +149,15 @@ impl Object {
             .unwrap_or_default()
     }
 
+    /// Returns false only if no key and no string in a field contains the word, so that the field need not be parsed. Older
+    /// servers have stored texts in any spelling, so one with an escape may contain every word.
+    pub fn may_mention(&self, field: &str, word: &str) -> bool {
+        let text = self.fields.get(field).map(RawValue::get);
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
+        let escape = if word.bytes().all(is_plain) { "\\u" } else { "\\" };
+        text.is_some_and(|text| text.contains(word) || text.contains(escape))
+    }
+
     /// Sets a field.
     pub fn set_field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) {
         if let Ok(raw) = serde_json::value::to_raw_value(value) {
@@ -147,7 +186,8 @@ impl Object {
         ApiError::invalid(message, vec![cause])
     }
 
-    /// Returns the approximate size in memory, in bytes.
+    /// Returns the size in bytes by which the state machine refuses an object. Servers of all builds and processors must
+    /// compute the same one, so a change of this formula needs a feature level.
     pub fn weight(&self) -> usize {
         let fields: usize = self
             .fields
@@ -160,10 +200,47 @@ impl Object {
             .iter()
             .map(|entry| 128 + entry.manager.len() + entry.fields_v1.len())
             .sum();
-        // The weight decides whether a write is refused, so servers without managed fields must compute the same one.
-        let own = size_of::<Self>() - size_of_val(managers);
-        own + managed + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
+        EMPTY_WEIGHT + managed + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
     }
+
+    /// Returns the approximate size in memory, in bytes: the weight, and the texts that it leaves out.
+    pub fn footprint(&self) -> usize {
+        let meta = &self.metadata;
+        let names = meta.name.len() + meta.generate_name.len() + meta.namespace.len() + meta.uid.len();
+        let finalizers = meta.finalizers.iter().map(|name| 24 + name.len());
+        let owners = meta.owner_references.iter();
+        let owners = owners.map(|of| 104 + of.api_version.len() + of.kind.len() + of.name.len() + of.uid.len());
+        let managers = meta.managed_fields.iter();
+        let managers =
+            managers.map(|entry| entry.api_version.len() + entry.fields_type.len() + entry.subresource.len());
+        let lists: usize = finalizers.chain(owners).chain(managers).sum();
+        self.weight() + self.api_version.len() + self.kind.len() + names + lists
+    }
+}
+
+fn check_size(json: &[u8]) -> Result<(), ApiError> {
+    if json.len() <= MAX_OBJECT_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "the object has {} bytes, and {MAX_OBJECT_BYTES} are the limit",
+        json.len()
+    );
+    Err(ApiError::new(Reason::TooLarge, message))
+}
+
+fn malformed(why: impl fmt::Display) -> ApiError {
+    ApiError::bad_request(format!("the object is not valid JSON: {why}"))
+}
+
+/// The members of a JSON object, unparsed.
+type Members<'a> = BTreeMap<String, &'a RawValue>;
+
+/// Parses a member. Returns the type's default if it is absent or null.
+fn member<'a, T: Deserialize<'a> + Default>(members: &Members<'a>, name: &str) -> Result<T, ApiError> {
+    let text = members.get(name).copied().map_or("null", RawValue::get);
+    let value: Option<T> = serde_json::from_str(text).map_err(|error| malformed(format!("{name}: {error}")))?;
+    Ok(value.unwrap_or_default())
 }
 
 /// Compares the fields as JSON, not as text.
@@ -238,6 +315,18 @@ mod tests {
                 .unwrap()
                 .ends_with(r#""status":{"phase":"Running"}}"#)
         );
+    }
+
+    #[test]
+    fn weights_are_those_of_released_servers() {
+        assert_eq!(Object::default().weight(), 344);
+        let mut pod = Object::from_json(POD.as_bytes()).unwrap();
+        assert_eq!(pod.weight(), 647);
+        pod.metadata.labels.insert("a".to_owned(), "b".to_owned());
+        pod.metadata.annotations.insert("c".to_owned(), "d".to_owned());
+        pod.metadata.finalizers.push("x".repeat(10_000));
+        assert_eq!(pod.weight(), 779);
+        assert!(pod.footprint() > pod.to_json().len());
     }
 
     #[test]

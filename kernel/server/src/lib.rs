@@ -27,6 +27,7 @@ mod quota_status;
 pub mod ranges;
 pub mod replica;
 mod restart_on_change;
+mod retention;
 mod server;
 mod service_addresses;
 mod service_endpoints;
@@ -36,6 +37,7 @@ pub mod snapshot_schedule;
 mod storage_classes;
 mod storage_migration;
 mod system_objects;
+mod transport_threads;
 pub mod webhooks;
 
 pub use builtins::{BUILTIN, BuiltinPlugin};

@@ -1,10 +1,12 @@
 //! Cgroups, version 1, version 2, or both at once: their location, limits, usage, and OOM kills.
 mod detect;
 mod limit;
+mod runtime;
 mod usage;
 
-pub use detect::Hierarchy;
-pub use limit::resize;
+pub use detect::{ControllerState, Hierarchy, controllers};
+pub use limit::{resize, set_weight};
+pub use runtime::RuntimeCgroup;
 pub use usage::{Usage, measure, pressure};
 
 use crate::{
@@ -234,7 +236,7 @@ mod tests {
         let unified = table.lines().find(|line| line.contains(" - cgroup2 "));
         let root = rustix::process::geteuid().is_root();
         let Some(unified) = unified.filter(|_| root) else {
-            eprintln!("SKIPPED: needs root and a cgroup hierarchy of version 2");
+            skips::skip!("needs root and a cgroup hierarchy of version 2");
             return;
         };
         let name = format!("sampan-unit-{}/pod/web", std::process::id());

@@ -120,7 +120,7 @@ pub const VAGUE_OPENINGS: &[&str] = &[
 ];
 
 /// Names that `sampan-api` and `sampan-state` must not use: clocks, randomness, I/O and threads. These are inputs
-/// there.
+/// there. Sizes in memory and the standard hashers differ between builds and processors, and replicas must not.
 pub const NOT_SANS_IO: &[&str] = &[
     "SystemTime::now",
     "Instant::now",
@@ -131,6 +131,12 @@ pub const NOT_SANS_IO: &[&str] = &[
     "std::thread",
     "std::process",
     "tokio::",
+    "size_of",
+    ".capacity()",
+    "DefaultHasher",
+    "RandomState",
+    "target_arch",
+    "target_pointer_width",
 ];
 
 /// The maximum number of lines of a file.
@@ -144,7 +150,7 @@ pub fn root() -> PathBuf {
 /// Returns all Rust files of the repository with their text.
 pub fn sources(root: &Path) -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    for top in ["kernel", "plugins", "images", "tests"] {
+    for top in ["kernel", "plugins", "images", "examples", "tests"] {
         walk(&root.join(top), &mut files);
     }
     files.sort();
@@ -213,6 +219,15 @@ pub fn too_long(files: &[(PathBuf, String)]) -> Vec<String> {
     let over = files.iter().filter(|(_, text)| length(text) > MAX_LINES);
     over.map(|(path, text)| format!("{}: {} lines", path.display(), length(text)))
         .collect()
+}
+
+/// Returns the files that report a skip with a macro whose output libtest captures.
+pub fn hidden_skips(files: &[(PathBuf, String)]) -> Vec<String> {
+    let is_skip = |call: &str| call.trim_start().to_lowercase().starts_with("\"skip");
+    let hiding = files
+        .iter()
+        .filter(|(_, text)| text.split("println!(").skip(1).any(is_skip));
+    hiding.map(|(path, _)| path.display().to_string()).collect()
 }
 
 /// Returns modules with a banned name.

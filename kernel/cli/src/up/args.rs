@@ -26,13 +26,18 @@ const EXAMPLES: &str = "Examples:
   sampan up                                   # without root: Wasm workloads only
   sudo sampan up --data-dir /srv/sampan --listen 127.0.0.1:7444 --cluster-name lab
   sudo sampan up --cluster-cidr 10.42.0.0/16,fd42::/56 --service-cidr 10.96.0.0/12,fd96::/112
+  sudo sampan up --config-file /etc/sampan/config.yaml
   sudo sampan up --insecure-registry 127.0.0.1:5000
   sudo sampan up --snapshot-every 6h --snapshot-keep 8     # automatic backups
+  sudo sampan up --server 10.0.0.9:7443       # on a node whose server has a new address
   sudo sampan up --force-new-cluster          # all other servers are lost: continue with this one";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct UpArgs {
+    /// YAML file with further flags as its keys; the command line overrides them
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config_file: Option<PathBuf>,
     /// Data directory [default: /var/lib/sampan as root, else ~/.local/share/sampan]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -47,6 +52,10 @@ pub struct UpArgs {
     /// node that joins, its local address toward the server]
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     advertise: String,
+    /// Port of the node's agent, at which the servers fetch logs and open sessions; 0 for any [default: as at the last
+    /// start, else 10250, or a free port if that is taken]
+    #[arg(long, value_name = "PORT", conflicts_with = "no_agent")]
+    agent_port: Option<u16>,
     /// Name of this machine as node and as server, which it keeps in its cluster [default: the host name]
     #[arg(long)]
     name: Option<String>,
@@ -125,10 +134,13 @@ pub struct UpArgs {
     terminated_pod_gc_threshold: usize,
     /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
     #[arg(long)]
-    pub(super) force_new_cluster: bool,
+    pub(crate) force_new_cluster: bool,
     /// Terminate the pods when this process ends
     #[arg(long)]
     pub(super) stop_pods: bool,
+    /// Longest grace period of pods at a shutdown of the host, and with --stop-pods [default: each pod's own]
+    #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
+    shutdown_grace_period: Option<Duration>,
     #[command(flatten)]
     access: AccessArgs,
 }
@@ -171,7 +183,7 @@ fn size(text: &str) -> Result<u64, String> {
 }
 
 impl UpArgs {
-    pub(super) fn settings(self) -> Result<Settings> {
+    pub(crate) fn settings(self) -> Result<Settings> {
         let data = data_dir::data_dir(self.data_dir.as_deref())?;
         // A restored cluster has the names given to `snapshot restore`.
         let restored = sampan_server::backup::names(&data)?;
@@ -184,6 +196,7 @@ impl UpArgs {
         let given = SavedFlags {
             listen: self.listen,
             kube_api: self.kube_api,
+            agent_port: self.agent_port,
             advertise: self.advertise,
             cluster_name: self.cluster_name,
         };
@@ -198,6 +211,7 @@ impl UpArgs {
         Ok(Settings {
             listen: flags.listen.unwrap_or(LISTEN),
             kube_api: flags.kube_api.unwrap_or_default(),
+            agent_port: flags.agent_port,
             advertise: flags.advertise.clone(),
             flags: Some(flags),
             name: data_dir::node_name(&name)?,
@@ -224,6 +238,7 @@ impl UpArgs {
             quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
+            shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),
             snapshots,
             force_new_cluster: self.force_new_cluster,
             ..Settings::new(data)

@@ -1,14 +1,10 @@
 //! Server and node agent of this machine in one process. They communicate over gRPC as if they were remote.
-use super::{Settings, addresses, data_dir, kube_api, quorum, ranges, saved_flags::SavedFlags};
-use crate::{
-    contexts::Access,
-    doc::is_true,
-    failure,
-    session::{Session, WatchEvent},
-    terminal,
+use super::{
+    Settings, addresses, data_dir, kube_api, ports, quorum, ranges, readiness, saved_flags::SavedFlags, servers,
 };
+use crate::{contexts::Access, failure, terminal};
 use anyhow::{Context, Result, bail};
-use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, rpc};
+use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
 use sampan_gateway::Gateway;
 use sampan_node::{Agent, AgentConfig};
 use sampan_server::{
@@ -19,14 +15,9 @@ use sampan_server::{
 use sampan_tls::{Certificate, Validity};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    time::Duration,
+    sync::OnceLock,
+    time::{Duration, Instant},
 };
-
-/// Time after which a warning says that the node is not ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The same, while the node waits for its network plugins, which a first start may have to compile.
-const NETWORK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The server and node agent of this machine.
 pub struct Cluster {
@@ -37,6 +28,8 @@ pub struct Cluster {
     agent: Option<Agent>,
     /// Access to the cluster as administrator, or on a machine without a server as its node.
     access: Access,
+    /// The server that has answered, on a machine without a server.
+    reached: OnceLock<String>,
     node: String,
     /// Ranges of the node's pods.
     pod_cidr: String,
@@ -113,6 +106,7 @@ impl Cluster {
         let mut cluster = Cluster {
             gateway: listening.map(serve).transpose()?,
             access: admin_access(&settings, &server)?,
+            reached: OnceLock::new(),
             server: Some(server),
             agent: None,
             node: settings.name.clone(),
@@ -147,30 +141,24 @@ impl Cluster {
         settings.pod_cidr.clone_from(&enrolled.pod_cidr);
         settings.name.clone_from(&enrolled.name);
         let (ca_pem, keys) = node_identity(&settings.data)?;
-        let access = Access {
-            context: enrolled.cluster_name.clone(),
-            server: enrolled.servers.join(","),
-            tls_server_name: SERVERS_HOST.to_owned(),
-            namespace: DEFAULT_NAMESPACE.to_owned(),
-            ca_pem,
-            cert_pem: keys.cert_pem.clone(),
-            key_pem: keys.key_pem.clone(),
-        };
+        let known = servers::known(&settings.data, &enrolled.servers);
+        let access = servers::access(&enrolled.cluster_name, &known, &ca_pem, &keys);
         let mut config = settings.agent_config(&access, keys)?;
         config.address = match settings.advertise.parse() {
             Ok(address) => Some(address),
-            Err(_) => find_address(&mut settings, enrolled).await?,
+            Err(_) => find_address(&mut settings, enrolled, &known).await?,
         };
         let address = config.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         listen_for_others(&mut config, &settings, address).await;
         config.identity_file = Some(node_file(&settings.data));
-        let agent = Agent::start(config).await.context("the node cannot start")?;
+        let agent = ports::start_agent(config, &settings).await?;
         settings.save_flags();
         Ok(Cluster {
             server: None,
             gateway: None,
             agent: Some(agent),
             access,
+            reached: OnceLock::new(),
             node: settings.name,
             pod_cidr: settings.pod_cidr,
             rootless: settings.rootless,
@@ -195,19 +183,24 @@ impl Cluster {
             Some(address) => listen_for_others(&mut config, settings, address).await,
             None => config.ingress = settings.ingress(config.listen.ip()),
         }
-        Agent::start(config).await.context("the node cannot start")
+        ports::start_agent(config, settings).await
     }
 
-    /// Waits without limit for a majority of the servers, then with a timeout for the node.
+    /// Waits without limit for a majority of the servers, or on a node for any server, then with a timeout for the node.
     ///
     /// # Errors
     /// If the server can never reach a majority.
     pub async fn wait_until_ready(&self) -> Result<()> {
         if let Some(server) = &self.server {
             quorum::wait_for_quorum(server).await?;
+            // The other servers may have been unreachable because of this machine's clock.
+            self.replace_invalid_node_certificate();
+        } else {
+            // With an expired certificate a node reaches no server; the agent logs what to do.
+            let reached = servers::wait_for_one(&self.access, self.has_expired()?).await;
+            self.reached.get_or_init(|| reached);
         }
-        // With an expired certificate a node cannot become ready; the agent logs what to do.
-        if self.agent.is_none() || (self.server.is_none() && self.has_expired()?) {
+        if self.agent.is_none() {
             return Ok(());
         }
         match self.wait_for_node().await {
@@ -231,32 +224,18 @@ impl Cluster {
 
     /// Waits until the node reports the condition Ready, or warns after a timeout.
     async fn wait_for_node(&self) -> Result<()> {
-        // The session's own timeout would be an error, so it must be longer.
-        let session = Session::open(&self.access, 2 * READY_TIMEOUT)?;
-        let field_selector = format!("metadata.name={}", self.node);
-        let selection = rpc::Selection {
-            resource: "nodes".to_owned(),
-            field_selector,
-            ..rpc::Selection::default()
+        let access = Access {
+            server: self.address().to_owned(),
+            ..self.access()
         };
-        let mut watcher = session.watch(selection, 0);
-        let (begun, mut limit) = (tokio::time::Instant::now(), READY_TIMEOUT);
-        while let Ok(event) = tokio::time::timeout_at(begun + limit, watcher.next()).await {
-            let (WatchEvent::Added(node) | WatchEvent::Modified(node)) = event? else {
-                continue;
-            };
-            if is_true(&node.value, "Ready") {
-                return Ok(());
-            }
-            let conditions = crate::doc::list(&node.value, "/status/conditions");
-            if conditions.iter().any(|one| one["reason"] == "NetworkPluginNotReady") {
-                limit = NETWORK_TIMEOUT;
-            }
+        let begun = Instant::now();
+        if !readiness::is_node_ready(&access, &self.node).await? {
+            terminal::warn(&format!(
+                "node {} is not ready after {}s: see `sampan describe node`",
+                self.node,
+                begun.elapsed().as_secs()
+            ));
         }
-        terminal::warn(&format!(
-            "node {} is not ready after {limit:?}: see `sampan describe node`",
-            self.node
-        ));
         Ok(())
     }
 
@@ -265,9 +244,42 @@ impl Cluster {
         self.gateway.as_ref().map(|(_, address)| *address)
     }
 
-    /// Returns the access to the cluster.
+    /// Returns the address of this machine's server, or of the one that its node has reached.
+    pub(super) fn address(&self) -> &str {
+        self.reached.get().unwrap_or(&self.access.server)
+    }
+
+    /// Returns the access to the cluster. On a server it has a new certificate if the first one is due, as after a correction of
+    /// the clock.
     pub fn access(&self) -> Access {
-        self.access.clone()
+        let mut access = self.access.clone();
+        if let Some(server) = &self.server
+            && Certificate::of_pem(&access.cert_pem).is_ok_and(|first| first.is_due(jiff::Timestamp::now()))
+            && let Ok(keys) = server.authority().issue_admin()
+        {
+            (access.cert_pem, access.key_pem) = (keys.cert_pem, keys.key_pem);
+        }
+        access
+    }
+
+    /// Issues a certificate for the node beside the server if its own is not valid now: it may be unable to ask for one.
+    pub(super) fn replace_invalid_node_certificate(&self) {
+        let (Some(server), Some(agent)) = (&self.server, &self.agent) else {
+            return;
+        };
+        let current = agent.credentials().certificate();
+        if current.validity(jiff::Timestamp::now()) == Validity::Good {
+            return;
+        }
+        let addresses = current.addresses.iter().map(ToString::to_string);
+        let names: Vec<String> = addresses.chain(current.names.clone()).collect();
+        let replace = || -> Result<()> {
+            let keys = server.authority().issue_node(&self.node, &names)?;
+            Ok(agent.credentials().replace(&keys)?)
+        };
+        if let Err(error) = replace() {
+            tracing::warn!("cannot replace the node's certificate: {error:#}");
+        }
     }
 
     /// Describes the node in the message that the cluster is ready.
@@ -302,6 +314,19 @@ impl Cluster {
         }
     }
 
+    /// Stops the containers, the agent and the server, because the host shuts down.
+    pub(super) async fn stop_with_host(mut self) {
+        if let Some(agent) = self.agent.take() {
+            agent.shutdown_with_host().await;
+        }
+        self.stop(false).await;
+    }
+
+    /// Returns the longest time that stopping the pods can take; `None` without a node.
+    pub(super) async fn pods_stop_timeout(&self) -> Option<Duration> {
+        Some(self.agent.as_ref()?.stop_timeout().await)
+    }
+
     /// Returns the addresses of all servers, as `HOST:PORT`; none on a machine without a server.
     pub(super) fn servers(&self) -> Vec<String> {
         let server = self.server.iter();
@@ -317,8 +342,8 @@ impl Cluster {
 
 /// Returns the address at which other machines reach a node, if `--advertise` was not given: that on the route to a server.
 /// The one from its join may have changed since, and is used only while there is no route.
-async fn find_address(settings: &mut Settings, enrolled: &Enrolled) -> Result<Option<IpAddr>> {
-    let found = addresses::local_address_toward_any(&enrolled.servers).await;
+async fn find_address(settings: &mut Settings, enrolled: &Enrolled, servers: &[String]) -> Result<Option<IpAddr>> {
+    let found = addresses::local_address_toward_any(servers).await;
     let joined: Option<IpAddr> = enrolled.advertise.parse().ok();
     let (Some(found), Some(joined)) = (found, joined) else {
         return Ok(found.or(joined));
@@ -337,7 +362,7 @@ async fn find_address(settings: &mut Settings, enrolled: &Enrolled) -> Result<Op
 /// and images, nodes for the overlay, and clients for Ingresses.
 async fn listen_for_others(config: &mut AgentConfig, settings: &Settings, address: IpAddr) {
     config.listen = addresses::node_listen(address).await;
-    config.overlay = addresses::overlay_listen(config.listen.ip()).await;
+    config.overlay = SocketAddr::new(config.listen.ip(), OVERLAY_PORT);
     config.ingress = settings.ingress(config.listen.ip());
 }
 

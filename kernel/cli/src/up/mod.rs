@@ -2,22 +2,35 @@
 mod access;
 mod addresses;
 mod args;
+mod clock;
 mod cluster;
+pub(crate) mod config_file;
 mod context;
 mod data_dir;
+mod full_disk;
 mod join;
 mod kube_api;
 mod memory;
 mod notify;
+mod ports;
+mod purge;
 mod quorum;
 mod ranges;
+mod readiness;
+mod rejoin;
 mod saved_flags;
+mod servers;
 mod settings;
+mod stop;
 
 pub use args::{LISTEN, UpArgs};
+pub use clock::behind as clock_behind;
 pub use cluster::Cluster;
 pub use data_dir::{data_dir, install_shim, node_name};
-pub use join::{JoinArgs, join};
+pub use join::{JoinArgs, JoinFlags, enroll_machine, join};
+pub use purge::purge;
+pub use readiness::is_node_ready;
+pub use servers::{node_access, replace as replace_servers};
 pub use settings::Settings;
 
 use crate::{
@@ -33,12 +46,16 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Warning before a server continues alone.
 const FORCE_NEW_CLUSTER_WARNING: &str = "--force-new-cluster: this server continues as the only one of the cluster, \
     with the state that it has. Writes that only the other servers had are lost, even if they were acknowledged. Never \
-    start the other servers again with their data: together they could form a second cluster. Empty their data \
-    directories and let them join again. Omit this flag at the next start";
+    start the other servers again with their data: together they could form a second cluster. Let them join again \
+    with --rejoin. Omit this flag at the next start";
 
 pub async fn run(args: UpArgs, global: &Global) -> Result<()> {
     let stop_pods = args.stop_pods;
-    serve(args.settings()?, stop_pods, global).await
+    let settings = args.settings()?;
+    if let Some(given) = &global.server {
+        servers::replace(&settings.data, given).await?;
+    }
+    serve(settings, stop_pods, global).await
 }
 
 /// Runs this machine's server and node until SIGINT or SIGTERM.
@@ -55,13 +72,22 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
     settings.compiler = compile::apart();
-    let cluster = Cluster::launch(settings).await?;
+    let data = settings.data.clone();
+    tokio::select! {
+        () = clock::wait(&data) => {}
+        _ = terminate.recv() => return Ok(()),
+        _ = interrupt.recv() => return Ok(()),
+    }
+    let Some(cluster) = full_disk::launch(settings, &mut terminate, &mut interrupt).await? else {
+        return Ok(());
+    };
     let ready = tokio::select! {
         ready = cluster.wait_until_ready() => Some(ready),
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
     };
     if let Some(ready) = ready {
+        clock::record(&data);
         if let Err(error) = ready.and_then(|()| announce(&cluster, &config, started)) {
             cluster.stop(false).await;
             return Err(error);
@@ -71,17 +97,12 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
             () = context::keep_servers(&cluster, &config), if cluster.has_server() => {}
+            () = clock::follow(&cluster, &data, &config) => {}
         }
         releasing.abort();
     }
-    notify::stopping();
-    print_line(if stop_pods {
-        "stopping the node and its pods"
-    } else {
-        "stopping; pods keep running, and the next `sampan up` manages them again (--stop-pods terminates them)"
-    });
     tokio::select! {
-        () = cluster.stop(stop_pods) => {}
+        () = stop::stop(cluster, stop_pods) => {}
         // A second signal exits at once. No acknowledged write is lost.
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
@@ -94,12 +115,17 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     let access = cluster.access();
     // Written before the message, so that scripts that wait for the message have a context.
     if cluster.has_server() {
-        context::write(cluster, config)?;
+        match context::write(cluster, config) {
+            Err(error) if full_disk::is_cause_of(&error) => {
+                terminal::warn(&format!("the context is not renewed: {error:#}"))
+            }
+            written => written?,
+        }
     }
     print_line(&format!(
         "sampan {VERSION}: cluster \"{}\" is ready on {} after {:.0} ms{}",
         access.context,
-        access.server,
+        cluster.address(),
         started.elapsed().as_secs_f64() * 1000.0,
         cluster.describe_node(),
     ));

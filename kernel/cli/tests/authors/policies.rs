@@ -1,5 +1,8 @@
 //! One policy in three languages: each must answer a trace byte for byte like the policy in Rust, run natively.
-use crate::bench::{built, find, ok, root, run, sampan};
+use crate::{
+    bench::{built, ok, root, run, sampan},
+    tools::find,
+};
 use apart::Apart;
 use sampan_sdk::{
     scheduler::Engine,
@@ -56,7 +59,7 @@ fn a_policy_in_rust_with_the_sdk_answers_like_the_native_one() {
 fn a_policy_in_c_without_the_sdk_answers_like_the_native_one() {
     let tools = ["clang", "wasm-ld"].iter().all(|tool| find(tool).is_some());
     if !tools || !Path::new("/usr/lib/wasm32-wasi/libc.a").exists() {
-        return eprintln!("SKIPPED: needs clang, lld, wasi-libc, libclang-rt-dev-wasm32; `.ci/packages` installs them");
+        return skips::skip!("needs clang, lld, wasi-libc, libclang-rt-dev-wasm32; `.ci/packages` installs them");
     }
     let expected = Expected::new();
     header(expected.dir.path());
@@ -75,7 +78,7 @@ fn a_policy_in_c_without_the_sdk_answers_like_the_native_one() {
         .arg(expected.dir.path())
         .arg("-o")
         .arg(&module)
-        .arg(root().join("plugins/apart/apart.c"));
+        .arg(root().join("examples/scheduler/apart.c"));
     ok(clang.args(["scheduler.c", "scheduler_component_type.o"].map(|name| expected.path(name))));
     expected.hold_against("C", &module);
 }
@@ -98,7 +101,7 @@ fn header(dir: &Path) {
 fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
     let installed = root().join("target/python/bin/componentize-py");
     let Some(tool) = find("componentize-py").or(installed.is_file().then_some(installed)) else {
-        return eprintln!("SKIPPED: needs componentize-py; `.ci/packages` installs it");
+        return skips::skip!("needs componentize-py; `.ci/packages` installs it");
     };
     let expected = Expected::new();
     let wit = expected.path("wit");
@@ -107,7 +110,7 @@ fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
     let lifecycle = "lifecycle/lifecycle.wit";
     fs::copy(root().join("wit").join(lifecycle), wit.join("deps").join(lifecycle)).unwrap();
     // A copy, because Python writes its cache beside the source.
-    fs::copy(root().join("plugins/apart/apart.py"), expected.path("apart.py")).unwrap();
+    fs::copy(root().join("examples/scheduler/apart.py"), expected.path("apart.py")).unwrap();
     let component = expected.path("apart-py.wasm");
     let mut python = Command::new(tool);
     python

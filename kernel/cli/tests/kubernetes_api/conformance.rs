@@ -90,6 +90,7 @@ impl TwoNodes {
         command
             .args(args.split_whitespace())
             .arg(format!("--insecure-registry={}:5000", ip(OURS)))
+            .arg("--shutdown-grace-period=2s")
             .args(["--stop-pods", &format!("--name=node-{}", host + 1), "--data-dir"])
             .arg(self.data(host))
             .env("SAMPAN_CONFIG", self.path(&format!("config-{host}")))
@@ -215,7 +216,7 @@ fn defer_signals() {
 fn the_conformance_cases_pass() {
     let environment = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../python/bin");
     if !environment.join("pytest").is_file() {
-        eprintln!("SKIPPED: needs pytest; `.ci/packages` installs it");
+        skips::skip!("needs pytest; `.ci/packages` installs it");
         return;
     }
     let Some(kubectl) = program("kubectl") else { return };

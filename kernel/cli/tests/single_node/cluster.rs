@@ -39,11 +39,18 @@ impl DerefMut for Cluster {
     }
 }
 
+impl From<TestServer> for Cluster {
+    fn from(stage: TestServer) -> Self {
+        let seen = BTreeSet::new();
+        Cluster { stage, seen }
+    }
+}
+
 /// Checks for root, and prints that the test is skipped if not.
 pub fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {
-        eprintln!("SKIPPED: needs root, to run containers");
+        skips::skip!("needs root, to run containers");
     }
     root
 }
@@ -64,6 +71,7 @@ impl Cluster {
         let cidr = format!("10.{}.{}.0/24", 192 + number / 256 % 32, number % 256);
         let mut all = vec![
             "--stop-pods",
+            "--shutdown-grace-period=2s",
             "--name",
             "n1",
             "--cluster-cidr",
@@ -72,10 +80,7 @@ impl Cluster {
             &cidr,
         ];
         all.extend(args);
-        Cluster {
-            stage: TestServer::with(dir, &all),
-            seen: BTreeSet::new(),
-        }
+        TestServer::with(dir, &all).into()
     }
 
     pub fn data(&self) -> PathBuf {

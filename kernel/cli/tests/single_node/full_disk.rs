@@ -252,3 +252,48 @@ fn a_server_recovers_from_a_full_disk() {
     cluster.ok("delete pods --all");
     cluster.finish();
 }
+
+#[test]
+fn deleting_a_pod_and_its_claim_frees_the_disk_that_they_filled() {
+    if !have(&["busybox"]) || !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(dir.path().join("data"), "96m");
+    let mut cluster = Cluster::start(dir, &["--eviction-hard="]);
+    cluster.load_busybox("busybox:1");
+    let claim = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: hog}\n\
+        spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}\n";
+    let writes = "trap 'exit 0' TERM; while :; do cat /dev/zero >> /d/x; sleep 0.1; done";
+    let mounts = ", volumeMounts: [{name: d, mountPath: /d}]}\n  \
+        volumes: [{name: d, persistentVolumeClaim: {claimName: hog}}]";
+    cluster.feed("apply -f -", claim);
+    cluster.feed("apply -f -", &pod("hog", "busybox:1", writes, mounts));
+    cluster.ok("wait --for=condition=Ready pod/hog --timeout=60s");
+    cluster.note();
+    let free_blocks = || rustix::fs::statvfs(&disk.path).unwrap().f_bfree;
+    cluster.until("get pod hog", |_| free_blocks() == 0);
+    let mut names = 0..200;
+    let mut first_refusal = |cluster: &Cluster, bytes: usize| {
+        let file = cluster.file("value", &"x".repeat(bytes));
+        let create = |name| cluster.run(&format!("create configmap m{name} --from-file={file}"));
+        let refused = names.by_ref().map(create).find(|done| done.code != 0);
+        refused.expect("the disk does not become full").err
+    };
+    for bytes in [200_000, 30_000, 4_000, 1] {
+        first_refusal(&cluster, bytes);
+    }
+    cluster.kill();
+    cluster.again();
+    // The start may free a block, which the log can get before the pod does.
+    let refused = first_refusal(&cluster, 1);
+    assert!(refused.contains("Deletions are still accepted"), "{refused}");
+
+    cluster.ok("delete pod hog");
+    cluster.ok("delete pvc hog");
+    cluster.until("get pods,pvc,pv -o name", str::is_empty);
+    cluster.until("create configmap after --from-literal=a=1", |out| {
+        out.contains("created")
+    });
+    cluster.finish();
+}

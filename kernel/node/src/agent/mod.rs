@@ -8,10 +8,12 @@ mod node;
 mod objects;
 mod pod_controller;
 mod record;
+mod removal;
 mod resize;
 mod sandbox;
 mod source_watches;
 mod start;
+mod stopped;
 mod tokens;
 mod view;
 mod volumes;
@@ -19,14 +21,19 @@ pub mod wasm;
 
 pub use actions::signal_number;
 pub use node::Node;
+pub use removal::{RemovalError, remove_node};
+pub use stopped::StoppedNode;
 pub use view::{ContainerView, PodView};
 
 use crate::{
+    apparmor::AppArmor,
     config::AgentConfig,
     control::{NodeInfo, keep_certificate, keep_registered},
-    host::{self, Clock},
+    host,
     images::Images,
-    metrics, pressure, serve,
+    metrics, pressure,
+    reconcile::StopCause,
+    serve,
     storage::Storage,
 };
 use futures::future::OptionFuture;
@@ -34,7 +41,7 @@ use parking_lot::Mutex;
 use pod_controller::{AgentEvent, PodController};
 use record::RecordWriter;
 use sampan_api::rpc;
-use sampan_client::{BatchWriter, ControlPlane, list_and_watch};
+use sampan_client::{BatchWriter, ControlPlane, WatchEvent, list_and_watch};
 use sampan_container::{ImageError, Store};
 use sampan_network::{
     Network, NodeAddress, PreparedNetwork, dns,
@@ -44,7 +51,7 @@ use sampan_network::{
 use sampan_sandbox::network::Protocol;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     fs, io,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -56,6 +63,9 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
 };
+
+/// Time after the longest grace period in which the pods of a stopping node are killed and removed.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why an agent could not start.
 #[derive(Debug, thiserror::Error)]
@@ -105,6 +115,7 @@ impl Agent {
         let cidr = pod_range(&config)?;
         directory::make(&config)?;
         let (lock, store) = directory::claim(&config.data).await?;
+        directory::note_pod_range(&config);
         let (listener, serves) = listen(config.listen).await?;
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;
@@ -131,9 +142,11 @@ impl Agent {
             writer,
             records: records(&config)?,
             views: view::PodViews::default(),
-            clock: Clock::new(),
+            clock: identity.clock.clone(),
             mtu: interfaces::mtu(),
             oom_floor: host::oom_floor(),
+            runtime_cgroup: config.runtime_cgroup(),
+            apparmor: AppArmor::default(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
             dns,
             network: network.transpose().map_err(StartError::Config)?,
@@ -179,14 +192,37 @@ impl Agent {
         self.serves
     }
 
+    /// Returns the certificate of the node, which can be replaced.
+    pub fn credentials(&self) -> &Credentials {
+        &self.node.credentials
+    }
+
     /// Returns the node's image store.
     pub fn images(&self) -> &Store {
         &self.node.images.store
     }
 
+    /// Returns the longest time that stopping the current pods can take.
+    pub async fn stop_timeout(&self) -> Duration {
+        let pods = self.node.pods().await.unwrap_or_default();
+        let longest = pods.iter().map(|(pod, _)| self.node.config.grace_of(pod)).max();
+        Duration::from_millis(longest.unwrap_or(0)) + REMOVAL_TIMEOUT
+    }
+
     /// Stops the agent. With `stop_pods` all pods are stopped first and removed from the machine; their objects remain,
     /// and the next agent starts them again. Otherwise the pods keep running, and the next agent adopts them.
-    pub async fn shutdown(mut self, stop_pods: bool) {
+    pub async fn shutdown(self, stop_pods: bool) {
+        self.stop(stop_pods.then_some(StopCause::NodeShutdown)).await;
+    }
+
+    /// Stops all containers and then the agent, because the host shuts down. The pods keep their logs and volumes, and
+    /// the next agent starts them again.
+    pub async fn shutdown_with_host(self) {
+        self.stop(Some(StopCause::HostShutdown)).await;
+    }
+
+    async fn stop(mut self, cause: Option<StopCause>) {
+        let removes = cause == Some(StopCause::NodeShutdown);
         // First, since current requests need the pods and the network.
         if let Some(network) = &self.node.network {
             network.close_ingress().await;
@@ -194,15 +230,11 @@ impl Agent {
         for task in &self.tasks {
             task.abort();
         }
-        if stop_pods {
-            let grace = self.node.config.shutdown_grace;
+        if let Some(cause) = cause {
+            let limit = self.stop_timeout().await;
             let (done, wait) = oneshot::channel();
-            let millis = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
-            let _ = self.node.inputs.send(AgentEvent::Shutdown { grace: millis, done });
-            if tokio::time::timeout(grace + Duration::from_secs(30), wait)
-                .await
-                .is_err()
-            {
+            let _ = self.node.inputs.send(AgentEvent::Shutdown { cause, done });
+            if tokio::time::timeout(limit, wait).await.is_err() {
                 tracing::warn!("some pods did not stop in time; the next agent will remove them");
             }
         }
@@ -211,11 +243,13 @@ impl Agent {
         self.pod_controller.abort();
         let _ = (&mut self.pod_controller).await;
         if let Some(network) = &self.node.network {
-            network.shutdown(stop_pods);
+            network.shutdown(removes);
         }
-        if stop_pods {
+        if removes {
             directory::clear(&self.node.config);
             self.node.storage.unmount_all().await;
+            let node = self.node.clone();
+            let _ = tokio::task::spawn_blocking(move || directory::remove_cgroups(&node.config)).await;
         }
     }
 }
@@ -256,23 +290,26 @@ fn spawn_control_plane_tasks(
     let endpoints = endpoints.map(|ready| tokio::spawn(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
         tokio::spawn(pressure::relieve(node.clone())),
-        tokio::spawn(list_and_watch_pods(
-            plane.clone(),
-            config.name.clone(),
-            node.inputs.clone(),
-        )),
-        tokio::spawn(keep_registered(
-            plane.clone(),
-            node.identity.clone(),
-            node_address.clone(),
-            ready,
-        )),
-        tokio::spawn(node.storage.clone().follow()),
+        tokio::spawn(follow_until_deleted(node.clone(), ready)),
         tokio::spawn(node_address.clone().follow(plane.clone())),
         tokio::spawn(keep_certificate(plane, node.credentials.clone(), config, asks)),
     ];
     tasks.extend(endpoints);
     tasks
+}
+
+/// Keeps the node registered, and follows its pods and volumes. Once the node is deleted its name may be given to another
+/// machine, so the agent stops all pods and follows nothing by that name.
+async fn follow_until_deleted(node: Arc<Node>, ready: watch::Sender<bool>) {
+    let plane = &node.plane;
+    let pods = list_and_watch_pods(plane.clone(), node.config.name.clone(), node.inputs.clone());
+    tokio::select! {
+        () = keep_registered(plane.clone(), node.identity.clone(), node.node_address.clone(), ready) => {}
+        _ = futures::future::join(pods, node.storage.clone().follow()) => return,
+    }
+    // The control plane deletes the pods without a grace period, and their replacements may start at once.
+    let _ = node.inputs.send(AgentEvent::Change(WatchEvent::Synced(HashSet::new())));
+    node.storage.keep_detaching().await;
 }
 
 /// Tells the pod controller which pods are ready endpoints of Services.

@@ -7,6 +7,8 @@ use super::{
     view::PodView,
 };
 use crate::{
+    clock::{self, Offsets},
+    pod::limits,
     reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State, StopCause},
     runtime::{self, ShimClient},
 };
@@ -46,7 +48,7 @@ pub enum AgentEvent {
     List(oneshot::Sender<Vec<(Desired, Actual)>>),
     /// Stop all pods of the node.
     Shutdown {
-        grace: Millis,
+        cause: StopCause,
         done: oneshot::Sender<()>,
     },
 }
@@ -59,6 +61,8 @@ pub struct PodEntry {
     /// Status that was last sent to the control plane.
     pub shown: Option<PodStatus>,
     wake_at: Option<Millis>,
+    /// Weight that the cgroup of the current sandbox has got.
+    cpu_shares: Option<u64>,
 }
 
 impl PodEntry {
@@ -69,7 +73,18 @@ impl PodEntry {
             link,
             shown: None,
             wake_at: None,
+            cpu_shares: None,
         }
+    }
+
+    /// Gives the pod's cgroup the weight of its requests. The shim has created the cgroup once a container runs.
+    fn update_weight(&mut self, node: &Node) {
+        let runs = self.actual.containers.iter().any(|one| one.state.is_running());
+        let wanted = (runs && !node.config.rootless).then(|| limits::pod_cpu_shares(&self.desired.pod));
+        if let Some(shares) = wanted.filter(|_| wanted != self.cpu_shares) {
+            sampan_shim::set_cgroup_weight(&node.cgroup(&self.desired.uid), shares);
+        }
+        self.cpu_shares = wanted;
     }
 }
 
@@ -80,19 +95,25 @@ pub struct PodController {
     pods: HashMap<String, PodEntry>,
     endpoints: Arc<BTreeSet<String>>,
     sources: SourceWatches,
-    /// Set while the node stops all its pods; notified when none is left.
-    shutting_down: Option<oneshot::Sender<()>>,
+    /// The offsets of the clock that the statuses and tokens were made with.
+    offsets: Offsets,
+    /// Whether the node stops all its pods.
+    is_shutting_down: bool,
+    /// Notified when no pod is left.
+    when_empty: Option<oneshot::Sender<()>>,
 }
 
 impl PodController {
     pub fn new(node: Arc<Node>, inputs: mpsc::UnboundedReceiver<AgentEvent>, pods: HashMap<String, PodEntry>) -> Self {
         PodController {
+            offsets: node.clock.offsets(),
             node,
             inputs,
             pods,
             endpoints: Arc::default(),
             sources: SourceWatches::default(),
-            shutting_down: None,
+            is_shutting_down: false,
+            when_empty: None,
         }
     }
 
@@ -103,13 +124,13 @@ impl PodController {
         loop {
             let now = self.node.clock.now();
             let wake = self.pods.values().filter_map(|entry| entry.wake_at).min();
-            let wait = Duration::from_millis(wake.map_or(3_600_000, |at| at.saturating_sub(now)));
-            tokio::select! {
-                input = self.inputs.recv() => match input {
-                    Some(input) => self.take(input),
-                    None => return,
-                },
-                () = tokio::time::sleep(wait) => {}
+            let wait = Duration::from_millis(wake.map_or(Millis::MAX, |at| at.saturating_sub(now)));
+            let input = tokio::time::timeout(wait.min(clock::CHECK_INTERVAL), self.inputs.recv()).await;
+            self.follow_clocks();
+            match input {
+                Ok(Some(input)) => self.take(input),
+                Ok(None) => return,
+                Err(_) => {}
             }
             // Also after an input, so that a stream of inputs cannot delay probes.
             let now = self.node.clock.now();
@@ -122,10 +143,20 @@ impl PodController {
                 due.iter().for_each(|uid| self.turn(uid));
             }
             if self.pods.is_empty()
-                && let Some(done) = self.shutting_down.take()
+                && let Some(done) = self.when_empty.take()
             {
                 let _ = done.send(());
             }
+        }
+    }
+
+    /// Corrects the times in the statuses and checks the tokens, if this machine's clock or the server's was set.
+    fn follow_clocks(&mut self) {
+        let offsets = self.node.clock.offsets();
+        if std::mem::replace(&mut self.offsets, offsets) != offsets {
+            self.pods.values_mut().for_each(|entry| entry.actual.volumes.expedite());
+            let all: Vec<String> = self.pods.keys().cloned().collect();
+            all.iter().for_each(|uid| self.turn(uid));
         }
     }
 
@@ -157,13 +188,14 @@ impl PodController {
                     .map(|entry| (entry.desired.clone(), entry.actual.clone()));
                 let _ = reply.send(pods.collect());
             }
-            AgentEvent::Shutdown { grace, done } => {
-                self.shutting_down = Some(done);
+            AgentEvent::Shutdown { cause, done } => {
+                (self.is_shutting_down, self.when_empty) = (true, Some(done));
                 let now = self.node.clock.now();
                 let all: Vec<String> = self.pods.keys().cloned().collect();
                 for uid in &all {
                     if let Some(entry) = self.pods.get_mut(uid) {
-                        entry.actual.shut_down(grace.min(entry.desired.grace), now);
+                        let grace = self.node.config.grace_of(&entry.desired);
+                        entry.actual.shut_down(cause, grace, now);
                     }
                     self.turn(uid);
                 }
@@ -207,7 +239,7 @@ impl PodController {
                     entry.desired = desired;
                 }
             }
-            None if self.shutting_down.is_some() || desired.is_kept_by_finalizers() => return,
+            None if self.is_shutting_down || desired.is_kept_by_finalizers() => return,
             None => {
                 // The pod may have run here before, if the node's directory was lost or its pods were stopped with it.
                 let status = desired.pod.status.as_ref().filter(|status| status.start_time.is_some());
@@ -227,7 +259,7 @@ impl PodController {
             return Actual::new(desired, now);
         };
         let (reason, message) = (refusal.reason, refusal.message);
-        let told = event(desired, None, true, reason, message.clone(), now);
+        let told = event(desired, None, true, reason, message.clone(), self.offsets.wall.of(now));
         self.node.writer.event(told);
         Actual::refused(desired, reason, format!("Pod was rejected: {message}"), now)
     }
@@ -256,6 +288,7 @@ impl PodController {
 
     fn heard(&mut self, uid: &str, heard: runtime::ShimEvent) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
+        let to_agent = |wall| self.offsets.wall.to_agent(wall, self.node.clock.now());
         let report = match heard {
             runtime::ShimEvent::Closed => {
                 entry.link = None;
@@ -264,7 +297,7 @@ impl PodController {
                     _ => return,
                 }
             }
-            runtime::ShimEvent::Event(event) => match actions::report_of(&entry.desired, &event) {
+            runtime::ShimEvent::Event(event) => match actions::report_of(&entry.desired, &event, to_agent) {
                 Some(report) => report,
                 None => return,
             },
@@ -298,9 +331,11 @@ impl PodController {
     fn turn(&mut self, uid: &str) {
         let now = self.node.clock.now();
         let Some(entry) = self.pods.get_mut(uid) else { return };
+        entry.actual.wall = self.offsets.wall;
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
         entry.wake_at = step.wake_at;
+        entry.update_weight(&self.node);
         match entry.actual.stop {
             None => self.sources.add(&self.node, &entry.desired),
             Some(_) => self.sources.remove(&self.node, uid),
@@ -314,7 +349,7 @@ impl PodController {
 
     fn perform(&mut self, uid: &str, actions: Vec<Action>) {
         let Some(entry) = self.pods.get(uid) else { return };
-        let now = self.node.clock.now();
+        let now = self.offsets.wall.of(self.node.clock.now());
         for action in actions {
             match action {
                 Action::Event {
@@ -351,14 +386,7 @@ impl PodController {
         self.node
             .records
             .write(self.node.pod_dir(uid), PodRecord { pod, manifests });
-        let shutdown = entry
-            .actual
-            .stop
-            .as_ref()
-            .is_some_and(|stop| stop.cause == StopCause::NodeShutdown);
-        // The status is not sent if the pod's object is gone, or if the pod was stopped with the node and will run
-        // again.
-        if !shutdown && desired.deletion != Deletion::Gone {
+        if desired.deletion != Deletion::Gone {
             let phase = |status: &PodStatus| status.phase.clone();
             let pending = entry
                 .shown

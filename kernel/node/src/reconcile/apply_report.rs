@@ -344,14 +344,21 @@ fn not_started(
 /// Records the end of a run. Its time is at most `now`, even if another clock is ahead, since the restart would
 /// otherwise be delayed.
 pub(super) fn exited(actual: &mut Actual, index: Index, attempt: u32, exit: Exit, now: Millis) {
+    let interrupted = exit.interrupted || actual.is_shutting_down();
     let container = &mut actual.containers[index];
     if container.attempt != attempt || !container.state.is_alive() {
         return;
     }
     let reason = match (exit.oom, exit.code) {
         (true, _) => "OOMKilled",
+        _ if interrupted => Terminated::INTERRUPTED,
         (false, 0) => "Completed",
         (false, _) => "Error",
+    };
+    // The wall clock, by which the shim has noted the start, may have been set since.
+    let started_at = match container.state {
+        State::Running { since } => since,
+        _ => exit.started_at.min(now),
     };
     container.ran = true;
     container.end(Terminated {
@@ -359,7 +366,7 @@ pub(super) fn exited(actual: &mut Actual, index: Index, attempt: u32, exit: Exit
         signal: exit.signal,
         reason: reason.to_owned(),
         message: exit.message,
-        started_at: exit.started_at,
+        started_at,
         finished_at: exit.finished_at.min(now),
         container_id: container.container_id.clone(),
     });

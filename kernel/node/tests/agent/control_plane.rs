@@ -183,7 +183,8 @@ impl FakeControlPlane {
 
     /// Deletes an object as a user would: pods get a grace period.
     pub fn delete(&self, resource: &str, name: &str, grace: i64) {
-        let key = Key::new(resource, "default", name);
+        let namespace = if resource == "nodes" { "" } else { "default" };
+        let key = Key::new(resource, namespace, name);
         let mut state = self.state.lock().unwrap();
         let mut object = state.objects[&key].clone();
         if resource == "pods" && grace > 0 {
@@ -453,6 +454,10 @@ impl rpc::objects_server::Objects for Service {
         Err(Status::unimplemented("agents do not discover kinds"))
     }
 
+    async fn authorize(&self, _: Request<rpc::AuthorizeRequest>) -> Result<Response<rpc::AuthorizeResponse>, Status> {
+        Err(Status::unimplemented("agents do not ask for their rights"))
+    }
+
     async fn commit(&self, request: Request<rpc::CommitRequest>) -> Result<Response<rpc::CommitResponse>, Status> {
         let _commits = self.commits.read().await;
         let mut results = Vec::new();
@@ -527,6 +532,7 @@ impl rpc::nodes_server::Nodes for Service {
             beat.map(|_| rpc::HeartbeatResponse {
                 interval_ms: 200,
                 servers: Vec::new(),
+                clock_ms: None,
             })
         });
         Ok(Response::new(Box::pin(answers)))

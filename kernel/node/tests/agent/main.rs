@@ -3,6 +3,7 @@
 mod admitting;
 mod certificates;
 mod control_plane;
+mod deletion;
 mod ending;
 mod heartbeats;
 mod networking;
@@ -12,5 +13,7 @@ mod renewing;
 mod restarts;
 mod running;
 mod serving;
+mod shutdowns;
 mod support;
 mod volumes;
+mod weights;

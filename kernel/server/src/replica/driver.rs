@@ -4,7 +4,9 @@ use super::{
     CHECKPOINTS, OpenError, Publisher, ReplicaConfig, ReplicaStatus,
     checkpoints::{Background, TempFile},
     deliveries::Deliveries,
-    dir_sync, force_new_cluster,
+    dir_sync,
+    followers::Followers,
+    force_new_cluster,
     full_disk::NoRoom,
     group_log::GroupLog,
     io_error,
@@ -14,21 +16,24 @@ use super::{
     quota,
     recovery::{OnDisk, recover},
     request::Request,
+    reserve::is_deletion,
     size::weight,
     slow_disk::{HeartbeatThread, SlowDisk},
     timing::StateClock,
     waiters::{PendingReply, Waiters},
     write_ahead_log::Segments,
 };
+use bytes::Bytes;
 use sampan_api::{ApiError, Plan};
 use sampan_state::{Command, Replica, Role, Settings, Snapshot, eraftpb::Message};
 use std::{
+    io,
     path::PathBuf,
     sync::{
         Arc,
         mpsc::{Receiver, RecvTimeoutError},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 use tokio::sync::oneshot;
 
@@ -70,7 +75,7 @@ pub struct Driver {
     group_log: GroupLog,
     /// Bytes proposed but not yet in the log.
     pub(super) proposed: u64,
-    pub(super) timing: StateClock,
+    pub(super) timing: Arc<StateClock>,
     /// Size of the newest checkpoint, and of the log when it was written.
     pub(super) checkpoint_bytes: u64,
     pub(super) logged_before: u64,
@@ -78,8 +83,11 @@ pub struct Driver {
     pub(super) checkpoint_failed: Option<Instant>,
     /// When leadership was last transferred because of a full disk.
     pub(super) handed_over: Option<Instant>,
-    /// The bytes for which the log has no room; `None` if it has room.
+    /// The bytes for which the log has no room, not even in its reserve; `None` if it has room.
     pub(super) no_room: Option<NoRoom>,
+    /// Set while the log has no room beside its reserve.
+    pub(super) only_reserve: Option<NoRoom>,
+    pub(super) followers: Followers,
     /// Raft's last output, if it waits for room.
     pub(super) unwritten: Option<Unwritten>,
     /// Why nothing can be written until a restart.
@@ -127,23 +135,30 @@ impl Driver {
             checkpoint_failed: None,
             log,
             snapshots,
-            waiters: Waiters::new(config.member, clock() << 20),
+            waiters: Waiters::new(config.member, crate::clock::now_millis() << 20),
             proposed: 0,
-            timing: StateClock::default(),
+            timing: Arc::default(),
             background: Background::default(),
             handed_over: None,
             no_room: None,
+            only_reserve: None,
+            followers: Followers::default(),
             unwritten: None,
             write_error: None,
         };
         driver.drain();
-        match driver.blocked() {
-            Some(why) => Err(OpenError::Io {
-                path: dir,
-                source: std::io::Error::other(why),
-            }),
-            None => Ok(driver),
-        }
+        driver.timing.follow(&driver.replica);
+        driver.unless_blocked(dir)
+    }
+
+    /// Fails if the first records could not be written: the log is not applied then, and reads would show an old state.
+    fn unless_blocked(self, path: PathBuf) -> Result<Self, OpenError> {
+        let Some(why) = self.blocked() else { return Ok(self) };
+        let source = match self.write_error {
+            Some(_) => io::Error::other(why),
+            None => io::Error::new(io::ErrorKind::StorageFull, why),
+        };
+        Err(OpenError::Io { path, source })
     }
 
     pub fn snapshot(&self) -> Snapshot {
@@ -159,24 +174,21 @@ impl Driver {
             voters: self.replica.members().voters.clone(),
             learners: self.replica.members().learners.clone(),
             progress: self.replica.progress(),
+            serving: self.followers.serving(),
             last_index: self.replica.last_index(),
             log_bytes: self.log.bytes(),
             checkpoint_bytes: self.checkpoint_bytes,
             state_bytes: self.replica.store().bytes(),
             quota_bytes: self.config.quota_bytes,
-            ahead_ms: self.timing.ahead(),
             stuck: self.stuck(),
         }
     }
 
-    /// Returns why this member falls behind, or writes nothing as the only voter.
+    /// Returns why this member falls behind, or refuses writes.
     fn stuck(&self) -> Option<String> {
-        // With other voters, a leader without room hands leadership over.
-        let is_only_voter = self.replica.members().voters.len() <= 1;
-        let waits = self.replica.role() != Role::Leader || self.unwritten.is_some() || is_only_voter;
-        let no_room = self.no_room.as_ref().filter(|_| waits);
-        let no_room = no_room.map(|missing| &missing.why);
-        self.write_error.as_ref().or(no_room).cloned()
+        // A leader without room hands leadership over, if it can.
+        let waits = |_: &&String| self.unwritten.is_some() || self.successor().is_none();
+        self.write_error.as_ref().or(self.why_full().filter(waits)).cloned()
     }
 
     /// Returns why Raft's last output could not be written, if so. Raft takes no input then.
@@ -204,7 +216,7 @@ impl Driver {
     pub fn run(mut self, requests: &Receiver<Request>, publisher: Publisher) {
         let mut next_tick = Instant::now() + TICK;
         loop {
-            let first = if self.is_alone() && self.no_room.is_none() {
+            let first = if self.is_alone() && self.why_full().is_none() {
                 requests.recv().map_err(|_| RecvTimeoutError::Disconnected)
             } else {
                 requests.recv_timeout(next_tick.saturating_duration_since(Instant::now()))
@@ -228,6 +240,7 @@ impl Driver {
             // Checked before anything is written: while a slow disk blocks this thread, the leader's messages queue up.
             let has_leader = self.leader.is_recent();
             let answers = self.drain();
+            self.timing.follow(&self.replica);
             let woken = publisher.publish(self.snapshot(), self.status(), self.leads(), has_leader);
             // The new snapshot is published before callers are answered, so they see their own writes. Watchers are woken
             // last.
@@ -291,7 +304,8 @@ impl Driver {
                     let waiter = PendingReply::Plans(plans.len(), reply);
                     match self.check(term, &plans) {
                         Err(error) => waiter.fail(&error),
-                        Ok(()) if idempotency_key.is_empty() => {
+                        // On a full disk each request is accepted or refused by itself.
+                        Ok(()) if idempotency_key.is_empty() && !self.lacks_room() => {
                             let more: usize = plans.iter().map(weight).sum();
                             if heavy > 0 && heavy + more > MAX_BATCH_BYTES {
                                 self.propose(std::mem::take(&mut gathered), std::mem::take(&mut waiters));
@@ -312,18 +326,7 @@ impl Driver {
                     }
                 }
                 Request::Blobs { keep, forget, reply } => {
-                    let waiter = PendingReply::Nothing(reply);
-                    match quota::check_blobs(self.config.quota_bytes, self.replica.store(), &keep) {
-                        Err(error) => waiter.fail(&error),
-                        Ok(()) => {
-                            let command = Command {
-                                blobs: keep,
-                                forget_blobs: forget,
-                                ..Command::default()
-                            };
-                            self.propose(command, vec![waiter]);
-                        }
-                    }
+                    self.propose_blobs(keep, forget, PendingReply::Nothing(reply))
                 }
                 Request::Barrier { reply } => barriers.push(PendingReply::Nothing(reply)),
                 Request::Shutdown { reply } => ended = Some(reply),
@@ -340,14 +343,25 @@ impl Driver {
         ended
     }
 
+    fn propose_blobs(&mut self, blobs: Vec<Bytes>, forget_blobs: Vec<String>, waiter: PendingReply) {
+        if let Err(error) = quota::check_blobs(self.config.quota_bytes, self.replica.store(), &blobs) {
+            return waiter.fail(&error);
+        }
+        let command = Command {
+            blobs,
+            forget_blobs,
+            ..Command::default()
+        };
+        self.propose(command, vec![waiter]);
+    }
+
     fn propose(&mut self, mut command: Command, waiters: Vec<PendingReply>) {
-        command.now_ms = self.timing.now(&self.replica);
+        command.now_ms = self.timing.stamp(&self.replica);
         let encoded = command.encode();
         // A follower's proposal goes into the leader's log first.
-        let prepared = match self.replica.role() {
-            Role::Leader => self.prepare(encoded.len()),
-            _ => self.prepare(0),
-        };
+        let leads = self.replica.role() == Role::Leader;
+        let bytes = if leads { encoded.len() } else { 0 };
+        let prepared = self.prepare(bytes, |state| is_deletion(&command, state));
         let refused = prepared.and_then(|()| {
             let context = self.waiters.context();
             self.replica
@@ -359,13 +373,4 @@ impl Driver {
             Err(error) => waiters.into_iter().for_each(|waiter| waiter.fail(&error)),
         }
     }
-}
-
-/// Returns the time in milliseconds since the Unix epoch.
-pub fn clock() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis();
-    u64::try_from(now).unwrap_or(u64::MAX)
 }

@@ -5,6 +5,7 @@ mod commits;
 mod deliveries;
 mod dir_sync;
 mod driver;
+mod followers;
 mod force_new_cluster;
 mod full_disk;
 mod group;
@@ -17,6 +18,7 @@ mod published;
 mod quota;
 mod recovery;
 mod request;
+mod reserve;
 mod size;
 mod slow_disk;
 mod snapshot_chunks;
@@ -31,7 +33,9 @@ pub(crate) use checkpoints::{
     ReadError, WRITTEN as UNFINISHED, read as read_checkpoint, save as save_checkpoint, write as write_checkpoint,
 };
 pub use driver::SendMessage;
+pub use lock::Lock;
 pub(crate) use snapshot_chunks::stream as state_chunks;
+pub(crate) use timing::{MAX_CLOCK_SKEW_MS, StateClock};
 
 use bytes::Bytes;
 use deliveries::{Deliveries, Delivery};
@@ -152,8 +156,8 @@ pub struct ReplicaStatus {
     pub last_index: u64,
     /// Progress of the members' logs; empty unless this member leads.
     pub progress: Vec<Progress>,
-    /// Milliseconds by which the state's time is ahead of this machine's clock, because an earlier leader's clock was ahead.
-    pub ahead_ms: u64,
+    /// The other members that have answered this one as their leader within a second, and have room on disk.
+    pub serving: Vec<u64>,
     /// Why entries cannot be stored, such as a full disk.
     pub stuck: Option<String>,
 }
@@ -177,6 +181,7 @@ pub struct ReplicaHandle {
     requests: mpsc::SyncSender<Request>,
     published: Arc<Published>,
     deliveries: Arc<Deliveries>,
+    pub(crate) clock: Arc<StateClock>,
     /// Weak, because it sends through connections that have a handle themselves.
     slow_disk: Weak<SlowDisk>,
     /// The directory of checkpoints.
@@ -201,7 +206,7 @@ impl ReplicaHandle {
         let (requests, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
         let driver = Driver::open(config, send_message)?;
         let publisher = Publisher::new(driver.snapshot(), driver.status(), driver.leads());
-        let published = publisher.published.clone();
+        let (published, clock) = (publisher.published.clone(), driver.timing.clone());
         let (deliveries, slow_disk) = (driver.deliveries.clone(), Arc::downgrade(&driver.slow_disk));
         std::thread::Builder::new()
             .name("replica".to_owned())
@@ -218,6 +223,7 @@ impl ReplicaHandle {
             requests,
             published,
             deliveries,
+            clock,
             slow_disk,
             snapshots: config.dir.join(CHECKPOINTS).into(),
         })
@@ -323,7 +329,7 @@ impl ReplicaHandle {
 
     /// Returns the current time of the state, in milliseconds since the Unix epoch.
     pub fn now_millis(&self) -> u64 {
-        driver::clock() + self.published.status.read().ahead_ms
+        self.clock.now()
     }
 
     /// Watches the term in which this member leads, if it does. Once it is set, the latest snapshot includes everything
