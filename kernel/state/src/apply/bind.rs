@@ -21,6 +21,9 @@ pub const CORDON_LEVEL: u32 = 8;
 /// The feature level from which on a bound pod can request more only if its node has it.
 pub const RESIZE_LEVEL: u32 = 9;
 
+/// The feature level from which on a binding finds `nodeName` in any spelling, as older servers have stored it.
+const SPELLING_LEVEL: u32 = 11;
+
 impl Draft<'_> {
     pub(super) fn bind(&mut self, key: Key, mut pod: Object, binding: &Binding) -> Result<(), ApiError> {
         let refused = |why: String| {
@@ -55,7 +58,8 @@ impl Draft<'_> {
         {
             return Err(refused(why));
         }
-        let spec = with_node(&pod, &binding.node).ok_or_else(|| refused("its spec is not an object".to_owned()))?;
+        let spec = with_node(&pod, &binding.node, self.level());
+        let spec = spec.ok_or_else(|| refused("its spec is not an object".to_owned()))?;
         pod.fields.set("spec", spec);
         pod.metadata
             .annotations
@@ -170,9 +174,14 @@ fn holds_back(node: &NodeView, pod: &PodView, used: ResourceList) -> Option<Stri
 
 /// Returns the pod's spec with `nodeName` set. If it has no such field yet, which is the rule, its text is kept as it
 /// is.
-fn with_node(pod: &Object, node: &str) -> Option<Box<RawValue>> {
+fn with_node(pod: &Object, node: &str, level: u64) -> Option<Box<RawValue>> {
     let text = pod.fields.get("spec").map_or("{}", |raw| raw.get());
-    let rest = text.strip_prefix('{').filter(|_| !text.contains("\"nodeName\""));
+    let may_have_field = if level >= u64::from(SPELLING_LEVEL) {
+        pod.may_mention("spec", "nodeName")
+    } else {
+        text.contains("\"nodeName\"")
+    };
+    let rest = text.strip_prefix('{').filter(|_| !may_have_field);
     let text = match rest {
         Some(rest) => {
             let comma = if rest.trim_start().starts_with('}') { "" } else { "," };

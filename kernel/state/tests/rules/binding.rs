@@ -1,10 +1,10 @@
 //! Binding: the checks of the state machine.
-use crate::fixture::{World, asking, key, node, pod, refused};
+use crate::fixture::{World, asking, key, node, object, pod, refused};
 use sampan_api::{
     Operation, Reason, Write,
     plan::{Binding, POLICY_ANNOTATION},
 };
-use serde_json::json;
+use serde_json::{json, value::RawValue};
 
 fn to(node: &str) -> Operation {
     Operation::Bind(Binding {
@@ -100,6 +100,23 @@ fn a_bound_pod_stays_on_its_node() {
     let freed = Operation::Merge(json!({"spec": {"nodeName": null}}));
     refused(world.write(&key("pods", "p"), freed), Reason::Invalid, "nodeName");
     assert_eq!(world.store.snapshot().usage("n").pods, 1);
+}
+
+#[test]
+fn a_binding_replaces_an_empty_node_name_in_any_spelling() {
+    let mut world = World::at_level(11);
+    world.create(node("n", json!({}), "2", "3"));
+    let mut stored = object(&asking("p", "1"));
+    let spec = r#"{"node\u004eame":"","containers":[{"name":"c","image":"i"}]}"#;
+    stored
+        .fields
+        .set("spec", RawValue::from_string(spec.to_owned()).unwrap());
+    world.write(&key("pods", "p"), Operation::Create(stored)).unwrap();
+    world.write(&key("pods", "p"), to("n")).unwrap();
+    assert_eq!(
+        world.get(&key("pods", "p")).unwrap().field_value("spec")["nodeName"],
+        "n"
+    );
 }
 
 #[test]
