@@ -17,6 +17,9 @@ use std::{
 /// Maximum number of events that wait to be written; more are dropped, since events must not delay other work.
 const QUEUE_CAPACITY: usize = 4096;
 
+/// Reasons and messages are cut at this length, which bounds the queue in bytes. Plugins and webhooks choose some of them.
+const MAX_TEXT_BYTES: usize = 4096;
+
 /// Maximum number of events in one Raft entry.
 const MAX_BATCH: usize = 128;
 
@@ -95,12 +98,13 @@ impl EventRecorder {
     }
 
     fn record(&self, kind: &'static str, about: &Key, reason: &str, message: &str) {
+        let cut = |text: &str| text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned();
         let pending = PendingEvent {
             component: self.component.clone(),
             about: about.clone(),
             kind,
-            reason: reason.to_owned(),
-            message: message.to_owned(),
+            reason: cut(reason),
+            message: cut(message),
         };
         if let Err(TrySendError::Full(pending)) = self.sender.try_send(pending) {
             tracing::debug!(about = %pending.about, pending.reason, "an event was dropped: too many wait");
@@ -211,4 +215,21 @@ fn hash(parts: &[&str]) -> u64 {
     }
     let digest = hasher.finalize();
     digest.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_message_is_cut_before_it_is_queued() {
+        let (sender, queue) = sync_channel(1);
+        let recorder = EventRecorder {
+            component: "test".into(),
+            sender,
+            last_warnings: Arc::default(),
+        };
+        recorder.warning(&Key::new("pods", "default", "a"), "Failed", &"€".repeat(1 << 20));
+        assert_eq!(queue.recv().unwrap().message, "€".repeat(MAX_TEXT_BYTES / 3));
+    }
 }

@@ -6,12 +6,13 @@ use std::{
     io::{self, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
-    sync::mpsc::{self, SyncSender},
+    sync::{Arc, mpsc},
     thread::JoinHandle,
 };
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Lines that wait for the disk. Further ones are dropped, and counted.
-const MAX_QUEUED: usize = 32_768;
+/// Bytes of the lines that wait for the disk. Further lines are dropped, and counted.
+const MAX_QUEUED_BYTES: usize = 32 << 20;
 
 /// The place and the size of the audit log.
 #[derive(Clone, Debug)]
@@ -22,7 +23,30 @@ pub struct AuditConfig {
 }
 
 /// An open audit log. Dropping it writes the remaining lines.
-pub struct AuditLog(Option<(SyncSender<String>, JoinHandle<()>)>);
+pub struct AuditLog(Option<(Queue, JoinHandle<()>)>);
+
+struct Queue {
+    lines: mpsc::Sender<(String, OwnedSemaphorePermit)>,
+    bytes: Arc<Semaphore>,
+}
+
+impl Queue {
+    fn open() -> (Self, mpsc::Receiver<(String, OwnedSemaphorePermit)>) {
+        let (lines, receiver) = mpsc::channel();
+        let bytes = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
+        (Queue { lines, bytes }, receiver)
+    }
+
+    /// Returns false if there is no room for the line.
+    fn push(&self, mut line: String) -> bool {
+        line.shrink_to_fit();
+        let permit = self
+            .bytes
+            .clone()
+            .try_acquire_many_owned(line.len().try_into().unwrap_or(u32::MAX));
+        permit.is_ok_and(|permit| self.lines.send((line, permit)).is_ok())
+    }
+}
 
 impl AuditLog {
     /// Opens the file, or creates it.
@@ -36,10 +60,10 @@ impl AuditLog {
 
     fn start(config: AuditConfig) -> io::Result<Self> {
         let mut file = open(&config.path)?;
-        let (sender, lines) = mpsc::sync_channel::<String>(MAX_QUEUED);
+        let (queue, lines) = Queue::open();
         let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
             let mut has_failed = false;
-            for line in lines {
+            for (line, _permit) in lines {
                 let result = append(&mut file, &config, &line);
                 if let Err(error) = &result {
                     count_lost();
@@ -50,14 +74,14 @@ impl AuditLog {
                 has_failed = result.is_err();
             }
         })?;
-        Ok(AuditLog(Some((sender, writer))))
+        Ok(AuditLog(Some((queue, writer))))
     }
 
     pub(super) fn write(&self, event: &Value) {
-        if self
+        if !self
             .0
             .as_ref()
-            .is_none_or(|(lines, _)| lines.try_send(format!("{event}\n")).is_err())
+            .is_some_and(|(queue, _)| queue.push(format!("{event}\n")))
         {
             count_lost();
         }
@@ -66,8 +90,8 @@ impl AuditLog {
 
 impl Drop for AuditLog {
     fn drop(&mut self) {
-        if let Some((lines, writer)) = self.0.take() {
-            drop(lines);
+        if let Some((queue, writer)) = self.0.take() {
+            drop(queue);
             let _ = writer.join();
         }
     }
@@ -99,4 +123,18 @@ fn append(file: &mut File, config: &AuditConfig, line: &str) -> io::Result<()> {
     // Half a line on a full disk would spoil the next one.
     file.write_all(line.as_bytes())
         .inspect_err(|_| drop(file.set_len(length)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lines_fill_the_queue_until_one_is_written() {
+        let (queue, lines) = Queue::open();
+        let push = || queue.push("x".repeat(MAX_QUEUED_BYTES / 2));
+        assert_eq!([push(), push(), push()], [true, true, false]);
+        drop(lines.recv());
+        assert!(push());
+    }
 }
