@@ -7,11 +7,14 @@ use sampan_api::{
     rpc::{self, EntryDiff, NodeDiff, TableDiff},
 };
 use sampan_network::plugins::compare::{Change, ChangedEntry, PluginComparison, TableCounts};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 
 /// Limit of the rows in an answer.
 const MAX_ROWS: usize = 10_000;
+
+/// The network answers between two calls of plugins, and one call can take longer than the server waits for this node.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct NodePlugins {
     pub node: Arc<Node>,
@@ -52,9 +55,9 @@ impl rpc::node_plugins_server::NodePlugins for NodePlugins {
         authorization::check(&request)?;
         let rpc::ActivationRequest { name, revision } = request.into_inner();
         let state = match &self.node.network {
-            Some(network) => network
-                .activation(name, revision)
+            Some(network) => tokio::time::timeout(ACTIVATION_TIMEOUT, network.activation(name, revision))
                 .await
+                .unwrap_or(Ok(rpc::Activation::Pending))
                 .map_err(ApiError::unavailable)?,
             None => rpc::Activation::Active,
         };

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Nodes asked concurrently.
 const MAX_CONCURRENT: usize = 256;
 
-/// Timeout of a node, whose answer waits for a plugin's current call.
+/// Time to wait for a node's answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Plugins {
