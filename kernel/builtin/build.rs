@@ -147,19 +147,19 @@ fn main() -> Result<()> {
     copy_changed(&built.join("sampan-image-primes.wasm"), &out.join("primes.wasm"))?;
 
     // Static, so that they start fast and need no root filesystem.
-    let host = env::var("HOST")?;
+    let native = env::var("TARGET")?;
     let flags = "-C target-feature=+crt-static -C relocation-model=static";
     let web = Build {
         workspace: "images",
         packages: &["sampan-image-web"],
-        target: &host,
+        target: &native,
         rustflags: flags,
     };
     copy_changed(&nested.run(&web)?.join("sampan-image-web"), &out.join("web"))?;
     let shim = Build {
         workspace: ".",
         packages: &["sampan-shim"],
-        target: &host,
+        target: &native,
         rustflags: flags,
     };
     copy_changed(&nested.run(&shim)?.join("sampan-shim"), &out.join("sampan-shim"))?;
@@ -180,7 +180,10 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
     let target = env::var("TARGET")?;
     let refused = |error: wasmtime::Error| anyhow::anyhow!("Wasmtime: {error:#}");
     // With a target, Wasmtime does not detect the features of the build machine.
-    config.target(&target).map_err(refused)?;
+    config
+        .target(&target)
+        .map_err(refused)
+        .with_context(|| format!("a build for {target} on another architecture needs `--features cross`"))?;
     if target.starts_with("x86_64") {
         // Servers have had these since 2013. Wasmtime checks each feature before it runs the code.
         for feature in X86_64_V3 {
@@ -306,7 +309,9 @@ impl Nested {
         ];
         for (name, _) in env::vars_os() {
             let text = name.to_string_lossy();
-            let of_cargo = text.starts_with("CARGO") && !keep.contains(&&*text) && !text.starts_with("CARGO_REGISTR");
+            let is_linker = text.starts_with("CARGO_TARGET_") && text.ends_with("_LINKER");
+            let is_kept = keep.contains(&&*text) || text.starts_with("CARGO_REGISTR") || is_linker;
+            let of_cargo = text.starts_with("CARGO") && !is_kept;
             let of_rust = [
                 "RUSTFLAGS",
                 "RUSTC",

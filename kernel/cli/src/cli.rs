@@ -170,6 +170,9 @@ pub enum Command {
     /// Print the values with which a command line can go on; called by the completion scripts
     #[command(name = "__complete", hide = true)]
     Complete(commands::complete::CompleteArgs),
+    /// Write the manual pages into a directory; called for a release
+    #[command(name = "__manual", hide = true)]
+    Manual(commands::manual::ManualArgs),
     /// Run one Wasm workload; started by the shim
     #[command(name = "__wasm", hide = true)]
     Wasm(commands::wasm::WasmArgs),
@@ -279,11 +282,9 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Config(args) => done(commands::config::run(args, global).await),
         Command::Completion(args) => done(commands::version::completion(&args)),
         Command::Complete(args) => done(commands::complete::run(args).await),
+        Command::Manual(args) => done(commands::manual::run(&args)),
         Command::ApiResources(args) => done(commands::version::api_resources(&args)),
-        Command::ApiVersions(args) => {
-            commands::api_versions::run(&args);
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::ApiVersions(args) => Ok(commands::api_versions::run(&args)),
         Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
         Command::ClusterInfo(args) => done(commands::cluster_info::run(args, &global.session()?).await),
         Command::Version(args) => done(commands::version::version(&args, global).await),

@@ -1,14 +1,15 @@
 //! `api-versions`.
 use clap::Args;
 use sampan_api::kinds;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, process::ExitCode};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  sampan api-versions")]
 pub struct ApiVersionsArgs {}
 
-pub fn run(_: &ApiVersionsArgs) {
+pub fn run(_: &ApiVersionsArgs) -> ExitCode {
     versions().iter().for_each(|version| println!("{version}"));
+    ExitCode::SUCCESS
 }
 
 /// Returns the versions of all kinds, sorted.

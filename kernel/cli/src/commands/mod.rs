@@ -26,6 +26,7 @@ pub mod get;
 pub mod image;
 pub mod label;
 pub mod logs;
+pub mod manual;
 pub mod member;
 pub mod net;
 pub mod patch;
