@@ -1,0 +1,83 @@
+# shellcheck shell=bash
+# The states in which cases begin, and the pods that they use.
+
+with_package() {
+    is_on || boot
+    if ! guest 'test -x /usr/bin/sampan'; then
+        copy "$(package amd64)" /root/sampan.deb
+        guest 'dpkg -i /root/sampan.deb' >/dev/null
+    fi
+}
+
+without_cluster() {
+    with_package
+    guest 'sampan uninstall --purge' >/dev/null
+    rm -f "$dir/cluster" "$SAMPAN_CONFIG"
+}
+
+# A cluster of the guest alone, with the pod `db`, whose log is empty.
+with_cluster() {
+    with_package
+    if [ ! -e "$dir/cluster" ]; then
+        without_cluster
+        note "$(guest "sampan install --listen $guest_address:7443")"
+        use_context
+        load_tools
+        touch "$dir/cluster"
+    fi
+    await sampan get nodes
+    start_db
+}
+
+use_context() { (umask 077 && guest 'cat /root/.sampan/config' >"$SAMPAN_CONFIG"); }
+
+# Builds the image `tools:1` from the guest's BusyBox and tcpdump.
+load_tools() {
+    local root=$dir/tools name
+    if [ ! -d "$root" ]; then
+        mkdir -p "$root"/{bin,data,etc,tmp}
+        guest 'tar -chP /usr/bin/busybox /usr/bin/tcpdump $(ldd /usr/bin/tcpdump | grep -o "/[^ ]*")' | tar -xC "$root" 2>/dev/null
+        for name in $("$root/usr/bin/busybox" --list); do ln -s /usr/bin/busybox "$root/bin/$name"; done
+        echo 'root:x:0:0::/:/bin/sh' >"$root/etc/passwd"
+        echo 'root:x:0:' >"$root/etc/group"
+    fi
+    sampan image build "$root" -t tools:1 --cmd sh >/dev/null
+}
+
+# in_pod POD LINE_OF_SHELL
+in_pod() { sampan exec "$1" -- sh -c "$2"; }
+
+# field OBJECT JSONPATH
+field() { sampan get "$1" -o "jsonpath={$2}"; }
+
+db_log() { in_pod db 'echo $(cat /data/log)'; }
+
+start_db() {
+    sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
+    await in_pod db 'pidof sleep && : >/data/log && sync'
+}
+
+# start_pod NAME [FIELDS_OF_THE_CONTAINER [FIELDS_OF_THE_POD]]
+start_pod() {
+    sampan apply -f - >/dev/null <<END
+{apiVersion: v1, kind: Pod, metadata: {name: $1}, spec: {terminationGracePeriodSeconds: 0,
+  containers: [{name: main, image: "tools:1", command: [sleep, "99999"], ${2:-}}], ${3:-}}}
+END
+}
+
+run_pod() {
+    start_pod "$@"
+    await in_pod "$1" true
+}
+
+remove() { sampan delete --timeout=300s "$@" >/dev/null; }
+
+# Lists the processes of all containers: the status of a pod could be out of date.
+containers() { guest 'pgrep -P "$(pgrep -d, -f "^[^ ]*sampan-shim")" | xargs'; }
+
+# expect_same_containers WHAT BEFORE
+expect_same_containers() {
+    await in_pod db true
+    [ -n "$2" ] || fail "no container ran before"
+    expect "processes of containers $1" "$(containers)" "$2"
+}

@@ -1,0 +1,129 @@
+# shellcheck shell=bash
+# Cases of the host's settings: firewall, resolver, AppArmor, address space, cgroups, clock.
+
+case_ufw() {
+    with_cluster
+    # Only the guest's own rules admit its pods: the ports are open to the host's address alone.
+    guest "ufw allow from $host_address to any port 22,7443 proto tcp; ufw --force enable" >/dev/null
+    trap 'guest "ufw --force reset" >/dev/null' EXIT
+    ! curl -sk -m 3 "https://$guest_address:6443" || fail "ufw lets the host reach port 6443"
+    await in_pod db 'timeout 4 nc $KUBERNETES_SERVICE_HOST 443 -e true'
+    await in_pod db 'nslookup kubernetes.default.svc.cluster.local'
+    note "a pod reaches the Kubernetes API and DNS"
+    expect "doctor" "$(guest "sampan doctor --listen $guest_address:7443" | grep -A1 firewall)" '*6443*10250*'
+}
+
+case_resolv_conf() {
+    with_cluster
+    expect "the host" "$(guest 'grep ^search /etc/resolv.conf')" 'search .'
+    expect "a pod" "$(in_pod db 'grep ^search /etc/resolv.conf')" '* cluster.local'
+}
+
+case_apparmor() {
+    with_cluster
+    local capture='timeout 10 /usr/bin/tcpdump -Z root -i lo -c 1 -w /data/trace 2>&1 & ping -c 8 127.0.0.1 >/dev/null; wait'
+    guest 'grep -q "^tcpdump (enforce)" /sys/kernel/security/apparmor/profiles'
+    run_pod confined 'securityContext: {capabilities: {add: [SYS_ADMIN]}}'
+    run_pod unconfined 'securityContext: {capabilities: {add: [SYS_ADMIN]}, appArmorProfile: {type: Unconfined}}'
+    expect "profile" "$(in_pod confined 'cat /proc/1/attr/current /proc/self/attr/current | uniq')" 'sampan-default (enforce)'
+    expect "tcpdump" "$(in_pod confined "$capture" | grep 'captured$\|denied')" '1 packet captured'
+    expect "tcpdump without the profile" "$(in_pod unconfined "$capture" | grep 'captured$\|denied')" '*Permission denied'
+    expect "mount" "$(in_pod confined 'mount -t tmpfs none /tmp 2>&1 || true')" '*denied*'
+    in_pod unconfined 'mount -t tmpfs none /tmp'
+    remove pod confined unconfined
+}
+
+case_address_space() {
+    with_cluster
+    local gate=$project/target/guests/wasm32-wasip2/release/sampan_image_gate.wasm
+    start_application
+    guest "prlimit --pid $(service_process) --as=$((1 << 39)):unlimited"
+    sampan plugin load "$gate" --name gate --activate --plugin-config '{"TOKEN": "sesame"}' >/dev/null
+    sampan annotate ingress site ingress.sampan.dev/filter=gate >/dev/null
+    await prints 401 curl -s -m 20 -o /dev/null -w '%{http_code}' "$guest_address"
+    expect "with 39 bits and the token" "$(answer -H 'X-Token: sesame' "$guest_address")" 'hello from *'
+    remove -f "$project/examples/web" --cascade=foreground
+}
+
+pod_cgroup() { echo "/sys/fs/cgroup/sampan/$(field "pod/$1" .metadata.uid)"; }
+
+case_cpu_weight() {
+    with_cluster
+    local pod asks other times
+    run_pod asks 'resources: {requests: {cpu: 500m}}'
+    run_pod other
+    asks=$(pod_cgroup asks) other=$(pod_cgroup other)
+    expect "cpu.weight" "$(guest "cat $asks/cpu.weight $other/cpu.weight | xargs")" '5? 1'
+    for pod in other asks; do in_pod $pod 'yes >/dev/null 2>&1 &'; done
+    read -ra times < <(guest "used() { sed -n 's/usage_usec //p' $asks/cpu.stat $other/cpu.stat; }; { used; sleep 8; used; } | xargs")
+    asks=$(((times[2] - times[0]) / 1000)) other=$(((times[3] - times[1]) / 1000))
+    remove pod asks other
+    note "processor time in 8 s: $asks ms with a request, $other ms without"
+    ((asks > 10 * other)) || fail "the request has too little effect"
+}
+
+case_limits() {
+    with_cluster
+    run_pod limited 'resources: {limits: {cpu: 500m, memory: 32Mi}}'
+    expect "controllers" "$(in_pod limited 'cat /sys/fs/cgroup/cgroup.controllers')" 'cpuset cpu io memory*pids*'
+    expect "cpu.max, memory.max, memory.oom.group" \
+        "$(in_pod limited 'cd /sys/fs/cgroup; echo $(cat cpu.max memory.max memory.oom.group)')" '50000 100000 33554432 1'
+    # Only this process needs too much memory, but the container's first process ends with it.
+    in_pod limited 'dd if=/dev/zero of=/dev/null bs=64M count=1' 2>/dev/null || true
+    await prints OOMKilled field pod/limited '.status.containerStatuses[0].lastState.terminated.reason'
+    note "the container was OOMKilled"
+    remove pod limited
+}
+
+case_no_memory_cgroup() {
+    with_cluster
+    kernel_flags=cgroup_disable=memory reboot_guest
+    # The next case boots without the flag.
+    trap 'guest sync; cut_power' EXIT
+    await prints '*start' db_log
+    expect "doctor" "$(guest 'sampan doctor' | grep cgroups)" 'warn*containers with a memory limit do not start*'
+    start_pod limited 'resources: {limits: {memory: 32Mi}}'
+    await prints '*memory limit cannot be enforced*' sampan describe pod limited
+    note "a container with a memory limit does not start, and db runs"
+    remove pod limited
+}
+
+set_clock() { guest "date -s @$(date +%s)" >/dev/null; }
+
+case_clock_ahead() {
+    with_cluster
+    clock='2 hours' reboot_guest
+    await prints '*start' db_log
+    set_clock
+    await prints '*was set back by*' sampan status
+    note "$(sampan status | grep 'set back')"
+    sampan create cronjob tick --image=tools:1 --schedule='* * * * *' -- true >/dev/null
+    sampan create deployment settles --image=tools:1 --dry-run=client -o json -- sleep 99999 |
+        sed 's/"replicas"/"minReadySeconds": 5, &/' | sampan apply -f - >/dev/null
+    await prints '5 1' field deploy/settles '.spec.minReadySeconds} {.status.availableReplicas'
+    await prints '2*' field cronjob/tick .status.lastScheduleTime
+    await token_is_accepted
+    note "a new Deployment is available, a new CronJob runs, and the pod's token is accepted"
+    remove cronjob/tick deploy/settles --cascade=foreground
+}
+
+token_is_accepted() {
+    local token
+    token=$(in_pod db 'cat /var/run/secrets/kubernetes.io/serviceaccount/token') &&
+        answer -k -H "Authorization: Bearer $token" "https://$guest_address:6443/api"
+}
+
+case_clock_behind() {
+    with_cluster
+    clock='30 days ago' reboot_guest
+    trap set_clock EXIT
+    await guest 'journalctl -b -u sampan | grep "clock says"'
+    note "$(guest 'journalctl -b -u sampan -o cat | grep "clock says"')"
+    # Longer than systemd's timeout for a start, which is 90 s.
+    sleep 100
+    expect "the service" "$(guest 'systemctl show -p ActiveState -p NRestarts sampan | sort | xargs')" \
+        'ActiveState=activating NRestarts=0'
+    set_clock
+    await prints '*start' db_log
+    note "the cluster starts once the clock is set"
+}

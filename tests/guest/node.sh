@@ -1,0 +1,72 @@
+# shellcheck shell=bash
+# Cases of a node's life. The guest is a node of a server that runs on the host.
+
+# start_server ADDRESS DATA_DIRECTORY
+start_server() {
+    ip address replace "$1/32" dev tap0
+    : >"$logs/server.log"
+    sampan up --no-agent --name server --listen "$1:7443" --data-dir "$dir/$2" >>"$logs/server.log" 2>&1 &
+    echo $! >"$dir/server.pid"
+    await grep -q 'is ready on' "$logs/server.log"
+}
+
+stop_server() {
+    [ -e "$dir/server.pid" ] || return 0
+    local process
+    process=$(<"$dir/server.pid")
+    rm "$dir/server.pid"
+    kill "$process"
+    await prints '' sh -c "cat /proc/$process/cmdline 2>/dev/null || true"
+}
+
+# The guest is a node with the pod `db`, whose log is empty.
+as_node() {
+    if [ ! -e "$dir/server.pid" ] || ! guest 'grep -qs node /var/lib/sampan/enrolled.json'; then
+        stop_server
+        without_cluster
+        rm -rf "$dir/server"
+        start_server "$host_address" server
+        note "$(guest "sampan install --join $host_address:7443 --token $(sampan token create)")"
+        load_tools
+    fi
+    start_db
+}
+
+case_deleted_node() {
+    as_node
+    in_pod db 'echo kept >/data/log'
+    remove node guest
+    await guest 'journalctl -u sampan | grep -i "node.*deleted"'
+    await prints '' sampan get pod db --ignore-not-found
+    expect "nodes while the agent runs" "$(sampan get nodes -o name)" ''
+    guest 'systemctl restart sampan'
+    sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
+    await prints '*start' db_log
+    expect "log after systemctl restart" "$(db_log)" 'kept*start'
+}
+
+case_new_address() {
+    as_node
+    local before address=10.232.0.9
+    before=$(containers)
+    stop_server
+    start_server $address server
+    note "$(guest "sampan install --server $address:7443")"
+    expect_same_containers "with the new address" "$before"
+}
+
+case_rejoin() {
+    as_node
+    local address=10.232.0.10
+    sampan snapshot save "$dir/backup.snap" >/dev/null
+    stop_server
+    rm -rf "$dir/server" "$SAMPAN_CONFIG"
+    sampan snapshot restore "$dir/backup.snap" --data-dir "$dir/server" >/dev/null
+    start_server $address server
+    remove node guest
+    await prints '' sampan get pod db --ignore-not-found
+    note "$(guest "sampan install --join $address:7443 --token $(sampan token create) --rejoin")"
+    sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
+    await prints '*start' db_log
+    expect "log" "$(db_log)" 'preStop TERM clean start'
+}
