@@ -115,6 +115,17 @@ impl FailureBisector {
         BisectResult::Open
     }
 
+    /// As [`FailureBisector::failed`], for a timeout. That may be the machine's fault, so one is not enough to blame a pod.
+    pub fn timed_out(&mut self, mut call: Call) -> BisectResult {
+        if call.half_of != 0 || call.units.len() != 1 {
+            return self.failed(call);
+        }
+        self.last += 1;
+        call.half_of = self.last;
+        self.calls.push_back(call);
+        BisectResult::Open
+    }
+
     /// Counts a pod that makes the plugin fail. Returns whether there are too many.
     pub fn poisoned(&mut self) -> bool {
         self.poisoned += 1;
@@ -178,6 +189,15 @@ mod tests {
         let once = std::cell::Cell::new(true);
         let (blamed, fails, placed) = judge(&[1, 2, 3], |_| once.replace(false));
         assert_eq!((blamed, fails, placed), (vec![], 1, vec![1, 2, 3]));
+    }
+
+    #[test]
+    fn a_single_pod_is_blamed_only_for_its_second_timeout() {
+        let (mut bisector, call) = (FailureBisector::default(), Call::new(&[7], &[]));
+        assert_eq!(bisector.timed_out(call.clone()), BisectResult::Open);
+        let again = bisector.next().unwrap();
+        assert_eq!(bisector.timed_out(again), BisectResult::Unit(call.units[0].clone()));
+        assert!(bisector.is_empty());
     }
 
     #[test]

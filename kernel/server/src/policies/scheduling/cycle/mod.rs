@@ -104,7 +104,11 @@ impl SchedulingLoop {
     fn failed(&mut self, call: Call, member: LoadedPlugin, error: &CallError) {
         tracing::warn!(plugin = member.name, %error, pods = call.pods().count(), "a policy failed");
         let all: Vec<u32> = call.pods().collect();
-        match self.bisector.failed(call) {
+        let result = match error {
+            CallError::Deadline(_) => self.bisector.timed_out(call),
+            _ => self.bisector.failed(call),
+        };
+        match result {
             BisectResult::Open => self.instances.restart(Role::Active, member, make(&self.mirror)),
             BisectResult::Policy => self.dismiss(&member, error, &all),
             BisectResult::Unit(unit) => self.isolate(&member, error, unit),
