@@ -5,7 +5,7 @@
 //! calls `filter` and `score` again only if something has changed, so their results may depend only on the pod's class,
 //! on that node and on the pods there.
 //!
-//! [`Policy`] is the contract itself, for policies that look at more than one node (`plugins/scheduler`). [`cluster`],
+//! [`Policy`] is the contract itself, for policies that look at more than one node (`plugins/schedulers/scheduler`). [`cluster`],
 //! [`mirror`], [`select`] and [`batch`] are the parts that both use.
 pub mod batch;
 pub mod cluster;

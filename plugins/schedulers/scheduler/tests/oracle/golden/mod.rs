@@ -195,46 +195,46 @@ fn the_tests_that_the_page_names_are_there() {
         // The tests of what the kernel does are in the kernel.
         (
             "rules",
-            include_str!("../../../../../tests/cluster/tests/policies/rules.rs"),
+            include_str!("../../../../../../tests/cluster/tests/policies/rules.rs"),
         ),
         (
             "isolation",
-            include_str!("../../../../../tests/cluster/tests/policies/isolation.rs"),
+            include_str!("../../../../../../tests/cluster/tests/policies/isolation.rs"),
         ),
         (
             "names",
-            include_str!("../../../../../tests/cluster/tests/policies/names.rs"),
+            include_str!("../../../../../../tests/cluster/tests/policies/names.rs"),
         ),
         (
             "queue",
-            include_str!("../../../../../kernel/server/src/policies/scheduling/queue/tests.rs"),
+            include_str!("../../../../../../kernel/server/src/policies/scheduling/queue/tests.rs"),
         ),
         (
             "mirror",
-            include_str!("../../../../../kernel/server/src/policies/scheduling/mirror/tests.rs"),
+            include_str!("../../../../../../kernel/server/src/policies/scheduling/mirror/tests.rs"),
         ),
         (
             "refusal",
-            include_str!("../../../../../kernel/server/src/policies/scheduling/refusal.rs"),
+            include_str!("../../../../../../kernel/server/src/policies/scheduling/refusal.rs"),
         ),
         (
             "admitting",
-            include_str!("../../../../../kernel/state/tests/rules/admitting.rs"),
+            include_str!("../../../../../../kernel/state/tests/rules/admitting.rs"),
         ),
         (
             "binding",
-            include_str!("../../../../../kernel/state/tests/rules/binding.rs"),
+            include_str!("../../../../../../kernel/state/tests/rules/binding.rs"),
         ),
         (
             "disruption",
-            include_str!("../../../../../tests/cluster/tests/policies/disruption.rs"),
+            include_str!("../../../../../../tests/cluster/tests/policies/disruption.rs"),
         ),
         (
             "evicting",
-            include_str!("../../../../../kernel/server/tests/api_server/evicting.rs"),
+            include_str!("../../../../../../kernel/server/tests/api_server/evicting.rs"),
         ),
     ];
-    let page = include_str!("../../../../../docs/scheduling.md");
+    let page = include_str!("../../../../../../docs/scheduling.md");
     let named: Vec<(&str, &str)> = page.split('`').filter_map(|text| text.split_once("::")).collect();
     assert!(named.len() > 60, "the page names tests");
     for (file, name) in named {
