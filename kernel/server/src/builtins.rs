@@ -196,7 +196,7 @@ async fn renew(
                 plans.push(plan);
                 messages.push(message);
             }
-            // The others do not wait for it.
+            // A plugin that cannot be tested now does not delay the updates of the others.
             Err(error) => untested = Err(error),
         }
     }
@@ -293,7 +293,7 @@ fn newer(key: &Key, stored: &Object, builtin: &BuiltinPlugin, digest: &str) -> O
     let patch = json!({"metadata": {"annotations": {BUILTIN: digest}}, "spec": {"digest": digest}});
     let write = Write::new(key.clone(), Operation::Merge(patch)).expecting(stored.metadata.resource_version);
     let mut status = json!(status(builtin));
-    // That of a former upgrade or failure.
+    // Clears the message of an earlier upgrade or failure.
     status["message"] = Value::Null;
     let status = Write::new(key.clone(), Operation::MergeStatus(json!({ "status": status })));
     Some(Plan {

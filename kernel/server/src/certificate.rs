@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 pub struct OwnCertificate {
     credentials: Arc<Credentials>,
     renewer: Renewer,
-    asks: RenewalRequests,
+    renewal_requests: RenewalRequests,
     authority: Arc<Authority>,
     name: String,
     names: BTreeSet<String>,
@@ -21,11 +21,11 @@ impl OwnCertificate {
     /// If the names cannot be in a certificate.
     pub fn issue(authority: &Arc<Authority>, name: &str, names: BTreeSet<String>) -> Result<Self, StartError> {
         let first = authority.issue_server(name, &names)?;
-        let (renewer, asks) = renewer();
+        let (renewer, renewal_requests) = renewer();
         Ok(OwnCertificate {
             credentials: Credentials::new(authority.ca_pem(), &first)?,
             renewer,
-            asks,
+            renewal_requests,
             authority: authority.clone(),
             name: name.to_owned(),
             names,
@@ -45,7 +45,7 @@ impl OwnCertificate {
     pub async fn keep(self, closing: CancellationToken) {
         let issue = || async { self.authority.issue_server(&self.name, &self.names) };
         closing
-            .run_until_cancelled(keep_fresh(self.credentials.clone(), self.asks, issue))
+            .run_until_cancelled(keep_fresh(self.credentials.clone(), self.renewal_requests, issue))
             .await;
     }
 }

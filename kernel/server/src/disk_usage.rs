@@ -6,7 +6,7 @@ use std::{fs, io, path::Path};
 ///
 /// # Errors
 /// If the directory cannot be read.
-pub fn look(dir: &Path) -> io::Result<Disk> {
+pub fn measure(dir: &Path) -> io::Result<Disk> {
     let system = rustix::fs::statvfs(dir)?;
     Ok(Disk {
         used_bytes: bytes(&dir.join("log")) + bytes(&dir.join("snap")),

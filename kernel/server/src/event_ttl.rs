@@ -30,7 +30,7 @@ async fn forget(replica: &ReplicaHandle, term: u64, keep: Duration) -> Result<()
         let selection = Selection::of("events");
         let old = state
             .list(&selection)
-            .filter(|(_, event)| last_told(event, now).abs_diff(now) > keep);
+            .filter(|(_, event)| last_updated(event, now).abs_diff(now) > keep);
         old.map(|(key, event)| {
             let deletion = Deletion {
                 final_: true,
@@ -49,7 +49,7 @@ async fn forget(replica: &ReplicaHandle, term: u64, keep: Duration) -> Result<()
 }
 
 /// The time of the last update, in milliseconds of Unix time.
-fn last_told(event: &Object, now: u64) -> u64 {
+fn last_updated(event: &Object, now: u64) -> u64 {
     let made = event.metadata.creation_timestamp.map_or(0, Timestamp::as_millis);
     let last = event.field::<Option<Timestamp>>("lastTimestamp").ok().flatten();
     // The clock that stamped it may have been ahead; the event must still expire.

@@ -422,7 +422,7 @@ pub fn note_defaults(state: &Snapshot) -> Result<Write, ApiError> {
 ///
 /// # Errors
 /// None that a user could cause.
-pub fn let_in(state: &Snapshot) -> Result<Write, ApiError> {
+pub fn join_write(state: &Snapshot) -> Result<Write, ApiError> {
     let before = state
         .get(&key())
         .map(|cluster| cluster.field_value("status")["joined"].take());

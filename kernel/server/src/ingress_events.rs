@@ -64,7 +64,7 @@ pub async fn report_problems(replica: ReplicaHandle, events: EventRecorder, clos
 
 /// Checks all Ingresses after each relevant change. Returns when changes were missed.
 async fn follow(replica: &ReplicaHandle, events: &EventRecorder) {
-    let mut told: HashMap<Problem, Instant> = HashMap::new();
+    let mut reported: HashMap<Problem, Instant> = HashMap::new();
     let mut certificates = Certificates::default();
     let resources = [INGRESSES, CLASSES, "secrets", "services"].map(str::to_owned);
     let Ok(mut changes) = replica.watch_only(replica.snapshot().revision(), resources.to_vec()) else {
@@ -74,15 +74,15 @@ async fn follow(replica: &ReplicaHandle, events: &EventRecorder) {
     loop {
         tokio::time::sleep(DEBOUNCE).await;
         let problems = problems(&replica.snapshot(), &mut certificates);
-        told.retain(|problem, at| at.elapsed() < REPEAT_INTERVAL && problems.contains(problem));
+        reported.retain(|problem, at| at.elapsed() < REPEAT_INTERVAL && problems.contains(problem));
         for problem in problems {
-            told.entry(problem).or_insert_with_key(|problem| {
+            reported.entry(problem).or_insert_with_key(|problem| {
                 events.warning(&problem.about, problem.reason, &problem.message);
                 Instant::now()
             });
         }
         let again = async {
-            if told.is_empty() {
+            if reported.is_empty() {
                 std::future::pending().await
             } else {
                 tokio::time::sleep(REPEAT_INTERVAL).await

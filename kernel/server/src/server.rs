@@ -185,7 +185,7 @@ impl Server {
             replica: replica.clone(),
             engine,
         });
-        api.policies.review_by(&api);
+        api.policies.set_reviewer(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let running = serve_clients(&api, listener, &threads).await?;
         tasks.extend(spawn_background_tasks(&api, &config));

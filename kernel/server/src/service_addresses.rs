@@ -124,7 +124,7 @@ fn is_covered(own: &[String], range: &str) -> bool {
     own.iter().any(|own| covers(own, range) == Some(true))
 }
 
-/// Checks that a new ServiceCIDR or IPAddress says nothing that the cluster would not honour.
+/// Checks that a new ServiceCIDR or IPAddress declares nothing that the cluster would ignore.
 ///
 /// # Errors
 /// `Invalid`, with the cluster's ranges.

@@ -40,7 +40,7 @@ struct EncodedCommand {
     idempotency_key: String,
 }
 
-/// Only the time of [`EncodedCommand`].
+/// The time field of [`EncodedCommand`], as a message of its own.
 #[derive(Clone, PartialEq, Message)]
 struct Time {
     #[prost(uint64, tag = "2")]

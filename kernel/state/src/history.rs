@@ -15,7 +15,8 @@ const COMPACTION_BATCH: usize = 1_000;
 /// Approximate size of an event without its objects.
 const EVENT_BYTES: usize = 160;
 
-/// Returns the memory that an event holds. Its new object is that of the state, or the previous one of a later event.
+/// Returns the memory that an event holds. Its new object does not count: the state holds that object, or a later event does as
+/// its previous one.
 fn cost(event: &Event) -> u64 {
     let previous = event.previous.as_ref().map_or(0, |object| object.footprint());
     let copies = if event.kind == EventKind::Deleted { 2 } else { 1 };
@@ -37,7 +38,7 @@ impl Snapshot {
         MAX_BYTES.max(self.bytes() / STATE_DIVISOR as u64)
     }
 
-    /// Returns whether an earlier snapshot may hold more memory beside this one than the history may.
+    /// Returns whether the objects that only `earlier` keeps in memory may exceed the history's byte limit.
     pub fn is_far_ahead_of(&self, earlier: &Snapshot) -> bool {
         self.recorded_bytes.saturating_sub(earlier.recorded_bytes) > self.max_history_bytes()
     }

@@ -21,6 +21,8 @@ const TTL_MS: u64 = 10 * 60 * 1000;
 pub type Results = Arc<[Result<Committed, ApiError>]>;
 
 /// The stored results by the digest of their key; cloning it is cheap.
+///
+/// `given` lists the digests in `known`, and `bytes` is the total weight of the results in `known`.
 #[derive(Clone, Default)]
 pub struct IdempotencyCache {
     known: HashMap<u128, Results>,
@@ -32,7 +34,7 @@ pub struct IdempotencyCache {
 
 impl IdempotencyCache {
     /// Returns the results stored for a key, with the objects as they are now.
-    pub fn recall(&self, key: &str, state: &Snapshot) -> Option<Vec<Result<Committed, ApiError>>> {
+    pub fn lookup(&self, key: &str, state: &Snapshot) -> Option<Vec<Result<Committed, ApiError>>> {
         let results = self.known.get(&digest(key))?;
         let with_objects = |result: &Result<Committed, ApiError>| {
             let committed = result.as_ref().map_err(ApiError::clone)?;
@@ -131,7 +133,7 @@ mod tests {
             answers.trim_to_size();
         }
         assert_eq!((answers.known.len(), answers.bytes), (64, MAX_BYTES));
-        assert!(answers.recall("5", &state).is_none() && answers.recall("6", &state).is_some());
+        assert!(answers.lookup("5", &state).is_none() && answers.lookup("6", &state).is_some());
     }
 
     #[test]
@@ -140,11 +142,11 @@ mod tests {
         for number in 0..MAX_ENTRIES as u64 + 2 {
             answers.remember(&number.to_string(), 1000, &answer(number));
         }
-        assert_eq!((answers.recall("0", &state), answers.recall("1", &state)), (None, None));
-        assert_eq!(answers.recall("2", &state), Some(answer(2)));
+        assert_eq!((answers.lookup("0", &state), answers.lookup("1", &state)), (None, None));
+        assert_eq!(answers.lookup("2", &state), Some(answer(2)));
         answers.remember("late", 1000 + TTL_MS, &answer(7));
-        assert_eq!(answers.recall("2", &state), None, "one more came");
-        assert!(answers.recall("100", &state).is_some(), "not older than it may be");
+        assert_eq!(answers.lookup("2", &state), None, "one more came");
+        assert!(answers.lookup("100", &state).is_some(), "not older than it may be");
         answers.remember("later", 1001 + TTL_MS, &answer(8));
         assert_eq!(answers.known.len(), 2);
     }

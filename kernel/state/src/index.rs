@@ -167,5 +167,5 @@ pub fn counts(pod: &Object, level: u64) -> Option<(String, ResourceList)> {
     let names_a_node = |spec: &str| spec.contains("nodeName") || spec.contains('\\');
     pod.fields.get("spec").filter(|spec| names_a_node(spec.get()))?;
     let view = PodView::of(pod).ok()?.at_level(level);
-    (!view.node.is_empty() && !is_finished(pod)).then_some((view.node, view.asks))
+    (!view.node.is_empty() && !is_finished(pod)).then_some((view.node, view.requests))
 }

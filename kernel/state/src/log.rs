@@ -49,6 +49,8 @@ impl Recovered {
 }
 
 /// The log in memory.
+///
+/// `entries` has consecutive indexes from `before.0 + 1`, and `bytes` is the sum of their weights.
 #[derive(Default)]
 pub struct Log {
     hard_state: HardState,

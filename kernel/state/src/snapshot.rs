@@ -27,6 +27,9 @@ pub struct Event {
 }
 
 /// The state at one revision.
+///
+/// `index` is derived from `objects`; `put` updates both, and `bytes`. `events` has the changes after `compacted`, and their
+/// size is `recorded_bytes - dropped_bytes`.
 #[derive(Clone, Default)]
 pub struct Snapshot {
     pub(crate) revision: Revision,

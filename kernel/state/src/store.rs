@@ -98,7 +98,7 @@ impl Store {
         }
         let key = &command.idempotency_key;
         if !key.is_empty()
-            && let Some(results) = self.answers.recall(key, &self.state)
+            && let Some(results) = self.answers.lookup(key, &self.state)
         {
             return Applied {
                 results,

@@ -17,9 +17,9 @@ pub struct PodView {
     /// The node it is bound to; empty if it is not bound.
     pub node: String,
     /// The sum of its requests, with 1 for `pods`.
-    pub asks: ResourceList,
-    /// The same as builds below [`SIDECARS_LEVEL`] have it.
-    asks_before: ResourceList,
+    pub requests: ResourceList,
+    /// The requests as builds below [`SIDECARS_LEVEL`] compute them.
+    legacy_requests: ResourceList,
     /// An extended resource whose requested amount is not a quantity; it counts as 0.
     pub unreadable: Option<String>,
     /// Whether it has scheduling gates.
@@ -76,21 +76,21 @@ impl PodView {
     pub fn of(pod: &Object) -> Result<Self, String> {
         let Some(spec) = pod.fields.get("spec") else {
             return Ok(PodView {
-                asks: one_pod(),
-                asks_before: one_pod(),
+                requests: one_pod(),
+                legacy_requests: one_pod(),
                 ..PodView::default()
             });
         };
         let spec: Option<PodSpec<'_>> = serde_json::from_str(spec.get()).map_err(|error| error.to_string())?;
         let spec = spec.unwrap_or_default();
         let mut unreadable = None;
-        let (asks, asks_before) = spec.asks(&mut unreadable)?;
+        let (requests, legacy_requests) = spec.requests(&mut unreadable)?;
         Ok(PodView {
             gated: spec.scheduling_gates.is_some_and(|gates| !gates.is_empty()),
             unreadable,
             node: spec.node_name.map(|name| name.0.into_owned()).unwrap_or_default(),
-            asks,
-            asks_before,
+            requests,
+            legacy_requests,
             tolerations: spec.tolerations.unwrap_or_default(),
             grace: spec.termination_grace_period_seconds,
         })
@@ -100,7 +100,7 @@ impl PodView {
     #[must_use]
     pub fn at_level(mut self, level: u64) -> Self {
         if level < u64::from(SIDECARS_LEVEL) {
-            self.asks = std::mem::take(&mut self.asks_before);
+            self.requests = std::mem::take(&mut self.legacy_requests);
         }
         self
     }
@@ -214,10 +214,10 @@ struct Demands<'a> {
 impl PodSpec<'_> {
     /// Returns the requests, and those that builds below [`SIDECARS_LEVEL`] compute. The first are the same as those of
     /// `api::quantity::pod_requests`; a test compares the two.
-    fn asks(&self, unreadable: &mut Option<String>) -> Result<(ResourceList, ResourceList), String> {
+    fn requests(&self, unreadable: &mut Option<String>) -> Result<(ResourceList, ResourceList), String> {
         let mut sum = ResourceList::default();
         for container in self.containers.iter().flatten() {
-            sum = sum.plus(&container.asks(unreadable)?);
+            sum = sum.plus(&container.requests(unreadable)?);
         }
         let mut before = sum.clone();
         let (mut sidecars, mut at_start) = (ResourceList::default(), ResourceList::default());
@@ -226,15 +226,15 @@ impl PodSpec<'_> {
                 .restart_policy
                 .as_ref()
                 .is_some_and(|policy| policy.0 == "Always");
-            let asks = container.asks(unreadable)?;
-            let with_sidecars = sidecars.clone().plus(&asks);
+            let requests = container.requests(unreadable)?;
+            let with_sidecars = sidecars.clone().plus(&requests);
             at_start = at_start.max(&with_sidecars);
             if sidecar {
                 sidecars = with_sidecars;
-                sum = sum.plus(&asks);
-                before = before.plus(&asks);
+                sum = sum.plus(&requests);
+                before = before.plus(&requests);
             } else {
-                before = before.max(&asks);
+                before = before.max(&requests);
             }
         }
         sum = sum.max(&at_start);
@@ -250,7 +250,7 @@ impl PodSpec<'_> {
 }
 
 impl Container<'_> {
-    fn asks(&self, unreadable: &mut Option<String>) -> Result<ResourceList, String> {
+    fn requests(&self, unreadable: &mut Option<String>) -> Result<ResourceList, String> {
         let Some(demands) = &self.resources else {
             return Ok(ResourceList::default());
         };
@@ -301,7 +301,11 @@ mod tests {
         ] {
             let typed = pod(spec.clone()).field("spec").unwrap();
             let expected = sampan_api::quantity::pod_requests(&typed).unwrap();
-            assert_eq!(PodView::of(&pod(spec.clone())).unwrap().asks.usual, expected, "{spec}");
+            assert_eq!(
+                PodView::of(&pod(spec.clone())).unwrap().requests.usual,
+                expected,
+                "{spec}"
+            );
         }
     }
 
@@ -310,7 +314,11 @@ mod tests {
         let spec = json!({"nodeName": "a\"b", "containers": [{"resources": {"requests": {"cpu": 2, "memory": 1024}}}]});
         let view = PodView::of(&pod(spec)).unwrap();
         assert_eq!(
-            (view.node.as_str(), view.asks.usual.milli_cpu, view.asks.usual.memory),
+            (
+                view.node.as_str(),
+                view.requests.usual.milli_cpu,
+                view.requests.usual.memory
+            ),
             ("a\"b", 2000, 1024)
         );
         let spec = json!({"nodeName": null, "containers": null, "tolerations": null});
@@ -341,7 +349,7 @@ mod tests {
             ("hugepages-2Mi", 4 << 20),
         ];
         assert_eq!(
-            view.asks.others,
+            view.requests.others,
             expected.map(|(name, amount)| (name.to_owned(), amount)).into()
         );
         assert_eq!(view.unreadable, None);
@@ -350,7 +358,7 @@ mod tests {
             let demands = json!({"requests": {"example.com/gpu": amount, "example.com/nic": "1", "cpu": "1"}});
             let view = PodView::of(&pod(json!({"containers": [container(demands)]}))).unwrap();
             assert_eq!(view.unreadable.as_deref(), Some("example.com/gpu"), "{amount}");
-            assert_eq!((view.asks.usual.milli_cpu, view.asks.others.len()), (1000, 1));
+            assert_eq!((view.requests.usual.milli_cpu, view.requests.others.len()), (1000, 1));
         }
     }
 }

@@ -56,7 +56,7 @@ const CERTIFICATE_PATHS: [&str; 3] = [HEARTBEAT_PATHS, "/sampan.v1.Nodes/", "/sa
 /// Timeout until a call returns a response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The same for calls in which the client streams its part first.
+/// The timeout for calls in which the client streams its request first.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Adds authentication to all services.
@@ -190,7 +190,7 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
         return Err(ApiError::new(Reason::Forbidden, message));
     }
     let mut who = other.unwrap_or(caller);
-    // The calls about objects are the frequent ones, and do not ask for it.
+    // Calls about objects are frequent and do not read `is_admin`, so they skip the look-up of roles.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &api.replica.snapshot()));
     if let Some(request) = head.extensions.get::<Arc<RestRequest>>() {

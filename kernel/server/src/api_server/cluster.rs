@@ -52,7 +52,7 @@ impl rpc::cluster_server::Cluster for Cluster {
 
     async fn snapshot(&self, request: Request<rpc::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         authorization::check_admin(&caller(&request)?, "take a snapshot, which contains all Secrets")?;
-        // A cluster at its quota must get its snapshot, too. It opens without them.
+        // The error is ignored: a cluster at its quota must get its snapshot, too, and a snapshot opens without the components.
         let _ = components::store(&self.0.replica, self.0.engine.precompiled()).await;
         // The snapshot must include everything acknowledged before, on any server.
         self.0.replica.barrier().await?;

@@ -40,7 +40,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct JoinHandler {
     api: Arc<ApiServer>,
     turns: Semaphore,
-    /// One at a time here, which leaves only conflicts with joins on other servers.
+    /// Serializes the joins on this server, so a join conflicts only with joins on other servers.
     deciding: Mutex<()>,
 }
 
@@ -69,7 +69,7 @@ impl JoinHandler {
         let Ok(_turn) = self.turns.acquire().await else {
             return Err(ApiError::unavailable("the control plane is shutting down"));
         };
-        let admitted = match self.look_at(request) {
+        let admitted = match self.parse_request(request) {
             Ok(attempt) => self.admit(&attempt).await,
             Err(error) => Err(error),
         };
@@ -80,7 +80,7 @@ impl JoinHandler {
         admitted
     }
 
-    fn look_at<'a>(&self, request: &'a rpc::JoinRequest) -> Result<JoinAttempt<'a>, ApiError> {
+    fn parse_request<'a>(&self, request: &'a rpc::JoinRequest) -> Result<JoinAttempt<'a>, ApiError> {
         let token: Token = request.token.parse()?;
         let role: Role = request.role.parse()?;
         if !validate::is_name(&request.name) {
@@ -125,7 +125,7 @@ impl JoinHandler {
             if attempt.role == Role::Server {
                 components::store(&self.api.replica, self.api.engine.precompiled()).await?;
             }
-            let writes = vec![features::let_in(&state)?, used, create];
+            let writes = vec![features::join_write(&state)?, used, create];
             match self.api.replica.commit_one(Plan { writes }).await {
                 Ok(_) => return Ok(self.complete(attempt.role, welcome)),
                 Err(error) if Instant::now() < until && is_stale_state(&error) => {}
@@ -144,7 +144,7 @@ impl JoinHandler {
             .map_err(|error| ApiError::bad_request(error.to_string()))?;
         let cluster = ranges::of(state);
         if cluster != ClusterRanges::default() && attempt.build.level < Feature::Ranges.level() {
-            // It would assume the default ranges for this cluster.
+            // An older build would assume that the cluster has the default ranges.
             return Err(ApiError::new(
                 Reason::Invalid,
                 attempt.build.too_old(Feature::Ranges.level()),

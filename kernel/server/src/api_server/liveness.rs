@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub struct NodeLiveness {
     contacts: Mutex<Contacts>,
     /// Notified when a node starts sending heartbeats here. The leader may have missed it since it left another server.
-    came: Notify,
+    node_arrived: Notify,
     /// Time without a heartbeat after which a node's status becomes unknown.
     grace: Duration,
     /// The wall clock at each node's last heartbeat, for its Lease.
@@ -45,7 +45,7 @@ impl NodeLiveness {
     pub fn new(grace: Duration) -> Self {
         NodeLiveness {
             contacts: Mutex::new(Contacts::new(grace)),
-            came: Notify::new(),
+            node_arrived: Notify::new(),
             grace,
             renewals: Mutex::default(),
         }
@@ -60,7 +60,7 @@ impl NodeLiveness {
         drop(contacts);
         self.renewals.lock().insert(node.to_owned(), jiff::Timestamp::now());
         if before.is_none_or(|before| now.duration_since(before) > self.interval() * 2) {
-            self.came.notify_one();
+            self.node_arrived.notify_one();
         }
     }
 
@@ -68,7 +68,7 @@ impl NodeLiveness {
     pub async fn forward_heartbeats(&self, replica: ReplicaHandle, peers: Arc<Peers>, closing: CancellationToken) {
         let interval = self.interval();
         let mut leadership = replica.leadership();
-        // The leader knows of the heartbeats before.
+        // The leader knows all heartbeats before this time.
         let mut forwarded = Instant::now();
         let mut delay = interval;
         loop {
@@ -77,7 +77,7 @@ impl NodeLiveness {
                 let _ = leadership.wait_for(Option::is_none).await;
                 tokio::select! {
                     () = tokio::time::sleep(delay) => {}
-                    () = self.came.notified() => tokio::time::sleep(GATHER_DELAY).await,
+                    () = self.node_arrived.notified() => tokio::time::sleep(GATHER_DELAY).await,
                 }
             };
             if closing.run_until_cancelled(following).await.is_none() || leadership.has_changed().is_err() {
@@ -92,11 +92,11 @@ impl NodeLiveness {
             if nodes.is_empty() || leader == peers.own().member {
                 continue;
             }
-            let told = async {
+            let forward_call = async {
                 let mut client = PeersClient::new(peers.channel(leader).await?);
                 client.heard(HeardRequest { nodes }).await.map_err(ApiError::from)
             };
-            match told.await {
+            match forward_call.await {
                 Ok(_) => forwarded = now,
                 Err(error) => {
                     tracing::debug!(%error, "cannot forward heartbeats to the leader");
@@ -134,7 +134,7 @@ impl NodeLiveness {
             };
             // The heartbeats of earlier terms went to another leader.
             let is_new = led.replace(term) != Some(term);
-            let plans = self.news(&replica, &peers, is_new || was_stopped);
+            let plans = self.node_updates(&replica, &peers, is_new || was_stopped);
             if plans.is_empty() {
                 continue;
             }
@@ -146,7 +146,7 @@ impl NodeLiveness {
     }
 
     /// Returns the updates for new and lost nodes. `begins` is set if earlier heartbeats may be unknown here.
-    fn news(&self, replica: &ReplicaHandle, peers: &Peers, begins: bool) -> Vec<Plan> {
+    fn node_updates(&self, replica: &ReplicaHandle, peers: &Peers, begins: bool) -> Vec<Plan> {
         let state = replica.snapshot();
         let selection = Selection::of("nodes");
         let nodes: Vec<(Key, Arc<Object>)> = state.list(&selection).collect();
@@ -170,8 +170,8 @@ impl NodeLiveness {
         }
     }
 
-    /// Returns the nodes that have missed their deadline. They have more than the grace period after a change of the leader
-    /// and after the loss of a server, if they need it to find another server.
+    /// Returns the nodes that have missed their deadline. After a change of the leader or the loss of a server, the deadline
+    /// allows the time to find another server, even if that exceeds the grace period.
     fn lost<'a>(&self, nodes: &'a [(Key, Arc<Object>)], peers: &Peers, begins: bool) -> Vec<&'a (Key, Arc<Object>)> {
         let own = peers.own().member;
         let others = peers.book().all().into_iter().filter(|peer| peer.id != own);
@@ -208,20 +208,20 @@ fn unknown(node: &Object, now: Timestamp) -> Option<Value> {
     if !conditions.iter().any(|condition| condition["type"] == "Ready") {
         conditions.push(json!({"type": "Ready"}));
     }
-    let mut news = false;
+    let mut changed = false;
     for condition in &mut conditions {
         let known = condition["status"] == "Unknown";
         let agents = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
         if known || !agents.iter().any(|kind| condition["type"] == *kind) || !condition.is_object() {
             continue;
         }
-        news = true;
+        changed = true;
         condition["status"] = "Unknown".into();
         condition["reason"] = "NodeStatusUnknown".into();
         condition["message"] = "the node agent stopped sending heartbeats".into();
         condition["lastTransitionTime"] = json!(now);
     }
-    news.then(|| json!({ "conditions": conditions }))
+    changed.then(|| json!({ "conditions": conditions }))
 }
 
 #[cfg(test)]

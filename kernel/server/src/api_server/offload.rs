@@ -7,7 +7,7 @@ use tokio::{
     sync::Semaphore,
 };
 
-/// Size of JSON from which on the work on it takes milliseconds, and so far longer than a change of threads.
+/// From this size on, processing JSON takes milliseconds, which is far longer than a switch of threads.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// Limits the large requests that compute at once, and so the memory of their parsed JSON.
@@ -27,8 +27,8 @@ pub fn computing<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Runs a future that works on so many bytes of JSON. If they are many, each of its steps runs as by [`computing`]. It holds no
-/// permit while it waits, as for a webhook or a commit.
+/// Runs a future that processes `bytes` bytes of JSON. For a large input, each poll holds a permit and runs in [`computing`].
+/// The future holds no permit while it waits, for example for a webhook or a commit.
 pub async fn offload<T>(bytes: usize, mut work: BoxFuture<'_, T>) -> T {
     if bytes < LARGE_BYTES || HAS_PERMIT.try_with(|()| ()).is_ok() {
         return work.await;

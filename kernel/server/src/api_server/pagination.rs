@@ -1,4 +1,5 @@
-//! Paginated lists: all pages show the revision of the first. Its snapshot is kept for a while; without it, the history serves.
+//! Paginated lists: all pages show the revision of the first page. The server keeps that snapshot for a while, and afterwards
+//! rebuilds the revision from the event history.
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Cause, Key, Reason, Revision};

@@ -41,7 +41,8 @@ impl ApiServer {
             Some((chunk, (reads, open)))
         });
         Ok(async move {
-            // The requests are dropped once the node has sent all, which may not have been read yet.
+            // A dropped sender must not end the responses: the request stream is dropped once the node has sent everything, and
+            // some of that may be unread.
             let closed = pin!(closed.or_else(|_| pending::<Result<(), ()>>()));
             let response = node.client.port_forward(stream::iter([first]).chain(rest)).await;
             let mut chunks = response

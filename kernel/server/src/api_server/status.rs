@@ -69,7 +69,7 @@ impl ApiServer {
             member.level = self.build.level;
             member.applied = Some(status.applied);
             member.clock_ms = Some(clock::now_millis());
-            member.disk = disk_usage::look(&self.data).ok().map(|disk| rpc::Disk {
+            member.disk = disk_usage::measure(&self.data).ok().map(|disk| rpc::Disk {
                 state_bytes: status.state_bytes,
                 quota_bytes: status.quota_bytes,
                 ..disk
@@ -105,12 +105,12 @@ impl ApiServer {
 /// Merges the status of the group from the leader with each member's own. `own` is the member that was asked, and `here` its
 /// status.
 fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusResponse, String>)]) -> StatusResponse {
-    let said = |id: u64| match answers.iter().find(|(member, _)| *member == id) {
+    let status_of = |id: u64| match answers.iter().find(|(member, _)| *member == id) {
         Some((_, answer)) => answer.as_ref(),
         None => Ok(here),
     };
     // An outdated leader has a lower term.
-    let leads = |id: u64| said(id).ok().filter(|answer| answer.leader == id);
+    let leads = |id: u64| status_of(id).ok().filter(|answer| answer.leader == id);
     let everybody = answers.iter().map(|(id, _)| *id).chain([own]);
     let mut all = everybody
         .filter_map(leads)
@@ -120,16 +120,16 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
     all.server.clone_from(&here.server);
     all.members.sort_by(|one, other| one.name.cmp(&other.name));
     for member in &mut all.members {
-        match said(member.id) {
+        match status_of(member.id) {
             Err(why) => member.away.clone_from(why),
             Ok(answer) => {
-                if let Some(said) = answer.members.iter().find(|said| said.id == member.id) {
-                    member.version.clone_from(&said.version);
-                    member.level = said.level;
-                    member.applied = said.applied;
-                    member.clock_ms = said.clock_ms;
-                    member.disk = said.disk;
-                    member.stuck.clone_from(&said.stuck);
+                if let Some(reported) = answer.members.iter().find(|reported| reported.id == member.id) {
+                    member.version.clone_from(&reported.version);
+                    member.level = reported.level;
+                    member.applied = reported.applied;
+                    member.clock_ms = reported.clock_ms;
+                    member.disk = reported.disk;
+                    member.stuck.clone_from(&reported.stuck);
                 }
             }
         }

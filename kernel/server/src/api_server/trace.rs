@@ -44,10 +44,10 @@ async fn walk<F>(
 where
     F: Future<Output = Result<Vec<rpc::TraceStep>, ApiError>> + Send,
 {
-    let mut onward: VecDeque<NextHop> = onward(&first, &[]).collect();
+    let mut next_hops: VecDeque<NextHop> = next_hops(&first, &[]).collect();
     let mut steps = first;
     let mut asked = 0;
-    while let Some(NextHop { step, passed }) = onward.pop_front() {
+    while let Some(NextHop { step, passed }) = next_hops.pop_front() {
         let text = |text: String, verdict: rpc::TraceVerdict| {
             vec![rpc::TraceStep {
                 node: step.next_node.clone(),
@@ -73,7 +73,7 @@ where
             answer.unwrap_or_else(|error| text(format!("no answer: {error}"), rpc::TraceVerdict::Stops))
         };
         more.iter_mut().for_each(|next| next.way = step.way);
-        onward.extend(self::onward(&more, &passed));
+        next_hops.extend(self::next_hops(&more, &passed));
         let before = steps.iter().rposition(|before| before.way == step.way);
         let after = before.map_or(steps.len(), |at| at + 1);
         steps.splice(after..after, more);
@@ -94,7 +94,7 @@ fn request_of(step: &rpc::TraceStep, protocol: &str) -> rpc::TraceRequest {
     }
 }
 
-fn onward(steps: &[rpc::TraceStep], passed: &[String]) -> impl Iterator<Item = NextHop> {
+fn next_hops(steps: &[rpc::TraceStep], passed: &[String]) -> impl Iterator<Item = NextHop> {
     let going_on = steps.iter().filter(|step| !step.next_node.is_empty());
     going_on.map(|step| NextHop {
         passed: passed.iter().chain([&step.node]).cloned().collect(),

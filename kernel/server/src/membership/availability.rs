@@ -45,7 +45,8 @@ async fn lead(replica: &ReplicaHandle, term: u64) -> Result<Infallible, ApiError
     }
 }
 
-/// The checks in a row that each member has failed in this term. A new leader thus changes no mark before it knows better.
+/// The number of consecutive checks that each member has failed in this term. So a new leader changes no mark until its own
+/// checks justify that.
 #[derive(Default)]
 struct Failures(HashMap<u64, u32>);
 

@@ -58,7 +58,7 @@ pub async fn transfer(replica: &ReplicaHandle, to: &Peer) -> Result<(), ApiError
     loop {
         let status = replica.status();
         if status.leader == to.id {
-            // It answers once it has committed an entry as leader.
+            // The barrier returns once the new leader has committed an entry in its term.
             return replica.barrier().await;
         }
         let leads = status.leader == status.member;

@@ -115,7 +115,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<crate::peers::Peers>, closi
             None => true,
         };
         if let Some(step) = &step {
-            carry_out(&replica, step).await;
+            apply_step(&replica, step).await;
         }
         let pause = async {
             match step {
@@ -152,7 +152,7 @@ async fn raise(replica: &ReplicaHandle, state: &Snapshot, term: u64) -> bool {
     raised.is_ok()
 }
 
-async fn carry_out(replica: &ReplicaHandle, step: &MembershipStep) {
+async fn apply_step(replica: &ReplicaHandle, step: &MembershipStep) {
     let done = match step {
         MembershipStep::Learn(id) => {
             replica

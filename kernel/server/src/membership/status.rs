@@ -18,8 +18,8 @@ pub async fn keep_updated(api: Arc<ApiServer>) {
     let replica = &api.replica;
     loop {
         let state = replica.snapshot();
-        let said = async {
-            match news(&state, api.peers.own(), &api.build, &api.kube_api) {
+        let update = async {
+            match update_plan(&state, api.peers.own(), &api.build, &api.kube_api) {
                 None => changed(replica, state).await,
                 Some(plan) => {
                     if let Err(error) = replica.commit_one(plan).await {
@@ -29,14 +29,14 @@ pub async fn keep_updated(api: Arc<ApiServer>) {
                 }
             }
         };
-        if api.closing.run_until_cancelled(said).await.is_none() {
+        if api.closing.run_until_cancelled(update).await.is_none() {
             return;
         }
     }
 }
 
 /// Returns the plan that updates the Member object, if it is outdated.
-fn news(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str) -> Option<Plan> {
+fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str) -> Option<Plan> {
     let (key, object) = member(state, own.member)?;
     let known = Peer::of(&object)?;
     let mut writes = Vec::new();
@@ -50,7 +50,7 @@ fn news(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str) -> O
         patch["status"]["kubeAPI"] = kube_api;
         writes.push(Write::new(key, Operation::MergeStatus(patch)));
     }
-    // Only the first write, since it changes the revision that the second finds.
+    // Only the first write expects a revision: it changes the revision that the second write sees.
     if let Some(first) = writes.first_mut() {
         first.expect = object.metadata.resource_version;
     }

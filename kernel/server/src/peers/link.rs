@@ -27,7 +27,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(800);
 
-/// A stream that lasted this long shows that the peer was reachable, so its end is news.
+/// A stream that lasted this long shows that the peer was reachable, so its end resets the back-off and is logged.
 const MIN_REACHABLE: Duration = Duration::from_secs(5);
 
 /// Limits of one batch: the number of messages, and roughly their bytes.
@@ -59,7 +59,7 @@ impl Link {
     /// Sends messages until the sender's side of the channel is closed. Reports those that are lost.
     pub async fn run(self, mut messages: mpsc::Receiver<Message>) {
         let mut pause = MIN_RETRY_DELAY;
-        let mut said = String::new();
+        let mut last_error = String::new();
         while let Some(first) = messages.recv().await {
             let Some(peers) = self.peers.upgrade() else { return };
             let mut waiting = vec![first];
@@ -68,18 +68,18 @@ impl Link {
                 continue;
             };
             let began = Instant::now();
-            let Err(status) = self.carry(&peers, &peer, &mut waiting, &mut messages).await else {
+            let Err(status) = self.stream_messages(&peers, &peer, &mut waiting, &mut messages).await else {
                 return;
             };
             if began.elapsed() > MIN_REACHABLE {
                 pause = MIN_RETRY_DELAY;
-                said.clear();
+                last_error.clear();
             }
             // The same reason is logged only once.
             let why = status.message().to_owned();
-            if why != said {
+            if why != last_error {
                 tracing::info!(peer = peer.name, address = peer.address, why, "cannot reach a member");
-                said = why;
+                last_error = why;
             }
             // Messages that the transport had taken may be lost, too.
             peers.unreachable(self.to);
@@ -99,7 +99,7 @@ impl Link {
 
     /// Opens a stream and sends messages until it breaks. Those that were not sent stay in `waiting`. Returns without an
     /// error only when the sender's side of the channel is closed.
-    async fn carry(
+    async fn stream_messages(
         &self,
         peers: &Arc<Peers>,
         peer: &Peer,
@@ -221,7 +221,7 @@ async fn client(peers: &Peers, peer: &Peer) -> Result<PeersClient<Channel>, Stat
 }
 
 /// Sends an empty message, which fails if the peer does not accept this server as a member.
-pub async fn greet(peers: &Peers, peer: &Peer) -> Result<(), Status> {
+pub async fn probe_membership(peers: &Peers, peer: &Peer) -> Result<(), Status> {
     let greeting = PeerMessages {
         header: Some(header(peers, peer.id)),
         messages: Vec::new(),

@@ -96,7 +96,7 @@ impl Peers {
     }
 
     /// Records that a member has sent a message.
-    fn hear(&self, member: u64) {
+    fn record_message(&self, member: u64) {
         self.heard.lock().insert(member, Instant::now());
     }
 
@@ -115,7 +115,7 @@ impl Peers {
     pub async fn refusal(self: &Arc<Self>) -> Option<String> {
         let others = self.book.all().into_iter().filter(|peer| peer.id != self.own.member);
         let asked = others.map(|peer| async move {
-            let answer = tokio::time::timeout(CALL_TIMEOUT, link::greet(self, &peer)).await;
+            let answer = tokio::time::timeout(CALL_TIMEOUT, link::probe_membership(self, &peer)).await;
             let error = ApiError::from(answer.ok()?.err()?);
             (error.reason == Reason::Forbidden).then(|| format!("according to server \"{}\"", peer.name))
         });

@@ -136,7 +136,7 @@ impl peers_server::Peers for PeersService {
                 Some(from) => from,
                 None => *from.insert(self.check(&who, chunk.header.as_ref()).await?),
             };
-            self.peers.hear(from);
+            self.peers.record_message(from);
             let own = self.peers.own().member;
             let messages = chunk.messages.iter().map(|bytes| message_of(bytes, from, own));
             self.replica.step(messages.collect::<Result<_, _>>()?).await?;

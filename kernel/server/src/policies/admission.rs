@@ -72,15 +72,15 @@ impl AdmissionPlugins {
             resource: request.resource.clone(),
             namespace: request.namespace.clone(),
             name: request.name.clone(),
-            active: words(active),
-            candidate: words(shadow),
+            active: summarize(active),
+            candidate: summarize(shadow),
             ..DifferingDecision::default()
         })
     }
 }
 
 /// Describes an answer in one line. It names no part of the object, which may be a Secret.
-fn words(answer: &Result<AdmissionResponse, CallError>) -> String {
+fn summarize(answer: &Result<AdmissionResponse, CallError>) -> String {
     match answer {
         Err(error) => format!("it fails: {error}"),
         Ok(AdmissionResponse { denial: Some(why), .. }) => format!("deny: {why}"),

@@ -64,12 +64,12 @@ impl ConversionPlugins {
                 resource: resource.to_owned(),
                 namespace: object.metadata.namespace.clone(),
                 name: object.metadata.name.clone(),
-                active: words(active),
+                active: summarize(active),
                 candidate: match (active, shadow) {
                     (Ok(Ok(one)), Ok(Ok(other))) => {
                         format!("differ at {}", first_difference(&one.to_value(), &other.to_value()))
                     }
-                    _ => words(shadow),
+                    _ => summarize(shadow),
                 },
                 ..DifferingDecision::default()
             }
@@ -79,7 +79,7 @@ impl ConversionPlugins {
 }
 
 /// Describes an answer in one line, without the values of the object.
-fn words(answer: &Result<ConversionResult, CallError>) -> String {
+fn summarize(answer: &Result<ConversionResult, CallError>) -> String {
     match answer {
         Err(error) => format!("it fails: {error}"),
         Ok(Err(reason)) => format!("refuse: {reason}"),

@@ -68,22 +68,22 @@ pub struct Policies {
 }
 
 impl Policies {
-    /// Starts the plugin registry, and the loops of all slots that plugins fill, now and later. Returns at once: until
-    /// a plugin is compiled, the built-in scheduler serves the default scheduler name; pods with other scheduler names,
-    /// and controllers, wait.
+    /// Starts the plugin registry, and a loop for each slot that has a plugin now or gets one later. Does not wait for plugins
+    /// to compile. Meanwhile the built-in scheduler serves the default scheduler name; controllers, and pods with other
+    /// scheduler names, wait.
     pub fn start(replica: ReplicaHandle, engine: Arc<PluginEngine>, events: &EventRecorder) -> Self {
         let leadership = replica.leadership();
-        Self::start_led(replica, leadership, engine, events, Some(Reviewer::default()))
+        Self::start_with_leadership(replica, leadership, engine, events, Some(Reviewer::default()))
     }
 
-    /// Passes the plans of controllers through the admission chain of a server. They wait for this call.
-    pub(crate) fn review_by(&self, api: &Arc<ApiServer>) {
+    /// Sets the server whose admission chain reviews the plans of controllers. Those plans wait until this is called.
+    pub(crate) fn set_reviewer(&self, api: &Arc<ApiServer>) {
         if let Some(reviewer) = &self.reviewer {
             reviewer.get_or_init(|| (Arc::downgrade(api), tokio::runtime::Handle::current()));
         }
     }
 
-    fn start_led(
+    fn start_with_leadership(
         replica: ReplicaHandle,
         leadership: watch::Receiver<Option<u64>>,
         engine: Arc<PluginEngine>,
@@ -119,8 +119,8 @@ impl Policies {
             loops: Vec::new(),
             term: None,
             stale: true,
-            unfit: Vec::new(),
-            again: None,
+            load_failures: Vec::new(),
+            reload_at: None,
         };
         let thread = spawn("plugins", move || supervisor.run());
         Policies {
@@ -135,20 +135,19 @@ impl Policies {
         }
     }
 
-    /// Returns the figures of a plugin that is loaded here.
+    /// Returns the statistics of a plugin that is loaded on this server.
     pub fn figures(&self, name: &str) -> Option<PluginFigures> {
         self.registry.figures(name)
     }
 
-    /// Returns the lines after a number that a controller has logged since it was loaded here; `None` if it is not
-    /// loaded.
+    /// Returns a controller's log lines with numbers above `after`; `None` if it is not loaded. The log begins when this server
+    /// loads the controller.
     pub fn logs(&self, name: &str, after: u64) -> Option<Vec<LogLine>> {
         let member = self.registry.member(name)?;
         Some(member.loaded.log().after(after))
     }
 
-    /// Returns where the active plugin of a scheduler name would place a pod now, and why, with at most `most`
-    /// verdicts.
+    /// Explains where the active plugin of `scheduler` would place a pod now. The answer has at most `most` verdicts.
     ///
     /// # Errors
     /// If no plugin is active there, or it cannot explain this pod.
@@ -156,8 +155,8 @@ impl Policies {
         self.queries.explain(scheduler, pod, most).await
     }
 
-    /// Records the input and the answers of the active plugin of a scheduler name, for this many decisions; 0: until
-    /// the receiver is dropped. Works only on the leader.
+    /// Records the input and the answers of the active plugin of `scheduler`. The recording ends after `decisions` decisions
+    /// or, if that is 0, when the receiver is dropped. Works only on the leader.
     ///
     /// # Errors
     /// If no plugin is active there, or it is already being recorded.
@@ -232,13 +231,14 @@ struct PluginSupervisor {
     /// The slots that have a loop, by world.
     slots: HashSet<(World, String)>,
     loops: Vec<JoinHandle<()>>,
-    /// The term of the slot assignments, and whether the Plugin objects may have changed since.
+    /// The term for which the slot assignments were published.
     term: Option<u64>,
+    /// True if the Plugin objects may have changed since the assignments were published.
     stale: bool,
-    /// Plugins that cannot be loaded and are to be rolled back.
-    unfit: Vec<LoadFailure>,
-    /// When to load plugins again that could not be compiled for lack of memory or time.
-    again: Option<Instant>,
+    /// Plugins that cannot be loaded for a permanent reason. The leader rolls them back.
+    load_failures: Vec<LoadFailure>,
+    /// When to retry the plugins whose compilation ran out of memory or time.
+    reload_at: Option<Instant>,
 }
 
 impl PluginSupervisor {
@@ -270,12 +270,12 @@ impl PluginSupervisor {
                 }
             }
         }
-        let unfit = self.registry.reconcile(self.term).into_iter();
+        let failures = self.registry.reconcile(self.term).into_iter();
         self.admission.adopt(self.term);
         self.conversion.adopt(self.term);
-        let (passing, unfit) = unfit.partition::<Vec<_>, _>(|unfit| unfit.passes);
-        self.unfit = unfit;
-        self.again = (!passing.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
+        let (transient, permanent) = failures.partition::<Vec<_>, _>(|failure| failure.is_transient);
+        self.load_failures = permanent;
+        self.reload_at = (!transient.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
     }
 
     fn start_loop(&self, world: World, slot: &str) -> Option<JoinHandle<()>> {
@@ -323,7 +323,7 @@ impl PolicyHandler for PluginSupervisor {
     }
 
     fn sync_plugins(&mut self, term: Option<u64>) {
-        self.stale |= self.again.is_some_and(|again| again <= Instant::now());
+        self.stale |= self.reload_at.is_some_and(|reload_at| reload_at <= Instant::now());
         if std::mem::replace(&mut self.term, term) != term || std::mem::take(&mut self.stale) {
             self.stale = false;
             self.reconcile();
@@ -331,18 +331,18 @@ impl PolicyHandler for PluginSupervisor {
     }
 
     fn due(&self) -> Option<Instant> {
-        (!self.unfit.is_empty()).then(Instant::now)
+        (!self.load_failures.is_empty()).then(Instant::now)
     }
 
     fn decide(&mut self, term: u64) {
-        for unfit in self.unfit.drain(..) {
-            self.registry.roll_back(term, &unfit.name, &unfit.why);
+        for failure in self.load_failures.drain(..) {
+            self.registry.roll_back(term, &failure.name, &failure.why);
         }
     }
 
     async fn woken(&mut self) {
-        match self.again {
-            Some(again) => tokio::time::sleep_until(again.into()).await,
+        match self.reload_at {
+            Some(reload_at) => tokio::time::sleep_until(reload_at.into()).await,
             None => std::future::pending().await,
         }
     }

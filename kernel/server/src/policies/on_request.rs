@@ -196,7 +196,8 @@ impl<P: RequestWorld> RequestPlugins<P> {
         };
         let (answer, side) = timed(slot.active.as_deref());
         if let (Err(error), Some(active)) = (&answer, &slot.active) {
-            // Without a successor it stays: a user who can make it fail must not be able to switch it off.
+            // Without a last good plugin the failing one stays active: a user who can make it fail must not be able to switch
+            // it off.
             self.failed(&active.member, error, slot.has_last_good);
         }
         if let Some((shadow, term)) = slot

@@ -64,7 +64,7 @@ pub struct LoadFailure {
     pub name: String,
     pub why: String,
     /// The cause is temporary, so the plugin is not rolled back.
-    pub passes: bool,
+    pub is_transient: bool,
 }
 
 /// All plugins of this replica.
@@ -156,9 +156,9 @@ impl PluginRegistry {
         }
         // Active plugins first, and schedulers before controllers: these have work waiting.
         specs.sort_by_key(|(_, spec)| (spec.mode != Mode::Active, spec.world != World::Scheduler));
-        let mut unfit = Vec::new();
+        let mut failures = Vec::new();
         for (object, spec) in specs.iter().filter(|(_, spec)| spec.mode != Mode::Standby) {
-            unfit.extend(self.load(object, spec).err());
+            failures.extend(self.load(object, spec).err());
             self.publish(spec.world, &spec.slot, &specs, term);
         }
         slots
@@ -166,15 +166,15 @@ impl PluginRegistry {
             .for_each(|(world, slot)| self.publish(*world, slot, &specs, term));
         // Standby plugins are compiled last, so that they can be activated without a delay.
         for (object, spec) in specs.iter().filter(|(_, spec)| spec.mode == Mode::Standby) {
-            unfit.extend(self.load(object, spec).err());
+            failures.extend(self.load(object, spec).err());
         }
         if term.is_some() && !self.engine.is_closed() {
-            for waits in unfit.iter().filter(|unfit: &&LoadFailure| unfit.passes) {
+            for waits in failures.iter().filter(|failure: &&LoadFailure| failure.is_transient) {
                 let key = Key::new(plugin::RESOURCE, "", &waits.name);
                 self.events.warning(&key, "PluginNotCompiled", &waits.why);
             }
         }
-        unfit
+        failures
     }
 
     /// Publishes the assignment of a slot, from the plugins that are loaded.
@@ -226,25 +226,25 @@ impl PluginRegistry {
         if self.loaded(name, spec).is_some() || self.engine.is_closed() {
             return Ok(());
         }
-        let unfit = |why: String, passes: bool| {
+        let failure = |why: String, is_transient: bool| {
             tracing::warn!(plugin = name, digest = spec.digest, why, "a plugin cannot be loaded");
             LoadFailure {
                 name: name.clone(),
                 why,
-                passes,
+                is_transient,
             }
         };
         let built_in = self.engine.precompiled().wasm(&spec.digest).map(Bytes::from_static);
         let bytes = built_in.or_else(|| self.replica.snapshot().blob(&spec.digest));
         let bytes =
-            bytes.ok_or_else(|| unfit(format!("its component ({}) is not in the state", spec.digest), false))?;
+            bytes.ok_or_else(|| failure(format!("its component ({}) is not in the state", spec.digest), false))?;
         let started = Instant::now();
         let loaded = self
             .engine
             .load(spec.world, &bytes, &spec.config, Limits::for_world(spec.world));
         let loaded = match loaded {
             Err(_) if self.engine.is_closed() => return Ok(()),
-            loaded => loaded.map_err(|error| unfit(error.to_string(), error.passes()))?,
+            loaded => loaded.map_err(|error| failure(error.to_string(), error.passes()))?,
         };
         tracing::info!(plugin = name, digest = spec.digest, elapsed = ?started.elapsed(), "loaded a plugin");
         let member = LoadedPlugin {

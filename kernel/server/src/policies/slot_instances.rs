@@ -68,7 +68,7 @@ impl<P> SlotInstances<P> {
     /// Adopts the current assignment. Instances of plugins that it still names stay; others are created with `make`.
     pub fn apply_assignment(&mut self, term: Option<u64>, mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>) {
         let assignment = self.assignment.borrow_and_update();
-        let news = assignment.has_changed() || self.term != term;
+        let is_changed = assignment.has_changed() || self.term != term;
         let SlotAssignment {
             active,
             shadow,
@@ -77,7 +77,7 @@ impl<P> SlotInstances<P> {
         } = SlotAssignment::clone(&assignment);
         drop(assignment);
         self.term = term;
-        if news {
+        if is_changed {
             self.excluded.clear();
         }
         let mut left = None;
@@ -99,7 +99,7 @@ impl<P> SlotInstances<P> {
         self.previous = left
             .or_else(|| self.previous.take())
             .filter(|running| last_good.as_ref() == Some(&running.member));
-        if news {
+        if is_changed {
             self.report_active();
         }
     }
@@ -207,7 +207,7 @@ impl<P> SlotInstances<P> {
     }
 
     /// Excludes a plugin from the slot. The last good one takes over, if there is one.
-    pub fn dismiss(
+    pub fn exclude_plugin(
         &mut self,
         role: Role,
         member: LoadedPlugin,

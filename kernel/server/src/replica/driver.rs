@@ -12,7 +12,7 @@ use super::{
     io_error,
     leader::LastHeard,
     lock::Lock,
-    persisting::Unwritten,
+    persisting::PendingWrite,
     quota,
     recovery::{OnDisk, recover},
     request::Request,
@@ -79,7 +79,7 @@ pub struct Driver {
     /// Size of the newest checkpoint, and of the log when it was written.
     pub(super) checkpoint_bytes: u64,
     pub(super) logged_before: u64,
-    /// When a checkpoint could not be written, until one is.
+    /// The time of the last failed checkpoint; `None` again after a successful one.
     pub(super) checkpoint_failed: Option<Instant>,
     /// When leadership was last transferred because of a full disk.
     pub(super) handed_over: Option<Instant>,
@@ -89,7 +89,7 @@ pub struct Driver {
     pub(super) only_reserve: Option<NoRoom>,
     pub(super) followers: Followers,
     /// Raft's last output, if it waits for room.
-    pub(super) unwritten: Option<Unwritten>,
+    pub(super) pending_write: Option<PendingWrite>,
     /// Why nothing can be written until a restart.
     pub(super) write_error: Option<String>,
 }
@@ -143,7 +143,7 @@ impl Driver {
             no_room: None,
             only_reserve: None,
             followers: Followers::default(),
-            unwritten: None,
+            pending_write: None,
             write_error: None,
         };
         driver.drain();
@@ -187,7 +187,7 @@ impl Driver {
     /// Returns why this member falls behind, or refuses writes.
     fn stuck(&self) -> Option<String> {
         // A leader without room hands leadership over, if it can.
-        let waits = |_: &&String| self.unwritten.is_some() || self.successor().is_none();
+        let waits = |_: &&String| self.pending_write.is_some() || self.successor().is_none();
         self.write_error.as_ref().or(self.why_full().filter(waits)).cloned()
     }
 
@@ -196,7 +196,7 @@ impl Driver {
         if self.write_error.is_some() {
             return self.write_error.clone();
         }
-        self.unwritten.as_ref()?;
+        self.pending_write.as_ref()?;
         let why = self.no_room.as_ref().map(|missing| missing.why.clone());
         Some(why.unwrap_or_default())
     }
@@ -235,7 +235,7 @@ impl Driver {
             // The only voter serves reads even while it cannot write.
             let serves = self.blocked().is_none() || self.replica.members().voters.len() <= 1;
             if self.replica.role() == Role::Leader && serves {
-                self.leader.hear();
+                self.leader.record_contact();
             }
             // Checked before anything is written: while a slow disk blocks this thread, the leader's messages queue up.
             let has_leader = self.leader.is_recent();
@@ -259,7 +259,7 @@ impl Driver {
         self.waiters.prune();
         // Without room for entries, reads wait for longer than their callers.
         self.reads.retain(|(_, read)| read.still_waits());
-        self.look_for_room();
+        self.poll_free_space();
         if self.blocked().is_some() {
             return;
         }

@@ -25,7 +25,8 @@ pub fn mark_full(message: &mut Message) {
     }
 }
 
-/// When each member has last answered, and when with a full disk. Answers during a slow write do not tell the latter.
+/// When each member last answered, and when it last reported a full disk. An answer sent during a slow write does not report a
+/// full disk.
 #[derive(Default)]
 pub struct Followers {
     answered: BTreeMap<u64, Instant>,

@@ -1,4 +1,4 @@
-//! A full disk. What needs room is refused or waits, and goes on by itself once there is room again.
+//! Handles a full disk: writes that need space are refused or wait, and resume once space is free.
 use super::{
     driver::Driver,
     reserve::Space,
@@ -71,8 +71,8 @@ impl Driver {
         }
     }
 
-    /// Looks whether there is room again. Called at each tick.
-    pub(super) fn look_for_room(&mut self) {
+    /// Checks whether a full disk has free space again. Called at each tick.
+    pub(super) fn poll_free_space(&mut self) {
         let Some(missing) = self.no_room.as_mut().or(self.only_reserve.as_mut()) else {
             return;
         };
@@ -92,7 +92,7 @@ impl Driver {
     }
 }
 
-/// Returns whether a file system may have this many bytes, which is cheaper to ask than to try.
+/// Returns whether a file system may have this many free bytes. `statvfs` is cheaper than a trial write.
 pub fn may_have_room(dir: &Path, bytes: u64) -> bool {
     // A file system without a limit reports no blocks at all.
     rustix::fs::statvfs(dir).map_or(true, |system| {

@@ -89,7 +89,8 @@ impl Driver {
         // them again until there is room.
         if message.msg_type() == MessageType::MsgAppend && !message.entries.is_empty() {
             let bytes = message.entries.iter().map(|entry| entry.data.len() + ENTRY).sum();
-            if self.make_room(bytes, Space::Ordinary).is_err() && self.make_room(bytes, Space::Reserve).is_err() {
+            if self.reserve_space(bytes, Space::Ordinary).is_err() && self.reserve_space(bytes, Space::Reserve).is_err()
+            {
                 return;
             }
         }
@@ -99,7 +100,7 @@ impl Driver {
         }
         // Without room this member does not follow the state, so its clients and nodes need another server.
         if from == self.replica.leader() && self.no_room.is_none() {
-            self.leader.hear();
+            self.leader.record_contact();
         }
     }
 

@@ -5,14 +5,14 @@ use sampan_state::{Replica, Role};
 /// Ticks for which a change lasts before it is logged: an election passes through several states.
 const SETTLED_TICKS: u32 = 4;
 
-/// The same for the loss of the leader: a start and an election take less.
+/// Ticks without a leader before that is logged: a start and an election take less.
 const LEADERLESS_TICKS: u32 = 20;
 
 /// Ticks without a message after which a voter counts as unreachable.
 const SILENT_TICKS: u64 = 40;
 
-/// The same for a server without a leader, which asks for votes at least every 20 ticks. The loss of a leader is logged 30
-/// ticks after its last message at the earliest, so that line names all voters that are away.
+/// Replaces [`SILENT_TICKS`] on a server without a leader, which asks for votes at least every 20 ticks. The loss of a leader
+/// is logged 30 ticks after its last message at the earliest, so that line names all unreachable voters.
 const SILENT_TICKS_WITHOUT_LEADER: u64 = 25;
 
 /// A server's place in the group. The lists are of unreachable voters.
@@ -36,7 +36,7 @@ pub struct GroupLog {
 impl GroupLog {
     /// Logs what has changed. Called at each tick.
     pub fn tick(&mut self, replica: &Replica) {
-        match self.news(replica) {
+        match self.next_line(replica) {
             Some((GroupRole::Follows(_), line)) => tracing::info!("{line}"),
             Some((GroupRole::Leads(missing), line)) if missing.is_empty() => tracing::info!("{line}"),
             Some((_, line)) => tracing::warn!("{line}"),
@@ -45,10 +45,10 @@ impl GroupLog {
     }
 
     /// Returns the role if it has changed, and the line to log.
-    fn news(&mut self, replica: &Replica) -> Option<(GroupRole, String)> {
+    fn next_line(&mut self, replica: &Replica) -> Option<(GroupRole, String)> {
         let members = replica.members();
         let voters = members.voters.len();
-        // Before it has received the state a new member knows no voters; a single server has nothing to tell.
+        // A new member knows no voters until it has received the state, and a single server has nothing to log.
         if voters + members.learners.len() <= 1 {
             return None;
         }
@@ -59,7 +59,7 @@ impl GroupLog {
             (_, leader) if replica.silent_voters(SILENT_TICKS).contains(&leader) => GroupRole::CutOff(leader),
             (_, leader) => GroupRole::Follows(leader),
         };
-        if !self.is_news(&now) {
+        if !self.should_log(&now) {
             return None;
         }
         let known = peers::members(&replica.store().snapshot());
@@ -73,7 +73,7 @@ impl GroupLog {
     }
 
     /// Returns whether a role has lasted, and was not logged last.
-    fn is_news(&mut self, now: &GroupRole) -> bool {
+    fn should_log(&mut self, now: &GroupRole) -> bool {
         let lasted = match self.current.take() {
             Some((before, ticks)) if before == *now => ticks.saturating_add(1),
             _ => 1,
@@ -127,7 +127,7 @@ mod tests {
         let mut lines = Vec::new();
         for (group_role, ticks) in roles {
             for _ in 0..*ticks {
-                if log.is_news(group_role) {
+                if log.should_log(group_role) {
                     lines.push(text(group_role, log.logged.as_ref(), 3, |id| format!("s{id}")));
                     log.logged = Some(group_role.clone());
                 }
@@ -189,7 +189,7 @@ mod tests {
             let is_connected = tick < 200;
             for (replica, log, lines) in &mut servers {
                 replica.tick();
-                let line = log.news(replica).map(|(_, line)| line);
+                let line = log.next_line(replica).map(|(_, line)| line);
                 lines.extend(line.filter(|_| !is_connected));
             }
             loop {

@@ -18,7 +18,7 @@ impl LastHeard {
     }
 
     /// Records a message of the leader, or that this member leads.
-    pub fn hear(&mut self) {
+    pub fn record_contact(&mut self) {
         self.0 = Instant::now();
     }
 

@@ -73,17 +73,17 @@ impl Listeners {
     pub fn note(&mut self, events: &[Arc<Event>]) -> Vec<Arc<Listener>> {
         let mut woken = Vec::new();
         let Some(first) = events.first() else { return woken };
-        self.tell(EVERY, first.revision, &mut woken);
-        let mut told: Vec<&str> = Vec::new();
+        self.notify_resource(EVERY, first.revision, &mut woken);
+        let mut notified: Vec<&str> = Vec::new();
         for event in events {
             if let Some(listeners) = self.by_key.get_mut(&event.key) {
                 mark_unread(listeners, event.revision, &mut woken);
             }
             let resource = &*event.key.resource;
             // A linear search, since few resources change at once.
-            if !told.contains(&resource) {
-                told.push(resource);
-                self.tell(resource, event.revision, &mut woken);
+            if !notified.contains(&resource) {
+                notified.push(resource);
+                self.notify_resource(resource, event.revision, &mut woken);
             }
         }
         woken
@@ -98,7 +98,7 @@ impl Listeners {
         woken
     }
 
-    fn tell(&mut self, resource: &str, first: Revision, woken: &mut Vec<Arc<Listener>>) {
+    fn notify_resource(&mut self, resource: &str, first: Revision, woken: &mut Vec<Arc<Listener>>) {
         let Some(listeners) = self.by_resource.get_mut(resource) else {
             return;
         };

@@ -1,4 +1,4 @@
-//! The driver's writes: Raft's output goes to the log, and what depends on it follows once it is on disk.
+//! The driver's writes: appends Raft's output to the log, and sends the dependent messages and replies once it is on disk.
 //!
 //! Keeps the invariant S1 of `docs/state.md`.
 use super::{
@@ -18,28 +18,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A checkpoint is written when the log has grown by this much since the last one, and by the size of that one, so that a
-/// large state is not written again after few changes.
+/// A checkpoint is due when the log has grown, since the last one, by this many bytes and by that checkpoint's size. The second
+/// bound keeps a few changes from rewriting a large state.
 const CHECKPOINT_AFTER: u64 = 32 << 20;
 
 /// Delay before another attempt at a checkpoint that could not be written.
 const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Size of what Raft and the log add to a proposal, and of the records that Raft writes by itself.
+/// Bytes reserved with each proposal for the framing of Raft and the log, and for the records that Raft writes by itself.
 const RECORD_OVERHEAD: u64 = 4096;
 
-/// A write that is not on disk yet, and what follows once it is.
-pub struct Unwritten {
+/// A write that is not on disk yet, and the work that waits for it.
+///
+/// `state` is set only while `outcome` is `None`.
+pub struct PendingWrite {
     /// Index of a received state, which becomes the newest checkpoint before the record is written.
     state: Option<u64>,
     record: Option<Persisted>,
-    /// None: Raft's output is in the record, and Raft tells what follows.
+    /// The messages and results to release after the write. `None` while `record` is Raft's output: `Replica::persisted`
+    /// returns the outcome once that is on disk.
     outcome: Option<Outcome>,
 }
 
 impl Driver {
-    /// Writes to the log, while heartbeats pass.
-    fn on_disk<T>(&mut self, write: impl FnOnce(&mut Segments) -> T) -> T {
+    /// Runs a disk write. If it is slow, other threads send and answer heartbeats meanwhile.
+    fn with_heartbeats<T>(&mut self, write: impl FnOnce(&mut Segments) -> T) -> T {
         let heartbeats = self.replica.heartbeats();
         self.slow_disk.during(heartbeats, || write(&mut self.log))
     }
@@ -49,7 +52,7 @@ impl Driver {
         if self.log.is_reserved(bytes) {
             return Ok(());
         }
-        self.on_disk(|log| log.reserve(bytes))
+        self.with_heartbeats(|log| log.reserve(bytes))
     }
 
     /// Checks that a proposal of this many bytes can be committed.
@@ -66,7 +69,7 @@ impl Driver {
     }
 
     /// Checks that no earlier write has failed, and that the disk has room for these bytes and for all other proposals.
-    pub(super) fn make_room(&mut self, bytes: usize, space: Space) -> Result<(), ApiError> {
+    pub(super) fn reserve_space(&mut self, bytes: usize, space: Space) -> Result<(), ApiError> {
         if let Some(why) = &self.write_error {
             return Err(ApiError::unavailable(why.clone()));
         }
@@ -86,14 +89,14 @@ impl Driver {
         }
     }
 
-    /// Persists and applies until nothing is left to do, or the disk is full. Returns the answers to give once the new state
-    /// is published.
+    /// Persists and applies Raft's output until none is left, or the disk is full. Returns the replies, which the caller sends
+    /// after it has published the new state.
     pub(super) fn drain(&mut self) -> Vec<ReadyReply> {
         let mut answers = Vec::new();
-        // A record that found no room waits until there is some.
-        let waits = self.unwritten.is_some() && self.no_room.is_some();
+        // A record that hit a full disk is retried only once there is free space.
+        let waits = self.pending_write.is_some() && self.no_room.is_some();
         while !waits && self.write_error.is_none() {
-            match self.work(&mut answers) {
+            match self.persist_next(&mut answers) {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(why) => drop(self.stop_writing(why)),
@@ -116,33 +119,33 @@ impl Driver {
         answers
     }
 
-    /// Does the next step. Returns whether there may be more.
-    fn work(&mut self, answers: &mut Vec<ReadyReply>) -> Result<bool, String> {
-        let mut unwritten = match self.unwritten.take() {
-            Some(unwritten) => unwritten,
+    /// Writes the pending record or Raft's next output, and does the work that waits for it. Returns whether more may remain.
+    fn persist_next(&mut self, answers: &mut Vec<ReadyReply>) -> Result<bool, String> {
+        let mut pending_write = match self.pending_write.take() {
+            Some(pending_write) => pending_write,
             None => match self.replica.output().map_err(|error| error.to_string())? {
-                Some(output) => self.begin(output),
+                Some(output) => self.begin_write(output),
                 None => return Ok(false),
             },
         };
-        match self.write(&mut unwritten) {
+        match self.write(&mut pending_write) {
             Ok(()) => {}
             Err(error) if is_full(&error) => {
-                let bytes = unwritten.record.as_ref().map_or(0, Persisted::encoded_len);
+                let bytes = pending_write.record.as_ref().map_or(0, Persisted::encoded_len);
                 self.note_full(Space::Reserve, bytes as u64, &error);
-                self.unwritten = Some(unwritten);
+                self.pending_write = Some(pending_write);
                 return Ok(false);
             }
             Err(error) => return Err(format!("the log cannot be written: {error}")),
         }
-        if let Some(outcome) = unwritten.outcome {
+        if let Some(outcome) = pending_write.outcome {
             self.send(outcome.messages);
             for (context, applied) in outcome.applied {
                 self.waiters.answer(&context, applied.results, answers);
             }
         } else {
             let mut outcome = self.replica.persisted().map_err(|error| error.to_string())?;
-            self.unwritten = Some(Unwritten {
+            self.pending_write = Some(PendingWrite {
                 state: None,
                 record: outcome.persist.take(),
                 outcome: Some(outcome),
@@ -158,27 +161,27 @@ impl Driver {
         messages.into_iter().for_each(&**self.send_message);
     }
 
-    /// Begins with an output: sends what need not wait for the disk.
-    fn begin(&mut self, output: Output) -> Unwritten {
+    /// Sends the messages and queues the reads of an output, which need not wait for the disk. Returns the part to write.
+    fn begin_write(&mut self, output: Output) -> PendingWrite {
         self.send(output.messages);
         for (context, index) in output.reads {
             let waiters = self.waiters.take(&context).into_iter();
             self.reads.extend(waiters.map(|waiter| (index, waiter)));
         }
-        Unwritten {
+        PendingWrite {
             state: output.took_state.then(|| self.replica.store().applied()),
             record: output.persist,
             outcome: None,
         }
     }
 
-    fn write(&mut self, unwritten: &mut Unwritten) -> io::Result<()> {
-        if let Some(index) = unwritten.state {
+    fn write(&mut self, pending_write: &mut PendingWrite) -> io::Result<()> {
+        if let Some(index) = pending_write.state {
             self.adopt_state(index)?;
-            unwritten.state = None;
+            pending_write.state = None;
         }
-        match &unwritten.record {
-            Some(record) => self.on_disk(|log| log.append(record)),
+        match &pending_write.record {
+            Some(record) => self.with_heartbeats(|log| log.append(record)),
             None => Ok(()),
         }
     }
@@ -188,7 +191,7 @@ impl Driver {
         let missing = || io::Error::other("the file of the received state is missing");
         let mut file = self.received.take().ok_or_else(missing)?;
         let snapshots = self.snapshots.clone();
-        match self.on_disk(|_| checkpoints::adopt(&snapshots, &mut file, index)) {
+        match self.with_heartbeats(|_| checkpoints::adopt(&snapshots, &mut file, index)) {
             Ok(written) => {
                 (self.checkpoint_bytes, self.logged_before) = (written.bytes, self.log.bytes());
                 Ok(())
@@ -207,20 +210,20 @@ impl Driver {
         let error = ApiError::unavailable(why.clone());
         self.waiters.fail_all(&error);
         self.write_error = Some(why);
-        // Room would not help.
+        // Free space would not fix this error, so the disk is no longer reported as full.
         (self.no_room, self.only_reserve) = (None, None);
         error
     }
 
-    /// Reports the first of several failures.
+    /// Records a failed checkpoint. Only the first of consecutive failures is logged.
     fn note_failed_checkpoint(&mut self, error: &dyn std::fmt::Display) {
         if self.checkpoint_failed.replace(Instant::now()).is_none() {
             tracing::warn!(%error, "cannot write a checkpoint; the log keeps growing");
         }
     }
 
-    /// Starts to write a checkpoint in the background when the log has grown enough, and removes log segments that a
-    /// finished one includes.
+    /// Starts a checkpoint in the background when the log has grown enough. When one has finished, removes the log segments
+    /// that the oldest kept checkpoint covers.
     pub(super) fn checkpoint_if_due(&mut self) {
         match self.background.finished() {
             Some(Ok(written)) => {
@@ -228,7 +231,7 @@ impl Driver {
                     tracing::info!("checkpoints can be written again");
                 }
                 self.checkpoint_bytes = written.bytes;
-                self.on_disk(|log| log.forget(written.oldest));
+                self.with_heartbeats(|log| log.forget(written.oldest));
                 self.logged_before = self.log.bytes();
             }
             Some(Err(error)) => self.note_failed_checkpoint(&error),
@@ -244,7 +247,8 @@ impl Driver {
         }
     }
 
-    /// Returns whether an attempt at a checkpoint makes sense after the last one has failed.
+    /// Returns whether a checkpoint may be attempted. After a failure, the retry delay must have passed and the disk must
+    /// appear to have room.
     fn may_write_checkpoint(&self) -> bool {
         self.checkpoint_failed.is_none_or(|at| {
             let bytes = self.checkpoint_bytes.max(self.replica.store().bytes());

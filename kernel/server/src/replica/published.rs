@@ -124,16 +124,16 @@ impl Publisher {
     ) -> Vec<Arc<Listener>> {
         let before = self.published.snapshot.read().revision();
         let revision = snapshot.revision();
-        let news = snapshot.since(before).ok();
-        let news = news.map(|events| Arc::new(Batch { events, revision }));
+        let new_events = snapshot.since(before).ok();
+        let new_events = new_events.map(|events| Arc::new(Batch { events, revision }));
         let mut listeners = self.published.listeners.lock();
         // The snapshot first: a listener that is already running reads it as soon as it is notified.
         *self.published.snapshot.write() = snapshot;
         if revision != before {
-            *self.published.latest.write() = news.clone().map(|news| (before, news));
+            *self.published.latest.write() = new_events.clone().map(|new_events| (before, new_events));
         }
-        let woken = match news {
-            Some(news) => listeners.note(&news.events),
+        let woken = match new_events {
+            Some(new_events) => listeners.note(&new_events.events),
             // The history was cut off meanwhile: every listener must check.
             None => listeners.note_gap(before + 1),
         };

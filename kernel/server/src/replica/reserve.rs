@@ -5,7 +5,7 @@ use super::{driver::Driver, write_ahead_log::RESERVE_BYTES};
 use sampan_api::{ApiError, Operation, Write};
 use sampan_state::{Command, Snapshot};
 
-/// The end of the reserve, which deletions leave to Raft's own records: a start and an election write some.
+/// The last part of the reserve, which deletions may not use: Raft writes its own records there at a start and in an election.
 const RAFT_RESERVE_BYTES: u64 = 16 << 10;
 
 /// The space that a write may use.
@@ -16,7 +16,7 @@ pub enum Space {
 }
 
 impl Space {
-    /// Returns the bytes that must remain behind the write.
+    /// Returns the bytes that must stay free after the write.
     pub fn margin(self) -> u64 {
         match self {
             Space::Ordinary => RESERVE_BYTES,
@@ -25,8 +25,8 @@ impl Space {
     }
 }
 
-/// Returns whether a command takes a step of a deletion. Nodes and controllers send such steps together with other writes, which
-/// then pass with them.
+/// Returns whether a command contains a step of a deletion. Nodes and controllers batch such steps with other writes, so the
+/// whole command may use the reserve.
 pub fn is_deletion(command: &Command, state: &Snapshot) -> bool {
     let is_step = |write: &Write| {
         // The expiry of events would use up the reserve, and free nothing.
@@ -34,7 +34,7 @@ pub fn is_deletion(command: &Command, state: &Snapshot) -> bool {
         stored.is_some_and(|stored| match write.operation {
             Operation::Delete(_) => true,
             Operation::Create(_) | Operation::Bind(_) => false,
-            // The last status of a pod, finalizers, and the order to delete a volume's data.
+            // Updates of a terminating object: the last status of a pod, finalizers, and the request to delete a volume's data.
             _ => stored.metadata.deletion_timestamp.is_some(),
         })
     };
@@ -61,12 +61,12 @@ impl Driver {
         bytes: usize,
         is_deletion: impl FnOnce(&Snapshot) -> bool,
     ) -> Result<(), ApiError> {
-        let ordinary = self.make_room(bytes, Space::Ordinary);
+        let ordinary = self.reserve_space(bytes, Space::Ordinary);
         if ordinary.is_ok() && !self.majority_lacks_room() {
             return Ok(());
         }
         if is_deletion(&self.snapshot()) {
-            return ordinary.or_else(|_| self.make_room(bytes, Space::Reserve));
+            return ordinary.or_else(|_| self.reserve_space(bytes, Space::Reserve));
         }
         ordinary.and(Err(ApiError::unavailable(
             "too many servers have a full disk, and only deletions are accepted: free space there (`sampan status` \

@@ -67,7 +67,8 @@ impl SlowDisk {
         });
     }
 
-    /// Sends messages if a write is slow. The lock keeps the write from ending before, after which they could be wrong.
+    /// Sends messages if a write is slow. Holding the lock keeps the write from ending meanwhile: the heartbeats are valid only
+    /// until it ends.
     fn send(&self, messages: impl FnOnce(&Heartbeats) -> Vec<Message>) {
         let write = self.write.lock();
         if let Some((began, heartbeats)) = &*write

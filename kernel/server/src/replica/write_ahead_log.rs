@@ -157,7 +157,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Remembers a failure, after which nothing is written again. A full disk is none.
+    /// Records a failure, after which the log accepts no writes. A full disk does not count as a failure.
     fn note_failure(&mut self, done: io::Result<()>) -> io::Result<()> {
         done.map_err(|error| {
             if is_full(&error) {
@@ -177,8 +177,8 @@ impl Segments {
         if record.entries.len() < 2 || record.encoded_len() as u64 <= SPLIT_BYTES {
             return self.append_one(record);
         }
-        // After a full disk it goes on where it ended: a shorter record in the place of an unfinished one would leave the end of
-        // that behind it, which looks like damage.
+        // After a full disk the batch resumes at the entry that failed. A shorter record written over an unfinished one would
+        // leave the tail of that one on disk, which looks like damage.
         for entry in record.entries.iter().skip(self.written) {
             // A record must not mark entries as committed that come after it.
             let mut hard_state = record.hard_state.clone();

@@ -19,7 +19,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration}
 /// Default quota of the state, in bytes.
 pub const QUOTA: u64 = 8 << 30;
 
-/// Default time without a heartbeat after which a node counts as lost; long Kubernetes' default, too.
+/// Default time without a heartbeat after which a node counts as lost. Kubernetes had the same default for a long time.
 pub const NODE_GRACE: Duration = Duration::from_secs(40);
 
 /// Configuration of a server.
@@ -43,7 +43,7 @@ pub struct ServerConfig {
     pub alone: bool,
     /// True if a node beside the server runs pods that need addresses.
     pub runs_pods: bool,
-    /// Range of their addresses; if empty, that which the machine has in the cluster, or else a free one.
+    /// Range of those pods' addresses. If it is empty, the machine keeps its range in the cluster, or gets a free one.
     pub pod_cidr: String,
     /// Ranges of addresses for a new cluster; an existing one must have the same. None: the default ones for a new cluster,
     /// any for an existing one.

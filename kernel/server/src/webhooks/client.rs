@@ -68,7 +68,7 @@ pub enum WebhookError {
     Answer(String),
 }
 
-/// A connection is reused only for a request with the same.
+/// The key of the connection pool: a request reuses a connection only if all these fields match.
 #[derive(PartialEq, Eq, Hash)]
 struct Peer {
     route: Route,

@@ -50,7 +50,7 @@ impl Draft<'_> {
             return Err(refused("the node is cordoned".to_owned()));
         }
         let used = self.used(&binding.node);
-        if let Some(why) = turns_down(&node, &view, &used) {
+        if let Some(why) = refusal_reason(&node, &view, &used) {
             return Err(refused(why));
         }
         if self.level() >= u64::from(priority::LEVEL)
@@ -132,7 +132,7 @@ fn tolerates_cordon(pod: &PodView) -> bool {
 }
 
 /// Returns why a node cannot take a pod.
-fn turns_down(node: &NodeView, pod: &PodView, used: &ResourceList) -> Option<String> {
+fn refusal_reason(node: &NodeView, pod: &PodView, used: &ResourceList) -> Option<String> {
     for taint in node.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule") {
         if !pod.tolerations.iter().any(|toleration| toleration.tolerates(taint)) {
             return Some(format!(
@@ -141,14 +141,14 @@ fn turns_down(node: &NodeView, pod: &PodView, used: &ResourceList) -> Option<Str
             ));
         }
     }
-    let (asks, free) = (pod.asks.usual, node.has.usual.minus(used.usual));
-    (!asks.fits(free)).then(|| {
+    let (requests, free) = (pod.requests.usual, node.has.usual.minus(used.usual));
+    (!requests.fits(free)).then(|| {
         format!(
             "the node is full: the pod requests {} mCPU, {} bytes of memory and {} bytes of ephemeral storage; free are {} \
              mCPU, {} bytes of memory, {} bytes of ephemeral storage, and {} pods",
-            asks.milli_cpu,
-            asks.memory,
-            asks.ephemeral_storage,
+            requests.milli_cpu,
+            requests.memory,
+            requests.ephemeral_storage,
             free.milli_cpu,
             free.memory,
             free.ephemeral_storage,
@@ -157,7 +157,7 @@ fn turns_down(node: &NodeView, pod: &PodView, used: &ResourceList) -> Option<Str
     })
 }
 
-/// Like [`turns_down`], for what builds below the feature level do not check: gates, and extended resources.
+/// Like [`refusal_reason`], for what builds below the feature level do not check: gates, and extended resources.
 fn holds_back(node: &NodeView, pod: &PodView, used: ResourceList) -> Option<String> {
     if pod.gated {
         return Some("the pod has scheduling gates".to_owned());
@@ -166,7 +166,7 @@ fn holds_back(node: &NodeView, pod: &PodView, used: ResourceList) -> Option<Stri
         return Some(format!("its request for {name} is not a quantity"));
     }
     let free = node.has.clone().minus(&used);
-    let (name, asked, free) = pod.asks.short_of(&free)?;
+    let (name, asked, free) = pod.requests.short_of(&free)?;
     Some(format!(
         "the node is full: the pod requests {asked} of {name}, and {free} are free"
     ))

@@ -127,8 +127,8 @@ impl Draft<'_> {
                 .is_some_and(|kind| has_version(kind))
     }
 
-    /// Adds the finalizer to a definition that is deleted while it has objects. One without objects loses it: a manifest may
-    /// have brought it along, and no removal of an object would end it.
+    /// Adds the finalizer to a definition that is deleted while it has objects. Removes it from a definition without objects: a
+    /// manifest may have set it, and no removal of an object would ever clear it.
     pub(super) fn hold_definition(&self, key: &Key, object: &mut Object) {
         let finalizers = &mut object.metadata.finalizers;
         if self.objects_of(&key.name).next().is_none() {

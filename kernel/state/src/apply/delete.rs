@@ -77,7 +77,7 @@ impl Draft<'_> {
         self.put(key, stored)
     }
 
-    /// Marks a pod as ended that its finalizers keep. It is removed with the last of them.
+    /// Marks a pod as ended while its finalizers keep it. The pod is removed with its last finalizer.
     fn end(&mut self, key: Key, mut pod: Object) -> Result<(), ApiError> {
         let now = self.now;
         let until = pod.metadata.deletion_timestamp.map_or(now, |known| known.min(now));

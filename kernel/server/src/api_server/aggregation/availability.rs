@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Interval of the checks. After a failure it begins with the shorter one, and doubles.
+/// Interval of the checks. After a failure the delay starts at `FIRST_RETRY` and doubles.
 const PERIOD: Duration = Duration::from_secs(30);
 const FIRST_RETRY: Duration = Duration::from_millis(250);
 
@@ -185,7 +185,7 @@ fn concerns(event: &Event, key: &Key, spec: &ApiServiceSpec) -> bool {
             .get("kubernetes.io/service-name")
             .is_some_and(|name| is_service(name)),
         _ if event.key != *key => false,
-        // The leader's own writes are no reason, but a client's write that removes the condition is.
+        // The leader's own writes trigger no check. A new spec does, and so does a client's write that removes the condition.
         _ => {
             let has_same_spec = |previous: &Arc<Object>| previous.metadata.generation == meta.generation;
             !event.previous.as_ref().is_some_and(has_same_spec) || conditions::find(&event.object, AVAILABLE).is_null()

@@ -37,7 +37,8 @@ fn served(state: &Snapshot) -> BTreeMap<String, (u32, &'static str)> {
         let versions = kind.definition.versions.iter().filter(|version| version.served);
         served.extend(versions.map(|version| (kind.definition.api_version(version), (1000, "true"))));
     }
-    // Helm does not install a chart whose APIService exists, and that of metrics-server would.
+    // The metrics group is left out: Helm refuses a chart whose APIService exists already, and the chart of metrics-server has
+    // this one.
     for api_version in built_in().filter(|api_version| definition::group_of(api_version) != METRICS) {
         let priority = if api_version == "v1" { 18_000 } else { 17_000 };
         served.insert(api_version.to_owned(), (priority, "onstart"));

@@ -86,7 +86,7 @@ fn is_available(object: &Object) -> bool {
 pub struct ExtensionResources(Mutex<HashMap<String, Bytes>>);
 
 impl ExtensionResources {
-    /// Describes the APIService of a group version for discovery; an empty text stands for all.
+    /// Describes the APIService of a group version for discovery, or all APIServices if `api_version` is empty.
     pub fn describe(&self, api_version: &str, state: &Snapshot) -> Vec<rpc::ApiService> {
         let describe = |object: &Object| {
             let (spec, mut resources) = (ApiServiceSpec::of(object), None);

@@ -1,5 +1,5 @@
-//! The gRPC service `Extensions`: authorizes a request, and sends it to an extension server. That knows the servers by their
-//! front-proxy certificate, and the user by the headers `X-Remote-*`.
+//! The gRPC service `Extensions`: authorizes a request, and sends it to an extension server. The extension server identifies
+//! the servers by their front-proxy certificate, and the user by the headers `X-Remote-*`.
 use super::{ApiServiceSpec, is_available, key_of};
 use crate::{
     api_server::{ApiServer, ResponseStream, authorization, caller, request_info::RequestInfo},
@@ -76,7 +76,7 @@ fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) 
         .unwrap_or(info.path())
         .split('/')
         .collect();
-    // The extension server must not read another action from the path than this one does.
+    // The extension server must derive the same action from the path as this server.
     let is_plain = segments
         .iter()
         .skip(1)
@@ -132,13 +132,13 @@ async fn send(
     let sent = tokio::time::timeout(RESPONSE_TIMEOUT, api.send_to_extension(&config, request)).await;
     let sent = sent.map_err(|_| failed(&WebhookError::Timeout(RESPONSE_TIMEOUT)))?;
     let (response, lease) = sent.map_err(|error| failed(&error))?;
-    // The client would follow it with its credentials.
+    // The client would follow a redirect, and send its credentials there.
     if response.status().is_redirection() && response.headers().contains_key(header::LOCATION) {
         return Err(failed(&"it answered with a redirect, which is not permitted"));
     }
     let head = rpc::ExtensionResponse {
         status: response.status().as_u16().into(),
-        headers: passed_back(response.headers()),
+        headers: forwarded_headers(response.headers()),
         data: Bytes::new(),
     };
     let (serving, replica, token) = (api.serving.clone(), api.replica.clone(), who.token.clone());
@@ -171,7 +171,7 @@ async fn send(
     Ok(Box::pin(stream::iter([Ok(head)]).chain(body).take_until(end)))
 }
 
-fn passed_back(headers: &HeaderMap) -> Vec<rpc::Header> {
+fn forwarded_headers(headers: &HeaderMap) -> Vec<rpc::Header> {
     let is_passed =
         |name: &str| name != "content-length" && RESPONSE_HEADERS.iter().any(|start| name.starts_with(start));
     let passed = headers.iter().filter(|(name, _)| is_passed(name.as_str()));

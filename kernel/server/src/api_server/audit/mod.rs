@@ -165,14 +165,15 @@ impl Drop for Recording<'_> {
         if self.checks.is_empty() && (is_refused || !is_own) {
             self.log.write(&self.event(&id, None));
         }
-        // The gateway discovers kinds for each request, and `impersonatedUser` tells of allowed impersonation.
+        // These checks need no line: the gateway discovers kinds for each request, and `impersonatedUser` already records an
+        // allowed impersonation.
         let is_routine =
             |check: &Check| check.allowed && (is_own || check.target == "/apis" || check.verb == "impersonate");
-        let mut telling = self.checks.iter().filter(|check| !is_routine(check)).peekable();
-        if telling.peek().is_none() && self.checks.last().is_some_and(|check| check.verb == "impersonate") {
+        let mut notable = self.checks.iter().filter(|check| !is_routine(check)).peekable();
+        if notable.peek().is_none() && self.checks.last().is_some_and(|check| check.verb == "impersonate") {
             self.log.write(&self.event(&id, None));
         }
-        telling.for_each(|check| self.log.write(&self.event(&id, Some(check))));
+        notable.for_each(|check| self.log.write(&self.event(&id, Some(check))));
     }
 }
 

@@ -38,7 +38,7 @@ pub struct Claims<'a> {
     pub issued: i64,
     /// None: the token ends only with its objects.
     pub expires: Option<i64>,
-    /// The Pod, Secret or Node that it ends with, and the Node of such a pod.
+    /// The Pod, Secret or Node that the token is bound to, and the Node of such a pod.
     pub objects: &'a [Arc<Object>],
 }
 
@@ -149,7 +149,7 @@ impl AccountTokens {
             ("secret", "secrets", &namespace),
             ("node", "nodes", ""),
         ] {
-            // The node of a pod is only information.
+            // In the token of a pod, the claim `node` is informational: the token is not bound to the node.
             let Some(named) = objects
                 .get(claim)
                 .filter(|_| claim != "node" || objects.get("pod").is_none())

@@ -69,7 +69,7 @@ pub fn plans(tokens: &AccountTokens, state: &Snapshot) -> Result<Vec<Plan>, ApiE
     let active = state
         .list(&namespaces)
         .filter(|(_, namespace)| namespace.metadata.deletion_timestamp.is_none());
-    // At the first start, these are created just before.
+    // The state may lack the system namespaces: the first start creates them just before these objects.
     let mut namespaces = BTreeSet::from(system_objects::NAMESPACES.map(Arc::from));
     namespaces.extend(active.map(|(key, _)| key.name));
     let mut writes = Vec::new();

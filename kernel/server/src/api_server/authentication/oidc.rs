@@ -27,7 +27,7 @@ pub struct OidcConfig {
     pub groups_prefix: String,
     /// Claims that tokens must have, with their values.
     pub required_claims: Vec<(String, String)>,
-    /// The accepted ones of [`ALGORITHMS`].
+    /// The accepted signature algorithms, a subset of [`ALGORITHMS`].
     pub algorithms: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ pub struct Oidc {
 }
 
 impl Oidc {
-    /// The provider is first asked when a token of it arrives, so that a server starts without it.
+    /// Does not contact the provider before one of its tokens arrives, so a server starts while the provider is down.
     pub fn new(config: OidcConfig) -> Self {
         Oidc {
             keys: IssuerKeys::new(config.issuer_url.clone(), config.ca_pem.clone()),

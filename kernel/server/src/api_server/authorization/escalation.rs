@@ -50,7 +50,7 @@ pub fn check_content(
         return Ok(());
     }
     let mut rules = rbac::rules_of(next)?;
-    // A selector can gather any rule.
+    // The selector of an aggregated role can pull in any rule, so the user needs all rights.
     let aggregates = |role: &Object| !role.field_value("aggregationRule").is_null();
     if key.resource == rbac::CLUSTER_ROLES && (aggregates(next) || stored.is_some_and(aggregates)) {
         let all = || vec![ALL.to_owned()];
@@ -98,7 +98,8 @@ pub fn check_planned(who: &Identity, write: &mut Write, state: &Snapshot) -> Res
     Ok(())
 }
 
-/// Returns whether an update leaves all that decides about rights as it is. Labels make a role part of others.
+/// Returns whether an update keeps everything that determines rights. That includes the labels, by which aggregated roles
+/// select a role.
 fn grants_the_same(stored: &Object, next: &Object) -> bool {
     stored.metadata.labels == next.metadata.labels && stored.fields.same(&next.fields, |_| true)
 }

@@ -21,7 +21,7 @@ use sampan_state::{Grant, Snapshot};
 /// The API group of the kinds that govern the cluster.
 const OWN_GROUP: &str = "sampan.dev";
 
-/// The right that all calls need which are about neither objects nor pods.
+/// The right required by every call that concerns neither objects nor pods.
 const ADMINISTER: Action<'static> = Action::Resource(ResourceAction {
     verb: ALL,
     group: OWN_GROUP,
@@ -46,7 +46,7 @@ pub enum Verb {
     UpdateStatus,
     Delete,
     DeleteCollection,
-    /// Remove an object at once, whatever its finalizers and grace period. Finalizers keep a pod, which has then ended.
+    /// Remove an object at once, ignoring its finalizers and grace period. A pod with finalizers stays, marked as ended.
     Finish,
     Bind,
 }
@@ -269,7 +269,8 @@ pub fn check_subresource(
         // As in Kubernetes, the RoleBindings in a namespace apply to its object.
         on.namespace = on.name;
     }
-    // The servers see the same call for both forms, so the right to either suffices.
+    // An update and a patch of a status reach the servers as the same call, as do the events of both API groups. So the right
+    // to either suffices.
     let other = match verb {
         Verb::UpdateStatus => Some(ResourceAction { verb: "patch", ..on }),
         _ if key.resource == "events" => Some(ResourceAction {
@@ -282,7 +283,7 @@ pub fn check_subresource(
     let on = other.filter(|other| !allows(on) && allows(*other)).unwrap_or(on);
     check_named(who, &Action::Resource(on), &key.name, state)?;
     if verb == Verb::Finish {
-        // It does what an update of the finalizers would.
+        // `Finish` has the effect of removing the finalizers, which needs the verb `update`.
         check_action(who, &Action::Resource(ResourceAction { verb: "update", ..on }), state)?;
     }
     Ok(())

@@ -75,7 +75,7 @@ pub fn prune(shape: Shape<'_>, value: &mut Value, applied: &FieldSet, owned: &Fi
         prune(shape, value, applied, owned);
         match shape {
             _ if is_list => owned.is_member || !applied.is_member,
-            // A struct goes with the defaults in it, which have no owner.
+            // A struct without owned fields is removed together with its defaults, which have no owner.
             Shape::Atomic | Shape::Struct(_) | Shape::CustomStruct(_) => !owned.is_empty(),
             Shape::Object(_) | Shape::CustomObject(_) | Shape::Metadata(_) => true,
             Shape::Map(_) | Shape::KeyedList(..) | Shape::CustomList(_) | Shape::Set => !shape.parts(value).is_empty(),

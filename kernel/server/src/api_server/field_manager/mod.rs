@@ -138,7 +138,7 @@ pub fn record_update(
     if recorded.is_empty() {
         return Ok(());
     }
-    // Most writes change only the status, and must not pay for the record.
+    // Fast path: most writes change only the status, and leave the managed fields as they are.
     if (given.is_empty() || given == *recorded) && has_same_owned_fields(custom, stored, next) {
         next.metadata.managed_fields.clone_from(recorded);
         return Ok(());

@@ -159,7 +159,7 @@ pub struct Seat {
 }
 
 impl PriorityLevels {
-    /// Sets the levels. One that stays keeps its requests, and those of the others stop waiting.
+    /// Sets the levels. A level that remains keeps its requests; the requests of a removed level stop waiting.
     pub fn configure(&self, limits: BTreeMap<Arc<str>, Limits>) {
         let mut levels = self.0.lock();
         levels.by_uid.retain(|uid, _| limits.contains_key(uid));

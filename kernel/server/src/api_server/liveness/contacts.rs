@@ -57,8 +57,8 @@ impl Contacts {
         self.nodes.get(node).is_some_and(|contact| contact.deadline < now)
     }
 
-    /// Adds and removes nodes until they are these. The first heartbeat of a new one is due at `deadline`. If `all` is set,
-    /// no node has an earlier deadline.
+    /// Tracks exactly these nodes. The first heartbeat of a new node is due at `deadline`. If `all` is set, the earlier
+    /// deadlines of known nodes move to `deadline`, too.
     pub fn follow(&mut self, nodes: &HashSet<&str>, deadline: Instant, all: bool) {
         self.nodes.retain(|name, _| nodes.contains(name.as_str()));
         for node in nodes {

@@ -47,11 +47,11 @@ pub fn read(json: &[u8], default_namespace: &str, unknown: FieldValidation) -> R
     check_depth(json)?;
     let object = Object::from_json(json)?;
     let warnings = validate::object_of(&object, json, unknown)?;
-    let_in(object, default_namespace, warnings)
+    to_manifest(object, default_namespace, warnings)
 }
 
 /// Completes a valid object.
-pub fn let_in(mut object: Object, default_namespace: &str, warnings: Vec<String>) -> Result<Manifest, ApiError> {
+pub fn to_manifest(mut object: Object, default_namespace: &str, warnings: Vec<String>) -> Result<Manifest, ApiError> {
     let kind = object.kind_info()?;
     if !kind.namespaced {
         object.metadata.namespace.clear();
@@ -109,7 +109,7 @@ pub fn text_of<'a>(object: &Object, json: Option<&'a [u8]>) -> Cow<'a, [u8]> {
     json.map_or_else(|| Cow::Owned(object.to_json()), Cow::Borrowed)
 }
 
-/// Completes an object in the way of its kind. The defaults of fields are added later, by [`check`].
+/// Applies the normalization that is specific to an object's kind. [`check`] adds the defaults of fields later.
 pub fn complete(object: &mut Object) {
     match object.kind.as_str() {
         _ if object.is_custom() => {}
@@ -171,7 +171,7 @@ pub fn as_new(object: &mut Object) {
     }
     object.fields.remove("status");
     storage::as_new(object);
-    // Clients read these without looking whether they exist.
+    // Clients read these status fields without checking that they exist.
     match object.kind.as_str() {
         "Service" | "Ingress" => object.set_field("status", &json!({"loadBalancer": {}})),
         "CertificateSigningRequest" => object.set_field("status", &json!({})),
@@ -230,7 +230,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         }
         let json = next.to_json();
         check_depth(&json)?;
-        as_sound_as(stored, &json)?;
+        validate_update(stored, &json)?;
         immutable::changed(stored, next)?;
     }
     if &*key.resource == "pods" {
@@ -317,7 +317,7 @@ fn keep_template(stored: &Object, completed: &Object, next: &mut Object) {
 }
 
 /// Validates an update. Only errors that the stored object does not have are reported.
-pub fn as_sound_as(stored: &Object, next: &[u8]) -> Result<(), ApiError> {
+pub fn validate_update(stored: &Object, next: &[u8]) -> Result<(), ApiError> {
     let known = || validate::manifest(&stored.to_json()).map_or_else(|error| error.causes, |_| Vec::new());
     match validate::manifest(next) {
         Ok(_) => Ok(()),
@@ -493,12 +493,16 @@ mod tests {
             Object::from_value(&value).unwrap()
         };
         let stored = service("ICMP", "a");
-        let error = |next: Object| as_sound_as(&stored, &next.to_json()).err().map(|error| error.causes);
+        let error = |next: Object| {
+            validate_update(&stored, &next.to_json())
+                .err()
+                .map(|error| error.causes)
+        };
         assert_eq!(error(service("ICMP", "b")), None);
         assert_eq!(error(service("TCP", "b")), None);
         let causes = error(service("IGMP", "b")).unwrap();
         assert!(causes.iter().any(|cause| cause.message.contains("IGMP")), "{causes:?}");
-        assert!(as_sound_as(&service("TCP", "a"), &service("ICMP", "a").to_json()).is_err());
+        assert!(validate_update(&service("TCP", "a"), &service("ICMP", "a").to_json()).is_err());
     }
 
     #[test]

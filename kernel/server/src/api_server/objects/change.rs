@@ -20,7 +20,7 @@ pub struct Change<'a> {
     /// The expected revision; 0 is any.
     pub expect: Revision,
     pub dry_run: bool,
-    /// The treatment of unknown fields in the changed object. Unspecified, they are not looked for.
+    /// The treatment of unknown fields in the changed object. If it is unspecified, the server does not look for them.
     pub unknown: rpc::FieldValidation,
     pub warnings: Vec<String>,
 }

@@ -51,9 +51,9 @@ impl ApiServer {
             self.replica.barrier().await?;
             state = self.replica.snapshot();
         }
-        let mut earlier = Earlier {
+        let mut earlier = AdmittedPlans {
             plans: Vec::with_capacity(request.plans.len()),
-            ..Earlier::default()
+            ..AdmittedPlans::default()
         };
         let (chain, mut admitted) = (self.chain(&state), Vec::with_capacity(request.plans.len()));
         for plan in &request.plans {
@@ -108,14 +108,15 @@ fn changes_missing_object(request: &rpc::CommitRequest, state: &Snapshot) -> boo
 
 /// The admitted plans of a request.
 #[derive(Default)]
-struct Earlier {
+struct AdmittedPlans {
     plans: Vec<Plan>,
-    /// The places of the creations in the first `indexed` plans. Requests that only create never need them.
+    /// The position (plan, write) of each creation in the first `indexed` plans. It is filled on demand: a request that only
+    /// creates never needs it.
     creations: HashMap<Key, (usize, usize)>,
     indexed: usize,
 }
 
-impl Earlier {
+impl AdmittedPlans {
     /// Returns the object of the first plan that creates a key.
     fn created(&mut self, key: &Key) -> Option<&Object> {
         for (number, plan) in self.plans.iter().enumerate().skip(self.indexed) {
@@ -146,7 +147,12 @@ impl Earlier {
     }
 }
 
-fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot, earlier: &mut Earlier) -> Result<Plan, ApiError> {
+fn admit_plan(
+    who: &Identity,
+    plan: &rpc::Plan,
+    state: &Snapshot,
+    earlier: &mut AdmittedPlans,
+) -> Result<Plan, ApiError> {
     for write in &plan.writes {
         let missing = |what| ApiError::bad_request(format!("a write has no {what}"));
         let verb = Verb::of_write(write.operation.as_ref().ok_or_else(|| missing("operation"))?);
@@ -178,7 +184,8 @@ fn admit_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot, earlier: &mut 
             earlier.bind(write, &mut admission, state);
         }
         admission.write(write, Some(json_of(message)))?;
-        // Plans are spared some rules of pods. A user with a role must not get around them in this way.
+        // The admission of plans skips some rules for pods. A user whose rights come from roles must not bypass those rules
+        // with a plan.
         if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok()) && has_only_roles() {
             validate::manifest(json_of(message))?;
         }

@@ -152,7 +152,7 @@ pub fn unknown_in(
     }
 }
 
-/// As [`admission::let_in`], for a custom object.
+/// As [`admission::to_manifest`], for a custom object.
 pub fn manifest(
     custom: &KindVersion,
     mut object: Object,
@@ -183,7 +183,7 @@ pub fn require_revision(object: &Object) -> Result<(), ApiError> {
 ///
 /// # Errors
 /// `NotFound` for a subresource that the version lacks.
-pub fn confine(
+pub fn reset_protected_fields(
     custom: Option<&KindVersion>,
     is_status: bool,
     stored: &Object,

@@ -96,7 +96,7 @@ impl ApiServer {
         if request.expect != 0 && request.expect != found {
             return Err(ApiError::conflict(&key, request.expect, found));
         }
-        // Otherwise the commit checks it, on the newest state.
+        // In a real deletion the commit checks the uid, on the newest state.
         if request.dry_run {
             apply::expect_uid(&key, &request.uid, &stored)?;
         }

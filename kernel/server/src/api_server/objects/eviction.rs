@@ -160,6 +160,6 @@ fn disrupted(key: &Key, pod: &Object, now: Timestamp) -> Write {
         "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
         "message": "Eviction API: evicting", "lastTransitionTime": now,
     }));
-    let said = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
-    Write::new(key.clone(), said).expecting(pod.metadata.resource_version)
+    let patch_status = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
+    Write::new(key.clone(), patch_status).expecting(pod.metadata.resource_version)
 }

@@ -95,7 +95,7 @@ impl Reading<'_> {
         } else {
             self.addresses(&named)
         };
-        let (mut families, said) = self.families(&addresses);
+        let (mut families, has_requested_families) = self.families(&addresses);
         let asked = self.policy(families.len().max(addresses.len()));
         if families.is_empty() {
             families.push(false);
@@ -113,7 +113,7 @@ impl Reading<'_> {
             addresses.truncate(1);
         }
         // As in Kubernetes, the endpoints of a headless Service without a selector may be of any family.
-        let anything = is_headless && !said && texts(&before["ipFamilies"]).is_empty();
+        let anything = is_headless && !has_requested_families && texts(&before["ipFamilies"]).is_empty();
         let no_selector = spec["selector"].as_object().is_none_or(Map::is_empty);
         let policy = match asked {
             "" if anything && no_selector && is_dual => REQUIRE,
@@ -169,12 +169,12 @@ impl Reading<'_> {
 
     /// Returns the families, requested or implied by addresses, and whether any were requested.
     fn families(&mut self, addresses: &[IpAddr]) -> (Vec<bool>, bool) {
-        let mut said = texts(&self.spec["ipFamilies"]);
-        if said.is_empty() {
-            said = texts(&self.before["ipFamilies"]);
+        let mut requested_families = texts(&self.spec["ipFamilies"]);
+        if requested_families.is_empty() {
+            requested_families = texts(&self.before["ipFamilies"]);
         }
         let mut families = Vec::new();
-        for (at, text) in said.iter().enumerate() {
+        for (at, text) in requested_families.iter().enumerate() {
             let field = format!("ipFamilies[{at}]");
             let is_v6 = *text == name(true);
             if !is_v6 && *text != name(false) {
@@ -196,8 +196,8 @@ impl Reading<'_> {
 
     /// Returns the requested policy; empty if there is none. Two families or addresses imply that both are required.
     fn policy(&mut self, count: usize) -> &'static str {
-        let said = |spec: &Value| spec["ipFamilyPolicy"].as_str().map(str::to_owned);
-        let Some(text) = said(self.spec).or_else(|| said(self.before)) else {
+        let policy_of = |spec: &Value| spec["ipFamilyPolicy"].as_str().map(str::to_owned);
+        let Some(text) = policy_of(self.spec).or_else(|| policy_of(self.before)) else {
             return if count > 1 { REQUIRE } else { "" };
         };
         let known = [SINGLE, PREFER, REQUIRE].into_iter().find(|known| *known == text);
@@ -240,18 +240,23 @@ impl Wanted {
     ///
     /// # Errors
     /// `Forbidden` if no address is free.
-    pub fn give(self, spec: &mut Map<String, Value>, ranges: &ServiceRanges, state: &Snapshot) -> Result<(), ApiError> {
+    pub fn assign_to(
+        self,
+        spec: &mut Map<String, Value>,
+        ranges: &ServiceRanges,
+        state: &Snapshot,
+    ) -> Result<(), ApiError> {
         let mut given: Vec<String> = Vec::new();
         match &self.addresses {
             None => given.push(NONE.to_owned()),
             Some(addresses) => {
                 for (at, is_v6) in self.families.iter().enumerate() {
-                    let said = addresses.get(at).copied().map(Ok);
+                    let requested_address = addresses.get(at).copied().map(Ok);
                     let free = || {
                         let range = ranges.of_family(*is_v6);
                         range.map(|range| ranges.free_address(range, state))
                     };
-                    if let Some(address) = said.or_else(free) {
+                    if let Some(address) = requested_address.or_else(free) {
                         given.push(address?.to_string());
                     }
                 }

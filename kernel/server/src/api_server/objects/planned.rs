@@ -7,7 +7,7 @@ mod tests;
 
 use super::{
     ApiServer,
-    admission::{as_new, check, check_depth, complete, deletion, let_in, text_of},
+    admission::{as_new, check, check_depth, complete, deletion, text_of, to_manifest},
     apply::check_uid,
     ephemeral, pod_specs, scheduling, service_accounts,
 };
@@ -128,7 +128,7 @@ impl<'a> PlanAdmission<'a> {
         self.repeated.insert(key.clone(), Some(Arc::new(object.clone())));
     }
 
-    /// Remembers what a write leaves, if another one changes the same object.
+    /// Stores the result of a write if another write of the plan changes the same object.
     fn remember(&mut self, key: &Key, object: &Object) {
         if let Some(written) = self.repeated.get_mut(key) {
             *written = Some(Arc::new(object.clone()));
@@ -147,7 +147,7 @@ impl<'a> PlanAdmission<'a> {
             super::storage::check_pod(object, self.state)?;
         } else {
             validate::planned(object, &text_of(object, json))?;
-            let mut manifest = let_in(std::mem::take(object), &key.namespace, Vec::new())?;
+            let mut manifest = to_manifest(std::mem::take(object), &key.namespace, Vec::new())?;
             check(key, None, &mut manifest.object, self.state)?;
             *object = manifest.object;
         }
@@ -167,7 +167,7 @@ impl<'a> PlanAdmission<'a> {
         if stored.is_none() {
             validate::planned(object, &text_of(object, json))?;
         }
-        let mut manifest = let_in(std::mem::take(object), &key.namespace, Vec::new())?;
+        let mut manifest = to_manifest(std::mem::take(object), &key.namespace, Vec::new())?;
         if let Some(stored) = &stored {
             scheduling::keep_priority(stored, &mut manifest.object);
         }

@@ -38,7 +38,7 @@ pub fn complete(pod: &mut Object, json: Option<&[u8]>, has_defaults: bool) -> Re
     pod.fields.remove("status");
     // Any other field is unknown, and removed where the defaults are added.
     if pod.fields.len() == 1
-        && let Some(stored) = recall(pod.fields.get("spec"), has_defaults)
+        && let Some(stored) = cached_spec(pod.fields.get("spec"), has_defaults)
     {
         pod.fields.set("spec", stored);
         return validate::planned_metadata(pod);
@@ -59,7 +59,7 @@ pub fn complete(pod: &mut Object, json: Option<&[u8]>, has_defaults: bool) -> Re
 }
 
 /// Returns a known spec as it is stored.
-fn recall(spec: Option<&RawValue>, has_defaults: bool) -> Option<Box<RawValue>> {
+fn cached_spec(spec: Option<&RawValue>, has_defaults: bool) -> Option<Box<RawValue>> {
     let text = spec?.get();
     KNOWN.with_borrow(|known| {
         let mut known = known.iter().filter(|known| known.has_defaults == has_defaults);

@@ -145,7 +145,7 @@ impl ServiceRanges {
             )
         };
         let found = drawn.or_else(|| all.clone().find(free));
-        // Nodes that do not listen on the port themselves serve it, which is better than none.
+        // Last resort: a port on which some node itself listens. The other nodes still serve the Service there.
         found.or_else(|| all.clone().find(unclaimed)).ok_or_else(none)
     }
 }

@@ -146,7 +146,7 @@ impl ApiServer {
         Ok(response)
     }
 
-    /// Returns the listing in which a token goes on.
+    /// Returns the listing that a continue token resumes.
     fn continued(&self, now: Snapshot, selection: &Selection, token: &Token) -> Result<Listing, ApiError> {
         if !selection.matches_key(&token.last) {
             return Err(ApiError::bad_request("the continue token belongs to another list"));

@@ -1,4 +1,4 @@
-//! The subresource `resize` of pods: changes the processor time and the memory of containers, by Kubernetes' rules.
+//! The subresource `resize` of pods: changes the CPU and memory of containers, by Kubernetes' rules.
 //!
 //! The state checks the new amounts against the node, the quotas and the LimitRanges when it applies the write.
 use crate::features::{self, Feature};
@@ -10,7 +10,8 @@ const LISTS: [&str; 2] = ["containers", "initContainers"];
 const FIELDS: [&str; 2] = ["resources", "resizePolicy"];
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
-/// Returns a pod with the resources and resize policies of another's containers.
+/// Returns a copy of `pod` in which each container has the `resources` and `resizePolicy` of the container with the same name
+/// in `of`.
 fn with_sizes(pod: &Object, of: &Object) -> Object {
     let (mut spec, given) = (pod.field_value("spec"), of.field_value("spec"));
     for list in LISTS {
@@ -35,7 +36,7 @@ fn with_sizes(pod: &Object, of: &Object) -> Object {
     pod.clone().with_field("spec", &spec)
 }
 
-/// Returns the stored pod with the sizes of the given one. All else in that is ignored.
+/// Returns `stored` with the container resources and resize policies of `given`. Ignores all other fields of `given`.
 ///
 /// # Errors
 /// `Invalid` if the two have different containers.
@@ -52,13 +53,14 @@ pub fn update(stored: &Object, given: &Object) -> Result<Object, ApiError> {
     Ok(with_sizes(stored, given))
 }
 
-/// Checks a resize, and returns the pod that the other rules of an update compare `next` with.
+/// Validates a resize. Returns `stored` with the resize applied: the other update rules compare `next` with that pod, so they
+/// see no change of resources.
 ///
 /// # Errors
-/// `Invalid`, with each field that cannot change so; as [`features::require`].
+/// `Invalid`, with each field that a resize may not change in this way; as [`features::require`].
 pub fn check(stored: &Object, next: &mut Object, state: &Snapshot) -> Result<Object, ApiError> {
     features::require(state, Feature::Resize)?;
-    super::admission::as_sound_as(stored, &next.to_json())?;
+    super::admission::validate_update(stored, &next.to_json())?;
     schema::complete(next);
     let mut completed = stored.clone();
     schema::complete(&mut completed);
@@ -103,7 +105,7 @@ fn check_resources(field: &str, old: &Value, new: &Value, causes: &mut Vec<Cause
     }
 }
 
-/// Returns the class of a spec with its defaults, whose quantities have their canonical texts.
+/// Returns the QoS class of a pod spec. The spec must have its defaults, and its quantities must be in canonical form.
 pub fn qos_class(spec: &Value) -> &'static str {
     let (mut has_any, mut is_guaranteed) = (false, true);
     for container in LISTS.iter().flat_map(|list| items(&spec[list])) {
@@ -120,7 +122,7 @@ pub fn qos_class(spec: &Value) -> &'static str {
     }
 }
 
-/// Returns a quantity in thousandths; `None` for zero, which stands for no amount.
+/// Returns a quantity in thousandths; `None` if it is absent or zero, since zero counts as unset.
 fn amount(value: &Value) -> Option<i64> {
     Some(quantity::millis(value.as_str()?).unwrap_or(i64::MAX)).filter(|amount| *amount != 0)
 }

@@ -46,7 +46,7 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         admission::check_depth(&request.json)?;
         let review = Object::from_json(&request.json)?;
-        let review = admission::let_in(review, &request.default_namespace, Vec::new())?.object;
+        let review = admission::to_manifest(review, &request.default_namespace, Vec::new())?.object;
         let state = self.replica.snapshot();
         let status = match review.kind.as_str() {
             "TokenReview" => self.review_token(&review).await?,
@@ -145,7 +145,7 @@ fn rules(who: &Identity, review: &Object, state: &Snapshot) -> Result<Value, Api
         return Err(ApiError::bad_request("no namespace on request: set spec.namespace"));
     }
     let (mut on_objects, mut on_paths): (Vec<Value>, Vec<Value>) = Default::default();
-    // The group has all rights without its binding, too.
+    // `system:masters` has all rights even without its binding.
     if who.is_in(MASTERS) {
         on_objects.push(json!({"verbs": [ALL], "apiGroups": [ALL], "resources": [ALL]}));
         on_paths.push(json!({"verbs": [ALL], "nonResourceURLs": [ALL]}));

@@ -31,7 +31,7 @@ impl ApiServer {
             other => return Err(ApiError::bad_request(format!("{other:?} is not the verb of a write"))),
         };
         if verb == Verb::DeleteCollection {
-            // As the deletion does, which sees a binding that another server has just written.
+            // The deletion has the same barrier, so both see a binding that another server has just written.
             self.replica.barrier().await?;
         }
         // An agent may create its own node, whose name only the body has.
@@ -65,7 +65,7 @@ impl ApiServer {
         let head = Object::head(json)?;
         Ok(match self.kind_of_manifest(&head).await? {
             Some(kind) => custom::manifest(&kind, head, default_namespace, Vec::new()).key,
-            None => admission::let_in(head, default_namespace, Vec::new())?.key,
+            None => admission::to_manifest(head, default_namespace, Vec::new())?.key,
         })
     }
 }

@@ -175,6 +175,6 @@ fn read(
     }
     match custom {
         Some(custom) => Ok(custom::manifest(custom, object, &request.default_namespace, Vec::new())),
-        None => admission::let_in(object, &request.default_namespace, Vec::new()),
+        None => admission::to_manifest(object, &request.default_namespace, Vec::new()),
     }
 }

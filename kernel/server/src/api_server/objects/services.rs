@@ -78,7 +78,7 @@ pub fn complete(
         service.set_field("spec", &spec);
         return Ok(());
     };
-    wanted.give(&mut spec, ranges, state)?;
+    wanted.assign_to(&mut spec, ranges, state)?;
     default(&mut spec, "internalTrafficPolicy", json!("Cluster"));
     if kind != "ClusterIP" {
         default(&mut spec, "externalTrafficPolicy", json!("Cluster"));
@@ -299,7 +299,7 @@ mod tests {
         // Ports are drawn at random.
         assert!((0..20).all(|_| node_port("TCP", &but_one) == 30_009));
         assert!((0..100).any(|_| node_port("UDP", &but_one) != 30_009));
-        // Where all are in use, other nodes still serve one.
+        // If a node listens on every port, the Service still gets one, which the other nodes serve.
         let all = state(30_000..=30_009);
         assert!((30_000..=30_009).contains(&node_port("TCP", &all)));
     }

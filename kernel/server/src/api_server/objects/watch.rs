@@ -25,7 +25,8 @@ use tokio_util::sync::CancellationToken;
 /// Interval of bookmarks, which tell the client up to which revision it has missed nothing.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time in which a client must read an event once the history has moved past its watch, which then holds that memory alone.
+/// Time in which a client must read an event after the history has been compacted past its watch. Only the watch then keeps the
+/// queued objects in memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ApiServer {
@@ -61,7 +62,7 @@ impl ApiServer {
             selection,
             custom: custom.map(|custom| (custom, self.clone())),
             events,
-            told: from,
+            synced_revision: from,
             replica: self.replica.clone(),
             // Each watch polls a token of its own, so that they do not wait for one lock.
             serving: self.serving.child_token(),
@@ -105,7 +106,7 @@ struct Watcher {
     custom: Option<(KindVersion, Arc<ApiServer>)>,
     events: Queue,
     /// The revision up to which the client has missed nothing.
-    told: Revision,
+    synced_revision: Revision,
     replica: crate::replica::ReplicaHandle,
     serving: CancellationToken,
     recent: Arc<RecentJson>,
@@ -113,7 +114,7 @@ struct Watcher {
 
 impl Watcher {
     async fn run(mut self, first: Option<Snapshot>, changes: Changes) {
-        // The error may wait for the client, so the unsent events are dropped before.
+        // Sending the error may block on a slow client, so `follow` drops the unsent events first.
         if let Err(End(Some(error))) = self.follow(first, changes).await {
             self.events.end(error).await;
         }
@@ -144,17 +145,19 @@ impl Watcher {
                 Some(error) = &mut token_ended, if token.is_some() => break error,
                 _ = bookmarks.tick() => {
                     self.recent.clear();
-                    self.told = changes.read_up_to().map_or(self.told, |read| read.max(self.told));
+                    self.synced_revision = changes
+                        .read_up_to()
+                        .map_or(self.synced_revision, |read| read.max(self.synced_revision));
                     self.bookmark().await?;
                 }
                 batch = changes.next() => {
                     let Some(batch) = batch else {
                         // A new watch returns the reason.
-                        let why = self.replica.watch(self.told).err();
+                        let why = self.replica.watch(self.synced_revision).err();
                         break why.unwrap_or_else(|| ApiError::unavailable("the watch was interrupted: watch again"));
                     };
                     self.send_changes(&batch.events).await?;
-                    self.told = batch.revision;
+                    self.synced_revision = batch.revision;
                 }
             }
         };
@@ -193,7 +196,7 @@ impl Watcher {
             sent = Box::pin(tokio::time::timeout(STALL_TIMEOUT, sending.as_mut()))
                 .await
                 .ok();
-            if sent.is_none() && self.told < self.replica.snapshot().compacted() {
+            if sent.is_none() && self.synced_revision < self.replica.snapshot().compacted() {
                 let message =
                     "the watch was not read, and its events are no longer kept: list again and watch from there";
                 return Err(ApiError::new(Reason::Expired, message).into());
@@ -206,7 +209,7 @@ impl Watcher {
         let event = Queued {
             kind: rpc::EventType::Bookmark,
             object: None,
-            revision: self.told,
+            revision: self.synced_revision,
             is_change: false,
             continues: false,
         };

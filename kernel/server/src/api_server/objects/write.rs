@@ -208,7 +208,7 @@ impl ApiServer {
             .snapshot()
             .get(&change.key)
             .map_or(0, |stored| stored.weight());
-        // Without its types, the large future is compiled and checked once, not for each caller.
+        // `next` is passed as `dyn`, so the large future is compiled and type-checked once, not for each caller.
         offload(bytes, self.change_by(who, change, &next).boxed()).await
     }
 
@@ -234,7 +234,7 @@ impl ApiServer {
             let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
             let stored = self.view(custom, stored).await?;
             let mut next = next(&stored)?;
-            custom::confine(custom, change.is_of_status(), &stored, &mut next)?;
+            custom::reset_protected_fields(custom, change.is_of_status(), &stored, &mut next)?;
             let mut warnings = change.warnings_about(&next)?;
             let named = next.metadata.resource_version;
             let expect = if expect == 0 { named } else { expect };

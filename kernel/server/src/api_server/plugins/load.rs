@@ -104,7 +104,7 @@ fn spec_of(sent: &Sent) -> Result<(PluginSpec, Option<World>), ApiError> {
             format!("the bytes have the digest {}, and {digest} was expected", sent.digest),
         ));
     }
-    // The world is not known yet, so those of drivers are checked later.
+    // The world is not known yet, so the mount grants of drivers are checked later.
     let mut of_controllers = grants.iter().filter(|grant| !plugin::mounts::is_grant(grant));
     if let Some(wrong) = of_controllers.find_map(|grant| check_grant(grant).err()) {
         return Err(invalid(name, "grants", wrong));
@@ -184,7 +184,7 @@ impl Plugins {
         let key = Key::new(plugin::RESOURCE, "", &name);
         let former = self.may_take_place(&key, &sent)?;
         spec.grants.extend(grants::of_former(former.as_deref()));
-        let tried = self.try_out(&name, sent.bytes.clone(), spec, world).await?;
+        let tried = self.test_plugin(&name, sent.bytes.clone(), spec, world).await?;
         if let Some(feature) = Feature::of_world(tried.spec.world) {
             features::require(&self.api.replica.snapshot(), feature)?;
         }
@@ -200,7 +200,7 @@ impl Plugins {
                     ) => {}
                 Err(error) => return Err(error),
                 Ok(objects) => {
-                    // The bytes may have been there before, and removed as unused since.
+                    // Stores the bytes again: if they existed before this load, they may have been removed as unused meanwhile.
                     self.api.replica.put_blob(sent.bytes.clone()).await?;
                     let object = objects.into_iter().next_back().flatten();
                     let object = object.ok_or_else(|| ApiError::not_found(&key))?;
@@ -236,7 +236,7 @@ impl Plugins {
         Ok(before)
     }
 
-    async fn try_out(
+    async fn test_plugin(
         &self,
         name: &str,
         bytes: Bytes,

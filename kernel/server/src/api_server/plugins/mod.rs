@@ -24,7 +24,7 @@ pub struct Plugins {
     api: Arc<ApiServer>,
     /// Compiling uses all cores, so one plugin at a time.
     compiling: Arc<Semaphore>,
-    /// So does a simulated placement of all pods.
+    /// Allows one simulated placement of all pods at a time, since it is expensive, too.
     placing: Arc<Semaphore>,
 }
 

@@ -33,7 +33,8 @@ pub async fn forward(
     super::check_pod(api, who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
     api.allow_session(who, &start).await?;
     let mut node = api.node_of_pod(&start.namespace, &start.pod)?;
-    // The node ends the session with its requests. They end when the client fails, and when the responses are dropped.
+    // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
+    // dropped.
     let (responding, dropped) = oneshot::channel::<()>();
     let rest = tokio_stream::StreamExt::map_while(requests, Result::ok).take_until(dropped);
     let responses = match node

@@ -137,7 +137,7 @@ impl Step<'_> {
             .clone()
             .unwrap_or_else(|| format!("the data is being copied to the node {target}"));
         if message != self.message() {
-            // Nobody is to stop pods for a move that the source refuses.
+            // Asks the source first, so that no user stops pods for a move that the source refuses.
             match self.send().await {
                 Err(error) if error.reason != Reason::Conflict => return Err(error),
                 _ => return self.commit(Some(message), json!({})).await,
@@ -214,7 +214,7 @@ impl Step<'_> {
         }
     }
 
-    /// Shows an error in the volume's message. One that no further attempt can mend ends the move, so that pods can start.
+    /// Shows an error in the volume's message. A permanent error also ends the move, so that pods can start.
     async fn report(&self, error: &ApiError) -> Result<(), ApiError> {
         match error.reason {
             Reason::BadRequest | Reason::NotFound => {

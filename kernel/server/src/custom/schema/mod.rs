@@ -65,11 +65,11 @@ enum Constraint {
     Enum(Vec<Value>),
     Format(String),
     Pattern(Pattern),
-    /// With true if the bound is exclusive.
+    /// The flag is true if the bound is exclusive.
     Minimum(f64, bool),
     Maximum(f64, bool),
     MultipleOf(f64),
-    /// Of the characters, items or properties of a value of this type.
+    /// A bound on the number of characters, items or properties, for values of the named type.
     MinSize(&'static str, u64),
     MaxSize(&'static str, u64),
     AllOf(Vec<Node>),

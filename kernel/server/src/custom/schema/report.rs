@@ -13,7 +13,7 @@ const MAX_MESSAGE: usize = 1500;
 /// Limit of the work of a validation. A step takes about as long as a lookup in a map.
 const MAX_STEPS: usize = 20_000_000;
 
-/// The steps that a cause takes, beside those for its length.
+/// The fixed cost of a cause in steps; its length adds to that.
 const CAUSE_STEPS: usize = 20;
 
 /// Limit of a value in a message, in characters.

@@ -241,7 +241,7 @@ impl Rule {
     }
 
     /// Returns the message about a value that breaks the rule; `None` if it keeps it.
-    fn complaint(&self, bindings: &Bindings<'_>, budget: &mut Budget) -> Result<Option<String>, EvalError> {
+    fn violation(&self, bindings: &Bindings<'_>, budget: &mut Budget) -> Result<Option<String>, EvalError> {
         if self.condition.is_true(bindings, budget)? {
             return Ok(None);
         }
@@ -321,7 +321,7 @@ impl Evaluation<'_> {
                     None if rule.is_transition() => continue,
                     None => bindings,
                 };
-                match rule.complaint(&bindings, self.budget) {
+                match rule.violation(&bindings, self.budget) {
                     Ok(None) => {}
                     Ok(Some(message)) => rule.report(&message, value, path, self.report),
                     Err(error) => {

@@ -76,7 +76,7 @@ pub struct ControllerLoop {
 }
 
 /// Returns the function that creates instances.
-fn maker(replica: &ReplicaHandle) -> impl Fn(&LoadedPlugin) -> Result<Instance, CallError> {
+fn instance_factory(replica: &ReplicaHandle) -> impl Fn(&LoadedPlugin) -> Result<Instance, CallError> {
     move |member: &LoadedPlugin| Instance::make(member, &replica.snapshot(), replica.now_millis())
 }
 
@@ -123,7 +123,7 @@ impl PolicyHandler for ControllerLoop {
     }
 
     fn sync_plugins(&mut self, term: Option<u64>) {
-        self.instances.apply_assignment(term, maker(&self.replica));
+        self.instances.apply_assignment(term, instance_factory(&self.replica));
         let active = self.instances.active.as_mut();
         let now = term.zip(active.as_ref().map(|running| running.member.clone()));
         if self.adopted != now {
@@ -263,7 +263,7 @@ impl ControllerLoop {
         let took = started.elapsed();
         let plan = match answer? {
             Ok(Ok(mut plan)) => {
-                // Before the defaults are added, which the shadow's plan lacks.
+                // Compares before admission adds the defaults, since the shadow's plan has none.
                 self.compare_shadow(key, reader, now, (&plan, took));
                 if let Err(error) = ApiServer::admit_controller_plan(&mut plan.writes, state) {
                     self.plan_refused(key, error);
@@ -272,8 +272,8 @@ impl ControllerLoop {
                 released_slices::replace_current(&mut plan.writes, state);
                 Some(plan)
             }
-            Ok(Err(words)) => {
-                self.failed(key.clone(), &words);
+            Ok(Err(reason)) => {
+                self.failed(key.clone(), &reason);
                 None
             }
             Err((member, error)) => {

@@ -1,6 +1,6 @@
 //! Calls the shadow of a slot for the same keys as the active plugin, and compares their plans.
 use super::{
-    ControllerLoop, maker,
+    ControllerLoop, instance_factory,
     snapshot_reader::RevisionReader,
     verdict::{FailureLog, Verdict},
 };
@@ -60,8 +60,8 @@ impl ControllerLoop {
                     resource: key.resource.to_string(),
                     namespace: key.namespace.to_string(),
                     name: key.name.to_string(),
-                    active: words(&decided.writes),
-                    candidate: plan.map_or_else(|error| format!("it fails: {error}"), |plan| words(&plan.writes)),
+                    active: summarize(&decided.writes),
+                    candidate: plan.map_or_else(|error| format!("it fails: {error}"), |plan| summarize(&plan.writes)),
                     why: String::new(),
                     at_ms: now,
                 });
@@ -78,9 +78,9 @@ impl ControllerLoop {
     /// Handles a failure of the shadow. It is given up only if it fails on everything.
     fn shadow_failed(&mut self, key: &Key, member: LoadedPlugin, error: &CallError) {
         tracing::warn!(plugin = member.name, %key, %error, "a shadow failed");
-        let make = maker(&self.replica);
+        let make = instance_factory(&self.replica);
         match self.shadow.1.failed(key) {
-            Verdict::Plugin => self.instances.dismiss(Role::Shadow, member, error, make),
+            Verdict::Plugin => self.instances.exclude_plugin(Role::Shadow, member, error, make),
             Verdict::Object | Verdict::Open => self.instances.restart(Role::Shadow, member, make),
         }
     }
@@ -90,7 +90,7 @@ impl ControllerLoop {
 const MAX_LISTED_WRITES: usize = 5;
 
 /// Describes a plan in one line.
-fn words(writes: &[Write]) -> String {
+fn summarize(writes: &[Write]) -> String {
     let one = |write: &Write| {
         let verb = match &write.operation {
             Operation::Create(_) => "create",
@@ -105,13 +105,13 @@ fn words(writes: &[Write]) -> String {
             _ => format!("{verb} {} {}", write.key.resource, write.key.path()),
         }
     };
-    let mut told: Vec<String> = writes.iter().take(MAX_LISTED_WRITES).map(one).collect();
+    let mut descriptions: Vec<String> = writes.iter().take(MAX_LISTED_WRITES).map(one).collect();
     if writes.len() > MAX_LISTED_WRITES {
-        told.push(format!("and {} more", writes.len() - MAX_LISTED_WRITES));
+        descriptions.push(format!("and {} more", writes.len() - MAX_LISTED_WRITES));
     }
-    if told.is_empty() {
+    if descriptions.is_empty() {
         "nothing".to_owned()
     } else {
-        told.join(", ")
+        descriptions.join(", ")
     }
 }

@@ -139,7 +139,7 @@ impl Instance {
         member.record(self.figures());
         self.pass_on_log(member, now_ms);
         match answer {
-            Err(CallError::Refused(words) | CallError::Forbidden(words)) => Ok(Err(words)),
+            Err(CallError::Refused(reason) | CallError::Forbidden(reason)) => Ok(Err(reason)),
             other => other.map(Ok),
         }
     }
@@ -187,7 +187,7 @@ mod tests {
         assert!(!replaced.access.allows(AccessVerb::Read, "secrets"));
     }
 
-    /// Its instance may still be there, and a fresh one is created if it traps.
+    /// The instance of such a plugin may still run, and a fresh one is created if it traps.
     #[test]
     fn a_plugin_that_was_removed_or_cannot_be_read_may_do_nothing() {
         let unreadable = Object::default().with_field("spec", &json!({"limits": 7}));

@@ -40,8 +40,8 @@ impl Problem {
 
 #[derive(Clone, Debug)]
 struct Note {
-    words: String,
-    /// When it is no longer true unless it is repeated.
+    text: String,
+    /// When the problem expires, unless it is reported again.
     until: Option<Instant>,
 }
 
@@ -54,8 +54,8 @@ pub struct PluginConditions {
 
 impl PluginConditions {
     /// Records a problem with an object. It is forgotten after `until`, if that is given.
-    pub fn add(&mut self, problem: Problem, object: Key, words: String, until: Option<Instant>) {
-        let note = Note { words, until };
+    pub fn add(&mut self, problem: Problem, object: Key, text: String, until: Option<Instant>) {
+        let note = Note { text, until };
         let before = self.problems.insert((problem, object), note);
         if before.is_none() {
             self.check_soon();
@@ -80,8 +80,8 @@ impl PluginConditions {
         self.due
     }
 
-    /// Returns the write that brings the conditions of the Plugin object up to date, if they are not. It fails if the
-    /// object has changed. Of a plugin that is not active any more nothing is written: its loop is about to end.
+    /// Returns the write that updates the conditions of the Plugin object, if they are outdated. The write fails if the object
+    /// has changed. Returns `None` for a plugin that is no longer active: its loop is about to end.
     pub fn write(&mut self, key: &Key, object: Option<&Object>, time: Timestamp) -> Option<Write> {
         let now = Instant::now();
         self.problems
@@ -116,9 +116,9 @@ impl PluginConditions {
     /// Lists the objects with a problem; `None` if there are none.
     fn message(&self, problem: Problem) -> Option<String> {
         let notes = self.problems.iter().filter(|((known, _), _)| *known == problem);
-        let words: Vec<&str> = notes.map(|(_, note)| note.words.as_str()).collect();
-        let listed = words.get(..LISTED).unwrap_or(&words).join("; ");
-        match words.len() {
+        let text: Vec<&str> = notes.map(|(_, note)| note.text.as_str()).collect();
+        let listed = text.get(..LISTED).unwrap_or(&text).join("; ");
+        match text.len() {
             0 => None,
             count if count > LISTED => Some(format!("{listed}; and {} more", count - LISTED)),
             _ => Some(listed),
@@ -147,8 +147,8 @@ fn replace(key: &Key, object: &Object, conditions: &[Value]) -> Write {
     Write::new(key.clone(), patch).expecting(object.metadata.resource_version)
 }
 
-/// Returns the write that lets an active controller start over with all objects, those included that it leaves alone.
-/// `None` if there are none.
+/// Returns the write that clears a controller's problem conditions. An active controller then starts over with all objects,
+/// including those that were set aside. `None` if there is no such condition.
 pub fn restart_controller(key: &Key, object: &Object) -> Option<Write> {
     let (problems, others): (Vec<Value>, Vec<Value>) = stored(object).into_iter().partition(is_problem);
     (!problems.is_empty()).then(|| replace(key, object, &others))

@@ -1,5 +1,7 @@
 //! Supervision of a slot's plugin: failures, and writes that are refused or exceed a limit.
-use super::{ControllerLoop, maker, slot_controller::Settings, status::Problem, throttle::Excess, verdict::Verdict};
+use super::{
+    ControllerLoop, instance_factory, slot_controller::Settings, status::Problem, throttle::Excess, verdict::Verdict,
+};
 use crate::{
     features,
     policies::{registry::LoadedPlugin, slot_instances::Role},
@@ -30,9 +32,10 @@ impl ControllerLoop {
         if verdict == Verdict::Plugin || (verdict == Verdict::Object && has_substitute) {
             let message = format!("the plugin {name} fails on this object and others: {error}");
             self.events.warning(key, "ReconcileFailed", &message);
-            return self.dismiss(member, error);
+            return self.exclude_plugin(member, error);
         }
-        self.instances.restart(Role::Active, member, maker(&self.replica));
+        self.instances
+            .restart(Role::Active, member, instance_factory(&self.replica));
         if verdict == Verdict::Open {
             return self.queue.failed(key.clone(), Instant::now());
         }
@@ -132,9 +135,9 @@ impl ControllerLoop {
     }
 
     /// Rolls back the active plugin.
-    fn dismiss(&mut self, member: LoadedPlugin, error: &CallError) {
+    fn exclude_plugin(&mut self, member: LoadedPlugin, error: &CallError) {
         self.instances
-            .dismiss(Role::Active, member, error, maker(&self.replica));
+            .exclude_plugin(Role::Active, member, error, instance_factory(&self.replica));
         self.adopted = None;
     }
 
@@ -163,7 +166,7 @@ impl ControllerLoop {
         let name = member.name.clone();
         let about = match &excess.object {
             Some(object) => object.clone(),
-            None if excess.must_stop => return self.dismiss(member, &CallError::Forbidden(excess.to_string())),
+            None if excess.must_stop => return self.exclude_plugin(member, &CallError::Forbidden(excess.to_string())),
             None => Key::new(plugin::RESOURCE, "", &name),
         };
         let (reason, what) = if excess.must_stop {

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The times in which full buckets empty.
+/// The time that a full bucket takes to drain, for writes and for creations.
 const WRITES_PERIOD: Duration = Duration::from_secs(60);
 const CREATIONS_PERIOD: Duration = Duration::from_secs(600);
 
@@ -29,7 +29,7 @@ struct Bucket {
     added: u64,
     /// When it is empty again.
     empty_at: Instant,
-    /// Since when it has been full without becoming half empty in between.
+    /// When the bucket became full. It is reset once the bucket is half empty.
     full_since: Option<Instant>,
 }
 

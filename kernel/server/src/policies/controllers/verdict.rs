@@ -174,7 +174,7 @@ mod tests {
         log.refused(&key("0"));
         assert_eq!(log.failed(&key("b")), Verdict::Open);
         assert!(log.probe().is_none());
-        // It may be rolled back for failures on one object, if it has not worked on any. Refusals are none.
+        // Failures on one object can roll back a plugin that has never succeeded. Refused plans do not count as such failures.
         assert_eq!(log.failed(&key("0")), Verdict::Open);
     }
 

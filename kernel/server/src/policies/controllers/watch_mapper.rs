@@ -68,7 +68,8 @@ impl WatchMapper {
         }
         for watch in self.watches.iter().filter(|watch| wants(watch, &event.key)) {
             match watch.mapping {
-                Mapping::Itself if watch.resource == EVERY && !hangs_on_others(&event.key, &event.object) => {}
+                Mapping::Itself if watch.resource == EVERY && !matters_to_wildcard_watch(&event.key, &event.object) => {
+                }
                 Mapping::Itself => keys.push(event.key.clone()),
                 Mapping::Owner => {
                     keys.extend(self.owners(&event.key, &event.object, snapshot));
@@ -102,8 +103,9 @@ impl WatchMapper {
         for watch in self.watches.iter().filter(|watch| watch.mapping == Mapping::Itself) {
             let selection = Selection::of(&watch.resource);
             let found = snapshot.list(&selection);
-            let wanted = found
-                .filter(|(key, object)| watch.resource != EVERY || (wants(watch, key) && hangs_on_others(key, object)));
+            let wanted = found.filter(|(key, object)| {
+                watch.resource != EVERY || (wants(watch, key) && matters_to_wildcard_watch(key, object))
+            });
             keys.extend(wanted.map(|(key, _)| key));
         }
         if !self.predicates.is_empty() {
@@ -161,7 +163,7 @@ impl WatchMapper {
 
 /// Returns whether a change of an object matters to a controller that watches everything: the object has owners, is
 /// being deleted, or is a namespace.
-fn hangs_on_others(key: &Key, object: &Object) -> bool {
+fn matters_to_wildcard_watch(key: &Key, object: &Object) -> bool {
     let meta = &object.metadata;
     !meta.owner_references.is_empty() || meta.deletion_timestamp.is_some() || &*key.resource == "namespaces"
 }

@@ -17,17 +17,20 @@ const SET_ASIDE_DELAY: Duration = Duration::from_secs(600);
 /// Why a key is held back.
 #[derive(Clone, Copy, Debug)]
 enum Hold {
-    /// The plugin fails on its object, until that changes. After a change of something else it waits until then.
+    /// The plugin fails on the key's object. A change of that object releases the key; other changes queue it no earlier than
+    /// this time.
     SetAside(Instant),
-    /// It writes too much. It waits until then, whatever changes.
+    /// The plugin writes too much for the key. The key waits until this time, whatever changes.
     Throttled(Instant),
-    /// It wrote too much for too long.
+    /// The plugin wrote too much for too long. The key is not queued again.
     Stopped,
 }
 
 /// Keys in the order in which they are due. Those that are due at the same time come in the order of their hashes: the
 /// objects on which a plugin fails often have similar names, and a run of them must not look like a plugin that fails on
 /// everything.
+///
+/// `due` and `order` hold the same keys, each once and with the same time.
 #[derive(Debug, Default)]
 pub struct WorkQueue {
     due: HashMap<Key, Instant>,

@@ -1,5 +1,5 @@
-//! Parts of a plugin's status that the leader observes: whether the plugin decides, and how many of its bindings were
-//! refused although it knew better.
+//! Parts of a plugin's status that the leader observes: whether the plugin decides, and how many of its bindings were refused
+//! for a reason that its input showed.
 use super::{PluginRegistry, failures::ATTEMPTS, modes::active_condition};
 use sampan_api::{Key, Operation, Plan, Reason, Write, plugin, time::Timestamp};
 use serde_json::json;
@@ -43,7 +43,7 @@ impl PluginRegistry {
         let key = Key::new(plugin::RESOURCE, "", name);
         let object = self.replica.snapshot().get(&key)?;
         let status = object.field_value("status");
-        // The others are those of the slot's loop.
+        // Only `Active` changes here: the slot's loop owns the other conditions.
         let mut conditions = status["conditions"].as_array()?.clone();
         let condition = conditions.iter_mut().find(|condition| condition["type"] == "Active")?;
         let is_true = condition["status"] == "True";

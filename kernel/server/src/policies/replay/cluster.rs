@@ -246,14 +246,14 @@ impl ClusterModel {
         batches.calls()
     }
 
-    /// Returns what a plugin may have a wrong view of after a call with these pods: the pods and, with `rooms`,
+    /// Returns what a plugin may have a wrong view of after a call with these pods: the pods and, if `with_nominations` is set,
     /// nominations and budgets.
-    pub fn uncertain(&self, pods: impl IntoIterator<Item = u32>, rooms: bool) -> DirtySet {
+    pub fn uncertain(&self, pods: impl IntoIterator<Item = u32>, with_nominations: bool) -> DirtySet {
         let mut dirty = DirtySet {
             pods: pods.into_iter().collect(),
             ..DirtySet::default()
         };
-        if rooms {
+        if with_nominations {
             dirty.nominations.clone_from(&dirty.pods);
             dirty.nominations.extend(self.nominated.keys());
             dirty.budgets.extend(self.budgets.keys());

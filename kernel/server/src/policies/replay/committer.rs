@@ -72,21 +72,24 @@ fn tolerates(class: &PodClass, taint: &Taint) -> bool {
 }
 
 /// Checks that victims are on the nominated node, and have a lower priority than the pod that preempts them.
-pub fn victims(world: &ClusterModel, pod: &Pod, said: &Unplaced) -> Result<(), String> {
-    if said.nominated != 0 && world.node(said.nominated).is_none() {
-        return Err(format!("it chose node number {}, which does not exist", said.nominated));
+pub fn victims(world: &ClusterModel, pod: &Pod, decision: &Unplaced) -> Result<(), String> {
+    if decision.nominated != 0 && world.node(decision.nominated).is_none() {
+        return Err(format!(
+            "it chose node number {}, which does not exist",
+            decision.nominated
+        ));
     }
     let Some(class) = world.class(pod.class) else {
         return Ok(());
     };
-    if !class.may_preempt && !said.victims.is_empty() {
+    if !class.may_preempt && !decision.victims.is_empty() {
         return Err(format!(
             "it preempts others for pod number {}, which must not preempt",
             pod.id
         ));
     }
-    for id in &said.victims {
-        let Some(victim) = world.bound(*id).filter(|victim| victim.node == said.nominated) else {
+    for id in &decision.victims {
+        let Some(victim) = world.bound(*id).filter(|victim| victim.node == decision.nominated) else {
             return Err(format!("it preempts pod number {id}, which is not on that node"));
         };
         let priority = world.class(victim.class).map_or(0, |class| class.priority);

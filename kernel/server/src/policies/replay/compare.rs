@@ -90,8 +90,8 @@ struct ReplayRun {
 impl ReplayRun {
     fn sync(&mut self, changes: &Changes, line: usize) -> Result<(), PlaceError> {
         let next = self.synced + 1;
-        let told = self.plugin.sync(self.synced, next, changes);
-        told.map_err(|error| PlaceError::new(error, &format!("at line {line}, while it receives changes")))?;
+        let sync_result = self.plugin.sync(self.synced, next, changes);
+        sync_result.map_err(|error| PlaceError::new(error, &format!("at line {line}, while it receives changes")))?;
         self.synced = next;
         Ok(())
     }
@@ -133,7 +133,7 @@ impl ReplayRun {
     fn differ(&mut self, place: &Place, first: usize, count: usize, said: &Placement, line: usize) {
         for offset in 0..count {
             let at = first + offset;
-            let (was, is) = (self.words(&place.answer, at), self.words(said, offset));
+            let (was, is) = (self.decision_text(&place.answer, at), self.decision_text(said, offset));
             self.compared.recorded_preemptions += u64::from(!was.victims.is_empty());
             self.compared.preemptions += u64::from(!is.victims.is_empty());
             if was == is {
@@ -154,7 +154,7 @@ impl ReplayRun {
         }
     }
 
-    fn words(&self, placement: &Placement, at: usize) -> DecisionText {
+    fn decision_text(&self, placement: &Placement, at: usize) -> DecisionText {
         let node = placement.nodes.get(at).copied().unwrap_or_default();
         let unplaced = placement.unplaced.iter().find(|one| one.pod as usize == at);
         DecisionText {
@@ -171,10 +171,10 @@ impl ReplayRun {
     /// Corrects the plugin's view of the cluster after decisions that differ.
     fn take_back(&mut self, pods: &[Pod], said: &Placement, line: usize) -> Result<(), PlaceError> {
         let victims = said.unplaced.iter().flat_map(|one| one.victims.iter().copied());
-        let rooms = said.unplaced.iter().any(|one| one.nominated != 0);
+        let with_nominations = said.unplaced.iter().any(|one| one.nominated != 0);
         let uncertain = self
             .world
-            .uncertain(pods.iter().map(|pod| pod.id).chain(victims), rooms);
+            .uncertain(pods.iter().map(|pod| pod.id).chain(victims), with_nominations);
         let calls = self.world.anew(&uncertain);
         calls.iter().try_for_each(|changes| self.sync(changes, line))
     }

@@ -40,14 +40,14 @@ impl LargePod {
     pub fn of(asked: impl Iterator<Item = (u64, u64)>) -> Self {
         let (cpu, memory) = asked.unzip();
         LargePod {
-            milli_cpu: ninth_of_ten(cpu),
-            memory: ninth_of_ten(memory),
+            milli_cpu: percentile_90(cpu),
+            memory: percentile_90(memory),
         }
     }
 }
 
 /// Returns the 90th percentile.
-fn ninth_of_ten(mut values: Vec<u64>) -> u64 {
+fn percentile_90(mut values: Vec<u64>) -> u64 {
     values.sort_unstable();
     let place = (values.len() * 9).div_ceil(10).saturating_sub(1);
     values.get(place).copied().unwrap_or_default()

@@ -4,8 +4,8 @@ use crate::policies::scheduling::{mirror::symbols::Symbols, refusal};
 use sampan_sandbox::scheduler::{Label, Placement, Refusal, Rule, TurnedDown, Unplaced};
 
 /// Returns why a pod was not placed, and which pods it would preempt.
-pub fn refusal(placement: &Placement, said: &Unplaced, world: &ClusterModel) -> String {
-    let Some(why) = placement.refusals.get(said.refusal as usize) else {
+pub fn refusal(placement: &Placement, decision: &Unplaced, world: &ClusterModel) -> String {
+    let Some(why) = placement.refusals.get(decision.refusal as usize) else {
         return "the plugin gives no reason".to_owned();
     };
     // The message is created from symbols: these are the ones that the refusal uses.
@@ -28,8 +28,8 @@ pub fn refusal(placement: &Placement, said: &Unplaced, world: &ClusterModel) -> 
         for_its_group: why.for_its_group,
     };
     let preemption = refusal::Preemption {
-        node: (said.nominated != 0).then(|| world.node_name(said.nominated).to_owned()),
-        victims: said.victims.len(),
+        node: (decision.nominated != 0).then(|| world.node_name(decision.nominated).to_owned()),
+        victims: decision.victims.len(),
         never: false,
     };
     refusal::text(&renamed, &preemption, &symbols)

@@ -59,7 +59,7 @@ pub fn simulate_placement(scenario: &Scenario, plugin: SchedulerPlugin) -> Resul
         }
         simulation.queue.extend(std::mem::take(&mut simulation.aside));
     }
-    simulation.tell()?;
+    simulation.send_pending()?;
     Ok(simulation.finish())
 }
 
@@ -110,13 +110,13 @@ impl<'a> Simulation<'a> {
 
     fn sync(&mut self, changes: &sampan_sandbox::scheduler::Changes) -> Result<(), PlaceError> {
         let next = self.synced + 1;
-        let told = self.plugin.sync(self.synced, next, changes);
-        told.map_err(|error| PlaceError::new(error, "while it receives the cluster's state"))?;
+        let sync_result = self.plugin.sync(self.synced, next, changes);
+        sync_result.map_err(|error| PlaceError::new(error, "while it receives the cluster's state"))?;
         self.synced = next;
         Ok(())
     }
 
-    fn tell(&mut self) -> Result<(), PlaceError> {
+    fn send_pending(&mut self) -> Result<(), PlaceError> {
         let dirty = std::mem::take(&mut self.dirty);
         if dirty.is_empty() {
             return Ok(());
@@ -139,7 +139,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn ask(&mut self, call: Vec<Unit>) -> Result<(), PlaceError> {
-        self.tell()?;
+        self.send_pending()?;
         let (mut pods, mut groups): (Vec<Pod>, Vec<PodGroup>) = (Vec::new(), Vec::new());
         for unit in &call {
             groups.extend(unit.least.map(|least| PodGroup {
@@ -169,7 +169,7 @@ impl<'a> Simulation<'a> {
         for unit in call {
             let count = unit.pods.len();
             match placement.nodes.get(first..first + count) {
-                Some(nodes) => self.carry_out(unit, first, nodes, &placement)?,
+                Some(nodes) => self.apply_placement(unit, first, nodes, &placement)?,
                 // The plugin has not answered for these yet.
                 None => again.push(unit),
             }
@@ -180,7 +180,13 @@ impl<'a> Simulation<'a> {
     }
 
     /// Applies the answer for a unit, whose pods begin at position `first` of the call.
-    fn carry_out(&mut self, unit: Unit, first: usize, nodes: &[u32], said: &Placement) -> Result<(), PlaceError> {
+    fn apply_placement(
+        &mut self,
+        unit: Unit,
+        first: usize,
+        nodes: &[u32],
+        decision: &Placement,
+    ) -> Result<(), PlaceError> {
         let bound = self.bind(&unit, nodes);
         for (offset, (at, node)) in unit.pods.iter().zip(nodes).enumerate() {
             if *node != 0 {
@@ -194,10 +200,10 @@ impl<'a> Simulation<'a> {
                 continue;
             }
             let place = (first + offset) as u32;
-            let Some(one) = said.unplaced.iter().find(|one| one.pod == place) else {
+            let Some(one) = decision.unplaced.iter().find(|one| one.pod == place) else {
                 continue;
             };
-            self.unplaced(*at, one, said)?;
+            self.unplaced(*at, one, decision)?;
         }
         Ok(())
     }
@@ -237,27 +243,29 @@ impl<'a> Simulation<'a> {
         true
     }
 
-    fn unplaced(&mut self, at: usize, said: &Unplaced, placement: &Placement) -> Result<(), PlaceError> {
+    fn unplaced(&mut self, at: usize, decision: &Unplaced, placement: &Placement) -> Result<(), PlaceError> {
         let scenario = self.scenario;
         let Some(candidate) = scenario.pods.get(at) else {
             return Ok(());
         };
         let pod = candidate.pod;
         let rubbish = |what: String| PlaceError::rubbish(what, &candidate.name);
-        committer::victims(&self.world, &pod, said).map_err(rubbish)?;
-        let why = refusal_text::refusal(placement, said, &self.world);
+        committer::victims(&self.world, &pod, decision).map_err(rubbish)?;
+        let why = refusal_text::refusal(placement, decision, &self.world);
         self.answer(at, PodSimulationResult::without(&why));
-        if said.nominated != 0 {
-            let uncertain = self.world.uncertain(said.victims.iter().copied().chain([pod.id]), true);
+        if decision.nominated != 0 {
+            let uncertain = self
+                .world
+                .uncertain(decision.victims.iter().copied().chain([pod.id]), true);
             self.dirty.add(&uncertain);
         }
-        if said.victims.is_empty() || !self.made_room.insert(pod.id) {
+        if decision.victims.is_empty() || !self.made_room.insert(pod.id) {
             self.nominate(pod.id, None);
             self.aside.push(Unit::one(at));
             return Ok(());
         }
         self.outcome.preemptors += 1;
-        for victim in &said.victims {
+        for victim in &decision.victims {
             self.outcome.victims += 1;
             self.world.release(*victim);
             if let Some(victim) = self.by_number.get(victim).copied() {
@@ -266,12 +274,12 @@ impl<'a> Simulation<'a> {
                 self.queue.push_back(Unit::one(victim));
             }
         }
-        self.end_nominations(&pod, said.nominated);
+        self.end_nominations(&pod, decision.nominated);
         self.nominate(
             pod.id,
             Some(Nomination {
                 pod: pod.id,
-                node: said.nominated,
+                node: decision.nominated,
                 class: pod.class,
             }),
         );

@@ -29,7 +29,7 @@ impl SchedulingLoop {
 
     fn explain(&mut self, key: &Key, most: u32) -> Result<rpc::SchedulingExplanation, ApiError> {
         let (pod, bound) = self.simulate_arrival(key)?;
-        self.tell();
+        self.distribute_changes();
         let mirror = &self.mirror;
         let asked = self.instances.ask_once(Role::Active, |running| {
             let explained = running.instance.explain(mirror, pod, most);

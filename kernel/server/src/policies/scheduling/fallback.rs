@@ -133,7 +133,7 @@ fn against(pod: &Pod, class: &PodClass, entry: &NodeEntry, used: &Demand, symbol
     if pod.pinned != 0 && pod.pinned != node.id {
         return vec![Rule::NodeName];
     }
-    if let Some(rule) = repels(class, entry, symbols) {
+    if let Some(rule) = untolerated_rule(class, entry, symbols) {
         return vec![rule];
     }
     if !node.ready
@@ -151,7 +151,7 @@ fn against(pod: &Pod, class: &PodClass, entry: &NodeEntry, used: &Demand, symbol
 }
 
 /// Returns the cordon or the taint of a node that a class does not tolerate.
-pub fn repels(class: &PodClass, entry: &NodeEntry, symbols: &Symbols) -> Option<Rule> {
+pub fn untolerated_rule(class: &PodClass, entry: &NodeEntry, symbols: &Symbols) -> Option<Rule> {
     let node = &entry.wire;
     if node.unschedulable && implied(class, super::mirror::nodes::CORDON, symbols).is_some() {
         return Some(Rule::Unschedulable);

@@ -36,7 +36,7 @@ impl Instance {
     }
 
     /// Adds changes to be sent with the next sync.
-    pub fn tell(&mut self, dirty: &DirtySet) {
+    pub fn add_pending(&mut self, dirty: &DirtySet) {
         self.pending.add(dirty);
     }
 

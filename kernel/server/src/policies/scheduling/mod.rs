@@ -119,13 +119,13 @@ impl PolicyHandler for SchedulingLoop {
         for (key, pod) in self.claimants.take_stale() {
             self.pod(&key, &pod, false, pod.metadata.resource_version);
         }
-        let news = self.mirror.take_cluster_events();
-        self.queue.wake(news);
+        let cluster_events = self.mirror.take_cluster_events();
+        self.queue.wake(cluster_events);
     }
 
     fn sync_plugins(&mut self, term: Option<u64>) {
         self.mirror.sweep();
-        self.tell();
+        self.distribute_changes();
         let mirror = &self.mirror;
         self.instances.apply_assignment(term, make(mirror));
         for role in [Role::Active, Role::Shadow] {
@@ -137,7 +137,7 @@ impl PolicyHandler for SchedulingLoop {
             self.term = term;
             self.queue.reset_group_timeouts();
         }
-        self.mirror.told();
+        self.mirror.recycle_ids();
         let decides = self.instances.active.as_ref().map(|running| running.member.clone());
         if decides != self.decides {
             self.decides = decides;
@@ -253,20 +253,20 @@ impl SchedulingLoop {
         if let Some(Place::Bound { node, .. }) = place {
             // Pods that are nominated for this node need not wait for the end of their back-off.
             let pods = &self.mirror.pods;
-            pods.awaited_on(&node)
+            pods.nominated_for(&node)
                 .for_each(|awaited| self.queue.skip_backoff(awaited));
         }
     }
 
     /// Adds the changes to those that are pending for each instance and the recorder.
-    fn tell(&mut self) {
+    fn distribute_changes(&mut self) {
         let dirty = self.mirror.take_dirty();
         if !dirty.is_empty() {
             for running in self.instances.all() {
-                running.instance.tell(&dirty);
+                running.instance.add_pending(&dirty);
             }
             if let Some(recorder) = &mut self.recorder {
-                recorder.tell(&dirty);
+                recorder.add_pending(&dirty);
             }
         }
     }

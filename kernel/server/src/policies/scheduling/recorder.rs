@@ -63,7 +63,7 @@ impl Recorder {
     }
 
     /// Adds changes to be written with the next sync.
-    pub fn tell(&mut self, dirty: &DirtySet) {
+    pub fn add_pending(&mut self, dirty: &DirtySet) {
         self.pending.add(dirty);
     }
 
@@ -142,7 +142,7 @@ impl SchedulingLoop {
         let Some(member) = self.instances.active.as_ref().map(|running| running.member.clone()) else {
             return refused("no scheduler plugin is active, and the built-in scheduler cannot be recorded");
         };
-        self.tell();
+        self.distribute_changes();
         let state = self.replica.snapshot();
         let object = state.get(&Key::new(plugin::RESOURCE, "", &member.name));
         let spec = object.and_then(|object| object.field::<PluginSpec>("spec").ok());

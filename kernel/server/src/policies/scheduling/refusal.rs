@@ -4,7 +4,7 @@ use super::mirror::{ClusterEvents, nodes, symbols::Symbols};
 use sampan_sandbox::scheduler::{Label, Refusal, Rule};
 
 /// Returns whether preemption cannot help against a rule.
-fn lasting(rule: &Rule) -> bool {
+fn is_unresolvable(rule: &Rule) -> bool {
     matches!(
         rule,
         Rule::NodeName | Rule::Unschedulable | Rule::Taint(_) | Rule::NodeAffinity | Rule::SpreadLabel
@@ -60,7 +60,7 @@ fn preempted(refusal: &Refusal, preemption: &Preemption) -> Option<String> {
     let lasting = refusal
         .turned_down
         .iter()
-        .filter(|one| lasting(&one.rule))
+        .filter(|one| is_unresolvable(&one.rule))
         .map(|one| one.nodes);
     let lasting = lasting.sum::<u32>().min(all);
     let mut parts = Vec::new();
@@ -146,7 +146,7 @@ fn resource<'a>(rule: &Rule, symbols: &'a Symbols) -> &'a str {
 }
 
 /// Returns the events that could make the pod schedulable. A new node always could.
-pub fn hopes(refusal: &Refusal) -> ClusterEvents {
+pub fn wake_events(refusal: &Refusal) -> ClusterEvents {
     if refusal.for_its_group {
         return ClusterEvents(!ClusterEvents::POLICY_CHANGED.0);
     }
@@ -214,14 +214,14 @@ mod tests {
 
     #[test]
     fn each_rule_names_the_events_that_can_resolve_it() {
-        let cpu = hopes(&refusal(2, &[(Rule::Cpu, 2)]));
+        let cpu = wake_events(&refusal(2, &[(Rule::Cpu, 2)]));
         assert!(cpu.meets(ClusterEvents::CAPACITY_FREED) && cpu.meets(ClusterEvents::NODE_ADDED));
         assert!(
             !cpu.meets(ClusterEvents::NODE_CHANGED)
                 && !cpu.meets(ClusterEvents::POD_BOUND)
                 && !cpu.meets(ClusterEvents::POD_REMOVED)
         );
-        let both = hopes(&refusal(2, &[(Rule::NodeAffinity, 1), (Rule::Affinity, 1)]));
+        let both = wake_events(&refusal(2, &[(Rule::NodeAffinity, 1), (Rule::Affinity, 1)]));
         assert!(
             both.meets(ClusterEvents::NODE_CHANGED)
                 && both.meets(ClusterEvents::POD_BOUND)

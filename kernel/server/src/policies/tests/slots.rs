@@ -43,7 +43,7 @@ fn an_idle_slot_tries_a_plugin_again_that_is_activated_again_and_reports_it() {
     instances.apply_assignment(term, |_| Ok(()));
     let member = instances.active.take().unwrap().member;
     let error = CallError::Trap("as intended".to_owned());
-    instances.dismiss(Role::Active, member, &error, |_| Ok(()));
+    instances.exclude_plugin(Role::Active, member, &error, |_| Ok(()));
     assert!(instances.active.is_none());
 
     activate(&replica, "spread");
@@ -119,7 +119,7 @@ fn a_new_term_begins_with_the_assignment_of_its_state() {
             tell.send((now.term, digest)).unwrap();
         }
     });
-    // The channel of a slot keeps only its latest value. That without a plugin lasts while the plugin is compiled.
+    // The channel of a slot keeps only its latest value. The assignment without a plugin lasts while the plugin is compiled.
     let next = || match told.recv_timeout(Duration::from_secs(60)) {
         Err(mpsc::RecvTimeoutError::Disconnected) => None,
         value => Some(value.unwrap()),

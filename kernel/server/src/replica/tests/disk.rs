@@ -184,7 +184,7 @@ fn a_follower_whose_own_records_found_no_room_goes_on_once_there_is_some() {
     let full = dir.path().join("log").join(faults::FULL);
     std::fs::write(&full, "").unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let hear = |kind: MessageType, term: u64, entries: Vec<Entry>| {
+    let deliver = |kind: MessageType, term: u64, entries: Vec<Entry>| {
         let mut message = Message {
             from: 1,
             to: 2,
@@ -202,21 +202,21 @@ fn a_follower_whose_own_records_found_no_room_goes_on_once_there_is_some() {
         data: vec![0; 3_125_000].into(),
         ..Entry::default()
     };
-    hear(MessageType::MsgAppend, 1, vec![entry]);
+    deliver(MessageType::MsgAppend, 1, vec![entry]);
     wait_for(&replica, "the entry", |status| status.last_index == 1);
     let is_blocked = |status: &ReplicaStatus| status.stuck.as_ref().is_some_and(|why| !why.contains("Deletions"));
     let mut term = 1;
     while !is_blocked(&replica.status()) {
         term += 1;
         assert!(term < 2000, "the disk is never full");
-        hear(MessageType::MsgHeartbeat, term, Vec::new());
+        deliver(MessageType::MsgHeartbeat, term, Vec::new());
         wait_for(&replica, "the term", |status| status.term == term || is_blocked(status));
     }
-    hear(MessageType::MsgHeartbeat, term + 10, Vec::new());
+    deliver(MessageType::MsgHeartbeat, term + 10, Vec::new());
     std::fs::remove_file(&full).unwrap();
     wait_for(&replica, "room", |status| status.stuck.is_none());
     assert_eq!(replica.status().term, term, "what came meanwhile counts as lost");
-    hear(MessageType::MsgHeartbeat, term + 20, Vec::new());
+    deliver(MessageType::MsgHeartbeat, term + 20, Vec::new());
     wait_for(&replica, "the next term", |status| status.term == term + 20);
     close(&replica);
     let again = ReplicaHandle::open(&joined).unwrap();

@@ -113,7 +113,8 @@ impl ApiServer {
 
 impl Chain<'_> {
     /// Passes an object through the chain, and returns the warnings. `check` is the built-in admission, which completes and
-    /// validates: mutations see its defaults, and it has the last word on their result. A new object may get another name.
+    /// validates. It runs before the mutations, so they see its defaults, and again on their result. A new object may get
+    /// another name.
     ///
     /// # Errors
     /// The first refusal.
@@ -127,7 +128,7 @@ impl Chain<'_> {
         if !self.applies_to(request) {
             return checked.map(|()| Vec::new());
         }
-        // Few writes come here, and the futures of all would have the size of a review.
+        // Boxed: few writes need a review, and the future of every write would otherwise have its size.
         self.review(request, next, checked, &check).boxed().await
     }
 
@@ -145,7 +146,8 @@ impl Chain<'_> {
         match &review.object {
             Some(mutated) if is_changed => {
                 next.clone_from(mutated);
-                // The check of a new object relies on the parser of manifests for this.
+                // `check` assumes that the manifest parser has validated a new object, so the mutated object passes the parser,
+                // too.
                 if request.old.is_none() && !request.by_controller && next.kind_info().is_ok() {
                     validate::manifest(&next.to_json())?;
                 }
@@ -171,7 +173,7 @@ impl Chain<'_> {
     }
 
     async fn mutate(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        // For each policy and webhook that has been invoked, the number of changes up to its own.
+        // For each invoked policy and webhook, the value of `review.changes` after its call. A later change may reinvoke it.
         let mut policies = vec![None; self.configuration.mutating_policies.len()];
         let hooks = all_of(&self.configuration.mutating_webhooks);
         let mut webhooks = vec![None; hooks.len()];

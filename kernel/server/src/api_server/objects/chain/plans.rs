@@ -62,7 +62,7 @@ fn creates_pod(write: &Write) -> bool {
 impl Chain<'_> {
     /// Returns false if nothing in the chain can concern a plan.
     pub fn applies_to_plan(&self, author: Author<'_>, writes: &[Write]) -> bool {
-        // Thousands of writes in a row are the same to the chain.
+        // A plan may have thousands of consecutive writes that match the same rules, so only the first of each run is tested.
         let is_alike = |one: &Write, other: &Write| {
             let is_same_place = one.key.resource == other.key.resource && one.key.namespace == other.key.namespace;
             is_same_place && std::mem::discriminant(&one.operation) == std::mem::discriminant(&other.operation)

@@ -88,7 +88,7 @@ impl<'a> Request<'a> {
 
     /// Returns whether the request passes a webhook that fails, whatever its `failurePolicy`: the webhook's own pods may depend
     /// on it. `home` is the namespace of the webhook's Service.
-    pub(super) fn outlasts_webhook(&self, home: Option<&str>) -> bool {
+    pub(super) fn ignores_webhook_failure(&self, home: Option<&str>) -> bool {
         let namespace = &*self.key.namespace;
         let is_needed = self.by_controller && (SYSTEM_NAMESPACES.contains(&namespace) || home == Some(namespace));
         is_needed || self.is_about("leases.coordination.k8s.io")

@@ -109,7 +109,7 @@ impl Webhook {
     fn response_in(&self, mut answer: Value, uid: &str, may_patch: bool) -> Result<Value, String> {
         let response = answer.get_mut("response").map(Value::take).filter(Value::is_object);
         let response = response.ok_or("webhook response was absent")?;
-        // The older version demands none of this.
+        // Only `v1` of AdmissionReview requires these fields.
         if self.review_version.ends_with("/v1") {
             if answer["apiVersion"] != *self.review_version || answer["kind"] != "AdmissionReview" {
                 return Err(format!(
@@ -135,7 +135,7 @@ impl Webhook {
     ///
     /// # Errors
     /// If it denies the request.
-    fn obey(&self, response: &Value, review: &mut Review<'_>) -> Result<(), ApiError> {
+    fn handle_response(&self, response: &Value, review: &mut Review<'_>) -> Result<(), ApiError> {
         let warnings = response["warnings"].as_array().into_iter().flatten();
         warnings
             .filter_map(Value::as_str)
@@ -173,7 +173,7 @@ impl Webhook {
     /// Applies the failure policy.
     fn failed(&self, review: &Review<'_>, why: &str) -> Result<(), ApiError> {
         let home = self.client.service.as_ref().map(|service| service.namespace.as_str());
-        if self.ignores_failure || review.request.outlasts_webhook(home) {
+        if self.ignores_failure || review.request.ignores_webhook_failure(home) {
             tracing::warn!(webhook = self.name, object = %review.request.key, why, "a webhook failed, and the request passes");
             return Ok(());
         }
@@ -234,7 +234,7 @@ impl Chain<'_> {
             patched(&view.object, &patch)
         });
         drop(view);
-        webhook.obey(&response, review)?;
+        webhook.handle_response(&response, review)?;
         let changed = match patched {
             Some(Ok(Some(object))) => review.change(&object, version.is_some()).await,
             Some(Err(why)) => Err(why),
@@ -266,7 +266,7 @@ impl Chain<'_> {
         }
         for answer in futures::future::join_all(calls).await {
             if let Some((webhook, response)) = answer? {
-                webhook.obey(&response, review)?;
+                webhook.handle_response(&response, review)?;
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use crate::{
         objects::{
             admission::{as_new, check_depth, unless_known},
             apply::check_uid,
-            custom::{check, confine},
+            custom::{check, reset_protected_fields},
         },
     },
     custom::KindVersion,
@@ -54,7 +54,7 @@ impl PlanAdmission<'_> {
         let mut stored = Object::clone(&stored);
         version.convert_in_place(&mut stored)?;
         version.schema().complete(&mut stored)?;
-        confine(Some(&version), is_status, &stored, &mut next)?;
+        reset_protected_fields(Some(&version), is_status, &stored, &mut next)?;
         check(key, Some(&stored), &mut next, self.state)?;
         record_update(Some(&version), &stored, &mut next)?;
         to_storage(&version, &mut next)?;

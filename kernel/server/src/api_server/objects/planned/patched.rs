@@ -1,5 +1,5 @@
 //! Merge patches of plans: the objects that they lead to, and the rules for those that change the metadata alone.
-use crate::api_server::objects::admission::{as_sound_as, unless_known};
+use crate::api_server::objects::admission::{unless_known, validate_update};
 use sampan_api::{ApiError, Cause, Fields, Meta, Object, schema, validate};
 use sampan_state::merge_patch;
 use serde::Deserialize;
@@ -65,7 +65,7 @@ fn merged_metadata(stored: &Object, patch: &Value) -> Result<Meta, ApiError> {
 /// Validates an object of which only the metadata has changed. Only errors that the stored one does not have are reported.
 pub fn check_metadata(stored: &Object, next: &Object) -> Result<(), ApiError> {
     if next.kind != "Pod" {
-        return as_sound_as(stored, &next.to_json());
+        return validate_update(stored, &next.to_json());
     }
     // A controller changes the owners or finalizers of thousands of pods at once, and no rule of pods is about both their
     // metadata and their fields.

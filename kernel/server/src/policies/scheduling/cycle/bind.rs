@@ -20,7 +20,7 @@ enum Step {
 }
 
 impl SchedulingLoop {
-    pub(super) fn carry_out(&mut self, question: &PlacementRequest, answer: PlacementResponse, term: u64) {
+    pub(super) fn commit_placement(&mut self, question: &PlacementRequest, answer: PlacementResponse, term: u64) {
         let (mut steps, mut plans, mut mistakes) = (Vec::new(), Vec::new(), Vec::new());
         let now = Instant::now();
         let (mut first, mut unplaced) = (0, answer.placement.unplaced.iter().peekable());
@@ -72,10 +72,11 @@ impl SchedulingLoop {
             }
             Err(error) => self.put_all_back(&steps, &error),
         }
-        self.mirror.mark_uncertain(&answer.uncertain_pods, answer.rooms);
+        self.mirror
+            .mark_uncertain(&answer.uncertain_pods, answer.with_nominations);
         self.reject(&mistakes);
-        let news = self.mirror.take_cluster_events();
-        self.queue.wake(news);
+        let cluster_events = self.mirror.take_cluster_events();
+        self.queue.wake(cluster_events);
     }
 
     fn binding(&self, places: &[(u32, String)], policy: &str) -> Plan {
@@ -94,23 +95,33 @@ impl SchedulingLoop {
 
     /// Handles a pod that was not placed: parks it, writes the reason to its status, and preempts other pods if the
     /// plugin decided so.
-    fn unplaced(&mut self, id: u32, said: &Unplaced, answer: &PlacementResponse, now: Instant) -> Vec<(Plan, Step)> {
-        let Some(why) = answer.placement.refusals.get(said.refusal as usize) else {
+    fn unplaced(
+        &mut self,
+        id: u32,
+        decision: &Unplaced,
+        answer: &PlacementResponse,
+        now: Instant,
+    ) -> Vec<(Plan, Step)> {
+        let Some(why) = answer.placement.refusals.get(decision.refusal as usize) else {
             return Vec::new();
         };
-        let node = self.mirror.nodes.get(said.nominated).map(|node| node.name.to_string());
+        let node = self
+            .mirror
+            .nodes
+            .get(decision.nominated)
+            .map(|node| node.name.to_string());
         let preemption = refusal::Preemption {
             node: node.clone(),
-            victims: said.victims.len(),
+            victims: decision.victims.len(),
             never: self.mirror.pods.get(id).is_some_and(|pod| !pod.info.may_preempt),
         };
-        let message = self.words(why, &preemption, &answer.policy) + &self.volume_note(id);
-        self.queue.park(id, self.hopes(why, &answer.policy), now);
+        let message = self.refusal_message(why, &preemption, &answer.policy) + &self.volume_note(id);
+        self.queue.park(id, self.wake_events(why, &answer.policy), now);
         let mut steps = self.end_nominations(id, node.as_deref());
-        let plan = match (node, said.victims.is_empty()) {
+        let plan = match (node, decision.victims.is_empty()) {
             (Some(node), false) => self
-                .preemption(id, &node, &said.victims, &message)
-                .map(|plan| (plan, Step::Preempt(id, node, said.victims.clone()))),
+                .preemption(id, &node, &decision.victims, &message)
+                .map(|plan| (plan, Step::Preempt(id, node, decision.victims.clone()))),
             (node, _) => {
                 let changed = self
                     .mirror
@@ -216,7 +227,7 @@ impl SchedulingLoop {
         let Some(priority) = self.mirror.pods.get(id).map(|pod| pod.info.priority) else {
             return Vec::new();
         };
-        let awaited: Vec<u32> = self.mirror.pods.awaited_on(node).collect();
+        let awaited: Vec<u32> = self.mirror.pods.nominated_for(node).collect();
         let mut steps = Vec::new();
         for other in awaited.into_iter().filter(|other| *other != id) {
             let Some(pod) = self.mirror.pods.get(other).filter(|pod| pod.info.priority < priority) else {

@@ -5,7 +5,7 @@
 use sampan_sandbox::scheduler::PodGroup;
 use std::collections::{HashMap, VecDeque};
 
-/// Number of pods that make a plugin fail, from which on the plugin is to blame.
+/// Once this many pods have each made a plugin fail, the plugin is at fault.
 const MAX_POISONED: usize = 3;
 
 /// Pods that are placed together: one pod, or a group with its minimum size.
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     /// Runs until no call is left. Returns the causes, the number of failed calls, and the placed pods.
-    fn judge(pods: &[u32], poisons: impl Fn(&[u32]) -> bool) -> (Vec<BisectResult>, usize, Vec<u32>) {
+    fn bisect(pods: &[u32], poisons: impl Fn(&[u32]) -> bool) -> (Vec<BisectResult>, usize, Vec<u32>) {
         let (mut bisector, mut blamed, mut fails, mut placed) = (FailureBisector::default(), Vec::new(), 0, Vec::new());
         let mut next = Some(Call::new(pods, &[]));
         while let Some(call) = next {
@@ -168,7 +168,7 @@ mod tests {
     fn one_of_many_is_found_and_the_others_are_placed() {
         let pods: Vec<u32> = (1..=256).collect();
         for culprit in [1, 77, 256] {
-            let (blamed, fails, placed) = judge(&pods, |asked| asked.contains(&culprit));
+            let (blamed, fails, placed) = bisect(&pods, |asked| asked.contains(&culprit));
             let unit = Unit {
                 pods: vec![culprit],
                 least: None,
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_policy_that_fails_over_everything_is_blamed_at_once() {
-        let (blamed, fails, _) = judge(&[1, 2, 3, 4, 5, 6, 7, 8], |_| true);
+        let (blamed, fails, _) = bisect(&[1, 2, 3, 4, 5, 6, 7, 8], |_| true);
         // The first call and both of its halves.
         assert_eq!((blamed, fails), (vec![BisectResult::Policy], 3));
     }
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_failure_that_does_not_recur_blames_no_pod() {
         let once = std::cell::Cell::new(true);
-        let (blamed, fails, placed) = judge(&[1, 2, 3], |_| once.replace(false));
+        let (blamed, fails, placed) = bisect(&[1, 2, 3], |_| once.replace(false));
         assert_eq!((blamed, fails, placed), (vec![], 1, vec![1, 2, 3]));
     }
 

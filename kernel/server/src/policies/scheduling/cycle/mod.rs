@@ -33,7 +33,7 @@ struct PlacementRequest {
     groups: Vec<PodGroup>,
 }
 
-/// The answer of a plugin, and the pods of which plugins may have a wrong view since.
+/// The answer of a plugin, and the pods of which plugins may have a wrong view after this call.
 struct PlacementResponse {
     placement: Placement,
     policy: String,
@@ -41,7 +41,7 @@ struct PlacementResponse {
     took: Duration,
     uncertain_pods: BTreeSet<u32>,
     /// Whether a pod was nominated, which affects budgets and nominations.
-    rooms: bool,
+    with_nominations: bool,
 }
 
 impl SchedulingLoop {
@@ -50,10 +50,10 @@ impl SchedulingLoop {
         let pods: Vec<Pod> = call.pods().filter_map(|id| self.mirror.waiting(id)).collect();
         let groups = call.groups();
         let question = PlacementRequest { call, pods, groups };
-        self.tell();
+        self.distribute_changes();
         let Some(mut answer) = self.ask(&question) else { return };
         self.compare_shadow(&question, &mut answer, term);
-        self.carry_out(&question, answer, term);
+        self.commit_placement(&question, answer, term);
     }
 
     /// Calls the active plugin, or the built-in scheduler if there is none. `None` if the plugin failed; the bisector
@@ -94,9 +94,9 @@ impl SchedulingLoop {
             policy,
             took,
             uncertain_pods: pods.iter().map(|pod| pod.id).collect(),
-            rooms: pods.iter().any(|pod| self.mirror.is_awaited(pod.id)),
+            with_nominations: pods.iter().any(|pod| self.mirror.is_nominated(pod.id)),
         };
-        answer.rooms |= note_victims(&mut answer.uncertain_pods, &answer.placement);
+        answer.with_nominations |= note_victims(&mut answer.uncertain_pods, &answer.placement);
         Some(answer)
     }
 
@@ -110,7 +110,7 @@ impl SchedulingLoop {
         };
         match result {
             BisectResult::Open => self.instances.restart(Role::Active, member, make(&self.mirror)),
-            BisectResult::Policy => self.dismiss(&member, error, &all),
+            BisectResult::Policy => self.exclude_plugin(&member, error, &all),
             BisectResult::Unit(unit) => self.isolate(&member, error, unit),
         }
     }
@@ -120,7 +120,7 @@ impl SchedulingLoop {
         self.instances.restart(Role::Active, member.clone(), make(&self.mirror));
         let fails = self.fails_over_another(&unit);
         if fails || self.bisector.poisoned() {
-            self.dismiss(member, error, &unit.pods);
+            self.exclude_plugin(member, error, &unit.pods);
             return;
         }
         let plugin = Key::new(plugin::RESOURCE, "", &member.name);
@@ -165,17 +165,19 @@ impl SchedulingLoop {
             check::names(mirror, &pods, &placed).map_err(CallError::Rubbish)?;
             // This was only a test: nothing of the answer is committed.
             let mut uncertain_pods = BTreeSet::from([NO_POD]);
-            let rooms = note_victims(&mut uncertain_pods, &placed);
-            running.instance.tell(&mirror.uncertain(&uncertain_pods, rooms));
+            let with_nominations = note_victims(&mut uncertain_pods, &placed);
+            running
+                .instance
+                .add_pending(&mirror.uncertain(&uncertain_pods, with_nominations));
             Ok(())
         });
         matches!(asked, Some(Err(_)))
     }
 
     /// Replaces the active plugin by the last good one, and retries the pods that it failed on.
-    fn dismiss(&mut self, member: &LoadedPlugin, error: &CallError, pods: &[u32]) {
+    fn exclude_plugin(&mut self, member: &LoadedPlugin, error: &CallError, pods: &[u32]) {
         self.instances
-            .dismiss(Role::Active, member.clone(), error, make(&self.mirror));
+            .exclude_plugin(Role::Active, member.clone(), error, make(&self.mirror));
         pods.iter().for_each(|id| self.queue.again(*id));
         self.retry_all();
     }
@@ -208,7 +210,7 @@ impl SchedulingLoop {
         true
     }
 
-    /// Retries all pods at once, whatever the last plugin made of them: another plugin decides, or another configuration.
+    /// Retries all pods at once, ignoring earlier results, because the active plugin or its configuration has changed.
     pub(super) fn retry_all(&mut self) {
         for id in self.bisector.clear() {
             self.queue.again(id);

@@ -67,9 +67,9 @@ impl SchedulingLoop {
     /// The condition's reason stays `Unschedulable`, since that is what cluster autoscalers look for.
     fn timed_out(&self, id: u32, message: &str) -> Option<Plan> {
         let pod = self.mirror.pods.get(id)?;
-        let said = self.told_before(&pod.key);
-        let message = match said.filter(|said| !said.starts_with("pod group ")) {
-            Some(said) => format!("{message} Before: {said}"),
+        let previous = self.previous_message(&pod.key);
+        let message = match previous.filter(|previous| !previous.starts_with("pod group ")) {
+            Some(previous) => format!("{message} Before: {previous}"),
             None => message.to_owned(),
         };
         self.events.warning_once(&pod.key, "PodGroupTimedOut", &message);
@@ -78,7 +78,7 @@ impl SchedulingLoop {
         Some(Plan::from(Write::new(pod.key.clone(), write)))
     }
 
-    fn told_before(&self, pod: &Key) -> Option<String> {
+    fn previous_message(&self, pod: &Key) -> Option<String> {
         let status = self.replica.snapshot().get(pod)?.field_value("status");
         let mut conditions = status["conditions"].as_array()?.iter();
         let scheduled = conditions.find(|condition| condition["type"] == "PodScheduled")?;

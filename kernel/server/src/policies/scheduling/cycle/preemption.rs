@@ -41,7 +41,7 @@ impl SchedulingLoop {
     }
 
     /// Returns the message for a pod that was not placed.
-    pub(super) fn words(&self, why: &Refusal, preemption: &refusal::Preemption, policy: &str) -> String {
+    pub(super) fn refusal_message(&self, why: &Refusal, preemption: &refusal::Preemption, policy: &str) -> String {
         if policy == BUILT_IN && fallback::is_beyond(why) {
             fallback::BEYOND.to_owned()
         } else {
@@ -50,11 +50,11 @@ impl SchedulingLoop {
     }
 
     /// Returns the events that a pod waits for that was refused for these reasons.
-    pub(super) fn hopes(&self, refusal: &Refusal, policy: &str) -> ClusterEvents {
+    pub(super) fn wake_events(&self, refusal: &Refusal, policy: &str) -> ClusterEvents {
         if policy == BUILT_IN && fallback::is_beyond(refusal) {
             ClusterEvents::POLICY_CHANGED
         } else {
-            refusal::hopes(refusal)
+            refusal::wake_events(refusal)
         }
     }
 }

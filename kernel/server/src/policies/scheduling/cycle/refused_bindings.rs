@@ -31,7 +31,7 @@ impl SchedulingLoop {
             let class = &mirror.classes.get(pod.class)?.wire;
             let node = mirror.nodes.get(mirror.nodes.number(name)?)?;
             let used = requested.entry(name).or_insert_with(|| node.requested.clone());
-            let rules = fallback::repels(class, node, &mirror.symbols).into_iter();
+            let rules = fallback::untolerated_rule(class, node, &mirror.symbols).into_iter();
             let mut rules = rules.chain(fallback::short(class, node, used));
             let is_known =
                 |rule: &Rule| running.instance.knows_extended_resources() || !matches!(rule, Rule::Extended(_));
@@ -54,7 +54,7 @@ impl SchedulingLoop {
             0 => first.clone(),
             more => format!("{first}; and {more} more such bindings"),
         });
-        self.tell();
+        self.distribute_changes();
         self.instances
             .reject_decisions(mistakes.len(), &error, super::make(&self.mirror));
     }

@@ -22,9 +22,9 @@ impl SchedulingLoop {
         }
         let (mirror, now) = (&self.mirror, self.replica.now_millis());
         let active = self.instances.active.as_ref().map(|running| running.member.clone());
-        let (uncertain_pods, rooms, decided, took) = (
+        let (uncertain_pods, with_nominations, decided, took) = (
             &mut answer.uncertain_pods,
-            &mut answer.rooms,
+            &mut answer.with_nominations,
             &answer.placement,
             answer.took,
         );
@@ -35,7 +35,7 @@ impl SchedulingLoop {
             let mine = side(&placed, started.elapsed());
             running.member.record(running.instance.figures());
             check::names(mirror, &question.pods, &placed).map_err(CallError::Rubbish)?;
-            *rooms |= note_victims(uncertain_pods, &placed);
+            *with_nominations |= note_victims(uncertain_pods, &placed);
             let mut comparison = running.member.comparison.lock();
             let comparison = comparison.against(active.as_ref(), term, now);
             comparison.sides(side(decided, took), mine);
@@ -83,15 +83,15 @@ fn differing(mirror: &Mirror, pod: &Pod, nodes: [u32; 2], why: String, at_ms: u6
 
 /// Returns why a pod of a call was not placed; empty if it was.
 fn why(mirror: &Mirror, pod: &Pod, at: usize, placed: &Placement) -> String {
-    let Some(said) = placed.unplaced.iter().find(|one| one.pod as usize == at) else {
+    let Some(decision) = placed.unplaced.iter().find(|one| one.pod as usize == at) else {
         return String::new();
     };
-    let node = mirror.nodes.get(said.nominated).map(|node| node.name.to_string());
+    let node = mirror.nodes.get(decision.nominated).map(|node| node.name.to_string());
     let preemption = Preemption {
         node,
-        victims: said.victims.len(),
+        victims: decision.victims.len(),
         never: mirror.pods.get(pod.id).is_some_and(|pod| !pod.info.may_preempt),
     };
-    let why = placed.refusals.get(said.refusal as usize);
+    let why = placed.refusals.get(decision.refusal as usize);
     why.map_or_else(String::new, |why| refusal::text(why, &preemption, &mirror.symbols))
 }

@@ -63,8 +63,8 @@ impl Classes {
         self.entries.iter_mut().map(|(id, entry)| (*id, entry))
     }
 
-    pub fn told(&mut self) {
-        self.numbers.told();
+    pub fn recycle_ids(&mut self) {
+        self.numbers.recycle_ids();
     }
 
     /// Returns the id of a class (which is passed without id and siblings), and whether it is new. `None` if there are
@@ -73,7 +73,7 @@ impl Classes {
         if let Some(id) = self.known.get(&class) {
             return Some((*id, false));
         }
-        let id = self.numbers.give()?;
+        let id = self.numbers.allocate()?;
         self.known.insert(class.clone(), id);
         let mut entry = entry(class);
         entry.wire.id = id;
@@ -97,7 +97,7 @@ impl Classes {
         }
     }
 
-    pub fn give_back(&mut self, id: u32) {
+    pub fn release_pod(&mut self, id: u32) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.users = entry.users.saturating_sub(1);
             if entry.users == 0 {
@@ -123,7 +123,7 @@ impl Classes {
                     ..entry.wire.clone()
                 };
                 self.known.remove(&key);
-                self.numbers.take_back(id);
+                self.numbers.release(id);
                 gone.push((id, entry));
             }
         }

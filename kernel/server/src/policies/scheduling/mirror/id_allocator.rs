@@ -1,6 +1,6 @@
 //! Allocates small ids. An id that was freed is used again only after all plugins know that it is free.
 
-/// Ids from 1 up to a bound.
+/// Ids from 1 up to a bound. Each id below `next` is in exactly one state: in use, in `quarantined`, or in `free`.
 #[derive(Debug)]
 pub struct IdAllocator {
     /// The lowest id that was never allocated.
@@ -8,7 +8,7 @@ pub struct IdAllocator {
     end: u32,
     free: Vec<u32>,
     /// Freed ids that plugins may still know.
-    untold: Vec<u32>,
+    quarantined: Vec<u32>,
 }
 
 impl IdAllocator {
@@ -18,12 +18,12 @@ impl IdAllocator {
             next: 1,
             end,
             free: Vec::new(),
-            untold: Vec::new(),
+            quarantined: Vec::new(),
         }
     }
 
     /// Allocates an id. `None` if there are none left.
-    pub fn give(&mut self) -> Option<u32> {
+    pub fn allocate(&mut self) -> Option<u32> {
         if let Some(number) = self.free.pop() {
             return Some(number);
         }
@@ -33,13 +33,13 @@ impl IdAllocator {
         })
     }
 
-    pub fn take_back(&mut self, number: u32) {
-        self.untold.push(number);
+    pub fn release(&mut self, number: u32) {
+        self.quarantined.push(number);
     }
 
     /// Makes the freed ids available: all plugins know that they are free.
-    pub fn told(&mut self) {
-        self.free.append(&mut self.untold);
+    pub fn recycle_ids(&mut self) {
+        self.free.append(&mut self.quarantined);
     }
 }
 
@@ -50,10 +50,10 @@ mod tests {
     #[test]
     fn a_number_comes_again_only_after_it_was_told_and_none_beyond_the_bound() {
         let mut numbers = IdAllocator::below(4);
-        assert_eq!([numbers.give(), numbers.give()], [Some(1), Some(2)]);
-        numbers.take_back(1);
-        assert_eq!([numbers.give(), numbers.give()], [Some(3), None]);
-        numbers.told();
-        assert_eq!([numbers.give(), numbers.give()], [Some(1), None]);
+        assert_eq!([numbers.allocate(), numbers.allocate()], [Some(1), Some(2)]);
+        numbers.release(1);
+        assert_eq!([numbers.allocate(), numbers.allocate()], [Some(3), None]);
+        numbers.recycle_ids();
+        assert_eq!([numbers.allocate(), numbers.allocate()], [Some(1), None]);
     }
 }

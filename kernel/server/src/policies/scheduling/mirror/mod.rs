@@ -39,7 +39,7 @@ pub struct Mirror {
     siblings: DefaultSelectors,
     readings: PodSpecCache,
     dirty: DirtySet,
-    pub news: ClusterEvents,
+    pub cluster_events: ClusterEvents,
 }
 
 impl Mirror {
@@ -49,7 +49,7 @@ impl Mirror {
     }
 
     pub fn take_cluster_events(&mut self) -> ClusterEvents {
-        std::mem::take(&mut self.news)
+        std::mem::take(&mut self.cluster_events)
     }
 
     /// Returns everything, for a new instance.
@@ -67,11 +67,11 @@ impl Mirror {
     }
 
     /// Notes that all plugins have received all changes: freed ids may be used again.
-    pub fn told(&mut self) {
-        self.nodes.told();
-        self.classes.told();
-        self.pods.told();
-        self.budgets.told();
+    pub fn recycle_ids(&mut self) {
+        self.nodes.recycle_ids();
+        self.classes.recycle_ids();
+        self.pods.recycle_ids();
+        self.budgets.recycle_ids();
     }
 
     /// Drops classes that have had no pods for a long time.
@@ -82,28 +82,28 @@ impl Mirror {
         }
     }
 
-    /// Returns what must be sent again to a plugin that may have a wrong view of these pods, because its decisions may
-    /// not have been committed. With `rooms` that includes nominations and budgets, which preemption affects.
-    pub fn uncertain(&self, pods: &BTreeSet<u32>, rooms: bool) -> DirtySet {
+    /// Returns what must be sent again to a plugin that may have a wrong view of these pods, because its decisions may not have
+    /// been committed. `with_nominations` adds nominations and budgets, which preemption affects.
+    pub fn uncertain(&self, pods: &BTreeSet<u32>, with_nominations: bool) -> DirtySet {
         let mut uncertain = DirtySet {
             pods: pods.clone(),
             ..DirtySet::default()
         };
-        if rooms {
+        if with_nominations {
             uncertain.nominations.clone_from(pods);
             uncertain.budgets.extend(self.budgets.numbers());
         }
         uncertain
     }
 
-    /// Marks the same as to be sent again to all plugins.
-    pub fn mark_uncertain(&mut self, pods: &BTreeSet<u32>, rooms: bool) {
-        let uncertain = self.uncertain(pods, rooms);
+    /// Marks the result of [`Mirror::uncertain`] as dirty, so that all plugins receive it again.
+    pub fn mark_uncertain(&mut self, pods: &BTreeSet<u32>, with_nominations: bool) {
+        let uncertain = self.uncertain(pods, with_nominations);
         self.dirty.add(&uncertain);
     }
 
     /// Returns whether a pod is nominated for a node.
-    pub fn is_awaited(&self, pod: u32) -> bool {
+    pub fn is_nominated(&self, pod: u32) -> bool {
         self.pods.get(pod).is_some_and(|pod| pod.nominated.is_some())
     }
 
@@ -123,11 +123,11 @@ impl Mirror {
     /// Processes a created, changed or deleted node.
     pub fn node(&mut self, object: &Object, gone: bool) {
         if gone {
-            let pods: Vec<u32> = self.pods.awaited_on(&object.metadata.name).collect();
+            let pods: Vec<u32> = self.pods.nominated_for(&object.metadata.name).collect();
             if let Some(id) = self.nodes.remove(&object.metadata.name) {
                 self.dirty.nodes.insert(id);
                 self.dirty.nominations.extend(pods);
-                self.news = self.news.and(ClusterEvents::POD_REMOVED);
+                self.cluster_events = self.cluster_events.and(ClusterEvents::POD_REMOVED);
             }
             return;
         }
@@ -147,9 +147,9 @@ impl Mirror {
                 self.count(*pod, true);
             }
             self.dirty.pods.extend(pods);
-            self.dirty.nominations.extend(self.pods.awaited_on(name));
+            self.dirty.nominations.extend(self.pods.nominated_for(name));
         }
-        self.news = self.news.and(match change {
+        self.cluster_events = self.cluster_events.and(match change {
             nodes::Change::New => ClusterEvents::NODE_ADDED,
             nodes::Change::Roomier => ClusterEvents::CAPACITY_FREED.and(ClusterEvents::NODE_CHANGED),
             nodes::Change::PodInfo => ClusterEvents::NODE_CHANGED,
@@ -165,7 +165,10 @@ impl Mirror {
         };
         if let Some(name) = changed {
             self.dirty.namespaces.insert(name);
-            self.news = self.news.and(ClusterEvents::POD_BOUND).and(ClusterEvents::POD_REMOVED);
+            self.cluster_events = self
+                .cluster_events
+                .and(ClusterEvents::POD_BOUND)
+                .and(ClusterEvents::POD_REMOVED);
         }
     }
 

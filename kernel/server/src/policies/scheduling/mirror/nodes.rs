@@ -36,7 +36,7 @@ pub enum Change {
     Less,
 }
 
-/// All nodes, by id and by name.
+/// All nodes, by id and by name. `by_name` has exactly the ids in `entries`.
 #[derive(Debug)]
 pub struct Nodes {
     numbers: IdAllocator,
@@ -76,15 +76,15 @@ impl Nodes {
         self.entries.len()
     }
 
-    pub fn told(&mut self) {
-        self.numbers.told();
+    pub fn recycle_ids(&mut self) {
+        self.numbers.recycle_ids();
     }
 
     /// Adds or updates a node. Returns its id (0 if there are none left) and how it has changed.
     pub fn put(&mut self, object: &Object, symbols: &mut Symbols) -> (u32, Change) {
         let name = object.metadata.name.as_str();
         let known = self.number(name);
-        let Some(id) = known.or_else(|| self.numbers.give()) else {
+        let Some(id) = known.or_else(|| self.numbers.allocate()) else {
             return (0, Change::None);
         };
         let wire = read(id, object, symbols);
@@ -106,7 +106,7 @@ impl Nodes {
     pub fn remove(&mut self, name: &str) -> Option<u32> {
         let id = self.by_name.remove(name)?;
         self.entries.remove(&id);
-        self.numbers.take_back(id);
+        self.numbers.release(id);
         Some(id)
     }
 

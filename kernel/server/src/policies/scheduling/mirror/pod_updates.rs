@@ -70,7 +70,7 @@ impl Mirror {
         if !waits {
             self.count(id, true);
             self.dirty.pods.insert(id);
-            self.news = self.news.and(ClusterEvents::POD_BOUND);
+            self.cluster_events = self.cluster_events.and(ClusterEvents::POD_BOUND);
         }
         Some(id)
     }
@@ -80,12 +80,12 @@ impl Mirror {
         let (class, before, was_nominated) = (known.class, known.place.clone(), known.nominated.clone());
         self.count(id, false);
         self.classes.take(info.class);
-        self.classes.give_back(class);
+        self.classes.release_pod(class);
         if was_nominated != nominated {
             self.dirty.nominations.insert(id);
         }
         if before != next || class != info.class {
-            self.news = self.news.and(difference(&before, &next, class != info.class));
+            self.cluster_events = self.cluster_events.and(difference(&before, &next, class != info.class));
             self.dirty.pods.insert(id);
         }
         let info = info.clone();
@@ -103,18 +103,18 @@ impl Mirror {
     pub fn remove(&mut self, id: u32) {
         self.count(id, false);
         let Some(pod) = self.pods.remove(id) else { return };
-        self.classes.give_back(pod.class);
+        self.classes.release_pod(pod.class);
         if pod.nominated.is_some() {
             self.dirty.nominations.insert(id);
         }
         if pod.place != Place::Waiting {
             self.dirty.pods.insert(id);
-            self.news = self
-                .news
+            self.cluster_events = self
+                .cluster_events
                 .and(ClusterEvents::CAPACITY_FREED)
                 .and(ClusterEvents::POD_REMOVED);
         } else if pod.nominated.is_some() {
-            self.news = self.news.and(ClusterEvents::CAPACITY_FREED);
+            self.cluster_events = self.cluster_events.and(ClusterEvents::CAPACITY_FREED);
         }
     }
 
@@ -177,17 +177,18 @@ fn place(facts: &PodState) -> Place {
 
 /// Returns the events that follow from a change of a pod's placement or class.
 fn difference(before: &Place, next: &Place, other: bool) -> ClusterEvents {
-    let news = match (before, next) {
+    let cluster_events = match (before, next) {
         (Place::Bound { .. }, Place::Waiting) => ClusterEvents::CAPACITY_FREED.and(ClusterEvents::POD_REMOVED),
         (Place::Waiting, Place::Bound { .. }) => ClusterEvents::POD_BOUND,
         (Place::Bound { ending: false, .. }, Place::Bound { ending: true, .. }) => ClusterEvents::POD_REMOVED,
         _ => ClusterEvents::NONE,
     };
     if other {
-        news.and(ClusterEvents::CAPACITY_FREED)
+        cluster_events
+            .and(ClusterEvents::CAPACITY_FREED)
             .and(ClusterEvents::POD_BOUND)
             .and(ClusterEvents::POD_REMOVED)
     } else {
-        news
+        cluster_events
     }
 }

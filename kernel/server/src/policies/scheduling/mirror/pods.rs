@@ -36,6 +36,8 @@ pub struct PodEntry {
     pub revision: Revision,
 }
 
+/// The pods by id. `by_key`, `on_node`, `bound` and `nominated` are derived from `entries`, and have no empty set and no zero
+/// count.
 #[derive(Debug)]
 pub struct Pods {
     numbers: IdAllocator,
@@ -51,7 +53,7 @@ impl Default for Pods {
     fn default() -> Self {
         let mut numbers = IdAllocator::below(POD_NUMBERS);
         // Reserves [`NO_POD`].
-        let _first = numbers.give();
+        let _first = numbers.allocate();
         Pods {
             numbers,
             by_key: HashMap::new(),
@@ -76,8 +78,8 @@ impl Pods {
         self.entries.keys().copied()
     }
 
-    pub fn told(&mut self) {
-        self.numbers.told();
+    pub fn recycle_ids(&mut self) {
+        self.numbers.recycle_ids();
     }
 
     /// Returns the pods on a node.
@@ -86,7 +88,7 @@ impl Pods {
     }
 
     /// Returns the pods that are nominated for a node.
-    pub fn awaited_on(&self, node: &str) -> impl Iterator<Item = u32> {
+    pub fn nominated_for(&self, node: &str) -> impl Iterator<Item = u32> {
         self.nominated.get(node).into_iter().flatten().copied()
     }
 
@@ -97,7 +99,7 @@ impl Pods {
 
     /// Adds a new pod and returns its id. `None` if there are too many.
     pub fn add(&mut self, entry: PodEntry) -> Option<u32> {
-        let id = self.numbers.give()?;
+        let id = self.numbers.allocate()?;
         self.by_key.insert(entry.key.clone(), id);
         self.link(id, &entry, true);
         self.entries.insert(id, entry);
@@ -108,7 +110,7 @@ impl Pods {
         let entry = self.entries.remove(&id)?;
         self.by_key.remove(&entry.key);
         self.link(id, &entry, false);
-        self.numbers.take_back(id);
+        self.numbers.release(id);
         Some(entry)
     }
 

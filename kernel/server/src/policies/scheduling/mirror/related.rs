@@ -86,8 +86,8 @@ impl Budgets {
         self.entries.keys().copied()
     }
 
-    pub fn told(&mut self) {
-        self.numbers.told();
+    pub fn recycle_ids(&mut self) {
+        self.numbers.recycle_ids();
     }
 
     /// Adds or updates a budget and returns its id. A budget whose selector cannot be read selects no pods.
@@ -95,7 +95,7 @@ impl Budgets {
         let spec: PodDisruptionBudgetSpec = object.field("spec").unwrap_or_default();
         let status: PodDisruptionBudgetStatus = object.field("status").unwrap_or_default();
         let known = self.by_key.get(key).copied();
-        let id = known.or_else(|| self.numbers.give())?;
+        let id = known.or_else(|| self.numbers.allocate())?;
         let selected = spec.selector.as_ref().and_then(|given| selector(given, symbols).ok());
         let entry = BudgetEntry {
             namespace: key.namespace.to_string(),
@@ -121,7 +121,7 @@ impl Budgets {
     pub fn remove(&mut self, key: &Key) -> Option<u32> {
         let id = self.by_key.remove(key)?;
         self.entries.remove(&id);
-        self.numbers.take_back(id);
+        self.numbers.release(id);
         Some(id)
     }
 }
@@ -157,30 +157,31 @@ impl PodGroupFields {
 impl PodGroups {
     /// Adds, updates or removes a group. Returns whether it has changed.
     pub fn put(&mut self, key: &Key, object: Option<&Object>) -> bool {
-        let said = object.map(PodGroupFields::of);
+        let group_fields = object.map(PodGroupFields::of);
         let known = self.0.entry(key.namespace.to_string()).or_default();
-        let before = match said {
-            Some(said) => known.insert(key.name.to_string(), said),
+        let before = match group_fields {
+            Some(group_fields) => known.insert(key.name.to_string(), group_fields),
             None => known.remove(&*key.name),
         };
         if known.is_empty() {
             self.0.remove(&*key.namespace);
         }
-        before != said
+        before != group_fields
     }
 
-    fn said(&self, group: &Group) -> Option<&PodGroupFields> {
+    fn group_fields(&self, group: &Group) -> Option<&PodGroupFields> {
         self.0.get(&*group.namespace)?.get(&*group.name)
     }
 
     /// Returns the minimum number of pods of a group: from its PodGroup or, without one, from the labels of its pods.
     pub fn least(&self, group: &Group) -> u32 {
-        self.said(group).map_or(group.least, |said| said.least)
+        self.group_fields(group)
+            .map_or(group.least, |group_fields| group_fields.least)
     }
 
     /// Returns how long a group is tried at a time. A group without a PodGroup has no timeout.
     pub fn timeout(&self, group: &Group) -> Option<Duration> {
-        self.said(group).map(|said| said.timeout)
+        self.group_fields(group).map(|group_fields| group_fields.timeout)
     }
 }
 

@@ -8,6 +8,8 @@ const RESYNC_SLACK: usize = 1 << 18;
 
 /// The numbers of strings, in the order in which they were first seen. 0 is the empty string. Numbers are never reused,
 /// since plugins and recordings know them: unused strings are dropped only by a resync.
+///
+/// `numbers` is the inverse of `texts`.
 #[derive(Debug)]
 pub struct Symbols {
     numbers: HashMap<Arc<str>, u32>,
@@ -89,7 +91,7 @@ mod tests {
         assert!(!symbols.need_resync());
         grow(&mut symbols, 1);
         assert!(symbols.need_resync());
-        // All of them are in use: it takes twice as many.
+        // All strings are in use now, so the next resync is due only at twice as many.
         symbols.settle();
         let in_use = symbols.count();
         grow(&mut symbols, in_use + RESYNC_SLACK);

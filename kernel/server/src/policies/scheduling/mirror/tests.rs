@@ -28,12 +28,12 @@ fn put(mirror: &mut Mirror, pod: &Object, at: u64) -> Option<u32> {
 }
 
 /// Returns the pending changes, which must fit into one call.
-fn told(mirror: &mut Mirror, symbols: &mut usize) -> Changes {
+fn take_changes(mirror: &mut Mirror, symbols: &mut usize) -> Changes {
     let dirty = mirror.take_dirty();
     let mut calls = delta::changes(mirror, &dirty, *symbols);
     assert_eq!(calls.len(), 1);
     *symbols = mirror.symbols.count();
-    mirror.told();
+    mirror.recycle_ids();
     calls.remove(0)
 }
 
@@ -43,7 +43,7 @@ fn a_pod_is_told_when_it_is_bound_ends_and_goes() {
     mirror.node(&node("n", "1", json!({})), false);
     let waiting = pod("p", json!({"containers": []}));
     let id = put(&mut mirror, &waiting, 1).unwrap();
-    let first = told(&mut mirror, &mut symbols);
+    let first = take_changes(&mut mirror, &mut symbols);
     assert_eq!((first.nodes.len(), first.classes.len(), first.bound.len()), (1, 1, 0));
     let class = first.classes[0].id;
     let text = |text: &str| first.symbols.iter().any(|named| named.text == text);
@@ -57,22 +57,22 @@ fn a_pod_is_told_when_it_is_bound_ends_and_goes() {
         class,
         start: 7,
     };
-    assert_eq!(told(&mut mirror, &mut symbols).bound, [bound]);
+    assert_eq!(take_changes(&mut mirror, &mut symbols).bound, [bound]);
     assert_eq!(mirror.take_cluster_events(), ClusterEvents::POD_BOUND);
     assert_eq!(put(&mut mirror, &waiting, 4), None, "that is older news");
     // The event of its own binding changes nothing, and the start time is not sent again.
     let running = pod("p", json!({"nodeName": "n", "containers": []}));
     assert_eq!(put(&mut mirror, &running, 5), Some(id));
-    assert_eq!(told(&mut mirror, &mut symbols), Changes::default());
+    assert_eq!(take_changes(&mut mirror, &mut symbols), Changes::default());
 
     let mut ending = running.clone();
     ending.metadata.deletion_timestamp = Some(sampan_api::time::Timestamp::from_millis(9));
     put(&mut mirror, &ending, 6);
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.bound, changes.ending), (vec![bound], vec![id]));
     assert_eq!(mirror.take_cluster_events(), ClusterEvents::POD_REMOVED);
     mirror.remove(id);
-    assert_eq!(told(&mut mirror, &mut symbols).released, [id]);
+    assert_eq!(take_changes(&mut mirror, &mut symbols).released, [id]);
     assert!(mirror.take_cluster_events().meets(ClusterEvents::CAPACITY_FREED));
     // The class is kept for the next pod.
     let next = put(&mut mirror, &pod("q", json!({"containers": []})), 7).unwrap();
@@ -87,17 +87,17 @@ fn pods_of_a_node_count_once_it_is_there_and_a_number_comes_again_after_it_was_t
         json!({"nodeName": "n", "containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}),
     );
     let id = put(&mut mirror, &early, 1).unwrap();
-    assert_eq!(told(&mut mirror, &mut symbols).bound, []);
+    assert_eq!(take_changes(&mut mirror, &mut symbols).bound, []);
     mirror.node(&node("n", "4", json!({})), false);
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.bound[0].pod, changes.bound[0].node), (id, 1));
     assert_eq!(mirror.nodes.get(1).unwrap().requested.milli_cpu, 1000);
     mirror.node(&node("n", "4", json!({})), true);
     mirror.node(&node("m", "4", json!({})), false);
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.nodes_gone, changes.nodes[0].id), (vec![1], 2));
     mirror.node(&node("n", "4", json!({})), false);
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.nodes[0].id, changes.bound[0].node), (1, 1));
     assert_eq!(mirror.nodes.get(1).unwrap().requested.milli_cpu, 1000);
 }
@@ -120,7 +120,7 @@ fn pods_that_say_the_same_are_of_one_class_and_services_make_siblings() {
         b.pinned != 0 && mirror.nodes.get(b.pinned).is_none(),
         "there is no node b"
     );
-    assert_eq!(told(&mut mirror, &mut symbols).classes[0].siblings, None);
+    assert_eq!(take_changes(&mut mirror, &mut symbols).classes[0].siblings, None);
 
     let service = object(
         &json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s", "namespace": "default"},
@@ -128,13 +128,13 @@ fn pods_that_say_the_same_are_of_one_class_and_services_make_siblings() {
     );
     let key = Key::new("services", "default", "s");
     mirror.service(&key, Some(&service));
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!(changes.classes.len(), 1);
     assert_eq!(changes.classes[0].siblings.as_ref().map(Vec::len), Some(1));
     mirror.service(&key, Some(&service));
-    assert_eq!(told(&mut mirror, &mut symbols), Changes::default());
+    assert_eq!(take_changes(&mut mirror, &mut symbols), Changes::default());
     mirror.service(&key, None);
-    assert_eq!(told(&mut mirror, &mut symbols).classes[0].siblings, None);
+    assert_eq!(take_changes(&mut mirror, &mut symbols).classes[0].siblings, None);
 }
 
 #[test]
@@ -157,10 +157,10 @@ fn a_nomination_is_told_with_its_pod_and_ends_when_it_is_bound() {
     mirror.node(&node("n", "1", json!({})), false);
     let id = put(&mut mirror, &pod("p", json!({"containers": []})), 1).unwrap();
     mirror.nominate(id, Some("n"), 2);
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.nominated[0].pod, changes.nominated[0].node), (id, 1));
     mirror.bound(id, "n", 1, 3);
-    let changes = told(&mut mirror, &mut symbols);
+    let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.nominated_no_more, changes.bound.len()), (vec![id], 1));
 }
 
@@ -185,16 +185,22 @@ fn much_is_told_in_several_calls_in_the_contracts_order() {
 #[test]
 fn news_says_what_a_change_of_a_node_could_help() {
     let mut mirror = Mirror::default();
-    let mut news = |object: Object, gone: bool| {
+    let mut cluster_events = |object: Object, gone: bool| {
         mirror.node(&object, gone);
         mirror.take_cluster_events()
     };
-    assert_eq!(news(node("n", "1", json!({})), false), ClusterEvents::NODE_ADDED);
-    assert_eq!(news(node("n", "1", json!({})), false), ClusterEvents::NONE);
     assert_eq!(
-        news(node("n", "1", json!({"a": "b"})), false),
+        cluster_events(node("n", "1", json!({})), false),
+        ClusterEvents::NODE_ADDED
+    );
+    assert_eq!(cluster_events(node("n", "1", json!({})), false), ClusterEvents::NONE);
+    assert_eq!(
+        cluster_events(node("n", "1", json!({"a": "b"})), false),
         ClusterEvents::NODE_CHANGED
     );
-    assert!(news(node("n", "2", json!({"a": "b"})), false).meets(ClusterEvents::CAPACITY_FREED));
-    assert_eq!(news(node("n", "1", json!({"a": "b"})), false), ClusterEvents::NONE);
+    assert!(cluster_events(node("n", "2", json!({"a": "b"})), false).meets(ClusterEvents::CAPACITY_FREED));
+    assert_eq!(
+        cluster_events(node("n", "1", json!({"a": "b"})), false),
+        ClusterEvents::NONE
+    );
 }

@@ -42,7 +42,8 @@ enum State {
     Taken,
     /// Not to be tried before this time.
     BackOff(Instant),
-    /// Waits for one of these events, and then at least until the first time; tried at the second time in any case.
+    /// Waits for one of these events, and then for the first instant, the end of its back-off. At the second instant it is
+    /// retried even without an event.
     Parked(ClusterEvents, Instant, Instant),
     /// Waits until another plugin is active.
     Held,
@@ -71,6 +72,9 @@ pub struct SchedulingBatch {
 }
 
 /// Pods without a node, by id.
+///
+/// `ready`, `later` and `parked` index `pods` by state: a `Ready` pod is in `ready`, a pod in `BackOff` is in `later`, and a
+/// `Parked` pod is in `later` and `parked`. `groups` has each queued pod that belongs to a group, and no empty set.
 #[derive(Debug, Default)]
 pub struct Queue {
     pods: HashMap<u32, QueuedPod>,
@@ -229,13 +233,13 @@ impl Queue {
         }
     }
 
-    /// Parks a pod that fits on no node. It is retried after an event of `hopes` and the end of its back-off.
-    pub fn park(&mut self, id: u32, hopes: ClusterEvents, now: Instant) {
+    /// Parks a pod that fits on no node. It is retried after one of `wake_events` and the end of its back-off.
+    pub fn park(&mut self, id: u32, wake_events: ClusterEvents, now: Instant) {
         let until = self.pause(id, now);
         let last = now + UNSCHEDULABLE_TIMEOUT;
-        self.leave(id, State::Parked(hopes, until, last));
+        self.leave(id, State::Parked(wake_events, until, last));
         if self.pods.contains_key(&id) {
-            self.parked.entry(hopes).or_default().insert(id);
+            self.parked.entry(wake_events).or_default().insert(id);
             self.later.insert((last, id));
         }
     }
@@ -276,12 +280,12 @@ impl Queue {
         match std::mem::replace(&mut waiting.state, next) {
             State::Ready => drop(self.ready.remove(&waiting.place)),
             State::BackOff(until) => drop(self.later.remove(&(until, id))),
-            State::Parked(hopes, _, last) => {
+            State::Parked(wake_events, _, last) => {
                 self.later.remove(&(last, id));
-                if let Some(parked) = self.parked.get_mut(&hopes) {
+                if let Some(parked) = self.parked.get_mut(&wake_events) {
                     parked.remove(&id);
                     if parked.is_empty() {
-                        self.parked.remove(&hopes);
+                        self.parked.remove(&wake_events);
                     }
                 }
             }
@@ -304,10 +308,14 @@ impl Queue {
     }
 
     /// Wakes the pods that these events could help: they wait only for the end of their back-off.
-    pub fn wake(&mut self, news: ClusterEvents) {
-        let concerned = self.parked.keys().filter(|hopes| hopes.meets(news)).copied();
-        for hopes in concerned.collect::<Vec<_>>() {
-            for id in self.parked.remove(&hopes).unwrap_or_default() {
+    pub fn wake(&mut self, cluster_events: ClusterEvents) {
+        let concerned = self
+            .parked
+            .keys()
+            .filter(|wake_events| wake_events.meets(cluster_events))
+            .copied();
+        for wake_events in concerned.collect::<Vec<_>>() {
+            for id in self.parked.remove(&wake_events).unwrap_or_default() {
                 if let Some(waiting) = self.pods.get_mut(&id)
                     && let State::Parked(_, until, last) = waiting.state
                 {

@@ -28,7 +28,7 @@ pub const RESOURCES: [&str; 3] = [storage::CLAIMS, storage::VOLUMES, storage::CL
 #[derive(Debug, Default)]
 pub struct Claimants {
     pods: HashMap<Key, (Arc<Object>, Vec<PodClaim>)>,
-    /// The claims that have changed, or whose users have.
+    /// The claims that have changed, or that a changed pod uses.
     stale_claims: BTreeSet<Key>,
     /// True after a change that may concern any claim.
     all_stale: bool,

@@ -133,7 +133,7 @@ pub fn validate(review: &mut Review<'_>) -> Result<(), ApiError> {
     if let Some(violation) = violation(enforced.filter(|_| is_pod)) {
         return Err(request.forbidden(Reason::Forbidden, review.name(), &format!("violates {violation}")));
     }
-    // Without a label of its own, the warning tells the author of a template that its pods will be refused.
+    // Without a `warn` label the enforced level applies, so the author of a template learns that its pods will be refused.
     let has_own_label = namespace.metadata.labels.contains_key(&format!("{PREFIX}warn"));
     if let Some(violation) = violation(if has_own_label { warned } else { enforced }) {
         review.warn(&format!("would violate {violation}"));
