@@ -64,7 +64,7 @@ pub struct ControlPlane {
 /// The current connection.
 #[derive(Default)]
 struct Connection {
-    /// With the generation of the certificate it was made with.
+    /// The channel, and the generation of the certificate that it uses.
     channel: Option<(u64, Channel)>,
     /// Time of the last switch away from a server that could not serve.
     switched: Option<Instant>,

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 
 /// Limit of the plans in one commit.
 const MAX_BATCH: usize = 500;
-/// Size from which on a commit takes no further status, in bytes. Servers refuse a call of more than 4 MiB.
+/// A commit takes no further status once it has this many bytes. Servers refuse a call of more than 4 MiB.
 const FULL_BATCH_BYTES: usize = 1 << 20;
 /// Limit of the events that are kept while the control plane is unreachable.
 const MAX_EVENTS: usize = 2_000;
@@ -59,8 +59,9 @@ pub(super) struct PendingWrites {
     statuses: HashMap<String, (Key, Box<Object>)>,
     deletions: VecDeque<(Key, String)>,
     events: VecDeque<PendingEvent>,
-    /// The last batch has failed. A server at its quota refuses a batch for its events, and on a full disk they would use up the
-    /// space for deletions.
+    /// The last batch has failed, so the next one has events only if nothing else is pending. A server at its quota
+    /// refuses a whole batch because of its events, and on a full disk events would use up the space that deletions
+    /// need.
     has_failed: bool,
 }
 

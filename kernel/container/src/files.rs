@@ -89,7 +89,7 @@ impl LocalFile {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let directory = open(&*self.directory, flags, Mode::empty())?;
             let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-            // A pipe that has taken the file's place would otherwise be waited for.
+            // The open would block otherwise if a pipe has replaced the file.
             let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
             let file = File::from(openat2(&directory, &self.path, flags, Mode::empty(), within)?);
             if !file.metadata()?.is_file() {

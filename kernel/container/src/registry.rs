@@ -1,4 +1,4 @@
-//! A client of the registry API, for pulling only. Limits the size of responses, and marks failures that may pass.
+//! A client of the registry API, for pulling only. Limits the size of responses, and marks transient failures.
 //!
 //! The user's credentials go only to the registry's origin (scheme, host and port) and to the token service that the
 //! registry itself names. A token goes only to the origin that asked for it.
@@ -219,7 +219,7 @@ impl Registry {
         ImageError::malformed(format!("token service of registry {}", self.name()), reason.to_owned())
     }
 
-    /// Parses the address of a token service, which the response from `named_by` has.
+    /// Parses the URL of a token service from the challenge that `named_by` has sent.
     fn realm(&self, realm: &str, named_by: &Url) -> Result<Url> {
         let url = Url::parse(realm).map_err(|_| self.malformed_token_service("its address is not a URL"))?;
         if url.scheme() != "https" && url.scheme() != named_by.scheme() {
@@ -313,8 +313,8 @@ impl Registry {
     }
 }
 
-/// Sends a request without credentials to find out whether the host speaks plain HTTP. Everything but a registry's
-/// answer means TLS.
+/// Sends a request without credentials to find out whether the host speaks plain HTTP. Unless a registry answers it,
+/// the client uses TLS.
 async fn speaks_plain_http(host: &str) -> Result<bool> {
     match bare_client()?.get(format!("http://{host}/v2/")).send().await {
         Ok(response) => Ok(response.status() != StatusCode::BAD_REQUEST),

@@ -93,7 +93,7 @@ fn parse_id(text: &str) -> Result<Option<u32>> {
     if !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(None);
     }
-    // Linux takes the highest number for "unchanged".
+    // Linux interprets the highest id as "unchanged".
     let id = text.parse().ok().filter(|id| *id != u32::MAX);
     id.map(Some)
         .ok_or_else(|| ImageError::malformed(format!("user {text:?}"), "the number is too large"))

@@ -89,9 +89,9 @@ impl Listening {
     }
 
     /// Returns once the node's ports differ from these.
-    pub async fn others_than(&self, said: &Value) {
+    pub async fn others_than(&self, known: &Value) {
         // The sender lives as long as `self`, so this cannot fail.
-        let _ = self.0.subscribe().wait_for(|parts| ports(parts) != *said).await;
+        let _ = self.0.subscribe().wait_for(|parts| ports(parts) != *known).await;
     }
 
     /// Returns the name of the component that uses a port of the node: at an address, or, if there is none, at any

@@ -153,10 +153,10 @@ impl PreparedNetwork {
         let comparer = PluginComparer::new(engine.clone(), plane.clone(), inputs.clone());
         let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), inputs.clone()));
         let dns = self.dns.clone();
-        let told = WatchSubscribers::new(&config.name, inputs.clone(), dns.clone());
-        let (services, synced) = (told.services.clone(), told.synced.subscribe());
-        let ready_pods = told.ready_pods.subscribe();
-        let informers = Informers::start(plane.clone(), told);
+        let subscribers = WatchSubscribers::new(&config.name, inputs.clone(), dns.clone());
+        let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
+        let ready_pods = subscribers.ready_pods.subscribe();
+        let informers = Informers::start(plane.clone(), subscribers);
         let file = config.data.join("network.json");
         let (slots, ingresses, peers, reserved) = persist::restore(&file);
         self.established.send_replace(slots.sums().next().is_some());
@@ -190,7 +190,7 @@ impl PreparedNetwork {
             host_network: self.host_network,
             peers,
             persister: NetworkPersister::new(file),
-            tell: failures::tell(writer.clone()),
+            failure_reporter: failures::event_reporter(writer.clone()),
             failures: BTreeMap::new(),
             waiting: Vec::new(),
             isolation: Isolation::default(),
@@ -331,7 +331,7 @@ impl Network {
         self.comparer.compare(spec, most).await
     }
 
-    /// Returns if this node has switched to a plugin that was activated at `revision`.
+    /// Returns whether this node has switched to a plugin that was activated at `revision`.
     ///
     /// # Errors
     /// If the network has stopped.

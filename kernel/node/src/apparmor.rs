@@ -161,8 +161,8 @@ impl AppArmor {
         let why = match run() {
             Ok(output) if output.status.success() => return Ok(()),
             Ok(output) => {
-                let said = String::from_utf8_lossy(&output.stderr);
-                format!("{}: {}", output.status, said.trim().replace('\n', "; "))
+                let stderr = String::from_utf8_lossy(&output.stderr);
+                format!("{}: {}", output.status, stderr.trim().replace('\n', "; "))
             }
             Err(error) => error.to_string(),
         };

@@ -20,11 +20,11 @@ pub fn proc_value(path: &str, name: &str) -> Option<u64> {
 pub fn oom_floor() -> i32 {
     const CAP_SYS_RESOURCE: u64 = 1 << 24;
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let rights = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    let rights = rights
+    let capabilities = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
+    let capabilities = capabilities
         .and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok())
         .unwrap_or(0);
-    if rights & CAP_SYS_RESOURCE != 0 {
+    if capabilities & CAP_SYS_RESOURCE != 0 {
         return -1000;
     }
     fs::read_to_string("/proc/self/oom_score_adj")

@@ -42,7 +42,7 @@ pub struct ImagePullError {
 }
 
 impl Images {
-    /// Creates it for a store, with the agent's settings for registries.
+    /// Wraps an image store, with the agent's settings for registries.
     pub fn new(store: Store, config: &AgentConfig) -> Self {
         let auth = config.registry_auth.clone().map_or(Auth::Anonymous, Auth::ConfigFile);
         let options = PullOptions {

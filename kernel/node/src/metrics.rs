@@ -29,7 +29,7 @@ pub async fn serve(node: Arc<Node>, listener: TcpListener) {
         };
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
-            // For example, too many open files. This passes.
+            // For example, too many open files. This is temporary.
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection for metrics");
                 sleep(ACCEPT_RETRY_DELAY).await;

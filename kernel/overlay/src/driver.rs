@@ -117,7 +117,7 @@ impl Driver {
                 return tracing::error!("the overlay stops: its interface was removed");
             }
             let now = Instant::now();
-            if ready.commands && !self.obey(now) {
+            if ready.commands && !self.run_commands(now) {
                 self.mesh.leave(now);
                 self.transmit(now);
                 return;
@@ -163,7 +163,7 @@ impl Driver {
     /// Receives packets from the network and writes them to the device. Returns the number that the device refused.
     fn receive(&mut self, now: Instant) -> u64 {
         let mut refused = 0;
-        let mut sink = giving(&self.tun, &mut refused);
+        let mut sink = device_sink(&self.tun, &mut refused);
         for _ in 0..MAX_RECEIVE_CALLS {
             let mesh = &mut self.mesh;
             let received = self.port.receive(|received| {
@@ -176,7 +176,7 @@ impl Driver {
                 } = received;
                 while !bytes.is_empty() {
                     let packet = bytes.split_to(stride.min(bytes.len()));
-                    mesh.heard(now, from, to, ecn, packet);
+                    mesh.handle_datagram(now, from, to, ecn, packet);
                 }
             });
             match received {
@@ -213,7 +213,7 @@ impl Driver {
             };
             let Some(offload) = Offload::read(said) else { continue };
             self.mesh
-                .submit(now, &offload, packet, &mut giving(&self.tun, &mut refused));
+                .submit(now, &offload, packet, &mut device_sink(&self.tun, &mut refused));
             // Send while the packet is in the processor's cache. A packet that does not fill a call waits for the next
             // ones.
             self.send(|mesh, most, packets| mesh.transmit_full(now, most, packets));
@@ -246,7 +246,7 @@ impl Driver {
     }
 
     /// Executes pending commands. Returns false if the thread should end.
-    fn obey(&mut self, now: Instant) -> bool {
+    fn run_commands(&mut self, now: Instant) -> bool {
         for order in self.commands.take() {
             match order {
                 Command::SetPeers(peers) => self.mesh.set_peers(peers, now),
@@ -284,6 +284,6 @@ impl Driver {
 }
 
 /// Returns a sink that writes packets to the device and counts the refused ones.
-fn giving<'a>(tun: &'a Tun, refused: &'a mut u64) -> impl FnMut(&[u8], &[Bytes]) + 'a {
+fn device_sink<'a>(tun: &'a Tun, refused: &'a mut u64) -> impl FnMut(&[u8], &[Bytes]) + 'a {
     |head, parts| *refused += u64::from(tun.write(head, parts).is_err())
 }

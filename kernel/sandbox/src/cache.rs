@@ -171,7 +171,7 @@ impl Cache {
         let code = C::compile(&apart, bytes).map_err(refused)?;
         let compiled = self.keep(engine, digest, &mut io::Cursor::new(code));
         drop(apart);
-        give_back();
+        trim_heap();
         compiled
     }
 
@@ -204,7 +204,7 @@ impl Cache {
 }
 
 /// Returns free memory to Linux: the allocator keeps tens of megabytes after a compilation.
-fn give_back() {
+fn trim_heap() {
     #[cfg(target_env = "gnu")]
     // SAFETY: `malloc_trim` touches only memory that the allocator holds as free.
     unsafe {

@@ -13,7 +13,8 @@ const MAX_ELAPSED_FACTOR: u32 = 10;
 pub struct CallTimer {
     limit: Duration,
     started: Instant,
-    /// The thread's processor time at the call's first tick. To read it is a system call, which calls between two ticks save.
+    /// The thread's processor time at the call's first tick. Reading it takes a system call, which a call that ends
+    /// before its first tick avoids.
     first_reading: Option<Duration>,
 }
 

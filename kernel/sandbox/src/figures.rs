@@ -16,6 +16,8 @@ pub struct Figures {
 }
 
 /// A histogram of call durations.
+///
+/// `total` is the sum of `counts`.
 #[derive(Clone, Debug)]
 pub struct Latencies {
     counts: [u64; BUCKETS],

@@ -135,14 +135,14 @@ impl Contract {
     }
 
     /// Contracts of WASI match in any patch version, all others exactly.
-    fn is_kept_by(&self, export: &str) -> bool {
+    fn matches_export(&self, export: &str) -> bool {
         match self.world {
             World::Filter => export.starts_with(self.policy),
             _ => export == self.policy,
         }
     }
 
-    fn lets_in(&self, import: &str) -> bool {
+    fn allows_import(&self, import: &str) -> bool {
         match self.world {
             World::Filter => {
                 let known = self.may_import.iter().any(|prefix| import.starts_with(prefix));
@@ -198,7 +198,7 @@ pub fn names(engine: &PluginEngine, component: &Component) -> (Vec<String>, Vec<
 pub fn contract(imports: &[String], exports: &[String]) -> Result<Contract, LoadError> {
     let found = CONTRACTS
         .into_iter()
-        .find(|contract| exports.iter().any(|export| contract.is_kept_by(export)));
+        .find(|contract| exports.iter().any(|export| contract.matches_export(export)));
     let Some(contract) = found else {
         let exports = if exports.is_empty() {
             "none".to_owned()
@@ -208,7 +208,7 @@ pub fn contract(imports: &[String], exports: &[String]) -> Result<Contract, Load
         let known = CONTRACTS.map(|contract| contract.policy).join(" or ");
         return Err(LoadError::NoWorld { known, exports });
     };
-    match imports.iter().find(|import| !contract.lets_in(import)) {
+    match imports.iter().find(|import| !contract.allows_import(import)) {
         Some(import) => Err(LoadError::Import {
             import: import.clone(),
             world: contract.world.to_string(),

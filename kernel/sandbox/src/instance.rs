@@ -74,11 +74,11 @@ macro_rules! world {
                 &self,
                 store: &mut ::wasmtime::Store<$crate::instance::Data<$imports>>,
             ) -> ::wasmtime::Result<$crate::Description> {
-                let said = self.sampan_lifecycle_lifecycle().call_describe(store)?;
+                let described = self.sampan_lifecycle_lifecycle().call_describe(store)?;
                 Ok($crate::Description::bounded(
-                    said.name,
-                    said.version,
-                    said.summary,
+                    described.name,
+                    described.version,
+                    described.summary,
                 ))
             }
         }
@@ -170,7 +170,7 @@ impl<T: 'static> LimitedStore<T> {
         let result = {
             let _timed = self.engine.ticker().time();
             self.store.set_epoch_deadline(1);
-            self.store.data_mut().limiter.forgive();
+            self.store.data_mut().limiter.clear_refusal();
             call(&mut self.store)
         };
         self.latencies.record(self.store.data().timer.elapsed());

@@ -27,7 +27,7 @@ impl Budget {
             .is_ok()
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.left.fetch_add(bytes, Ordering::Relaxed);
     }
 }
@@ -78,8 +78,8 @@ impl Limiter {
         self.used
     }
 
-    /// Forgets a reached limit. Otherwise a call that copes with it would be blamed for a later trap.
-    pub fn forgive(&mut self) {
+    /// Clears the record of a reached limit. Otherwise a later trap would be attributed to a limit that the guest has handled.
+    pub fn clear_refusal(&mut self) {
         (self.refused, self.crowded) = (false, false);
     }
 
@@ -96,7 +96,7 @@ impl Limiter {
 
 impl Drop for Limiter {
     fn drop(&mut self) {
-        self.budget.give_back(self.used);
+        self.budget.release(self.used);
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
         assert!(limiter.memory_growing(0, 60, None).unwrap());
         assert!(!limiter.memory_growing(0, 50, None).unwrap());
         assert!(limiter.refused());
-        limiter.forgive();
+        limiter.clear_refusal();
         assert!(limiter.memory_growing(60, 100, None).unwrap());
         assert!(!limiter.refused());
         assert_eq!(limiter.used(), 100);

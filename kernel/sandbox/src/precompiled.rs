@@ -29,7 +29,7 @@ impl Precompiled {
         self.0.iter().find(|row| row.0 == digest).map(|row| row.1)
     }
 
-    /// Returns the digest of any Wasm. That of the table's own bytes is not calculated.
+    /// Returns the digest of any Wasm. For a slice from the table it returns the stored digest, without hashing.
     pub fn digest_of(&self, wasm: &[u8]) -> String {
         let known = self.0.iter().find(|row| std::ptr::eq(row.1, wasm));
         known.map_or_else(|| crate::digest_of(wasm), |row| row.0.to_owned())

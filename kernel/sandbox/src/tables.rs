@@ -203,8 +203,8 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
     }
 
     fn is_there(&self, key: &E::Key, before: &Tables<E>) -> bool {
-        let said = self.0.get(key);
-        said.map_or(before.get(key).is_some(), |(entry, _)| entry.is_some())
+        let planned = self.0.get(key);
+        planned.map_or(before.get(key).is_some(), |(entry, _)| entry.is_some())
     }
 
     fn check_counts(&self, filled: &[E::Table], before: &Tables<E>) -> Result<(), String> {

@@ -71,7 +71,7 @@ impl Cgroup {
                     path.display(),
                     reason(&error)
                 );
-                if limit::insists(limits, &mount.controllers) {
+                if limit::requires_any(limits, &mount.controllers) {
                     cgroup.remove();
                     return Err(SetupError(text));
                 }
@@ -106,7 +106,7 @@ impl Cgroup {
     }
 
     /// Opens the `tasks` files of version 1 for [`CgroupEntry::enter`], while their paths are still visible.
-    pub fn entrance(&self) -> io::Result<CgroupEntry> {
+    pub fn open_entry(&self) -> io::Result<CgroupEntry> {
         let tasks = self.dirs.iter().filter(|dir| !dir.v2);
         let opened = tasks.map(|dir| fs::OpenOptions::new().write(true).open(dir.path.join("tasks")));
         opened.collect::<Result<_, _>>().map(CgroupEntry)

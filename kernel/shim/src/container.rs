@@ -250,7 +250,7 @@ impl Container {
         }
     }
 
-    /// Returns the process whose namespace a container joins that has this one as its target.
+    /// Returns the pid whose process namespace the ephemeral container `of` joins, with this container as its target.
     pub fn as_target(&self, of: &ContainerSpec) -> Result<i32, ShimError> {
         let (kind, why) = if self.spec.rootfs == Rootfs::Host || of.rootfs == Rootfs::Host {
             (

@@ -110,8 +110,8 @@ fn ranges(verdicts: &BTreeMap<u32, Verdict>) -> Vec<(u32, Verdict)> {
 /// Returns a program that looks up the loaded number's range and returns its verdict.
 fn search(ranges: &[(u32, Verdict)]) -> Vec<Step> {
     match ranges {
-        [] => judge(Verdict::Deny),
-        [(_, verdict)] => judge(*verdict),
+        [] => verdict_program(Verdict::Deny),
+        [(_, verdict)] => verdict_program(*verdict),
         _ => {
             let (lower, upper) = ranges.split_at(ranges.len() / 2);
             let (below, above) = (search(lower), search(upper));
@@ -128,7 +128,7 @@ fn search(ranges: &[(u32, Verdict)]) -> Vec<Step> {
     }
 }
 
-fn judge(verdict: Verdict) -> Vec<Step> {
+fn verdict_program(verdict: Verdict) -> Vec<Step> {
     let (allow, deny) = (answer(libc::SECCOMP_RET_ALLOW), refuse(libc::EPERM));
     let load = load(ARGUMENT);
     match verdict {

@@ -130,11 +130,11 @@ impl Server {
         let mut events = Vec::with_capacity(64);
         loop {
             let grace = self.continue_stop();
-            self.tidy();
+            self.remove_leftover_cgroups();
             if self.closed() {
                 return Ok(());
             }
-            let retry = (self.closing.is_some() || self.untidy()).then_some(RETRY_DELAY);
+            let retry = (self.closing.is_some() || self.has_leftover_cgroups()).then_some(RETRY_DELAY);
             let timeouts = [retry, grace, self.expire_execs(), self.expire_commands()];
             let timeout = timeouts.into_iter().flatten().min().map(timespec);
             events.clear();
@@ -253,7 +253,7 @@ impl Server {
         }
     }
 
-    fn tell(&mut self, event: &Event) {
+    fn broadcast(&mut self, event: &Event) {
         let watching: Vec<u32> = self
             .peers
             .iter()
@@ -324,7 +324,7 @@ impl Server {
             );
         }
         self.watch_outputs(number);
-        self.tell(&Event::Started(state));
+        self.broadcast(&Event::Started(state));
     }
 
     fn ended(&mut self, number: u32, code: Option<i32>, signal: Option<i32>) {
@@ -343,6 +343,6 @@ impl Server {
             );
         }
         self.detach_all(number);
-        self.tell(&Event::Exited(state));
+        self.broadcast(&Event::Exited(state));
     }
 }

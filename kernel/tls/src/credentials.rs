@@ -64,7 +64,7 @@ struct CurrentCertificate {
     /// its digest.
     as_server: Arc<CertifiedKey>,
     /// Number of certificates used before this one.
-    turn: u64,
+    generation: u64,
 }
 
 /// The certificate that a process uses, and the authority that it trusts.
@@ -114,7 +114,7 @@ impl Credentials {
     /// If it is invalid, or the key does not match it. The previous certificate then stays in use.
     pub fn replace(&self, own: &KeyPair) -> Result<(), CredentialsError> {
         let mut shown = self.shown.write();
-        *shown = Arc::new(CurrentCertificate::new(own, &self.authority, shown.turn + 1)?);
+        *shown = Arc::new(CurrentCertificate::new(own, &self.authority, shown.generation + 1)?);
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Credentials {
     /// Returns a number that increases with each new certificate. A connection that was made at a lower generation uses
     /// an earlier certificate.
     pub fn generation(&self) -> u64 {
-        self.shown.read().turn
+        self.shown.read().generation
     }
 
     /// Returns a connector over the connections of `inner`, to servers with a certificate for `host`.
@@ -230,7 +230,7 @@ pub(crate) fn host_name(host: &str) -> Result<ServerName<'static>, CredentialsEr
 }
 
 impl CurrentCertificate {
-    fn new(own: &KeyPair, authority: &Certificate, turn: u64) -> Result<Self, CredentialsError> {
+    fn new(own: &KeyPair, authority: &Certificate, generation: u64) -> Result<Self, CredentialsError> {
         let certificate = Certificate::of_pem(&own.cert_pem)?;
         let key = |chain: &[&Certificate]| {
             let failed = |error: &dyn fmt::Display| CredentialsError::Key(error.to_string());
@@ -243,7 +243,7 @@ impl CurrentCertificate {
             as_client: key(&[&certificate])?,
             as_server: key(&[&certificate, authority])?,
             certificate: Arc::new(certificate),
-            turn,
+            generation,
         })
     }
 }

@@ -81,7 +81,7 @@ impl<S: Stream<Item = io::Result<TcpStream>> + Unpin> Stream for TlsIncoming<S> 
         while this.under_way.len() < MAX_CONCURRENT {
             match Pin::new(&mut this.incoming).poll_next(context) {
                 Poll::Ready(Some(Ok(stream))) => {
-                    this.under_way.spawn(shake_hands(this.acceptor.clone(), stream));
+                    this.under_way.spawn(handshake(this.acceptor.clone(), stream));
                 }
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(None),
@@ -99,7 +99,7 @@ impl<S: Stream<Item = io::Result<TcpStream>> + Unpin> Stream for TlsIncoming<S> 
     }
 }
 
-async fn shake_hands(acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<TlsStream<Socket>> {
+async fn handshake(acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<TlsStream<Socket>> {
     let greeting = acceptor.accept(Socket::new(stream)).into_fallible();
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, greeting).await {
         Ok(Ok(stream)) => Ok(stream),

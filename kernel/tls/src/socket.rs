@@ -20,7 +20,7 @@ const READ_AHEAD: usize = 128 << 10;
 pub struct Socket {
     stream: TcpStream,
     ahead: Vec<u8>,
-    /// The bytes of `ahead` that the reader has.
+    /// Number of bytes of `ahead` that the reader has consumed; at most its length.
     taken: usize,
     /// The last read filled the reader's buffer.
     is_streaming: bool,

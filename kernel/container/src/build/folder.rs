@@ -104,7 +104,7 @@ fn add_children(layer: &mut Layer, folder: &Path, within: &Path, depth: usize) -
     Ok(())
 }
 
-/// Refuses a name that readers of layers take for an instruction.
+/// Refuses a name that begins with `.wh.`, which readers of layers interpret as a whiteout.
 pub(super) fn check_name(name: &OsStr, path: &Path) -> Result<()> {
     if name.as_bytes().starts_with(b".wh.") {
         let reason = "a name that begins with .wh. would delete a file of a layer below";
@@ -132,7 +132,7 @@ fn add(layer: &mut Layer, folder: &Path, inner: &Path) -> Result<bool> {
             .append_link(&mut header(EntryType::Symlink, 0o777, 0), inner, target)
             .map_err(failed)?;
     } else if kind.is_file() {
-        // By now it may be a link out of the folder, which this does not follow.
+        // The file may have become a link out of the folder by now. This call does not follow links.
         let file = LocalFile {
             directory: folder.into(),
             path: inner.to_owned(),

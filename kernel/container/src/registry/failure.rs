@@ -35,7 +35,7 @@ impl From<ImageError> for RequestFailure {
 }
 
 impl ImageError {
-    /// Marks the failure as one that may pass.
+    /// Marks the failure as transient, so that the request is tried again.
     pub(crate) fn transient(self) -> RequestFailure {
         RequestFailure {
             error: self,
@@ -119,7 +119,7 @@ pub(super) fn of_status(
     body: &[u8],
 ) -> RequestFailure {
     let registry = image.registry().to_owned();
-    let said = said(body);
+    let said = registry_message(body);
     match status {
         StatusCode::NOT_FOUND => {
             let place = format!("in registry {registry}");
@@ -159,7 +159,7 @@ pub(super) fn of_status(
 }
 
 /// Returns the registry's own message, if it is fit to be shown.
-fn said(body: &[u8]) -> Option<String> {
+fn registry_message(body: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct ErrorResponse {
         errors: Vec<ErrorEntry>,

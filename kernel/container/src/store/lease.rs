@@ -7,6 +7,8 @@ use super::Inner;
 use crate::digest::Digest;
 
 /// Protects blobs and layers from collection until it is dropped.
+///
+/// Each element of `digests` holds one reference count in the store's `pins`.
 pub struct Lease {
     inner: Arc<Inner>,
     digests: Vec<Digest>,

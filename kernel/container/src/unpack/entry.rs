@@ -37,7 +37,7 @@ impl Attributes {
         let mode = u32::try_from(mode & 0o7777).unwrap_or(0);
         let owner = |parsed: std::io::Result<u64>, field: &[u8]| {
             let id = number(parsed, field)?;
-            // Linux takes the highest number for "unchanged".
+            // chown(2) interprets the highest id as "unchanged".
             u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(|| {
                 ImageError::unsafe_entry(&name, format!("its owner {id} is not a valid user or group number"))
             })

@@ -28,7 +28,7 @@ pub(super) struct Changes {
     gone_chains: Vec<String>,
     gone_sets: Vec<String>,
     is_from_nowhere: bool,
-    /// Backends that connections may have lost; not a part of the table.
+    /// The frontends that have lost backends, for the cleanup of conntrack. This is not written to the table.
     pub(super) left: RemovedBackends,
 }
 
@@ -130,33 +130,33 @@ impl Changes {
     }
 
     /// Updates the numbers of rules per chain and of elements per set.
-    pub(super) fn count(&self, census: &mut TableCounts) {
+    pub(super) fn count(&self, counts: &mut TableCounts) {
         for (_, kind) in &self.sets {
             if kind.dynamic.is_none() {
-                census.sets.insert(kind.name.clone(), 0);
+                counts.sets.insert(kind.name.clone(), 0);
             }
         }
         for (_, name, _, rules) in &self.rules {
-            census.chains.insert(name.clone(), rules.len());
+            counts.chains.insert(name.clone(), rules.len());
         }
         let by = |elements: &Elements| -> Vec<(String, usize)> {
             elements.iter().map(|(set, all)| (set.clone(), all.len())).collect()
         };
         for (set, count) in by(&self.removed) {
-            if let Some(had) = census.sets.get_mut(&set) {
+            if let Some(had) = counts.sets.get_mut(&set) {
                 *had = had.saturating_sub(count);
             }
         }
         for (set, count) in by(&self.added) {
-            if let Some(had) = census.sets.get_mut(&set) {
+            if let Some(had) = counts.sets.get_mut(&set) {
                 *had += count;
             }
         }
         for name in &self.gone_chains {
-            census.chains.remove(name);
+            counts.chains.remove(name);
         }
         for name in &self.gone_sets {
-            census.sets.remove(name);
+            counts.sets.remove(name);
         }
     }
 }

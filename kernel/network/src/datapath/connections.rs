@@ -70,7 +70,7 @@ pub(super) struct Connections {
     unanswered: HashSet<Vec<u8>>,
     last: Option<Instant>,
     /// A failure was logged already.
-    has_said: bool,
+    has_logged_failure: bool,
 }
 
 impl Connections {
@@ -92,10 +92,10 @@ impl Connections {
             return;
         }
         match self.look(socket, now, services) {
-            Ok(()) => self.has_said = false,
-            Err(_) if self.has_said => {}
+            Ok(()) => self.has_logged_failure = false,
+            Err(_) if self.has_logged_failure => {}
             Err(error) => {
-                self.has_said = true;
+                self.has_logged_failure = true;
                 let hint = match error.raw_os_error() {
                     Some(libc::EINVAL | libc::EOPNOTSUPP) => {
                         ": load its module (`modprobe nf_conntrack_netlink`), or boot a kernel that was built with \

@@ -67,13 +67,13 @@ fn number(family: Family) -> u8 {
     }
 }
 
-/// Lists connections. An older kernel ignores parts of the filter, so the caller must check each connection. One may be
-/// told twice, if the listing was interrupted.
+/// Lists connections. An older kernel ignores parts of the filter, so the caller must check each connection. `visit`
+/// may receive a connection twice if the listing was interrupted.
 pub(super) fn ask(
     socket: &mut Socket,
     family: Family,
     question: ConntrackQuery,
-    mut tell: impl FnMut(Connection<'_>),
+    mut visit: impl FnMut(Connection<'_>),
 ) -> io::Result<()> {
     let fill = |bytes: &mut Bytes| match question {
         ConntrackQuery::Unanswered => {
@@ -89,7 +89,7 @@ pub(super) fn ask(
     };
     socket.again(|socket| {
         socket.ask_of(CONNECTIONS | GET, F_DUMP, number(family), fill, |body| {
-            Connection::read(body).into_iter().for_each(&mut tell);
+            Connection::read(body).into_iter().for_each(&mut visit);
         })
     })
 }

@@ -117,7 +117,7 @@ fn rules(enqueue: &Expression) -> Vec<Vec<Expression>> {
                 vec![enqueue.clone()],
             ])
         };
-        // The agent passes node ports at the loopback addresses on, and that connection is held.
+        // The agent proxies node ports at the loopback addresses, and this table holds the proxy's own connection.
         let skip = rule([registers.is_family(), registers.is_loopback(), verdict(Verdict::Accept)]);
         rules.extend([hold(false), skip, hold(true)]);
     }

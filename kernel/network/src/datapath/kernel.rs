@@ -106,7 +106,7 @@ impl KernelDatapath {
         let changed: Changed<'_> = wanted.into_iter().map(|entry| (entry.key(), Some(entry))).collect();
         next.change(&changed, &self.settings, &mut changes)?;
         next.change_pods(pods, &mut changes)?;
-        self.make_anew(next, changes)
+        self.replace_all(next, changes)
     }
 
     /// Applies operations, which must have been checked, in one transaction. The cost depends on what differs.
@@ -121,7 +121,7 @@ impl KernelDatapath {
                 Op::Remove(key) => (key.clone(), None),
             })
             .collect();
-        self.bring(|next, settings, changes| next.change(&changed, settings, changes))
+        self.transact(|next, settings, changes| next.change(&changed, settings, changes))
     }
 
     /// Sets the pods of this node. A pod that is not in the datapath cannot send, so it must be added before it starts.
@@ -129,7 +129,7 @@ impl KernelDatapath {
     /// # Errors
     /// If the change is refused. The previous datapath then remains.
     pub fn set_pods(&mut self, pods: &BTreeMap<PodKey, PodLink>) -> Result<ChangeResult, DatapathError> {
-        self.bring(|next, _, changes| next.change_pods(pods, changes))
+        self.transact(|next, _, changes| next.change_pods(pods, changes))
     }
 
     /// Returns the number of connections from each frontend to a backend since the table was created; for UDP, how
@@ -160,8 +160,8 @@ impl KernelDatapath {
         if self.known.is_none() || self.is_intact()? {
             return Ok(ChangeResult { bytes: 0, mended });
         }
-        let (next, changes) = self.state.anew(&self.settings)?;
-        let done = self.make_anew(next, changes)?;
+        let (next, changes) = self.state.rebuild(&self.settings)?;
+        let done = self.replace_all(next, changes)?;
         Ok(ChangeResult { mended: true, ..done })
     }
 
@@ -190,7 +190,7 @@ impl KernelDatapath {
         removed.map_err(|error| DatapathError::of_batch(error, &[]))
     }
 
-    pub(super) fn bring(
+    pub(super) fn transact(
         &mut self,
         change: impl FnOnce(&mut State, &Settings, &mut Changes) -> Result<(), DatapathError>,
     ) -> Result<ChangeResult, DatapathError> {
@@ -198,8 +198,8 @@ impl KernelDatapath {
         change(&mut next, &self.settings, &mut changes)?;
         let Some(known) = self.known else {
             // There is no table yet.
-            let (next, changes) = next.anew(&self.settings)?;
-            return self.make_anew(next, changes);
+            let (next, changes) = next.rebuild(&self.settings)?;
+            return self.replace_all(next, changes);
         };
         let undo = self.routes.change(&self.state.routes, &next.routes)?;
         match self.submit_change(known, &changes) {
@@ -207,10 +207,10 @@ impl KernelDatapath {
                 self.take(next, changes);
                 Ok(ChangeResult { bytes, mended: false })
             }
-            Ok(None) => self.mend_to(&next, undo, None),
+            Ok(None) => self.rebuild_or_undo(&next, undo, None),
             // The table differs from the known state, or the change is invalid.
-            Err(error) if error.is_disagreement() => {
-                self.mend_to(&next, undo, Some(DatapathError::of_batch(error, &changes.origins)))
+            Err(error) if error.may_be_out_of_sync() => {
+                self.rebuild_or_undo(&next, undo, Some(DatapathError::of_batch(error, &changes.origins)))
             }
             Err(error) => {
                 self.routes.undo(undo);
@@ -219,16 +219,17 @@ impl KernelDatapath {
         }
     }
 
-    /// Recreates everything. If that fails, returns `first`, if there is one.
-    fn mend_to(
+    /// Recreates the table and the routes. If that fails, undoes the route changes and returns the earlier error
+    /// `first`, or else the new one.
+    fn rebuild_or_undo(
         &mut self,
         next: &State,
         undo: Undo,
         first: Option<DatapathError>,
     ) -> Result<ChangeResult, DatapathError> {
         let made = next
-            .anew(&self.settings)
-            .and_then(|(next, changes)| self.make_anew(next, changes));
+            .rebuild(&self.settings)
+            .and_then(|(next, changes)| self.replace_all(next, changes));
         match made {
             Ok(done) => Ok(ChangeResult { mended: true, ..done }),
             Err(error) => {
@@ -263,8 +264,8 @@ impl KernelDatapath {
         Err(SendError::Raced)
     }
 
-    fn make_anew(&mut self, next: State, mut changes: Changes) -> Result<ChangeResult, DatapathError> {
-        let undo = self.routes.bring(&next.routes)?;
+    fn replace_all(&mut self, next: State, mut changes: Changes) -> Result<ChangeResult, DatapathError> {
+        let undo = self.routes.reconcile(&next.routes)?;
         let replaces = self.known.is_some() || !matches!(self.socket.table_handle(&self.settings.table), Ok(None));
         // Without a previous table there are no stale connections.
         changes.left.any &= replaces;
@@ -282,7 +283,7 @@ impl KernelDatapath {
 
     /// Adopts the state that the kernel has accepted.
     fn take(&mut self, mut next: State, changes: Changes) {
-        changes.count(&mut next.census);
+        changes.count(&mut next.counts);
         self.state = next;
         self.connections.note(changes.left);
         self.forget();
@@ -330,7 +331,7 @@ impl KernelDatapath {
         };
         let error = DatapathError::of_batch(error, &[]);
         tracing::warn!(%error, "cannot delete the temporary chains of a new table");
-        // The copies change no verdict. With a past generation, the next check lists the table and finds them.
+        // The copies change no verdict. The outdated generation makes the next check list the table and find them.
         before
     }
 
@@ -350,7 +351,7 @@ impl KernelDatapath {
                 return Ok(true);
             }
             let listing = DatapathError::step("list what is in the table");
-            match self.is_as_left(known.handle) {
+            match self.is_unmodified(known.handle) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => return Ok(false),
@@ -363,10 +364,10 @@ impl KernelDatapath {
         Err(DatapathError::Raced)
     }
 
-    fn is_as_left(&mut self, handle: u64) -> io::Result<bool> {
+    fn is_unmodified(&mut self, handle: u64) -> io::Result<bool> {
         let table = &self.settings.table;
         let is_ours = self.socket.table_handle(table)? == Some(handle);
-        Ok(is_ours && self.state.census.is_of(&mut self.socket, table)?)
+        Ok(is_ours && self.state.counts.is_of(&mut self.socket, table)?)
     }
 }
 

@@ -171,8 +171,8 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), St
                 None,
                 rules::balance(side, family),
             );
-            let nobody = Element::value(PacketRegisters(family).nobody_key(), number(REJECT));
-            changes.add(&named(side, family), nobody);
+            let sentinel = Element::value(PacketRegisters(family).sentinel_key(), number(REJECT));
+            changes.add(&named(side, family), sentinel);
         }
         let all = |set| intervals::changes(&Vec::new(), &intervals::joined(set, family), family).1;
         changes.add_all(&named("own", family), all(&settings.pod_ranges));

@@ -31,7 +31,7 @@ impl KernelDatapath {
             return Ok(ChangeResult::default());
         }
         let reserved = self.reserved()?;
-        self.bring(|next, _, changes| {
+        self.transact(|next, _, changes| {
             next.frontends.reserve(&reserved, changes);
             Ok(())
         })

@@ -86,7 +86,7 @@ impl PacketRegisters {
     }
 
     /// Loads the key of the sentinel frontend, which no packet can have as its destination.
-    pub(super) fn nobody(self) -> Vec<Expression> {
+    pub(super) fn load_sentinel(self) -> Vec<Expression> {
         vec![
             Expression::Value(self.destination(), vec![0; usize::from(self.width()) * 4]),
             Expression::Value(self.protocol(), number(0)),
@@ -95,7 +95,7 @@ impl PacketRegisters {
     }
 
     /// Returns the sentinel's key for maps.
-    pub(super) fn nobody_key(self) -> Vec<u8> {
+    pub(super) fn sentinel_key(self) -> Vec<u8> {
         vec![0; usize::from(self.width()) * 4 + 8]
     }
 

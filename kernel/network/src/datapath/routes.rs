@@ -47,12 +47,12 @@ impl Routes {
         }
         let fresh: Vec<Range> = new.iter().filter(|range| !old.contains(*range)).copied().collect();
         let gone: Vec<Range> = old.iter().filter(|range| !new.contains(*range)).copied().collect();
-        let done = self.carry_out(&fresh, &gone, &BTreeMap::new(), &mut undo);
+        let done = self.apply_changes(&fresh, &gone, &BTreeMap::new(), &mut undo);
         self.or_undo(done, undo)
     }
 
     /// Makes our routes in the kernel match `wanted`, whatever they are.
-    pub(super) fn bring(&mut self, wanted: &OrdSet<Range>) -> Result<Undo, DatapathError> {
+    pub(super) fn reconcile(&mut self, wanted: &OrdSet<Range>) -> Result<Undo, DatapathError> {
         let there = self.list()?;
         let mut undo = Undo::default();
         let should = self.should_be(wanted)?;
@@ -66,7 +66,7 @@ impl Routes {
             .filter(|range| !should.contains_key(range))
             .copied()
             .collect();
-        let done = self.carry_out(&fresh, &gone, &there, &mut undo);
+        let done = self.apply_changes(&fresh, &gone, &there, &mut undo);
         self.or_undo(done, undo)
     }
 
@@ -85,7 +85,7 @@ impl Routes {
         }
     }
 
-    fn carry_out(
+    fn apply_changes(
         &mut self,
         fresh: &[Range],
         gone: &[Range],

@@ -140,9 +140,9 @@ pub(super) fn refuse(side: &str, family: Family) -> Vec<Vec<Expression>> {
             rules.push(rule([look(side, false), verdict(Verdict::Accept)]));
             let of_services = Expression::VerdictMap(named("services", family), registers.destination());
             let is_whole = Expression::Map(named(side, family), registers.destination(), SCRATCH);
-            let nobody = registers.nobody();
+            let sentinel = registers.load_sentinel();
             rules.push(rule([
-                nobody,
+                sentinel,
                 vec![is_whole, registers.load_destination(), of_services],
             ]));
             rules.push(rule([registers.is_loopback(), verdict(Verdict::Accept)]));

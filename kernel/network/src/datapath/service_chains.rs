@@ -122,6 +122,8 @@ impl Shape {
 }
 
 /// Allocates numbers to keys for as long as they are used.
+///
+/// A key whose use count is 0 stays in `known` until `settle`. All numbers are below `next`, and none is reused.
 #[derive(Clone)]
 pub(super) struct IdAllocator<K: Ord + Clone> {
     /// Number and use count of each key.

@@ -24,7 +24,7 @@ pub(super) struct State {
     pub(super) frontends: Frontends,
     policies: Policies,
     pods: Pods,
-    pub(super) census: TableCounts,
+    pub(super) counts: TableCounts,
 }
 
 fn unfit((key, why): InvalidRules) -> DatapathError {
@@ -54,7 +54,7 @@ impl State {
     }
 
     /// Returns the same state, and the changes that create its table from scratch.
-    pub(super) fn anew(&self, settings: &Settings) -> Result<(State, Changes), DatapathError> {
+    pub(super) fn rebuild(&self, settings: &Settings) -> Result<(State, Changes), DatapathError> {
         let (mut state, mut changes) = State::begin(settings)?;
         state.change_routes(self.routes.clone(), settings, &mut changes);
         state.frontends.take_over(&self.frontends, settings, &mut changes);

@@ -132,7 +132,7 @@ impl Request {
 
     /// Encodes an answer. Returns whether it was truncated because it is too large for the transport.
     pub fn encode(&self, mut reply: Reply) -> (Vec<u8>, bool) {
-        self.turn(&mut reply.answers);
+        self.rotate_addresses(&mut reply.answers);
         let mut message = Message::response(self.id, OpCode::Query);
         message.metadata.recursion_desired = self.recursion_desired;
         message.metadata.recursion_available = true;
@@ -167,7 +167,7 @@ impl Request {
 
     /// Rotates the addresses, so that clients that use only the first one are distributed. The request's id serves as a
     /// random number.
-    fn turn(&self, answers: &mut [Record]) {
+    fn rotate_addresses(&self, answers: &mut [Record]) {
         let alike = answers.windows(2).all(|pair| match pair {
             [a, b] => a.record_type() == b.record_type() && a.name == b.name,
             _ => true,
@@ -214,7 +214,7 @@ pub fn ask(id: u16, question: &Question) -> Option<Vec<u8>> {
 }
 
 /// Parses an upstream server's answer to [`ask`]. None: the packet does not match the query.
-pub fn heard(packet: &[u8], id: u16, question: &Question) -> Option<Message> {
+pub fn parse_response(packet: &[u8], id: u16, question: &Question) -> Option<Message> {
     let questions = packet.get(4..6)?;
     let is_response = packet.get(2)? & 0xf8 == 0x80;
     if packet.get(..2)? != id.to_be_bytes() || !is_response || questions != [0, 1] {

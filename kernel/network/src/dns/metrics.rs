@@ -24,7 +24,7 @@ pub enum DnsCounter {
     /// Failed attempts at an upstream server.
     UpstreamFailures,
     /// Packets of upstream servers that did not match the query.
-    Unbelieved,
+    Mismatched,
     /// Packets that were not valid requests.
     Malformed,
     /// UDP answers truncated because of their size.

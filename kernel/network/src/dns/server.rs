@@ -202,14 +202,14 @@ async fn serve_tcp(listener: TcpListener, responder: Arc<Responder>) {
         let responder = responder.clone();
         connections.spawn(async move {
             // Errors only end the connection.
-            let _ = converse(stream, &responder).await;
+            let _ = serve_connection(stream, &responder).await;
             drop(counted);
         });
     }
 }
 
 /// Answers requests one after the other, until either side closes the connection.
-async fn converse(mut stream: TcpStream, responder: &Responder) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, responder: &Responder) -> io::Result<()> {
     loop {
         let packet = timeout(IDLE_TIMEOUT, read(&mut stream)).await??;
         let answer = match responder.respond_now(&packet, DnsTransport::Tcp) {

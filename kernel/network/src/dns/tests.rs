@@ -281,7 +281,7 @@ fn no_answer_of_others_does_harm() {
     let soa = rdata::SOA::new(name("a."), name("b."), 1, 1, 1, 1, 60);
     good.authorities = vec![Record::from_rdata(name("example.org."), 60, RData::SOA(soa))];
     let good = with_size(good, 1232).to_vec().unwrap();
-    let whole = UpstreamAnswer::of(message::heard(&good, 4711, &question).unwrap(), &question);
+    let whole = UpstreamAnswer::of(message::parse_response(&good, 4711, &question).unwrap(), &question);
     assert_eq!((whole.answers.len(), whole.authorities.len()), (3, 1));
 
     let seed = rand::random();
@@ -296,7 +296,7 @@ fn no_answer_of_others_does_harm() {
         if random.random_ratio(1, 4) {
             packet.truncate(random.random_range(0..=packet.len()));
         }
-        let Some(message) = message::heard(&packet, 4711, &question) else {
+        let Some(message) = message::parse_response(&packet, 4711, &question) else {
             continue;
         };
         read += 1;

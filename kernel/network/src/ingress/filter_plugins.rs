@@ -79,7 +79,7 @@ struct FilterRegistry {
     /// The filters that cannot be loaded, by slot.
     invalid: Mutex<HashMap<String, FilterSpec>>,
     writer: BatchWriter,
-    told: Mutex<HashMap<String, Instant>>,
+    reported_at: Mutex<HashMap<String, Instant>>,
 }
 
 /// An error that prevented a filter from being loaded.
@@ -96,7 +96,7 @@ impl FilterPlugins {
             by_slot: RwLock::default(),
             invalid: Mutex::default(),
             writer,
-            told: Mutex::default(),
+            reported_at: Mutex::default(),
         });
         let end = CancellationToken::new();
         let machine = move || FilterRuntime::new(compiler.clone(), cache.clone());
@@ -220,12 +220,12 @@ impl FilterRegistry {
     fn failed(&self, wanted: &FilterSpec, why: &str) {
         let plugin = &wanted.plugin;
         {
-            let mut told = self.told.lock();
-            told.retain(|_, at| at.elapsed() < EVENT_INTERVAL);
-            if told.contains_key(plugin) {
+            let mut reported_at = self.reported_at.lock();
+            reported_at.retain(|_, at| at.elapsed() < EVENT_INTERVAL);
+            if reported_at.contains_key(plugin) {
                 return;
             }
-            told.insert(plugin.clone(), Instant::now());
+            reported_at.insert(plugin.clone(), Instant::now());
         }
         tracing::warn!(plugin, why, "a filter failed on this node");
         let about = ObjectReference {

@@ -23,7 +23,7 @@ const MAX_CONNECTIONS: usize = 128;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const USER_TIMEOUT_MILLIS: u32 = 30_000;
 
-/// The longest delay between two looks for the backend's settings.
+/// The longest delay between two checks for the backend's SETTINGS frame.
 const MAX_SETTINGS_DELAY: Duration = Duration::from_millis(100);
 
 /// Counts as a stream of its connection until it is dropped.
@@ -68,7 +68,7 @@ impl Connections {
         chosen.map(Connection::reserve)
     }
 
-    /// Closes the connections but the first that have no streams and got none for this long.
+    /// Closes each connection that has no streams and was not used for `idle`. The first connection stays open.
     pub fn sweep(&self, idle: Duration) {
         let mut is_first = true;
         self.open

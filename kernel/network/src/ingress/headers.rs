@@ -65,7 +65,7 @@ fn set_upgrade(headers: &mut HeaderMap, upgrade: Option<&HeaderValue>) {
 }
 
 /// Returns whether a header names the client. Only the proxy sets such headers. Some servers treat `_` like `-`.
-fn says_who(name: &str) -> bool {
+fn is_forwarding_header(name: &str) -> bool {
     let plain = name.replace('_', "-");
     plain.starts_with("x-forwarded-") || plain == "forwarded" || plain == "x-real-ip"
 }
@@ -88,7 +88,11 @@ pub fn request(
         });
     end_hop(headers);
     REQUEST_HOP_HEADERS.iter().for_each(|name| drop(headers.remove(name)));
-    let theirs: Vec<HeaderName> = headers.keys().filter(|name| says_who(name.as_str())).cloned().collect();
+    let theirs: Vec<HeaderName> = headers
+        .keys()
+        .filter(|name| is_forwarding_header(name.as_str()))
+        .cloned()
+        .collect();
     theirs.iter().for_each(|name| drop(headers.remove(name)));
     if takes_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
@@ -113,7 +117,7 @@ impl Forwarded {
         // A proxy does not set the spellings with `_`, and may pass on those of its client.
         let named = headers
             .iter()
-            .filter(|(name, _)| says_who(name.as_str()) && !name.as_str().contains('_'));
+            .filter(|(name, _)| is_forwarding_header(name.as_str()) && !name.as_str().contains('_'));
         Forwarded(named.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 

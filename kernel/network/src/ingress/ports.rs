@@ -38,7 +38,7 @@ pub struct IngressPorts {
     configured: BTreeSet<u16>,
     /// The ingress' sockets, while an Ingress names a host.
     wanted: Vec<SocketAddr>,
-    /// None: the previous agent stored no ports, and so held all that it wanted.
+    /// The ports that the ingress holds. None: the previous agent stored no ports, so it held all that it wanted.
     held: Option<BTreeSet<u16>>,
     /// The claims for configured ports.
     claims: BTreeMap<Key, Vec<Claim>>,

@@ -59,7 +59,7 @@ pub struct IngressServer {
     /// The Secrets that the table names.
     secrets: watch::Sender<BTreeSet<Secret>>,
     /// The reason why it cannot be opened, as last logged.
-    told: Option<String>,
+    open_error: Option<String>,
     /// Cancelled when the node stops.
     end: CancellationToken,
 }
@@ -86,7 +86,7 @@ impl IngressServer {
             runtime: Handle::current(),
             ingress: Arc::default(),
             secrets,
-            told: None,
+            open_error: None,
             end: CancellationToken::new(),
         };
         let keep = keep_certificates(ingress_server.ingress.clone(), plane.clone(), wanted);
@@ -130,7 +130,7 @@ impl IngressServer {
 
     /// Returns whether the ingress should be open, but cannot be opened.
     pub fn has_failed(&self) -> bool {
-        self.told.is_some()
+        self.open_error.is_some()
     }
 
     /// Closes the ingress. The next [`IngressServer::set`] opens it at the machine's new address.
@@ -169,16 +169,16 @@ impl IngressServer {
         match start(&self.places, &all, &self.config) {
             Ok(ingress) => {
                 tracing::info!(http = ?ingress.http_addresses(), https = ?ingress.https_addresses(), "the ingress is open");
-                self.told = None;
+                self.open_error = None;
                 *self.ingress.lock() = Some(ingress);
                 // Sets the certificates that were fetched for a previous ingress.
                 self.secrets.send_modify(|_| ());
             }
             Err(error) => {
                 let why = error.to_string();
-                if self.told.as_ref() != Some(&why) {
+                if self.open_error.as_ref() != Some(&why) {
                     tracing::error!(why, "cannot serve Ingresses on this node");
-                    self.told = Some(why);
+                    self.open_error = Some(why);
                 }
             }
         }

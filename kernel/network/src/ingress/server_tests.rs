@@ -43,7 +43,7 @@ async fn shutdown_waits_for_current_requests() {
         runtime: Handle::current(),
         ingress: Arc::default(),
         secrets: watch::channel(BTreeSet::new()).0,
-        told: None,
+        open_error: None,
         end: CancellationToken::new(),
     };
     let pool = Pool {

@@ -26,7 +26,7 @@ const MAX_RATE: i64 = 1_000_000_000_000_000;
 /// Minimum burst, in bytes: the largest piece that the kernel passes to an interface must fit.
 const MIN_BURST: u64 = 128 << 10;
 
-/// Above the minimum, the fractions of a second that may be sent at once, and that may be queued.
+/// The burst is 1/`BURST` of the bytes per second, and the queue holds 1/`QUEUE` more. Each is at least [`MIN_BURST`].
 const BURST: u64 = 50;
 const QUEUE: u64 = 20;
 
@@ -83,8 +83,8 @@ pub(super) fn limit(netlink: &mut Netlink, index: u32, rate: u64) -> Result<(), 
         .saturating_add((rate / QUEUE).max(MIN_BURST))
         .min(u64::from(u32::MAX));
     let word = |value: u64| u32::try_from(value).unwrap_or(u32::MAX).to_ne_bytes();
-    // `struct tc_tbf_qopt`: two rates, of which the second is unused, the size of the queue in bytes, and two times
-    // that `BURST_ATTRIBUTE` replaces.
+    // `struct tc_tbf_qopt`: two rates, of which the second is unused, the size of the queue in bytes, and two
+    // durations, which `BURST_ATTRIBUTE` replaces.
     let mut parameters = vec![0; 36];
     parameters[1] = ETHERNET;
     parameters[8..12].copy_from_slice(&word(rate));

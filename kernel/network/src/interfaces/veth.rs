@@ -92,7 +92,7 @@ impl VethPair {
         let mut node = Netlink::open().context("open a netlink socket")?;
         let name = self.name();
         if let Ok(index) = node.index_of(&name) {
-            // A pod sandbox that was not removed properly has left it.
+            // The interface is left over from a pod sandbox that was not removed properly.
             node.delete_link(index).context("remove a stale interface")?;
         }
         node.request(RouteNetlinkMessage::NewLink(self.pair(&name, namespace)), CREATE)

@@ -1,4 +1,4 @@
-//! Reports if this node has switched to a plugin that was activated.
+//! Reports whether this node has switched to a plugin that was activated.
 use super::{controller::NetworkController, registry::PluginKey, slot::LoadedPlugin};
 use sampan_api::{
     Key, Revision,

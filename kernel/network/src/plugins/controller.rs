@@ -130,7 +130,7 @@ pub struct NetworkController {
     pub host_network: HostNetwork,
     pub peers: Peers,
     pub persister: NetworkPersister,
-    pub tell: FailureReporter,
+    pub failure_reporter: FailureReporter,
     /// Number of failures, by plugin.
     pub failures: BTreeMap<String, u64>,
     /// Pods that wait for their rules.
@@ -230,7 +230,7 @@ impl NetworkController {
                         why,
                         given_up: true,
                     };
-                    self.tell(&failure);
+                    self.report_failure(&failure);
                 }
             }
             ControllerEvent::Failed(failure) => self.failed(&failure),
@@ -358,13 +358,13 @@ impl NetworkController {
 
     fn failed(&mut self, failure: &PluginFailure) {
         *self.failures.entry(failure.plugin.clone()).or_default() += 1;
-        self.tell(failure);
+        self.report_failure(failure);
     }
 
-    fn tell(&self, failure: &PluginFailure) {
+    fn report_failure(&self, failure: &PluginFailure) {
         let key = Key::new(plugin::RESOURCE, "", &failure.plugin);
         let uid = self.objects.get(&key).map_or("", |object| &object.metadata.uid);
-        (self.tell)(failure, uid);
+        (self.failure_reporter)(failure, uid);
     }
 
     /// Applies operations to the kernel and the overlay, and notifies those who wait for them.

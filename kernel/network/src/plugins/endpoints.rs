@@ -15,9 +15,9 @@ pub const RESOURCE: &str = "endpointslices.discovery.k8s.io";
 /// The pods of this node that are ready endpoints.
 pub struct ReadyPods {
     node: String,
-    /// Slices with such pods.
+    /// The slices that list at least one such pod.
     slices: Mutex<BTreeMap<Key, Slice>>,
-    /// The uids of all of them.
+    /// The union of the pods in `slices`.
     uids: watch::Sender<Arc<BTreeSet<String>>>,
 }
 

@@ -14,7 +14,7 @@ pub struct PluginFailure {
 pub type FailureReporter = Box<dyn Fn(&PluginFailure, &str) + Send>;
 
 /// Returns a reporter that creates events of Plugin objects.
-pub fn tell(writer: BatchWriter) -> FailureReporter {
+pub fn event_reporter(writer: BatchWriter) -> FailureReporter {
     Box::new(move |failure, uid| {
         let (plugin, why) = (&failure.plugin, &failure.why);
         tracing::warn!(

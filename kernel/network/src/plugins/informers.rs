@@ -32,10 +32,10 @@ impl ServiceIndex {
     /// Returns the Services of a namespace, and `default/kubernetes`.
     pub fn of(&self, namespace: &str) -> Vec<Service> {
         let known = self.known.read();
-        let told = known.iter().filter(|(key, _)| {
+        let visible = known.iter().filter(|(key, _)| {
             *key.namespace == *namespace || (&*key.namespace, &*key.name) == (DEFAULT_NAMESPACE, "kubernetes")
         });
-        told.map(|(_, service)| service.clone()).collect()
+        visible.map(|(_, service)| service.clone()).collect()
     }
 
     fn take(&self, change: &WatchEvent) {
@@ -63,7 +63,7 @@ fn is_among(service: &Service, uids: &HashSet<String>) -> bool {
 pub struct Informers {
     plane: ControlPlane,
     runtime: Handle,
-    told: Arc<WatchSubscribers>,
+    subscribers: Arc<WatchSubscribers>,
     watched: HashSet<String>,
     /// Cancelled to end all watches.
     end: CancellationToken,
@@ -97,7 +97,7 @@ impl WatchSubscribers {
         }
     }
 
-    fn tell(&self, resource: &str, change: WatchEvent) {
+    fn dispatch(&self, resource: &str, change: WatchEvent) {
         if let Some(dns) = &self.dns {
             match &change {
                 WatchEvent::Applied(object) => dns.changed(object),
@@ -125,11 +125,11 @@ impl WatchSubscribers {
 
 impl Informers {
     /// Starts to follow the default resources. Must be called within a tokio runtime.
-    pub fn start(plane: ControlPlane, told: WatchSubscribers) -> Self {
+    pub fn start(plane: ControlPlane, subscribers: WatchSubscribers) -> Self {
         let mut informers = Informers {
             plane,
             runtime: Handle::current(),
-            told: Arc::new(told),
+            subscribers: Arc::new(subscribers),
             watched: HashSet::new(),
             end: CancellationToken::new(),
         };
@@ -149,10 +149,10 @@ impl Informers {
             ..Selection::default()
         };
         let (changes, mut receiver) = mpsc::channel(64);
-        let (plane, told, resource) = (self.plane.clone(), self.told.clone(), resource.to_owned());
+        let (plane, subscribers, resource) = (self.plane.clone(), self.subscribers.clone(), resource.to_owned());
         let pass_on = async move {
             while let Some(change) = receiver.recv().await {
-                told.tell(&resource, change);
+                subscribers.dispatch(&resource, change);
             }
         };
         let list_and_watchs = futures::future::join(list_and_watch(plane, selection, changes), pass_on);

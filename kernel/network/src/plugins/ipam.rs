@@ -96,9 +96,9 @@ impl Ipam {
     pub fn found(&self, pod: Pod, address: Ipv4Addr) {
         let holder = holder(pod, address);
         let mut state = self.state.lock();
-        let told = state.tell(|plugin| plugin.keep(std::slice::from_ref(&holder)));
+        let outcome = state.call_plugin(|plugin| plugin.keep(std::slice::from_ref(&holder)));
         state.holders.insert(holder.pod.uid.clone(), holder);
-        self.report(told);
+        self.report(outcome);
     }
 
     /// Returns the addresses of a pod, and assigns new ones if it has none. Waits up to `load_timeout` for a plugin that is
@@ -148,14 +148,14 @@ impl Ipam {
         let mut state = self.state.lock();
         self.pool.lock().release(uid);
         if state.holders.remove(uid).is_some() {
-            let told = state.tell(|plugin| plugin.release(uid));
-            self.report(told);
+            let outcome = state.call_plugin(|plugin| plugin.release(uid));
+            self.report(outcome);
         }
     }
 
     /// Passes a failure to the network controller, which reports it and starts the next plugin.
-    fn report(&self, told: Result<(), PluginFailure>) {
-        if let Err(failure) = told {
+    fn report(&self, outcome: Result<(), PluginFailure>) {
+        if let Err(failure) = outcome {
             let _ = self.inputs.send(ControllerEvent::Failed(failure));
         }
     }
@@ -209,11 +209,14 @@ impl IpamState {
     }
 
     /// Calls the plugin, if one is running. A plugin that fails is removed.
-    fn tell(&mut self, tell: impl FnOnce(&mut IpamPlugin) -> Result<(), CallError>) -> Result<(), PluginFailure> {
+    fn call_plugin(
+        &mut self,
+        call: impl FnOnce(&mut IpamPlugin) -> Result<(), CallError>,
+    ) -> Result<(), PluginFailure> {
         let Some((loaded_plugin, mut plugin)) = self.instance.take() else {
             return Ok(());
         };
-        match tell(&mut plugin) {
+        match call(&mut plugin) {
             Ok(()) => {
                 self.instance = Some((loaded_plugin, plugin));
                 Ok(())

@@ -13,24 +13,24 @@ use tokio::sync::watch;
 pub struct Listeners {
     listening: Listening,
     /// Marked as changed until the datapath has received the current sockets.
-    told: watch::Receiver<ListenersByOwner>,
+    receiver: watch::Receiver<ListenersByOwner>,
     servers: Servers,
 }
 
 impl Listeners {
     pub fn new(plane: &ControlPlane, listening: &Listening) -> Self {
-        let mut told = listening.changes();
-        told.mark_changed();
+        let mut receiver = listening.changes();
+        receiver.mark_changed();
         Listeners {
             listening: listening.clone(),
-            told,
+            receiver,
             servers: plane.servers().clone(),
         }
     }
 
     /// Makes the next [`Listeners::changed`] return all sockets, since the machine's addresses may have changed.
     pub fn repeat(&mut self) {
-        self.told.mark_changed();
+        self.receiver.mark_changed();
     }
 
     /// Sets the sockets of one owner.
@@ -48,7 +48,7 @@ impl Listeners {
             let overlays = peers.iter().map(|peer| (peer.address, Protocol::Udp));
             self.listening.set(ListenerOwner::Peers, overlays);
         }
-        let is_other = self.told.has_changed().unwrap_or(false);
-        is_other.then(|| self.told.borrow_and_update().values().flatten().copied().collect())
+        let is_other = self.receiver.has_changed().unwrap_or(false);
+        is_other.then(|| self.receiver.borrow_and_update().values().flatten().copied().collect())
     }
 }

@@ -20,9 +20,9 @@ const OF_SERVERS: (&str, &str) = ("endpointslice.kubernetes.io/managed-by", "ser
 
 #[derive(Default)]
 pub struct MachinePorts {
-    /// By Node or EndpointSlice.
+    /// The sockets that each Node or EndpointSlice lists. No set is empty.
     listed: BTreeMap<Key, BTreeSet<Listener>>,
-    /// Those that the previous agent knew. They count until the objects are known, like its frontends.
+    /// The sockets that the previous agent stored. Like its frontends, they apply until the objects are known.
     stored: BTreeSet<Listener>,
     stale: bool,
 }
@@ -47,7 +47,7 @@ impl MachinePorts {
             .as_deref()
             .map(|object| read(key, object, bounds))
             .unwrap_or_default();
-        // The loopback is each machine's own, and no object may turn off a cluster IP.
+        // A loopback address belongs to no other machine, and no object may disable a cluster IP by reserving it.
         let is_service = |at: IpAddr| bounds.service_ranges.iter().any(|range| range.contains(at.into()));
         now.retain(|(at, _)| !at.ip().is_loopback() && !at.ip().is_unspecified() && !is_service(at.ip()));
         self.stale |= self.listed.remove(key).unwrap_or_default() != now;

@@ -1,6 +1,6 @@
 //! The host's firewall on a path. The node knows the chains that drop by default and its own rules in them. It does not
 //! evaluate the administrator's rules.
-use super::{Packet, TraceContext, TraceStep, Verdict, said, step};
+use super::{Packet, TraceContext, TraceStep, Verdict, format_destination, step};
 use crate::firewall::Firewall;
 use sampan_sandbox::network::Protocol;
 
@@ -32,7 +32,7 @@ impl TraceContext<'_> {
 }
 
 fn undecided(firewall: &Firewall, packet: Packet, way: Option<u32>) -> TraceStep {
-    let (chain, to) = (&firewall.chain, said(packet));
+    let (chain, to) = (&firewall.chain, format_destination(packet));
     let text = format!("{chain} drops packets by default: this one reaches {to} only if a rule of yours admits it");
     step("firewall", text, Verdict::GoesOn, way)
 }

@@ -91,7 +91,7 @@ impl TraceContext<'_> {
     pub fn trace(&self, packet: Packet, at: &PacketLocation) -> Vec<TraceStep> {
         let mut steps = Vec::new();
         if let PacketLocation::Peer(from) = at {
-            self.hear(packet, from.as_deref(), &mut steps);
+            self.receive_from_peer(packet, from.as_deref(), &mut steps);
             return steps;
         }
         if packet.destination.is_loopback() {
@@ -107,7 +107,11 @@ impl TraceContext<'_> {
         match self.frontend(packet) {
             Some(frontend) => self.by_service(packet, frontend, &mut steps),
             None if self.services.iter().any(|range| range.contains(address)) => {
-                let text = format!("no Service has {}{}", said(packet), self.others_at(packet));
+                let text = format!(
+                    "no Service has {}{}",
+                    format_destination(packet),
+                    self.others_at(packet)
+                );
                 steps.push(step("service", text, Verdict::Stops, None));
             }
             None => self.leave(packet, None, &mut steps),
@@ -168,7 +172,7 @@ impl TraceContext<'_> {
         };
         let text = format!(
             "{} is {}: one of {} endpoints{stays}",
-            said(packet),
+            format_destination(packet),
             named(frontend),
             taking.len()
         );
@@ -237,7 +241,7 @@ impl TraceContext<'_> {
         if self.is_here(packet.destination) {
             let text = format!(
                 "{} is on this node: delivered to the process that listens there",
-                said(packet)
+                format_destination(packet)
             );
             let arrival = step("node", text, Verdict::Arrives, way);
             return steps.push(self.firewall_of_input(packet, way).unwrap_or(arrival));
@@ -255,7 +259,7 @@ impl TraceContext<'_> {
             "{}/{} at {}, interface {}",
             pod.namespace,
             pod.name,
-            said(packet),
+            format_destination(packet),
             pod.interface
         );
         steps.push(step("pod", text, Verdict::Arrives, way));
@@ -288,7 +292,7 @@ fn named(frontend: &Frontend) -> String {
     }
 }
 
-fn said(packet: Packet) -> String {
+fn format_destination(packet: Packet) -> String {
     let key = FrontendKey {
         destination: Destination::Address(packet.destination.into()),
         port: packet.port,

@@ -30,7 +30,7 @@ impl TraceContext<'_> {
 
     /// Follows a packet from a peer, like the overlay: it is dropped if the peer may not send from its source address,
     /// and forwarded by this node's routes if its destination is not on this node.
-    pub(super) fn hear(&self, packet: Packet, from: Option<&str>, steps: &mut Vec<TraceStep>) {
+    pub(super) fn receive_from_peer(&self, packet: Packet, from: Option<&str>, steps: &mut Vec<TraceStep>) {
         let source = Address::from(packet.source);
         let may_say = |from: &str| {
             self.routes()

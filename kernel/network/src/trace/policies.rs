@@ -56,7 +56,7 @@ impl TraceContext<'_> {
             return true;
         }
         let named = isolating(self.objects, &pod.key(), direction);
-        let (of, port) = (said_policies(&named), packet.port);
+        let (of, port) = (format_policies(&named), packet.port);
         let text = match rules.len() {
             0 => format!("no rule in {of}: nothing is allowed {toward} {other}"),
             _ => format!("no rule of {of} allows it {toward} {other}, port {port}"),
@@ -119,7 +119,7 @@ fn isolates(spec: &NetworkPolicySpec, direction: Direction) -> bool {
 }
 
 /// Lists policies by name, as many as fit on a line.
-fn said_policies(named: &[String]) -> String {
+fn format_policies(named: &[String]) -> String {
     match named {
         [] => "policies".to_owned(),
         [one] => format!("policy {one}"),

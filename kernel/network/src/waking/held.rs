@@ -127,11 +127,12 @@ pub struct HeldServices {
 #[derive(Default)]
 struct Waiting {
     total: usize,
-    /// The number that wait for each Service, and the time of its last call to wake.
+    /// For each Service, the number of its permits and the time of its last wake call. The numbers are above 0, and add
+    /// up to `total`.
     by_service: HashMap<Arc<str>, (usize, Option<Instant>)>,
 }
 
-/// The permit of a packet or a request to wait.
+/// Allows one packet or request to wait. It counts towards the limits until it is dropped.
 pub struct Permit {
     services: Arc<HeldServices>,
     service: Arc<str>,

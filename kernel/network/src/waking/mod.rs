@@ -201,7 +201,7 @@ async fn until_listens(backend: SocketAddr) {
     while let Ok(Err(error)) = timeout(PROBE_TIMEOUT, TcpStream::connect(backend)).await
         && error.kind() == io::ErrorKind::ConnectionRefused
     {
-        // The delay grows with the time of the start, and adds a twentieth to it.
+        // The delay is a twentieth of the time waited so far, so polling prolongs the start by at most that share.
         tokio::time::sleep(started.elapsed() / 20).await;
     }
 }

@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Length of the kernel's queue: those that wait, and as many that have not been read yet.
+/// Length of the kernel's queue: room for the held packets, and for as many that the agent has not read yet.
 const QUEUE_LENGTH: u32 = 2 * MAX_WAITING as u32;
 
 pub struct HeldPackets {

@@ -73,7 +73,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
     };
     let (link, states) = match found {
         Ok((link, states)) => (Some(link), states),
-        Err(_) => (None, left_behind(&desired, &shim_dir)),
+        Err(_) => (None, read_exit_states(&desired, &shim_dir)),
     };
     let survivors = survivors(&desired, &states);
     let actual = restore(&desired, &status, survivors, link.is_some(), node.clock.now());
@@ -101,7 +101,7 @@ pub fn survivors(desired: &Desired, states: &[ContainerState]) -> Vec<RestoredCo
 }
 
 /// Returns how the containers ended if the shim is gone too.
-fn left_behind(desired: &Desired, shim_dir: &std::path::Path) -> Vec<ContainerState> {
+fn read_exit_states(desired: &Desired, shim_dir: &std::path::Path) -> Vec<ContainerState> {
     let read = |name: &str| sampan_shim::read_exit(shim_dir, name).ok().flatten();
     desired.containers.iter().filter_map(|spec| read(&spec.name)).collect()
 }

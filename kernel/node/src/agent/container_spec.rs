@@ -21,7 +21,7 @@ use std::{
     sync::Arc,
 };
 
-// Every image that can be pulled can be started.
+// The shim must be able to mount every image that the store accepts.
 const _: () = assert!(sampan_container::MAX_LAYERS <= sampan_shim::MAX_LAYERS);
 
 /// Directory of POSIX shared memory.
@@ -151,9 +151,9 @@ impl ContainerSpecBuilder {
         limits: Limits,
     ) -> Result<ContainerSpec, ConfigError> {
         let container = &self.container;
-        let rights = security::rights(&self.desired.pod, container)?;
-        let (user, home) = user(&rights, image, &lowers)?;
-        security::check_user(&rights, user.uid, &container.name)?;
+        let security_settings = security::settings(&self.desired.pod, container)?;
+        let (user, home) = user(&security_settings, image, &lowers)?;
+        security::check_user(&security_settings, user.uid, &container.name)?;
         let args = command::arguments(container, (&image.entrypoint, &image.cmd), variables);
         if args.is_empty() {
             let message = "no command specified in the pod or the image";
@@ -178,11 +178,11 @@ impl ContainerSpecBuilder {
             env: environment,
             cwd,
             user,
-            capabilities: rights.capabilities,
-            privileged: rights.privileged,
-            readonly_rootfs: rights.read_only_root,
-            no_new_privileges: rights.no_new_privileges,
-            unconfined: rights.unconfined,
+            capabilities: security_settings.capabilities,
+            privileged: security_settings.privileged,
+            readonly_rootfs: security_settings.read_only_root,
+            no_new_privileges: security_settings.no_new_privileges,
+            unconfined: security_settings.unconfined,
             stop_signal: stop_signal(container, Some(image)),
             mounts: self.mounts(places, variables, base.termination_message.as_ref())?,
             limits: shim_limits(&limits),
@@ -336,16 +336,18 @@ fn message_path(container: &Container) -> String {
 
 /// Returns the user: the pod's takes precedence over the image's, and names are looked up in the image.
 fn user(
-    rights: &SecuritySettings,
+    security_settings: &SecuritySettings,
     image: &ImageConfig,
     lowers: &[PathBuf],
 ) -> Result<(User, Option<String>), ConfigError> {
-    let name = rights.user.map_or_else(|| image.user.clone(), |user| user.to_string());
+    let name = security_settings
+        .user
+        .map_or_else(|| image.user.clone(), |user| user.to_string());
     let found = resolve_user(&name, lowers).map_err(|error| ConfigError::config(error.to_string()))?;
-    let gid = rights.group.unwrap_or(found.gid);
+    let gid = security_settings.group.unwrap_or(found.gid);
     let mut groups = found.additional_gids;
-    // With the primary group among them, a setgid program cannot shed it.
-    groups.extend(rights.groups.iter().chain([&gid]));
+    // The primary group is also a supplementary one, so that a setgid program cannot drop it.
+    groups.extend(security_settings.groups.iter().chain([&gid]));
     groups.sort_unstable();
     groups.dedup();
     Ok((
@@ -407,7 +409,7 @@ mod tests {
             user: "1000:1001".into(),
             ..ImageConfig::default()
         };
-        let of = |rights: SecuritySettings| user(&rights, &image, &[]).unwrap().0;
+        let of = |security_settings: SecuritySettings| user(&security_settings, &image, &[]).unwrap().0;
         assert_eq!(
             of(SecuritySettings::default()),
             User {

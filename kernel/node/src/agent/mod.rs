@@ -223,7 +223,7 @@ impl Agent {
 
     async fn stop(mut self, cause: Option<StopCause>) {
         let removes = cause == Some(StopCause::NodeShutdown);
-        // First, since current requests need the pods and the network.
+        // The ingress closes first, since its current requests need the pods and the network.
         if let Some(network) = &self.node.network {
             network.close_ingress().await;
         }
@@ -289,7 +289,7 @@ fn spawn_control_plane_tasks(
     let endpoints = node.network.as_ref().map(Network::ready_pods);
     let endpoints = endpoints.map(|ready| tokio::spawn(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
-        tokio::spawn(pressure::relieve(node.clone())),
+        tokio::spawn(pressure::monitor(node.clone())),
         tokio::spawn(follow_until_deleted(node.clone(), ready)),
         tokio::spawn(node_address.clone().follow(plane.clone())),
         tokio::spawn(keep_certificate(plane, node.credentials.clone(), config, asks)),

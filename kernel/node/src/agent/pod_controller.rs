@@ -38,7 +38,7 @@ pub enum AgentEvent {
     /// An event of a pod's shim.
     ShimEvent {
         uid: String,
-        heard: runtime::ShimEvent,
+        event: runtime::ShimEvent,
     },
     /// The uids of the node's pods that EndpointSlices list as ready.
     Endpoints(Arc<BTreeSet<String>>),
@@ -120,7 +120,7 @@ impl PodController {
     /// Runs until all senders of inputs are gone.
     pub async fn run(mut self) {
         let all: Vec<String> = self.pods.keys().cloned().collect();
-        all.iter().for_each(|uid| self.turn(uid));
+        all.iter().for_each(|uid| self.sync_pod(uid));
         loop {
             let now = self.node.clock.now();
             let wake = self.pods.values().filter_map(|entry| entry.wake_at).min();
@@ -132,7 +132,7 @@ impl PodController {
                 Ok(None) => return,
                 Err(_) => {}
             }
-            // Also after an input, so that a stream of inputs cannot delay probes.
+            // Timers are also checked after an input, so that a stream of inputs cannot delay probes.
             let now = self.node.clock.now();
             if wake.is_some_and(|at| at <= now) {
                 let due = self
@@ -140,7 +140,7 @@ impl PodController {
                     .iter()
                     .filter(|(_, entry)| entry.wake_at.is_some_and(|at| at <= now));
                 let due: Vec<String> = due.map(|(uid, _)| uid.clone()).collect();
-                due.iter().for_each(|uid| self.turn(uid));
+                due.iter().for_each(|uid| self.sync_pod(uid));
             }
             if self.pods.is_empty()
                 && let Some(done) = self.when_empty.take()
@@ -156,7 +156,7 @@ impl PodController {
         if std::mem::replace(&mut self.offsets, offsets) != offsets {
             self.pods.values_mut().for_each(|entry| entry.actual.volumes.expedite());
             let all: Vec<String> = self.pods.keys().cloned().collect();
-            all.iter().for_each(|uid| self.turn(uid));
+            all.iter().for_each(|uid| self.sync_pod(uid));
         }
     }
 
@@ -169,12 +169,12 @@ impl PodController {
                     entry.link = Some(link);
                 }
             }
-            AgentEvent::ShimEvent { uid, heard } => self.heard(&uid, heard),
+            AgentEvent::ShimEvent { uid, event } => self.on_shim_event(&uid, event),
             AgentEvent::Endpoints(endpoints) => {
                 let before = std::mem::replace(&mut self.endpoints, endpoints);
                 let is_other = |uid: &&String| before.contains(*uid) != self.endpoints.contains(*uid);
                 let changed: Vec<String> = self.pods.keys().filter(is_other).cloned().collect();
-                changed.iter().for_each(|uid| self.turn(uid));
+                changed.iter().for_each(|uid| self.sync_pod(uid));
             }
             AgentEvent::SourceChanged(key) => {
                 for uid in self.sources.pods_of(&key) {
@@ -197,7 +197,7 @@ impl PodController {
                         let grace = self.node.config.grace_of(&entry.desired);
                         entry.actual.shut_down(cause, grace, now);
                     }
-                    self.turn(uid);
+                    self.sync_pod(uid);
                 }
             }
         }
@@ -217,7 +217,7 @@ impl PodController {
     fn seen(&mut self, pod: Pod) {
         let desired = Desired::new(Arc::new(pod));
         let uid = desired.uid.clone();
-        // They are used as file names.
+        // The uid and the containers' names become file names.
         if !is_uid(&uid) || !desired.containers.iter().all(|spec| is_uid(&spec.name)) {
             return tracing::warn!(pod = desired.name, uid, "invalid pod uid or container name");
         }
@@ -233,7 +233,7 @@ impl PodController {
                     if before.labels != after.labels || before.annotations != after.annotations {
                         entry.actual.volumes.expedite();
                     }
-                    if was_called_unready(&desired, entry.shown.as_ref()) {
+                    if was_marked_not_ready(&desired, entry.shown.as_ref()) {
                         entry.shown = None;
                     }
                     entry.desired = desired;
@@ -250,7 +250,7 @@ impl PodController {
                 self.pods.insert(uid.clone(), PodEntry::new(desired, actual, None));
             }
         }
-        self.turn(&uid);
+        self.sync_pod(&uid);
     }
 
     /// Returns the state of a new pod, which is rejected if it cannot run here.
@@ -267,7 +267,7 @@ impl PodController {
     fn gone(&mut self, uid: &str) {
         if let Some(entry) = self.pods.get_mut(uid) {
             entry.desired.deletion = Deletion::Gone;
-            self.turn(uid);
+            self.sync_pod(uid);
         }
     }
 
@@ -281,15 +281,15 @@ impl PodController {
             {
                 // A status that was sent while the control plane was unreachable may be lost.
                 entry.shown = None;
-                self.turn(&uid);
+                self.sync_pod(&uid);
             }
         }
     }
 
-    fn heard(&mut self, uid: &str, heard: runtime::ShimEvent) {
+    fn on_shim_event(&mut self, uid: &str, event: runtime::ShimEvent) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let to_agent = |wall| self.offsets.wall.to_agent(wall, self.node.clock.now());
-        let report = match heard {
+        let report = match event {
             runtime::ShimEvent::Closed => {
                 entry.link = None;
                 match entry.actual.sandbox {
@@ -323,12 +323,12 @@ impl PodController {
         if let Some(entry) = self.pods.get_mut(uid) {
             let actions = reconcile::apply_report(&entry.desired, &mut entry.actual, report, now);
             self.perform(uid, actions);
-            self.turn(uid);
+            self.sync_pod(uid);
         }
     }
 
     /// Reconciles one pod, and reports its status.
-    fn turn(&mut self, uid: &str) {
+    fn sync_pod(&mut self, uid: &str) {
         let now = self.node.clock.now();
         let Some(entry) = self.pods.get_mut(uid) else { return };
         entry.actual.wall = self.offsets.wall;
@@ -411,7 +411,7 @@ impl PodController {
 
 /// Returns whether another writer has marked the pod as not ready, such as the control plane when it considered this node
 /// dead. The agent then sends the status again.
-fn was_called_unready(desired: &Desired, shown: Option<&PodStatus>) -> bool {
+fn was_marked_not_ready(desired: &Desired, shown: Option<&PodStatus>) -> bool {
     fn ready(status: &PodStatus) -> Option<(&str, Option<&str>)> {
         let found = status.conditions.iter().flatten().find(|one| one.type_ == "Ready")?;
         Some((found.status.as_str(), found.reason.as_deref()))

@@ -66,8 +66,8 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
 pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: Desired) -> Option<()> {
     let (reports, mut inbox) = mpsc::unbounded_channel();
     let (of, sender) = (desired.clone(), reports.clone());
-    let heard = move |heard| {
-        let report = match heard {
+    let on_event = move |event| {
+        let report = match event {
             ShimEvent::Event(event) => actions::report_of(&of, &event, |at| at),
             ShimEvent::Closed => Some(Report::SandboxLost),
         };
@@ -76,7 +76,7 @@ pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: 
         }
     };
     let shim_dir = dir.join("shim");
-    let connected = timeout(sandbox::SHUTDOWN_TIMEOUT, ShimClient::connect(&shim_dir, heard)).await;
+    let connected = timeout(sandbox::SHUTDOWN_TIMEOUT, ShimClient::connect(&shim_dir, on_event)).await;
     let (link, states) = connected.ok()?.ok()?;
     let (clock, status) = (Clock::new(), desired.pod.status.clone().unwrap_or_default());
     let survivors = adopt::survivors(&desired, &states);

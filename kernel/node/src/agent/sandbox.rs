@@ -46,7 +46,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     }
     let annotations = desired.pod.metadata.annotations.clone().unwrap_or_default();
     let bandwidth = interfaces::Bandwidth::of(&annotations)?;
-    // The kernel creates it beside the next steps.
+    // Another thread creates the namespace during the next steps.
     let namespace = (!node.config.rootless && !host_network).then(interfaces::create_namespace);
     let addresses = if host_network {
         node_addresses(node)
@@ -166,8 +166,8 @@ pub async fn connect(
     dir: &Path,
 ) -> io::Result<(ShimClient, Vec<sampan_shim::ContainerState>)> {
     let (inputs, of) = (node.inputs.clone(), uid.to_owned());
-    ShimClient::connect(dir, move |heard| {
-        drop(inputs.send(AgentEvent::ShimEvent { uid: of.clone(), heard }))
+    ShimClient::connect(dir, move |event| {
+        drop(inputs.send(AgentEvent::ShimEvent { uid: of.clone(), event }))
     })
     .await
 }

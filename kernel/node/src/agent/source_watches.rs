@@ -13,6 +13,9 @@ use tokio::{sync::mpsc, task::JoinHandle};
 const MAX_WATCHES: usize = 1024;
 
 /// The watches, which pods share.
+///
+/// Each watch has at least one pod, whose entry in `of_pods` names the watch's key. Beyond [`MAX_WATCHES`], a key in
+/// `of_pods` has no watch.
 #[derive(Default)]
 pub struct SourceWatches {
     watches: HashMap<Key, Watch>,

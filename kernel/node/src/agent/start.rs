@@ -27,7 +27,7 @@ pub async fn start(
     let uid = desired.uid.clone();
     if let Err(failure) = try_start(&node, desired, link, ips, index, attempt).await {
         if !node.pod_dir(&uid).exists() {
-            // The pod was removed before its image was ready, which then counts as used.
+            // The pod was removed before its image was ready, so the image may have been recorded as used afterwards.
             node.images.release(&uid);
         }
         let report = match failure {
@@ -78,7 +78,7 @@ async fn try_start(
         sources.map_err(|error| ConfigError::config(format!("cannot fetch ConfigMaps and Secrets: {error}")))
     };
     let prepared = async {
-        need_no_root(node, &image)?;
+        check_rootless(node, &image)?;
         node.images.prepare(&image, &desired.uid).await.map_err(not_created)
     };
     let (mut tokens, mut sources, prepared) =
@@ -155,7 +155,7 @@ fn failure(name: &str, error: CallError) -> StartFailure {
 }
 
 /// Rejects container images if the node runs without root, since they could not even be unpacked.
-fn need_no_root(node: &Node, image: &str) -> Result<(), ConfigError> {
+fn check_rootless(node: &Node, image: &str) -> Result<(), ConfigError> {
     if !node.config.rootless || node.images.kind(image) != Some(Kind::Container) {
         return Ok(());
     }

@@ -15,10 +15,10 @@ use sampan_api::{ApiError, Key, Reason, rpc, service_account};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
-/// Longest wait for a token. A container then starts without that of the automatic volume.
+/// Timeout of a token request. After it, a container starts without the token of the automatic volume.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The servers create the account `default` just after its namespace, so it is asked for again after these milliseconds.
+/// Delays in milliseconds between requests for the account `default`, which the servers create just after its namespace.
 const DEFAULT_ACCOUNT_DELAYS: [u64; 3] = [20, 100, 400];
 
 /// A token is replaced this many seconds before four fifths of its lifetime have passed: volumes are updated that often.
@@ -130,7 +130,7 @@ pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Optio
     tokens.add_to(&mut sources, node);
     let (facts, dir) = (node.facts(ips), node.volumes_dir(&desired.uid));
     let work = move || {
-        // It may exist. Another failure shows in the next step.
+        // The directory may exist already. After any other error the update below fails.
         let _ = std::fs::create_dir(&dir);
         volumes::update(&tokens.pod, &facts, &sources, &dir)
     };

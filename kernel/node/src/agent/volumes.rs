@@ -65,7 +65,7 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             let Tokens { pod, is_complete, .. } = tokens;
             let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
             let work = move || {
-                // The first container sets them up.
+                // Without the directory there is nothing to update: the start of the first container sets up the volumes.
                 !dir.exists()
                     || volumes::update(&pod, &facts, &sources, &dir)
                         .inspect_err(|error| tracing::warn!(pod = desired.name, %error, "cannot update a volume"))

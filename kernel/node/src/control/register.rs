@@ -242,7 +242,7 @@ async fn register(
             Err(error) => return Err(error.into()),
         }
     }
-    // A watch may be behind, and this read is not.
+    // The watch may lag behind, whereas this read returns the current object.
     let found = plane.get(&identity.key()).await?.ok_or(RegisterError::Deleted)?;
     if *uid.get_or_insert_with(|| found.metadata.uid.clone()) != found.metadata.uid {
         return Err(RegisterError::Deleted);
@@ -292,7 +292,7 @@ pub async fn keep_registered(
         let (servers, clock) = (&identity.known_servers, &identity.clock);
         let beating = send_heartbeats(&plane, &identity.name, servers, clock, &mut interval);
         let result = tokio::select! {
-            // They do not wait for the registration, which may take as long as the election of a leader.
+            // Heartbeats do not wait for the registration, which may take as long as the election of a leader.
             result = beating => result.map_err(RegisterError::Api),
             result = registering => result,
             Ok(()) = address.changed() => Ok(()),
@@ -316,7 +316,8 @@ pub async fn keep_registered(
 }
 
 fn log_failure(plane: &ControlPlane, identity: &NodeInfo, error: &ApiError, outage: &mut Outage) {
-    // A server logs by itself that it has lost the others, and gives its node a free range.
+    // These warnings are for nodes without a server: a server itself logs that it has lost the others, and gives its
+    // node a free range.
     let has_joined = !identity.has_server;
     let is_about_range = error.causes.iter().any(|cause| cause.field == "spec.podCIDR");
     match error.reason {

@@ -82,7 +82,7 @@ pub fn apparmor(pod: &Pod, container: &core::Container) -> Result<AppArmorReques
 ///
 /// # Errors
 /// If a user, group or capability is invalid.
-pub fn rights(pod: &Pod, container: &core::Container) -> Result<SecuritySettings, ConfigError> {
+pub fn settings(pod: &Pod, container: &core::Container) -> Result<SecuritySettings, ConfigError> {
     let of_pod = pod
         .spec
         .as_ref()
@@ -173,8 +173,8 @@ fn capability(name: &str) -> Result<&'static str, ConfigError> {
 ///
 /// # Errors
 /// If the container must not run as root, but would.
-pub fn check_user(rights: &SecuritySettings, uid: u32, container: &str) -> Result<(), ConfigError> {
-    if rights.non_root && uid == 0 {
+pub fn check_user(security_settings: &SecuritySettings, uid: u32, container: &str) -> Result<(), ConfigError> {
+    if security_settings.non_root && uid == 0 {
         let message = format!(
             "container has runAsNonRoot and image will run as root (container: {container}): set runAsUser, or use an \
              image with another user"
@@ -193,22 +193,26 @@ mod tests {
         let spec = json!({"securityContext": pod, "containers": [{"name": "c", "securityContext": own}]});
         let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
         let container = pod.spec.as_ref().unwrap().containers[0].clone();
-        rights(&pod, &container).map_err(|error| error.message)
+        settings(&pod, &container).map_err(|error| error.message)
     }
 
     #[test]
     fn the_containers_context_is_above_the_pods() {
-        let rights = of(
+        let security_settings = of(
             json!({"runAsUser": 1000, "fsGroup": 2000, "runAsNonRoot": true}),
             json!({"runAsUser": 5}),
         )
         .unwrap();
         assert_eq!(
-            (rights.user, rights.groups.as_slice(), rights.non_root),
+            (
+                security_settings.user,
+                security_settings.groups.as_slice(),
+                security_settings.non_root
+            ),
             (Some(5), [2000].as_slice(), true)
         );
-        assert!(check_user(&rights, 5, "c").is_ok() && check_user(&rights, 0, "c").is_err());
-        assert!(!rights.no_new_privileges && !rights.unconfined);
+        assert!(check_user(&security_settings, 5, "c").is_ok() && check_user(&security_settings, 0, "c").is_err());
+        assert!(!security_settings.no_new_privileges && !security_settings.unconfined);
         assert!(
             of(json!({"runAsUser": -1}), json!({}))
                 .unwrap_err()
@@ -256,16 +260,16 @@ mod tests {
 
     #[test]
     fn privileged_has_it_all() {
-        let rights = of(
+        let security_settings = of(
             json!({}),
             json!({"privileged": true, "allowPrivilegeEscalation": false}),
         )
         .unwrap();
         assert!(
-            rights.privileged
-                && rights.unconfined
-                && !rights.no_new_privileges
-                && rights.capabilities.len() == every().len()
+            security_settings.privileged
+                && security_settings.unconfined
+                && !security_settings.no_new_privileges
+                && security_settings.capabilities.len() == every().len()
         );
     }
 }

@@ -75,7 +75,7 @@ pub fn update(pod: &Pod, facts: &DownwardApiContext, sources: &Sources, dir: &Pa
     Ok(())
 }
 
-/// Lets others wait who change the volumes of this pod, until the returned file is closed.
+/// Takes an exclusive lock on the pod's volumes. Closing the returned file releases it.
 fn lock(dir: &Path) -> io::Result<fs::File> {
     let opened = fs::File::open(dir)?;
     rustix::fs::flock(&opened, rustix::fs::FlockOperation::LockExclusive)?;
@@ -216,7 +216,8 @@ fn empty_dir(
     };
     let mode = if group.is_some() { 0o2777 } else { 0o777 };
     if !place.exists() {
-        // It gets its name last, because a directory that exists is left as it is. Names of volumes have no dots.
+        // The directory is prepared under a temporary name, because an existing one is never changed. Names of volumes
+        // have no dots, so the temporary name is free.
         let aside = place.with_file_name(format!("{name}.new"));
         fs::create_dir_all(&aside)
             .and_then(|()| chown(&aside, None, group))

@@ -52,7 +52,7 @@ pub(crate) fn measure(node: &Node) -> Vec<Shortage> {
 }
 
 /// Watches the node's resources, forever.
-pub(crate) async fn relieve(node: Arc<Node>) {
+pub(crate) async fn monitor(node: Arc<Node>) {
     let mut images = ImageCollector::default();
     let mut collected = Instant::now();
     let is_of_disk = |shortage: &Shortage| shortage.signal.is_of_disk();

@@ -27,14 +27,14 @@ impl ImageCollector {
         if !is_full() {
             return;
         }
-        // Earlier versions of tags that were pulled or built again.
+        // Images without a name are earlier versions of tags that were pulled or built again.
         if let Err(error) = node.images.collect(None, &in_use).await {
             tracing::debug!(%error, "cannot remove images without a name");
         }
         images.retain(|image| !in_use.contains(&image.manifest) && now - self.0[&image.manifest] >= min_age);
         images.sort_by_key(|image| self.0[&image.manifest]);
         for image in images.into_iter().filter(|image| image.pulled) {
-            // A pod may have come during the last removal.
+            // A new pod may have arrived during the last removal.
             let Some(in_use) = needed(node).await.filter(|_| is_full()) else {
                 return;
             };

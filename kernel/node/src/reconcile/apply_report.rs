@@ -196,13 +196,13 @@ fn sandbox_lost(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut 
         "Pod sandbox changed, it will be killed and re-created.",
     );
     if desired.containers.iter().any(|spec| spec.role.is_init()) {
-        again_from_the_start(desired, actual);
+        reset_init_containers(desired, actual);
     }
 }
 
 /// Resets the init containers, which run again in a new sandbox. Does nothing if the pod has its result: it then gets
 /// no new sandbox, and its containers keep their final states.
-pub(super) fn again_from_the_start(desired: &Desired, actual: &mut Actual) {
+pub(super) fn reset_init_containers(desired: &Desired, actual: &mut Actual) {
     if step::result(desired, actual).is_some() {
         return;
     }

@@ -34,7 +34,7 @@ pub(super) fn ended(
 
 /// Returns whether the first start of a container waits for the `postStart` hook of an earlier one. The kubelet starts
 /// containers one after the other, and proxies use such a hook to be ready before the application.
-pub(super) fn holds_back(desired: &Desired, actual: &Actual, index: Index) -> bool {
+pub(super) fn waits_for_post_start(desired: &Desired, actual: &Actual, index: Index) -> bool {
     let own = &actual.containers[index];
     let mut earlier = desired.containers.iter().zip(&actual.containers).take(index);
     own.attempt == 0

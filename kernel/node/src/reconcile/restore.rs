@@ -75,7 +75,7 @@ pub fn restore(
             "the container ended because the node was restarted or the pod's shim was killed",
         );
         if had_run && !has_finished {
-            apply_report::again_from_the_start(desired, &mut actual);
+            apply_report::reset_init_containers(desired, &mut actual);
         }
     }
     if has_finished {

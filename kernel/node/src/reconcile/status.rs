@@ -225,7 +225,7 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
             (false, because("ContainersNotReady", message))
         }
     };
-    let gate = containers_ready.0.then(|| closed_gate(desired)).flatten();
+    let gate = containers_ready.0.then(|| unmet_readiness_gate(desired)).flatten();
     let ready = match gate {
         Some(gate) => {
             let message = format!("the status of pod readiness gate \"{gate}\" is not \"True\"");
@@ -344,7 +344,7 @@ fn foreign(desired: &Desired) -> impl Iterator<Item = core::PodCondition> + '_ {
 }
 
 /// Returns the first readiness gate whose condition is not true.
-fn closed_gate(desired: &Desired) -> Option<&str> {
+fn unmet_readiness_gate(desired: &Desired) -> Option<&str> {
     let gates = desired.pod.spec.as_ref()?.readiness_gates.as_ref()?;
     let open = |name: &str| seen(desired).any(|condition| condition.type_ == name && condition.status == "True");
     gates

@@ -27,7 +27,7 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         probe::schedule(desired, actual, now, &mut step);
         periodic::schedule(desired, actual, now, &mut step);
     }
-    stop::pursue(desired, actual, now, &mut step);
+    stop::advance(desired, actual, now, &mut step);
     step
 }
 
@@ -131,7 +131,7 @@ fn start(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconci
             // Earlier init containers have not finished.
             Role::Init | Role::Sidecar if !initialized && !actual.initialized => continue,
             Role::Init if actual.initialized => continue,
-            Role::Main if hook::holds_back(desired, actual, index) => continue,
+            Role::Main if hook::waits_for_post_start(desired, actual, index) => continue,
             _ => {}
         }
         start_one(desired, actual, index, now, step);
@@ -232,7 +232,7 @@ pub(super) fn result(desired: &Desired, actual: &Actual) -> Option<bool> {
     all_done.then_some(succeeded)
 }
 
-/// Records the result if there is one. [`stop::pursue`] stops the remaining containers.
+/// Records the result if there is one. [`stop::advance`] stops the remaining containers.
 fn finish(desired: &Desired, actual: &mut Actual, now: Millis) {
     if actual.stop.is_some() || actual.terminal.is_some() {
         return;

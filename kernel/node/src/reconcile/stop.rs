@@ -26,7 +26,7 @@ impl Stop {
     pub fn new(cause: StopCause, now: Millis, grace: Millis) -> Self {
         let wait = match cause {
             StopCause::Deleted | StopCause::DeadlineExceeded | StopCause::Evicted => MAX_ENDPOINT_WAIT.min(grace / 2),
-            // The containers that take connections have ended, or the node has no time.
+            // No wait for the EndpointSlices: the containers that take connections have ended, or the node shuts down.
             StopCause::Finished | StopCause::NodeShutdown | StopCause::HostShutdown => 0,
         };
         Stop {
@@ -89,7 +89,7 @@ pub(super) fn fail(actual: &mut Actual, stop: Stop, reason: &str, message: Strin
 }
 
 /// Continues to stop the pod, or single containers whose probe or `postStart` hook failed.
-pub(super) fn pursue(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
+pub(super) fn advance(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
     if let Some(stop) = actual.stop.clone() {
         stop_containers(desired, actual, &stop, now, step);
     }
@@ -101,7 +101,7 @@ pub(super) fn pursue(desired: &Desired, actual: &mut Actual, now: Millis, step: 
             step.wake(stop.deadline.saturating_add(KILL_TIMEOUT));
         }
         if overdue || !actual.is_alive() {
-            clear_away(desired, actual, step);
+            clean_up(desired, actual, step);
         }
     }
 }
@@ -116,7 +116,7 @@ fn stop_containers(desired: &Desired, actual: &mut Actual, stop: &Stop, now: Mil
     }
 }
 
-/// Starts to stop a running container with its `preStop` hook, and records when to kill it. [`pursue`] sends the
+/// Starts to stop a running container with its `preStop` hook, and records when to kill it. [`advance`] sends the
 /// signal.
 pub(super) fn stop_one(
     desired: &Desired,
@@ -208,7 +208,7 @@ fn kill_overdue(actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
 }
 
 /// Removes the sandbox once nothing runs, or processes could not be killed. Then removes the pod if it was deleted.
-fn clear_away(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcome) {
+fn clean_up(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcome) {
     let cause = actual.stop.as_ref().map(|stop| stop.cause);
     match actual.sandbox {
         _ if cause == Some(StopCause::HostShutdown) => actual.forgotten = true,
@@ -220,7 +220,7 @@ fn clear_away(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcom
         Sandbox::Creating | Sandbox::Removing => {}
         Sandbox::Absent { .. } => {
             actual.sandbox = Sandbox::Removed;
-            clear_away(desired, actual, step);
+            clean_up(desired, actual, step);
         }
         Sandbox::Removed => {
             if is_deleted(desired) || cause == Some(StopCause::NodeShutdown) {

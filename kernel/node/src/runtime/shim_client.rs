@@ -37,14 +37,14 @@ pub struct ShimClient {
 }
 
 impl ShimClient {
-    /// Connects to the shim of `dir` and watches it: later events go to `heard`. Returns the current states of its
+    /// Connects to the shim of `dir` and watches it: later events go to `on_event`. Returns the current states of its
     /// containers.
     ///
     /// # Errors
     /// If the shim does not answer, or answers with something else.
     pub async fn connect(
         dir: &Path,
-        heard: impl Fn(ShimEvent) + Send + 'static,
+        on_event: impl Fn(ShimEvent) + Send + 'static,
     ) -> io::Result<(Self, Vec<ContainerState>)> {
         let (reader, writer) = dial(dir).await?.into_split();
         let (calls, receiver) = mpsc::unbounded_channel();
@@ -54,7 +54,7 @@ impl ShimClient {
             receiver,
             waiting: HashMap::new(),
             next: 1,
-            heard: Box::new(heard),
+            on_event: Box::new(on_event),
         };
         tokio::spawn(conversation.run(BufReader::new(reader)));
         match link.call(Request::Watch).await {
@@ -88,7 +88,7 @@ struct ShimConnection {
     receiver: mpsc::UnboundedReceiver<(Request, ReplySender)>,
     waiting: HashMap<u64, ReplySender>,
     next: u64,
-    heard: Box<dyn Fn(ShimEvent) + Send>,
+    on_event: Box<dyn Fn(ShimEvent) + Send>,
 }
 
 impl ShimConnection {
@@ -100,7 +100,7 @@ impl ShimConnection {
                     // An incomplete line is kept for the next iteration.
                     match read {
                         Ok(true) => self.take(&line),
-                        Ok(false) | Err(_) => break (self.heard)(ShimEvent::Closed),
+                        Ok(false) | Err(_) => break (self.on_event)(ShimEvent::Closed),
                     }
                     line.clear();
                 }
@@ -113,7 +113,7 @@ impl ShimConnection {
                     let Ok(mut text) = serde_json::to_vec(&Call { id, request }) else { continue };
                     text.push(b'\n');
                     if self.writer.write_all(&text).await.is_err() {
-                        break (self.heard)(ShimEvent::Closed);
+                        break (self.on_event)(ShimEvent::Closed);
                     }
                 }
             }
@@ -122,7 +122,7 @@ impl ShimConnection {
 
     fn take(&mut self, line: &[u8]) {
         match serde_json::from_slice(line) {
-            Ok(Message::Event(event)) => (self.heard)(ShimEvent::Event(event)),
+            Ok(Message::Event(event)) => (self.on_event)(ShimEvent::Event(event)),
             Ok(Message::Reply { id, result }) => {
                 if let Some(answer) = self.waiting.remove(&id) {
                     let _ = answer.send(match result {
@@ -189,12 +189,12 @@ mod tests {
         });
         let closed = Arc::new(tokio::sync::Notify::new());
         let notify = closed.clone();
-        let heard = move |heard| {
-            if matches!(heard, ShimEvent::Closed) {
+        let on_event = move |event| {
+            if matches!(event, ShimEvent::Closed) {
                 notify.notify_one()
             }
         };
-        let (link, containers) = ShimClient::connect(&deep, heard).await.unwrap();
+        let (link, containers) = ShimClient::connect(&deep, on_event).await.unwrap();
         assert!(containers.is_empty());
         let signal = link.call(Request::Signal {
             container: "web".into(),

@@ -1,4 +1,4 @@
-//! Reports what a plugin would change on this node, and if the node has switched to it.
+//! Reports what a plugin would change on this node, and whether the node has switched to it.
 use super::authorization;
 use crate::agent::Node;
 use sampan_api::{

@@ -92,7 +92,8 @@ impl Storage {
     ) -> Result<T, StorageError> {
         static CALLS: AtomicU64 = AtomicU64::new(0);
         let name = format!("access-{}", CALLS.fetch_add(1, Ordering::Relaxed));
-        // A writing pod may get an overlay in place of the volume. The agent itself is not bound by `readOnly`.
+        // The claim is read-only, since a writing pod may get an overlay in place of the volume. `readOnly` does not
+        // restrict the agent itself.
         let source = json!({"claimName": claim.name, "readOnly": true});
         let pod = json!({"metadata": {"name": name, "namespace": claim.namespace, "uid": name},
             "spec": {"containers": [], "volumes": [{"name": "data", "persistentVolumeClaim": source}]}});
@@ -103,7 +104,7 @@ impl Storage {
             Ok(()) => self.blocking(move |storage| work(storage, open(&records)?)).await,
             Err(error) => Err(StorageError::Refused(error.message)),
         };
-        // It is missing after a refusal.
+        // The directory does not exist if the volume was refused.
         let _ = tokio::fs::remove_dir_all(dir).await;
         self.unpublish(&pod).await;
         result
@@ -177,7 +178,7 @@ fn import(data: impl Read, root: &File, replace: bool) -> io::Result<rpc::Import
     if !old.is_empty() && !replace {
         return Err(io::Error::other("the volume is not empty: --replace deletes its files"));
     }
-    // A killed import has left it.
+    // A killed import may have left the staging directory behind.
     if staging.symlink_metadata().is_ok() {
         remove(&staging)?;
     }

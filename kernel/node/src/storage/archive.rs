@@ -20,8 +20,8 @@ use std::{
 pub enum Dialect {
     /// As GNU tar reads and writes it. Holes become zeros.
     Portable,
-    /// Between two nodes. A file with holes is an entry [`SPARSE_FILE`], followed by an entry [`EXTENT`] for each part with data.
-    /// GNU's sparse entries do not serve: their reader expands the holes.
+    /// For a move between two nodes. A file with holes is an entry [`SPARSE_FILE`], followed by an entry [`EXTENT`] for
+    /// each part with data. GNU's sparse entries are unsuitable, because their reader expands the holes.
     Move,
 }
 

@@ -20,7 +20,7 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// No task detaches the volume while this exists.
+/// A lock on a volume's attachment. No task detaches the volume while this exists.
 pub(super) struct Attachment {
     pub epoch: u64,
     _lock: OwnedMutexGuard<()>,
@@ -56,7 +56,7 @@ impl Storage {
         let (key, noted) = (Key::new(storage::VOLUMES, "", &name), layout.clone());
         self.blocking(move |storage| Ok(storage.store.lock(&name)?.note_attachment(&noted)?))
             .await?;
-        // The detaching task looks again, also if no pod gets the volume.
+        // This wakes the detaching task, which must check the volume even if no pod gets it.
         self.unpublished.notify_one();
         let epoch = loop {
             match self.record_attachment(&key, is_exclusive).await {
@@ -183,7 +183,7 @@ impl Storage {
         let driver = self.drivers.of(volume).await?;
         // A driver that fails or is gone must not keep the volume from other nodes.
         if let Err(StorageError::Refused(why)) = self.blocking(move |_| driver.detach(&layout, epoch)).await {
-            self.tell_claim(volume, true, "FailedDetachVolume", why.clone());
+            self.record_claim_event(volume, true, "FailedDetachVolume", why.clone());
             return Err(StorageError::Refused(why));
         }
         self.write_attachments(volume, json!({"nodes": {&self.node: null}}))

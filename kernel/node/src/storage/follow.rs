@@ -122,7 +122,7 @@ impl Storage {
         else {
             return Ok(());
         };
-        let result = self.carry_out(&object).await;
+        let result = self.reconcile_data(&object).await;
         self.room_changed.notify_one();
         let (field, value) = match &result {
             Ok(Some(report)) => report.clone(),
@@ -166,7 +166,7 @@ impl Storage {
                 }
             }
         }
-        self.tell_claim(volume, false, "SizeNotEnforced", why.to_owned());
+        self.record_claim_event(volume, false, "SizeNotEnforced", why.to_owned());
         Ok(data)
     }
 
@@ -186,7 +186,7 @@ impl Storage {
     }
 
     /// Returns the field of `status.data` to report, with its value.
-    async fn carry_out(self: &Arc<Self>, object: &Object) -> Result<Option<(&'static str, Value)>, StorageError> {
+    async fn reconcile_data(self: &Arc<Self>, object: &Object) -> Result<Option<(&'static str, Value)>, StorageError> {
         let meta = &object.metadata;
         let is_snapshot = object.kind == "VolumeSnapshot";
         // Names of volumes have no underscore.

@@ -90,11 +90,16 @@ impl Storage {
         health.judged = Some((summary, Instant::now()));
         let problem = self.blocking(move |_| driver.health(&layout, probe)).await?;
         let was_abnormal = std::mem::replace(&mut health.is_abnormal, problem.is_some());
-        let said = |what: &str| format!("on the node {}, {what}", self.node);
+        let on_this_node = |what: &str| format!("on the node {}, {what}", self.node);
         match problem {
-            Some(problem) => self.tell_claim(&volume, true, "VolumeConditionAbnormal", said(&problem)),
+            Some(problem) => self.record_claim_event(&volume, true, "VolumeConditionAbnormal", on_this_node(&problem)),
             None if was_abnormal => {
-                self.tell_claim(&volume, false, "VolumeConditionNormal", said("the volume is healthy"));
+                self.record_claim_event(
+                    &volume,
+                    false,
+                    "VolumeConditionNormal",
+                    on_this_node("the volume is healthy"),
+                );
             }
             None => {}
         }

@@ -33,7 +33,7 @@ impl ImageFile {
 
     pub fn format(&self, image: &Image, bytes: u64) -> io::Result<()> {
         self.create()?.set_len(bytes)?;
-        // The mkfs of a killed agent keeps its device, and so never reaches the file of the next attempt.
+        // The mkfs of a killed agent keeps its loop device, so it cannot write to the file of the next attempt.
         let device = LoopDevice::of(&self.0)?;
         if image.file_system == "xfs" {
             run("mkfs.xfs", &["-q", "-s", "size=4096"], &device.path)?;
@@ -98,11 +98,11 @@ impl ImageFile {
         run("btrfstune", &["-f", "-u"], &self.0)
     }
 
-    /// Both programs open the device exclusively, so it cannot be mounted while they run.
+    /// Checks and grows an unmounted ext4. e2fsck and resize2fs open the device exclusively, which prevents a mount meanwhile.
     pub fn grow_unmounted_ext4(&self) -> io::Result<()> {
         let device = LoopDevice::of(&self.0)?;
         let check = || run("e2fsck", &["-f", "-p"], &device.path);
-        // It also fails if it has repaired something.
+        // e2fsck also exits with an error after a successful repair, so a second run decides.
         check().or_else(|_| check())?;
         run("resize2fs", &[], &device.path)
     }
@@ -154,13 +154,13 @@ fn run(program: &str, options: &[&str], target: &Path) -> io::Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let said: String = String::from_utf8_lossy(&output.stderr)
+    let stderr: String = String::from_utf8_lossy(&output.stderr)
         .trim()
         .chars()
         .take(500)
         .collect();
     Err(io::Error::other(format!(
         "{program} failed: {}",
-        said.replace('\n', ": ")
+        stderr.replace('\n', ": ")
     )))
 }

@@ -138,7 +138,7 @@ impl Storage {
     }
 
     /// Records an event of a volume's claim.
-    fn tell_claim(&self, volume: &Object, warning: bool, reason: &'static str, message: String) {
+    fn record_claim_event(&self, volume: &Object, warning: bool, reason: &'static str, message: String) {
         let claim = volume.field_value("spec")["claimRef"].take();
         let [namespace, name, uid] =
             ["namespace", "name", "uid"].map(|key| claim[key].as_str().unwrap_or_default().to_owned());

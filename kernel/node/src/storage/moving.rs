@@ -145,8 +145,8 @@ impl Storage {
     }
 }
 
-/// Unpacks data in `incoming`, and renames that to `dir`. An earlier copy is then in `incoming`: a complete one is never
-/// missing, since the leader may be committing the move on the strength of it.
+/// Unpacks data in `incoming`, and renames that to `dir`. The rename swaps an earlier copy into `incoming` atomically:
+/// `dir` must always hold a complete copy, since the leader may be committing the move based on it.
 fn store(data: impl Read, incoming: &Path, dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(incoming)?;
     let root = File::open(incoming)?;

@@ -11,7 +11,7 @@ use std::{
     path::Path,
 };
 
-/// Each level holds two descriptors.
+/// Limit of nested directories, since each level holds two descriptors.
 const MAX_DEPTH: usize = 256;
 
 #[derive(Clone, Copy, Debug)]

@@ -75,7 +75,8 @@ impl Storage {
                 Removal::Archive => entry.archive()?,
                 Removal::Erase => entry.delete()?,
             },
-            // No driver can be asked: the slot is empty, or the layout is damaged. The class's wish still holds.
+            // No driver can be asked: the slot is empty, or the layout is damaged. The data is still archived if its
+            // class says so.
             Ok(Some(_)) | Err(_) if is_archived => entry.archive()?,
             _ => entry.delete()?,
         }

@@ -32,7 +32,7 @@ struct Use {
     /// The pod's directory of volumes.
     dir: PathBuf,
     pod_uid: String,
-    /// That of the attachment of a remote volume; else 0.
+    /// The epoch of a remote volume's attachment; 0 for other volumes.
     epoch: u64,
     access_modes: Vec<String>,
     group: Option<FsGroup>,
@@ -128,7 +128,7 @@ impl Storage {
                 _ if delay > LAST_POLL_DELAY => return Err(StorageError::Unbound(key.name.to_string())),
                 _ => {}
             }
-            // A receiver that lags may have missed it.
+            // A receiver that lags may have missed the binding, so an error also ends the wait.
             let binding = async { while bindings.recv().await.is_ok_and(|claim| claim != *key) {} };
             let _ = tokio::time::timeout(delay, binding).await;
             delay += delay / 2;

@@ -104,9 +104,9 @@ fn run_program(
             }
         }
     };
-    let mut said = Vec::new();
-    File::open(log)?.take(MAX_MESSAGE_BYTES).read_to_end(&mut said)?;
-    let said = String::from_utf8_lossy(&said);
-    let lines: Vec<&str> = [outcome.as_str()].into_iter().chain(said.lines()).collect();
+    let mut log_text = Vec::new();
+    File::open(log)?.take(MAX_MESSAGE_BYTES).read_to_end(&mut log_text)?;
+    let log_text = String::from_utf8_lossy(&log_text);
+    let lines: Vec<&str> = [outcome.as_str()].into_iter().chain(log_text.lines()).collect();
     Err(failed(lines.join(": ")))
 }

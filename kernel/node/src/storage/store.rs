@@ -263,7 +263,7 @@ impl Entry<'_> {
         let discard_image = || self.unmount().and_then(|()| found(fs::remove_file(self.image().0)));
         create_private(&self.dir)?;
         discard_image()?;
-        // Half an image would keep a full disk full.
+        // A partial image would keep a full disk full.
         fill().inspect_err(|_| drop(discard_image()))?;
         self.store
             .root
@@ -325,7 +325,7 @@ impl Entry<'_> {
 
     pub fn modify(&self, layout: &Layout) -> io::Result<()> {
         if let Backing::Image(image) = &layout.backing {
-            // A failed attempt would keep what it has got, and so fill the disk.
+            // A failed preallocation would keep the blocks that it got, and so fill the disk.
             let missing = layout.bytes.saturating_sub(self.image().0.metadata()?.blocks() * 512);
             if image.preallocated && missing > self.store.free_bytes()? {
                 return Err(io::Error::other(

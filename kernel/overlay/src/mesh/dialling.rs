@@ -12,7 +12,7 @@ use std::{
 /// the older one has failed.
 const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(2);
 
-/// Least time between two warnings about connections that are no peer's.
+/// Minimum time between two warnings about connections whose other end is not a peer.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Mesh {
@@ -22,7 +22,7 @@ impl Mesh {
         let link = known.link.and_then(|link| self.links[link].as_ref());
         let address = known.peer.address;
         match known.dial {
-            Some(dial) => self.hang_up(dial, now),
+            Some(dial) => self.cancel_dial(dial, now),
             None if link.is_some_and(|link| link.connection.remote_address() == address) => return,
             None => {}
         }
@@ -58,12 +58,12 @@ impl Mesh {
             }
             Err(error) => {
                 tracing::warn!(peer = name, %address, %error, "cannot dial the peer");
-                self.alone(at, now);
+                self.schedule_dial(at, now);
             }
         }
     }
 
-    fn hang_up(&mut self, link: usize, now: Instant) {
+    fn cancel_dial(&mut self, link: usize, now: Instant) {
         if let Some(Some(found)) = self.links.get_mut(link) {
             found.dialled = None;
             found.close(now, CloseReason::Superseded);
@@ -75,30 +75,30 @@ impl Mesh {
     }
 
     /// Schedules the next dial of a peer.
-    fn alone(&mut self, at: usize, now: Instant) {
+    fn schedule_dial(&mut self, at: usize, now: Instant) {
         let Some(known) = &mut self.neighbours[at] else { return };
         self.timers.remove(&(known.due, Timer::Peer(at)));
-        known.alone(self.name < known.peer.name, now, &mut self.random);
+        known.schedule_dial(self.name < known.peer.name, now, &mut self.random);
         self.timers.insert((known.due, Timer::Peer(at)));
     }
 
     /// Checks a peer at its due time.
-    pub(super) fn look(&mut self, at: usize, now: Instant) {
+    pub(super) fn check_peer(&mut self, at: usize, now: Instant) {
         let Some(known) = &mut self.neighbours[at] else { return };
-        let heard = known
+        let received_packets = known
             .link
             .and_then(|link| self.links[link].as_ref())
-            .map(super::PeerConnection::heard);
-        let dial = known.look(heard.unwrap_or_default(), now);
+            .map(super::PeerConnection::received_packets);
+        let dial = known.check_peer(received_packets.unwrap_or_default(), now);
         self.timers.insert((known.due, Timer::Peer(at)));
-        if known.planned && (dial || (heard.is_none() && known.dial.is_none())) {
+        if known.planned && (dial || (received_packets.is_none() && known.dial.is_none())) {
             let address = known.peer.address;
             self.dial(at, address, now);
         }
     }
 
     /// Handles a completed handshake: accepts the other end as a peer, or closes the connection.
-    pub(super) fn shaken(&mut self, number: usize, now: Instant) {
+    pub(super) fn on_handshake(&mut self, number: usize, now: Instant) {
         self.handshakes -= 1;
         let Some(Some(link)) = self.links.get_mut(number) else {
             return;
@@ -114,7 +114,7 @@ impl Mesh {
                 let name = name.as_deref().unwrap_or("no node");
                 tracing::warn!(%from, name, "closing a connection: the other end is not a peer, or not yet");
             }
-            link.close(now, CloseReason::Stranger);
+            link.close(now, CloseReason::NotAPeer);
             if let Some(Some(known)) = meant.map(|meant| &mut self.neighbours[meant]) {
                 known.dial = known.dial.filter(|dial| *dial != number);
             }
@@ -126,7 +126,7 @@ impl Mesh {
         let before = known.link.filter(|before| *before != number);
         tracing::info!(peer = known.peer.name, address = %link.connection.remote_address(), "connected");
         match before {
-            Some(before) if !self.better(number, before, at) => self.retire(number, false, now),
+            Some(before) if !self.supersedes(number, before, at) => self.retire(number, false, now),
             Some(before) => {
                 let late = !self.at_once(number, before);
                 self.use_link(at, number, now);
@@ -145,7 +145,7 @@ impl Mesh {
     }
 
     /// Returns true if a new connection replaces the old one. Both ends must come to the same result.
-    fn better(&self, new: usize, old: usize, at: usize) -> bool {
+    fn supersedes(&self, new: usize, old: usize, at: usize) -> bool {
         let ours = |number: usize| {
             self.links[number]
                 .as_ref()
@@ -176,7 +176,7 @@ impl Mesh {
         if let Some(dial) = known.dial
             && known.peer.name < self.name
         {
-            self.hang_up(dial, now);
+            self.cancel_dial(dial, now);
         }
     }
 
@@ -202,12 +202,12 @@ impl Mesh {
             known.link = None;
             match others.last() {
                 Some(other) => self.use_link(at, *other, now),
-                None => self.alone(at, now),
+                None => self.schedule_dial(at, now),
             }
         } else if was_dial {
             tracing::debug!(peer = known.peer.name, why = %reason, "the peer does not respond");
             if known.link.is_none() {
-                self.alone(at, now);
+                self.schedule_dial(at, now);
             }
         }
     }

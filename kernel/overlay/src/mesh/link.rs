@@ -11,7 +11,7 @@ pub(super) enum CloseReason {
     /// Another connection to the peer replaces it.
     Superseded,
     /// The other end is not a peer.
-    Stranger,
+    NotAPeer,
 }
 
 impl CloseReason {
@@ -19,7 +19,7 @@ impl CloseReason {
         VarInt::from_u32(match self {
             CloseReason::Leaving => 0,
             CloseReason::Superseded => 1,
-            CloseReason::Stranger => 2,
+            CloseReason::NotAPeer => 2,
         })
     }
 
@@ -27,7 +27,7 @@ impl CloseReason {
         match self {
             CloseReason::Leaving => b"the node shuts down",
             CloseReason::Superseded => b"replaced by another connection",
-            CloseReason::Stranger => b"not a peer of this node",
+            CloseReason::NotAPeer => b"not a peer of this node",
         }
     }
 }
@@ -63,7 +63,7 @@ impl PeerConnection {
     }
 
     /// Returns the number of received packets.
-    pub fn heard(&self) -> u64 {
+    pub fn received_packets(&self) -> u64 {
         self.connection.stats().udp_rx.datagrams
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Mesh {
     links: Vec<Option<PeerConnection>>,
     neighbours: Vec<Option<PeerState>>,
     by_name: HashMap<String, usize>,
-    ways: Table<PeerRoute>,
+    routes: Table<PeerRoute>,
     timers: BTreeSet<(Instant, Timer)>,
     /// Connections that may have events or packets.
     waiting: VecDeque<usize>,
@@ -65,7 +65,7 @@ pub(crate) struct Mesh {
     arena: BytesMut,
     /// Dropped packets that belong to no neighbour.
     drops: Drops,
-    /// When the last warning about a connection that is no peer's was logged.
+    /// Time of the last warning about a connection whose other end is not a peer.
     warned: Option<Instant>,
     random: StdRng,
 }
@@ -99,7 +99,7 @@ impl Mesh {
             links: Vec::new(),
             neighbours: Vec::new(),
             by_name: HashMap::new(),
-            ways: Table::default(),
+            routes: Table::default(),
             timers: BTreeSet::new(),
             waiting: VecDeque::new(),
             answers: VecDeque::new(),
@@ -114,7 +114,7 @@ impl Mesh {
     }
 
     /// Handles a UDP packet from the network.
-    pub fn heard(
+    pub fn handle_datagram(
         &mut self,
         now: Instant,
         from: SocketAddr,
@@ -180,8 +180,8 @@ impl Mesh {
         }
     }
 
-    /// Handles the connections' events and writes their packets to the sink. Call it after a batch of [`Mesh::heard`].
-    /// After the last batch, before [`Mesh::transmit`], call [`Mesh::flush`], too.
+    /// Handles the connections' events and writes their packets to the sink. Call it after a batch of
+    /// [`Mesh::handle_datagram`]. After the last batch, before [`Mesh::transmit`], call [`Mesh::flush`], too.
     pub fn deliver(&mut self, now: Instant, sink: &mut Sink<'_>) {
         for at in 0..self.waiting.len() {
             let link = self.waiting[at];
@@ -202,7 +202,7 @@ impl Mesh {
             && let Some(event) = link.connection.poll()
         {
             match event {
-                Event::Connected => self.shaken(at, now),
+                Event::Connected => self.on_handshake(at, now),
                 Event::ConnectionLost { reason } => self.lost(at, &reason, now),
                 _ => {}
             }
@@ -308,7 +308,7 @@ impl Mesh {
                         self.wait(at);
                     }
                 }
-                Timer::Peer(at) => self.look(at, now),
+                Timer::Peer(at) => self.check_peer(at, now),
                 Timer::Grace => self.end_grace(now),
             }
         }

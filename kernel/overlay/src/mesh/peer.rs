@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many checks of a silent connection, another one is dialled beside it.
 const MAX_SILENT_CHECKS: u32 = 3;
 
-/// Of two nodes the one with the first name dials. The other one waits this long for it.
+/// Of two nodes, the one whose name sorts first dials. The other one waits this long before it dials.
 const PASSIVE_DIAL_DELAY: Duration = Duration::from_millis(1500);
 
 const INITIAL_DIAL_DELAY: Duration = Duration::from_millis(200);
@@ -35,10 +35,10 @@ const MAX_DIAL_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) struct PeerState {
     pub peer: Peer,
-    /// Whether it is a configured peer. Others are kept only for the ranges in `lent`.
+    /// Whether it is a configured peer. Others are kept only for the ranges in `moved_ranges`.
     pub planned: bool,
     /// Former ranges that other peers have now, and when they moved. For a while they remain valid sources.
-    pub lent: HashMap<Cidr, Instant>,
+    pub moved_ranges: HashMap<Cidr, Instant>,
     /// The connection in use.
     pub link: Option<usize>,
     /// When it was connected, by whichever connection.
@@ -49,8 +49,8 @@ pub(super) struct PeerState {
     pub due: Instant,
     /// Failed dials in a row.
     failures: u32,
-    /// Received packets at the last change, and checks since then without any.
-    heard: u64,
+    /// The connection's packet count at the last check, and the number of consecutive checks in which it did not change.
+    received_packets: u64,
     silent: u32,
     pub received: Traffic,
     pub sent: Traffic,
@@ -63,13 +63,13 @@ impl PeerState {
         PeerState {
             peer,
             planned: true,
-            lent: HashMap::new(),
+            moved_ranges: HashMap::new(),
             link: None,
             since: now,
             dial: None,
             due: if first { now } else { now + PASSIVE_DIAL_DELAY },
             failures: 0,
-            heard: 0,
+            received_packets: 0,
             silent: 0,
             received: Traffic::default(),
             sent: Traffic::default(),
@@ -77,10 +77,14 @@ impl PeerState {
         }
     }
 
-    /// Checks the connection, which has received `heard` packets. Returns true if another one should be dialled.
-    pub fn look(&mut self, heard: u64, now: Instant) -> bool {
-        self.silent = if heard == self.heard { self.silent + 1 } else { 0 };
-        self.heard = heard;
+    /// Checks the connection by its count of received packets. Returns true if another one should be dialled.
+    pub fn check_peer(&mut self, received_packets: u64, now: Instant) -> bool {
+        self.silent = if received_packets == self.received_packets {
+            self.silent + 1
+        } else {
+            0
+        };
+        self.received_packets = received_packets;
         self.due = now + CHECK_INTERVAL;
         self.silent >= MAX_SILENT_CHECKS && self.dial.is_none()
     }
@@ -89,20 +93,20 @@ impl PeerState {
     /// Returns true if its address may have changed.
     pub fn plan(&mut self, peer: Option<Peer>, all: &HashSet<Cidr>, now: Instant) -> bool {
         let had = std::mem::take(&mut self.peer.ranges);
-        self.lent.extend(had.into_iter().map(|range| (range, now)));
-        self.lent.retain(|range, _| all.contains(range));
+        self.moved_ranges.extend(had.into_iter().map(|range| (range, now)));
+        self.moved_ranges.retain(|range, _| all.contains(range));
         let was = std::mem::replace(&mut self.planned, peer.is_some());
         let Some(peer) = peer else { return false };
         for range in &peer.ranges {
-            self.lent.remove(range);
+            self.moved_ranges.remove(range);
         }
         let before = std::mem::replace(&mut self.peer, peer);
         !was || before.address != self.peer.address
     }
 
     /// Returns true if the peer may send packets from this address.
-    pub fn speaks_for(&self, address: IpAddr) -> bool {
-        let mut ranges = self.peer.ranges.iter().chain(self.lent.keys());
+    pub fn allows_source(&self, address: IpAddr) -> bool {
+        let mut ranges = self.peer.ranges.iter().chain(self.moved_ranges.keys());
         ranges.any(|range| range.contains(address))
     }
 
@@ -117,12 +121,12 @@ impl PeerState {
         }
         self.failures = 0;
         self.silent = 0;
-        self.heard = 0;
+        self.received_packets = 0;
         self.due = now + CHECK_INTERVAL;
     }
 
     /// Schedules a dial after a lost connection or a failed dial.
-    pub fn alone(&mut self, first: bool, now: Instant, random: &mut StdRng) {
+    pub fn schedule_dial(&mut self, first: bool, now: Instant, random: &mut StdRng) {
         let pause = INITIAL_DIAL_DELAY
             .saturating_mul(1 << self.failures.min(16))
             .min(MAX_DIAL_DELAY);
@@ -153,7 +157,7 @@ mod tests {
         let mut neighbour = neighbour(now);
         let pauses: Vec<Duration> = (0..12)
             .map(|_| {
-                neighbour.alone(true, now, &mut random);
+                neighbour.schedule_dial(true, now, &mut random);
                 neighbour.due - now
             })
             .collect();
@@ -167,8 +171,8 @@ mod tests {
         let now = Instant::now();
         let mut neighbour = neighbour(now);
         neighbour.connected(0, now);
-        assert!(!neighbour.look(5, now));
-        assert_eq!([0; 3].map(|_| neighbour.look(5, now)), [false, false, true]);
-        assert!(!neighbour.look(6, now), "it is heard again");
+        assert!(!neighbour.check_peer(5, now));
+        assert_eq!([0; 3].map(|_| neighbour.check_peer(5, now)), [false, false, true]);
+        assert!(!neighbour.check_peer(6, now), "it is heard again");
     }
 }

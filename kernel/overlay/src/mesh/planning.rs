@@ -45,12 +45,12 @@ impl Mesh {
         }
         self.end_grace(now);
         for (_, peer) in wanted {
-            self.welcome(peer, now);
+            self.add_peer(peer, now);
         }
-        self.lay_ways(now);
+        self.compute_routes(now);
     }
 
-    fn welcome(&mut self, peer: Peer, now: Instant) {
+    fn add_peer(&mut self, peer: Peer, now: Instant) {
         let free = self.neighbours.iter().position(Option::is_none);
         let at = free.unwrap_or(self.neighbours.len());
         if at == self.neighbours.len() {
@@ -62,7 +62,7 @@ impl Mesh {
         self.neighbours[at] = Some(known);
     }
 
-    fn dismiss(&mut self, at: usize, now: Instant) {
+    fn remove_peer(&mut self, at: usize, now: Instant) {
         let Some(known) = self.neighbours[at].take() else {
             return;
         };
@@ -72,7 +72,7 @@ impl Mesh {
             let Some(link) = &mut self.links[number] else { continue };
             if link.peer == Some(at) || link.dialled == Some(at) {
                 (link.peer, link.dialled) = (None, None);
-                link.close(now, CloseReason::Stranger);
+                link.close(now, CloseReason::NotAPeer);
                 self.wait(number);
             }
         }
@@ -84,46 +84,54 @@ impl Mesh {
             let Some(known) = &mut self.neighbours[at] else {
                 continue;
             };
-            known.lent.retain(|_, moved| now < *moved + OLD_ROUTE_LIFETIME);
-            if !known.planned && known.lent.is_empty() {
-                self.dismiss(at, now);
+            known.moved_ranges.retain(|_, moved| now < *moved + OLD_ROUTE_LIFETIME);
+            if !known.planned && known.moved_ranges.is_empty() {
+                self.remove_peer(at, now);
             }
         }
-        let lent = self.neighbours.iter().flatten().flat_map(|known| known.lent.values());
-        let next = lent.min().map(|moved| (*moved + OLD_ROUTE_LIFETIME, Timer::Grace));
+        let moved_ranges = self
+            .neighbours
+            .iter()
+            .flatten()
+            .flat_map(|known| known.moved_ranges.values());
+        let next = moved_ranges
+            .min()
+            .map(|moved| (*moved + OLD_ROUTE_LIFETIME, Timer::Grace));
         self.timers.retain(|(_, due)| *due != Timer::Grace);
         self.timers.extend(next);
     }
 
     /// Computes the routes. The old route of a range that has just moved is the one in use until now; otherwise it
     /// stays.
-    fn lay_ways(&mut self, now: Instant) {
-        let mut ways = Table::default();
+    fn compute_routes(&mut self, now: Instant) {
+        let mut routes = Table::default();
         for (to, known) in self.neighbours.iter().enumerate() {
             for range in known.iter().flat_map(|known| &known.peer.ranges) {
-                let old = self.ways.of(*range);
-                let by = old.map(|way| self.by(way, None, now));
-                let mut olds = by.into_iter().chain(old.and_then(|way| way.before).map(|(old, _)| old));
+                let old = self.routes.of(*range);
+                let by = old.map(|route| self.by(route, None, now));
+                let mut olds = by
+                    .into_iter()
+                    .chain(old.and_then(|route| route.before).map(|(old, _)| old));
                 let before = olds.find_map(|old| {
-                    let moved = self.neighbours[old].as_ref()?.lent.get(range)?;
+                    let moved = self.neighbours[old].as_ref()?.moved_ranges.get(range)?;
                     Some((old, *moved))
                 });
-                ways.insert(*range, PeerRoute { to, before });
+                routes.insert(*range, PeerRoute { to, before });
             }
         }
-        self.ways = ways;
+        self.routes = routes;
     }
 
     /// Returns the neighbour for a destination. `from` is the neighbour that sent the packet; None for this node's own
     /// packets.
-    pub(super) fn way(&self, to: IpAddr, from: Option<usize>, now: Instant) -> Option<usize> {
-        self.ways.get(to).map(|way| self.by(way, from, now))
+    pub(super) fn next_hop(&self, to: IpAddr, from: Option<usize>, now: Instant) -> Option<usize> {
+        self.routes.get(to).map(|route| self.by(route, from, now))
     }
 
     /// Returns the old neighbour while it is connected and the new connection is not established for long enough. A
     /// packet is never sent back to `from`, so two nodes with different routes do not exchange it forever.
-    fn by(&self, way: PeerRoute, from: Option<usize>, now: Instant) -> usize {
-        let PeerRoute { to, before } = way;
+    fn by(&self, route: PeerRoute, from: Option<usize>, now: Instant) -> usize {
+        let PeerRoute { to, before } = route;
         let Some((old, moved)) = before else { return to };
         let since = |at: usize| self.neighbours[at].as_ref().and_then(PeerState::connected_since);
         let there = now < moved + OLD_ROUTE_LIFETIME && since(old).is_some() && from != Some(old);

@@ -28,7 +28,7 @@ impl Mesh {
         if self.own.get(ip.source).is_none() {
             return self.drops.count(Reason::NotOurs);
         }
-        let Some(to) = self.way(ip.destination, None, now) else {
+        let Some(to) = self.next_hop(ip.destination, None, now) else {
             return self.drops.count(Reason::NoRoute);
         };
         let Some(neighbour) = self.neighbours[to].as_mut() else {
@@ -111,7 +111,7 @@ impl Mesh {
             }
             let kind = packet.get_u8();
             let permits = |ip: &Ip| match ip {
-                ip if !neighbour.speaks_for(ip.source) => Err(Reason::Spoofed),
+                ip if !neighbour.allows_source(ip.source) => Err(Reason::Spoofed),
                 ip if self.own.get(ip.destination).is_none() => Err(Reason::Astray),
                 _ => Ok(()),
             };

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 /// A packet to be forwarded.
 pub(super) struct TransitPacket {
-    /// Neighbours.
+    /// Indexes of the sending and the receiving neighbour.
     pub from: usize,
     pub to: usize,
     /// The first byte of its datagram.
@@ -21,7 +21,7 @@ pub(super) struct TransitPacket {
 impl Mesh {
     /// Returns the neighbour to which a packet from `from` is forwarded.
     pub(super) fn onward(&self, from: usize, packet: &[u8], now: Instant) -> Option<usize> {
-        let to = self.way(Ip::of(packet)?.destination, Some(from), now)?;
+        let to = self.next_hop(Ip::of(packet)?.destination, Some(from), now)?;
         (to != from).then_some(to)
     }
 
@@ -57,13 +57,13 @@ impl Mesh {
             Err(SegmentError::Malformed) => neighbour.drops.count(Reason::Malformed),
             Err(SegmentError::TooLarge) => {
                 neighbour.drops.count(Reason::TooLarge);
-                self.say(from, &too_large(&packet, &ip, room.saturating_sub(1)));
+                self.send_own(from, &too_large(&packet, &ip, room.saturating_sub(1)));
             }
         }
     }
 
-    /// Sends a packet of this node itself, without any guarantee.
-    fn say(&mut self, to: usize, packet: &[u8]) {
+    /// Sends a packet that this node has created, as best effort.
+    fn send_own(&mut self, to: usize, packet: &[u8]) {
         let link = self.neighbours[to].as_ref().and_then(|known| known.link);
         if let Some(at) = link
             && let Some(found) = self.links[at].as_mut()

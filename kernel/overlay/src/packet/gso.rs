@@ -3,7 +3,8 @@
 //! TCP can be cut anywhere, since the stream stays the same. UDP is cut only into the datagrams of its sender. IPv4
 //! packets that may be fragmented are; all others must fit.
 use super::{
-    CHECKSUM_COMPLETE, CHECKSUM_PARTIAL, Ip, Offload, Segments, TCP, UDP, checksum, finish, is_sound, set_length,
+    CHECKSUM_COMPLETE, CHECKSUM_PARTIAL, Ip, Offload, Segments, TCP, UDP, checksum, finish, has_valid_checksum,
+    set_length,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -58,7 +59,7 @@ pub(crate) fn segment_packet(
                 _ => room,
             };
             // A packet with a wrong checksum must not leave with a correct one.
-            if size == 0 || (!offload.unfinished && !is_sound(packet, ip)) {
+            if size == 0 || (!offload.unfinished && !has_valid_checksum(packet, ip)) {
                 return Err(SegmentError::Malformed);
             }
             segments(packet, ip, headers, size, lay);
@@ -193,7 +194,7 @@ mod tests {
                 assert!(piece.len() <= room);
                 let piece = finished(piece);
                 let ip = Ip::of(&piece).unwrap();
-                assert!(is_sound(&piece, &ip), "of {length} in {room}");
+                assert!(has_valid_checksum(&piece, &ip), "of {length} in {room}");
                 let headers = ip.headers(&piece).unwrap();
                 let start = word(&whole, 24);
                 if cut.len() > 1 {
@@ -220,7 +221,7 @@ mod tests {
         assert_eq!(lengths, [1000, 1000, 1000, 500]);
         for piece in &cut {
             let piece = finished(piece);
-            assert!(is_sound(&piece, &Ip::of(&piece).unwrap()));
+            assert!(has_valid_checksum(&piece, &Ip::of(&piece).unwrap()));
             assert_eq!(
                 usize::from(u16::from_be_bytes([piece[24], piece[25]])),
                 piece.len() - 20
@@ -234,7 +235,7 @@ mod tests {
 
     #[test]
     fn fragments_result_in_the_original_packet() {
-        let mut packet = Sample::udp(4000).fragile().made();
+        let mut packet = Sample::udp(4000).fragmentable().made();
         let whole = packet.clone();
         let cut = pieces(&mut packet, Offload::default(), 1201).unwrap();
         let mut together = vec![0; 4008];
@@ -267,7 +268,7 @@ mod tests {
         for _ in 0..20_000 {
             let mut packet = match random.random_range(0..3) {
                 0 => Sample::tcp(random.random_range(0..2000)).made(),
-                1 => Sample::udp(random.random_range(0..2000)).fragile().made(),
+                1 => Sample::udp(random.random_range(0..2000)).fragmentable().made(),
                 _ => (0..random.random_range(0..200)).map(|_| random.random()).collect(),
             };
             for _ in 0..random.random_range(0..6) {

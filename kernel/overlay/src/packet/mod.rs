@@ -150,7 +150,7 @@ pub(crate) fn finish(packet: &mut [u8], ip: &Ip) {
 }
 
 /// Returns true if the TCP or UDP checksum is correct.
-pub(crate) fn is_sound(packet: &[u8], ip: &Ip) -> bool {
+pub(crate) fn has_valid_checksum(packet: &[u8], ip: &Ip) -> bool {
     let length = packet.len() - ip.header;
     checksum::folded(ip.pseudo_header(length) + checksum::sum(&packet[ip.header..])) == u16::MAX
 }

@@ -1,6 +1,6 @@
 //! Lowers the maximum segment size in TCP handshakes (RFC 9293, section 3.7.1) to what the path between nodes carries.
 //! Longer segments would arrive, too, but each would be cut into a full packet and a tiny one.
-use super::{Ip, TCP, finish, is_sound};
+use super::{Ip, TCP, finish, has_valid_checksum};
 
 const SYN: u8 = 0x02;
 
@@ -26,7 +26,7 @@ pub(crate) fn lower_mss(packet: &mut [u8], ip: &Ip, finished: bool, room: usize)
     };
     let most = u16::try_from(room.saturating_sub(ip.header + HEADER)).unwrap_or(u16::MAX);
     let said = u16::from_be_bytes([packet[at], packet[at + 1]]);
-    if said <= most || (finished && !is_sound(packet, ip)) {
+    if said <= most || (finished && !has_valid_checksum(packet, ip)) {
         return;
     }
     packet[at..at + 2].copy_from_slice(&most.to_be_bytes());
@@ -75,7 +75,7 @@ mod tests {
             let (before, at) = (packet.clone(), 42 + options.iter().position(|byte| *byte == 2).unwrap());
             lower_mss(&mut packet, &ip, true, 1437);
             assert_eq!(packet[at..at + 2], 1397u16.to_be_bytes(), "{options:?}");
-            assert!(is_sound(&packet, &ip));
+            assert!(has_valid_checksum(&packet, &ip));
             packet[at..at + 2].copy_from_slice(&1460u16.to_be_bytes());
             finish(&mut packet, &ip);
             assert_eq!(packet, before, "nothing else is changed");

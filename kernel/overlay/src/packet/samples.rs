@@ -8,7 +8,7 @@ pub(crate) struct Sample {
     payload: usize,
     flags: u8,
     options: usize,
-    fragile: bool,
+    fragmentable: bool,
     pub sequence: u32,
     pub port: u16,
 }
@@ -20,7 +20,7 @@ impl Sample {
             payload,
             flags: 0x10,
             options: 0,
-            fragile: false,
+            fragmentable: false,
             sequence: 0xffff_f000,
             port: 4000,
         }
@@ -43,15 +43,18 @@ impl Sample {
     }
 
     /// Allows fragmentation.
-    pub fn fragile(self) -> Self {
-        Sample { fragile: true, ..self }
+    pub fn fragmentable(self) -> Self {
+        Sample {
+            fragmentable: true,
+            ..self
+        }
     }
 
     pub fn made(&self) -> Vec<u8> {
         let transport = if self.protocol == TCP { 20 + self.options } else { 8 };
         let mut packet = vec![0; 20];
         packet[0] = 0x45;
-        packet[6] = if self.fragile { 0 } else { 0x40 };
+        packet[6] = if self.fragmentable { 0 } else { 0x40 };
         packet[8] = 64;
         packet[9] = self.protocol;
         packet[12..20].copy_from_slice(&[10, 42, 1, 5, 10, 42, 2, 9]);

@@ -86,7 +86,7 @@ pub enum CompileError {
     /// The Wasm is invalid; trying again does not help. The message is the compiler's.
     #[error("{0}")]
     Refused(String),
-    /// A failure that may pass, such as a lack of memory.
+    /// A transient failure, such as a lack of memory.
     #[error("cannot compile it now: {0}")]
     Failed(String),
 }
@@ -179,8 +179,8 @@ impl ChildProcess {
         waited?;
         match ended.code() {
             Some(code) if code == i32::from(EXIT_COMPILED) => Ok(exchange),
-            Some(code) if code == i32::from(EXIT_INVALID_WASM) => Err(CompileError::Refused(said(&mut words))),
-            _ => Err(CompileError::Failed(how_it_ended(ended, &said(&mut words)))),
+            Some(code) if code == i32::from(EXIT_INVALID_WASM) => Err(CompileError::Refused(read_stderr(&mut words))),
+            _ => Err(CompileError::Failed(how_it_ended(ended, &read_stderr(&mut words)))),
         }
     }
 
@@ -233,7 +233,7 @@ fn wait(child: &mut Child, time_limit: Duration, closed: &AtomicBool) -> Result<
 }
 
 /// Returns the child's stderr.
-fn said(words: &mut File) -> String {
+fn read_stderr(words: &mut File) -> String {
     let mut bytes = Vec::new();
     // On an error the exit status alone is reported.
     let _ = words

@@ -58,8 +58,8 @@ impl ControllerLog {
         lines.printed <= PRINTED
     }
 
-    /// Returns the kept lines after a number. A number that is too high is from an earlier log, so nothing of this one is
-    /// known.
+    /// Returns the kept lines after a line number. A number above the last one is from an earlier log, so the caller
+    /// gets all lines.
     pub fn after(&self, number: u64) -> Vec<LogLine> {
         let lines = self.0.lock();
         let known = if number > lines.last { 0 } else { number };

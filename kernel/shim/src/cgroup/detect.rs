@@ -116,7 +116,7 @@ impl Hierarchy {
         Hierarchy { mounts }
     }
 
-    /// Creates a pod's cgroup ahead of its containers. Their starts try again, and report a failure.
+    /// Creates a pod's cgroup ahead of its containers. It ignores errors: each container's start tries again, and reports them.
     pub fn prepare(&self, pod: &str) {
         for mount in self.mounts.iter().filter(|mount| !mount.is_privileged()) {
             let _ = mount.make(pod);
@@ -131,7 +131,7 @@ impl Hierarchy {
                 continue;
             }
             let text = format!("the {name} limit cannot be enforced: this host has no {name} cgroup controller");
-            if limit::insists(limits, &[name]) {
+            if limit::requires_any(limits, &[name]) {
                 return Err(SetupError(text));
             }
             warnings.push(text.replace("limit cannot be enforced", "cgroup is not used"));

@@ -8,7 +8,7 @@ const DEFAULT_PERIOD: u64 = 100_000;
 
 /// Returns whether a limit depends on one of these controllers. A weight does not count, since it has no effect without
 /// contention.
-pub fn insists(limits: &Limits, controllers: &[&str]) -> bool {
+pub fn requires_any(limits: &Limits, controllers: &[&str]) -> bool {
     controllers.iter().any(|controller| match *controller {
         "cpu" => limits.cpu_quota.is_some(),
         "memory" => limits.memory.is_some(),
@@ -74,7 +74,8 @@ fn resize_in(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<(
             .memory
             .filter(|_| !mount.v2 && mount.controllers.contains(&"memory"))
         {
-            // Version 1 keeps this limit at or above the other, so it must rise first. A fall fails here, and follows.
+            // Version 1 requires memory plus swap to be at least the memory limit, so an increase sets it first. A
+            // decrease fails here, and `apply` sets it after the memory limit.
             let _ = fs::write(dir.join("memory.memsw.limit_in_bytes"), memory.to_string());
         }
         apply(&dir, mount.v2, &mount.controllers, limits)?;
@@ -207,8 +208,8 @@ mod tests {
         assert_eq!(files("memory", true, &limits)[0].1, "4096");
         assert!(files("pids", true, &limits).is_empty());
         assert!(
-            insists(&limits, &["cpu"])
-                && !insists(
+            requires_any(&limits, &["cpu"])
+                && !requires_any(
                     &Limits {
                         cpu_shares: Some(2),
                         ..Limits::default()

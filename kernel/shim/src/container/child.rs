@@ -47,10 +47,10 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     die_with_parent(&plan.report)?;
     sys::reset_signals();
     setsid().doing(|| "cannot create a session".to_owned())?;
-    let entrance = plan.cgroup.entrance();
-    let entrance = entrance.doing(|| "cannot open the cgroup".to_owned())?;
+    let cgroup_entry = plan.cgroup.open_entry();
+    let cgroup_entry = cgroup_entry.doing(|| "cannot open the cgroup".to_owned())?;
     if plan.root {
-        // Lowering it needs a capability that is dropped below.
+        // Lowering `oom_score_adj` needs a capability that is dropped below.
         let adjusted = fs::write("/proc/self/oom_score_adj", spec.oom_score_adj.to_string());
         adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
     }
@@ -86,7 +86,7 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
         rootfs::cover(&spec.mounts)?;
     }
     // The process enters its cgroup only now, so that a low CPU limit does not slow down its setup.
-    entrance.enter().doing(|| "cannot enter the cgroup".to_owned())?;
+    cgroup_entry.enter().doing(|| "cannot enter the cgroup".to_owned())?;
     if plan.isolated && plan.join.is_none() {
         // Optional: the kernel may not support it.
         let _ = sys::unshare(libc::CLONE_NEWCGROUP);

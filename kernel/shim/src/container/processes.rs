@@ -44,7 +44,7 @@ pub(super) fn create(dir: &Path) -> Result<i32, SetupError> {
     let (report_in, report) = pipe_with(PipeFlags::CLOEXEC).doing(what)?;
     let forked = sys::clone(libc::CLONE_NEWPID | libc::CLONE_NEWNS, None).doing(what)?;
     let Forked::Parent(pid) = forked else {
-        // As long as it is open here, the end of the shim cannot be noticed.
+        // The child cannot notice the end of the shim while it holds the read end itself.
         drop(report_in);
         if let Err(SetupError(why)) = become_first(dir, &report) {
             let _ = rustix::io::write(&report, why.as_bytes());

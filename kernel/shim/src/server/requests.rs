@@ -104,7 +104,7 @@ impl Server {
                 container.save(&self.context.dir);
                 let event = Event::Exited(container.state.clone());
                 self.containers.insert(number, container);
-                self.tell(&event);
+                self.broadcast(&event);
                 Err(ShimError::new(ErrorKind::StartFailed, message))
             }
         }
@@ -163,7 +163,7 @@ impl Server {
     }
 
     /// Returns whether there are cgroups left to remove.
-    pub(super) fn untidy(&self) -> bool {
+    pub(super) fn has_leftover_cgroups(&self) -> bool {
         let ended = self
             .containers
             .values()
@@ -171,7 +171,7 @@ impl Server {
         !self.leftover.is_empty() || ended.into_iter().any(|container| !container.cgroup.views().is_empty())
     }
 
-    pub(super) fn tidy(&mut self) {
+    pub(super) fn remove_leftover_cgroups(&mut self) {
         self.leftover.retain_mut(|cgroup| {
             cgroup.kill();
             !cgroup.remove()
@@ -196,7 +196,7 @@ impl Server {
             .containers
             .values()
             .any(|container| container.state.phase != Phase::Exited);
-        if (alive || self.untidy()) && since.elapsed() < SHUTDOWN_TIMEOUT {
+        if (alive || self.has_leftover_cgroups()) && since.elapsed() < SHUTDOWN_TIMEOUT {
             return false;
         }
         let swept = match &self.context.pod.cgroup {

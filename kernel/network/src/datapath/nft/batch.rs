@@ -47,7 +47,7 @@ pub(in crate::datapath) struct Batch {
     bytes: Bytes,
     /// Offset of each message, by its number.
     begins: Vec<usize>,
-    /// Offsets from which on the messages have another origin.
+    /// The offsets at which the origin of the messages changes.
     origins: Vec<(usize, u32)>,
     origin: u32,
     sets: u32,
@@ -98,7 +98,7 @@ impl Batch {
         begin
     }
 
-    fn say(&mut self, kind: u16, flags: u16, fill: impl FnOnce(&mut Bytes)) {
+    fn push_message(&mut self, kind: u16, flags: u16, fill: impl FnOnce(&mut Bytes)) {
         let begin = self.open(kind, flags);
         fill(&mut self.bytes);
         self.bytes.close_message(begin);
@@ -106,22 +106,22 @@ impl Batch {
 
     /// Creates the table, if it does not exist.
     pub(in crate::datapath) fn table(&mut self) {
-        self.say(NEW_TABLE, F_CREATE, |bytes| bytes.u32(2, 0));
+        self.push_message(NEW_TABLE, F_CREATE, |bytes| bytes.u32(2, 0));
     }
 
     /// Creates a table that only the submitting socket can change, and that the kernel removes with it
     /// (`NFT_TABLE_F_OWNER`).
     pub(in crate::datapath) fn owned_table(&mut self) {
-        self.say(NEW_TABLE, F_CREATE, |bytes| bytes.u32(2, 2));
+        self.push_message(NEW_TABLE, F_CREATE, |bytes| bytes.u32(2, 2));
     }
 
     pub(in crate::datapath) fn delete_table(&mut self) {
-        self.say(DELETE_TABLE, 0, |_| {});
+        self.push_message(DELETE_TABLE, 0, |_| {});
     }
 
     /// Creates a chain. One with a hook accepts packets that reach its end.
     pub(in crate::datapath) fn chain(&mut self, name: &str, point: Option<HookPoint>) {
-        self.say(NEW_CHAIN, F_CREATE, |bytes| {
+        self.push_message(NEW_CHAIN, F_CREATE, |bytes| {
             bytes.text(3, name);
             let Some(point) = point else { return };
             bytes.nested(4, |bytes| {
@@ -134,17 +134,17 @@ impl Batch {
     }
 
     pub(in crate::datapath) fn delete_chain(&mut self, name: &str) {
-        self.say(DELETE_CHAIN, 0, |bytes| bytes.text(3, name));
+        self.push_message(DELETE_CHAIN, 0, |bytes| bytes.text(3, name));
     }
 
     /// Deletes all rules of a chain.
     pub(in crate::datapath) fn flush_chain(&mut self, name: &str) {
-        self.say(DELETE_RULE, 0, |bytes| bytes.text(2, name));
+        self.push_message(DELETE_RULE, 0, |bytes| bytes.text(2, name));
     }
 
     /// Adds a rule to the end of a chain.
     pub(in crate::datapath) fn rule(&mut self, chain: &str, expressions: &[Expression]) {
-        self.say(NEW_RULE, F_CREATE | F_APPEND, |bytes| {
+        self.push_message(NEW_RULE, F_CREATE | F_APPEND, |bytes| {
             bytes.text(2, chain);
             bytes.nested(4, |bytes| {
                 expressions.iter().for_each(|expression| expression.write(bytes));
@@ -155,11 +155,11 @@ impl Batch {
     pub(in crate::datapath) fn set(&mut self, kind: &SetKind) {
         self.sets += 1;
         let number = self.sets;
-        self.say(NEW_SET, SetKind::FLAGS, |bytes| kind.write(bytes, number));
+        self.push_message(NEW_SET, SetKind::FLAGS, |bytes| kind.write(bytes, number));
     }
 
     pub(in crate::datapath) fn delete_set(&mut self, name: &str) {
-        self.say(DELETE_SET, 0, |bytes| bytes.text(2, name));
+        self.push_message(DELETE_SET, 0, |bytes| bytes.text(2, name));
     }
 
     /// Adds elements, each with its origin.

@@ -55,15 +55,15 @@ impl Socket {
         })
     }
 
-    /// Calls `tell` with each element of a set.
-    fn each_element(&mut self, table: &str, set: &str, mut tell: impl FnMut(&[u8])) -> io::Result<()> {
+    /// Calls `visit` with each element of a set.
+    fn each_element(&mut self, table: &str, set: &str, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
         let fill = |bytes: &mut Bytes| {
             bytes.text(1, table);
             bytes.text(2, set);
         };
         self.ask(GET_ELEMENTS, F_DUMP, fill, |body| {
             let list = attribute(body, 3).unwrap_or_default();
-            attributes(list).for_each(|(_, element)| tell(element));
+            attributes(list).for_each(|(_, element)| visit(element));
         })
     }
 
@@ -97,7 +97,7 @@ impl Socket {
         })
     }
 
-    /// Repeats a listing while it is interrupted. What an attempt has told may come again in the next one.
+    /// Repeats a listing while the kernel interrupts it. An attempt may return items that an earlier one has returned.
     pub(in crate::datapath) fn again<T>(&mut self, mut ask: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let mut tries = 0;
         loop {
@@ -109,18 +109,24 @@ impl Socket {
         }
     }
 
-    fn ask(&mut self, kind: u16, flags: u16, fill: impl FnOnce(&mut Bytes), tell: impl FnMut(&[u8])) -> io::Result<()> {
-        self.ask_of(NFTABLES | kind, flags, INET, fill, tell)
+    fn ask(
+        &mut self,
+        kind: u16,
+        flags: u16,
+        fill: impl FnOnce(&mut Bytes),
+        visit: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
+        self.ask_of(NFTABLES | kind, flags, INET, fill, visit)
     }
 
-    /// Sends a query to any subsystem of netfilter. Calls `tell` with the attributes of each answer.
+    /// Sends a query to any subsystem of netfilter. Calls `visit` with the attributes of each answer.
     pub(in crate::datapath) fn ask_of(
         &mut self,
         kind: u16,
         flags: u16,
         family: u8,
         fill: impl FnOnce(&mut Bytes),
-        mut tell: impl FnMut(&[u8]),
+        mut visit: impl FnMut(&[u8]),
     ) -> io::Result<()> {
         self.drain();
         self.sequence = self.sequence.wrapping_add(1);
@@ -139,7 +145,7 @@ impl Socket {
                 }
                 match finish(&received) {
                     Some(result) => return result,
-                    None => tell(received.body.get(4..).unwrap_or_default()),
+                    None => visit(received.body.get(4..).unwrap_or_default()),
                 }
             }
         }

@@ -48,7 +48,7 @@ pub(in crate::datapath) enum SendError {
 
 impl SendError {
     /// Returns whether the table may differ from the known state.
-    pub(in crate::datapath) fn is_disagreement(&self) -> bool {
+    pub(in crate::datapath) fn may_be_out_of_sync(&self) -> bool {
         match self {
             SendError::Refused(refusal) => matches!(refusal.code, libc::ENOENT | libc::EEXIST | libc::EBUSY),
             SendError::Unknown => true,

@@ -21,16 +21,18 @@ struct CachedAnswer {
     until: Instant,
     bytes: usize,
     /// Position in the order of insertion.
-    turn: u64,
+    sequence: u64,
 }
 
-/// The cache. Callers pass the current time.
+/// Caches upstream answers. Callers pass the current time.
+///
+/// `by_sequence` has one entry for each answer in `kept`, and `bytes` is the sum of their sizes.
 #[derive(Debug, Default)]
 pub struct Cache {
     kept: HashMap<Question, CachedAnswer>,
-    by_turn: BTreeMap<u64, Question>,
+    by_sequence: BTreeMap<u64, Question>,
     bytes: usize,
-    turn: u64,
+    sequence: u64,
 }
 
 impl Cache {
@@ -56,19 +58,19 @@ impl Cache {
             MAX_TTL
         };
         self.remove(&question);
-        self.turn += 1;
+        self.sequence += 1;
         self.bytes += bytes;
-        self.by_turn.insert(self.turn, question.clone());
+        self.by_sequence.insert(self.sequence, question.clone());
         let kept = CachedAnswer {
             answer,
             at: now,
             until: now + Duration::from_secs(seconds.min(longest).into()),
             bytes,
-            turn: self.turn,
+            sequence: self.sequence,
         };
         self.kept.insert(question, kept);
         while self.kept.len() > MAX_ENTRIES || self.bytes > MAX_BYTES {
-            let Some((_, oldest)) = self.by_turn.pop_first() else {
+            let Some((_, oldest)) = self.by_sequence.pop_first() else {
                 return;
             };
             self.remove(&oldest);
@@ -77,7 +79,7 @@ impl Cache {
 
     fn remove(&mut self, question: &Question) {
         if let Some(kept) = self.kept.remove(question) {
-            self.by_turn.remove(&kept.turn);
+            self.by_sequence.remove(&kept.sequence);
             self.bytes -= kept.bytes;
         }
     }
@@ -143,7 +145,7 @@ mod tests {
             cache.put(question(number), address(30), 100, now);
         }
         assert!(cache.get(&question(9), now).is_none() && cache.get(&question(10), now).is_some());
-        assert_eq!((cache.kept.len(), cache.by_turn.len()), (MAX_ENTRIES, MAX_ENTRIES));
+        assert_eq!((cache.kept.len(), cache.by_sequence.len()), (MAX_ENTRIES, MAX_ENTRIES));
         cache.put(question(10), address(30), MAX_BYTES - 150, now);
         assert!(cache.kept.len() <= 2 && cache.get(&question(10), now).is_some());
         cache.put(question(10), address(30), MAX_BYTES + 1, now);

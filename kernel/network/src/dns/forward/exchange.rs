@@ -1,6 +1,6 @@
 //! A query to one upstream server: by UDP from a random port, and by TCP if the answer is truncated.
 use super::super::{
-    message::{Question, ask, heard},
+    message::{Question, ask, parse_response},
     metrics::{DnsCounter, DnsMetrics},
 };
 use hickory_proto::op::Message;
@@ -53,9 +53,9 @@ async fn udp(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> i
     let mut buffer = vec![0; MAX_PACKET];
     loop {
         let length = socket.recv(&mut buffer).await?;
-        match heard(&buffer[..length], id, question) {
+        match parse_response(&buffer[..length], id, question) {
             Some(message) => return Ok((message, length)),
-            None => metrics.count(DnsCounter::Unbelieved),
+            None => metrics.count(DnsCounter::Mismatched),
         }
     }
 }
@@ -69,6 +69,6 @@ async fn tcp(server: SocketAddr, question: &Question) -> io::Result<(Message, us
     let length = usize::from(stream.read_u16().await?);
     let mut buffer = vec![0; length];
     stream.read_exact(&mut buffer).await?;
-    let message = heard(&buffer, id, question).ok_or(io::ErrorKind::InvalidData)?;
+    let message = parse_response(&buffer, id, question).ok_or(io::ErrorKind::InvalidData)?;
     Ok((message, length))
 }

@@ -183,7 +183,7 @@ impl Forwarder {
         for number in 0..servers.len() * ATTEMPTS_PER_SERVER {
             let at = (first + number) % servers.len();
             let (message, bytes) = match exchange(servers[at], question, &self.metrics).await {
-                Ok(heard) => heard,
+                Ok(exchanged) => exchanged,
                 Err(error) => {
                     tracing::debug!(server = %servers[at], %error, "a name server does not answer");
                     self.metrics.count(DnsCounter::UpstreamFailures);

@@ -108,6 +108,8 @@ pub struct ZoneSnapshot {
 }
 
 /// The DNS names of a cluster.
+///
+/// `owners` is the reverse index of the addresses in `entries`; `edit` updates both.
 #[derive(Debug)]
 pub struct Zone {
     settings: ZoneSettings,
@@ -233,7 +235,7 @@ impl Zone {
         self.serial
     }
 
-    /// Returns all data.
+    /// Returns a snapshot of all Services and slices.
     pub fn fed(&self) -> ZoneSnapshot {
         let mut fed = ZoneSnapshot::default();
         for (namespace, entries) in &self.entries {
@@ -249,7 +251,7 @@ impl Zone {
         fed
     }
 
-    /// Adds data from another zone.
+    /// Adds the Services and slices of a snapshot.
     pub fn feed(&mut self, fed: ZoneSnapshot) {
         for (namespace, name, facts) in fed.services {
             self.put_service(&namespace, &name, Some(facts));

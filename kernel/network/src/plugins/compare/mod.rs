@@ -113,7 +113,7 @@ impl PluginComparer {
                 Err(why) => return Ok(judged(Err(why), Duration::ZERO)),
             },
         };
-        let made = aside(move || {
+        let made = run_blocking(move || {
             let mut plugin = P::make(&loaded)?;
             let watches: BTreeSet<String> = plugin.watches()?.into_iter().collect();
             Ok::<_, CallError>((plugin, watches))
@@ -127,7 +127,7 @@ impl PluginComparer {
             .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
         let comparison_inputs = self.completed(comparison_inputs).await?;
-        let (outcome, took) = aside(move || ask(plugin, &comparison_inputs, most)).await?;
+        let (outcome, took) = run_blocking(move || ask(plugin, &comparison_inputs, most)).await?;
         Ok(judged(outcome.map_err(|error| error.to_string()), took))
     }
 
@@ -147,7 +147,7 @@ impl PluginComparer {
         let bytes = registry::fetch(&self.plane, &make).await;
         let bytes = bytes.map_err(|error| format!("it cannot fetch the plugin: {error}"))?;
         let (engine, config) = (self.engine.clone(), spec.config.clone());
-        match aside(move || registry::load(&engine, &make, &bytes, &config)).await? {
+        match run_blocking(move || registry::load(&engine, &make, &bytes, &config)).await? {
             Ok(loaded) => Ok(Ok(Arc::new(loaded))),
             Err(LoadError::Invalid(why)) => Ok(Err(why)),
             Err(LoadError::Transient(why)) => Err(format!("it cannot load the plugin now: {why}")),
@@ -237,7 +237,7 @@ fn ask<P: ComparableWorld>(
 }
 
 /// Runs a function on a thread that may block.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| error.to_string())

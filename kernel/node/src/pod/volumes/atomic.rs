@@ -110,8 +110,9 @@ fn digest(files: &Files, boot: &str) -> String {
     Digest::of(&text).hex()
 }
 
-/// Writes the files into a new directory of the volume. It is written outside of the volume first, where no container
-/// can reach it. A volume in memory cannot be left for that, and containers have never had it writable.
+/// Writes the files into a new directory of the volume. They are staged outside of the volume, where no container can
+/// reach them. A tmpfs volume stages them inside, since a rename cannot cross mounts; no container has ever had write
+/// access to it.
 fn write_data(place: &Path, name: &str, files: &Files, group: Option<u32>) -> io::Result<()> {
     let mut aside = place.file_name().unwrap_or_default().to_owned();
     aside.push(".new");

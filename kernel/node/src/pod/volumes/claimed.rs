@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Of the records' files. Names of volumes have no dots.
+/// File extension of the records. Names of volumes have no dots.
 const EXTENSION: &str = "claim";
 
 #[derive(Debug, Serialize, Deserialize)]

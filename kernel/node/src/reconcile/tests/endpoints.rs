@@ -18,7 +18,7 @@ fn leave(fixture: &mut Fixture) -> Vec<Action> {
 fn an_endpoint_is_stopped_when_no_node_sends_connections_to_it_any_more() {
     let mut fixture = endpoint();
     assert!(fixture.delete(30).is_empty());
-    assert!(fixture.said("Killing: Stopping container web"));
+    assert!(fixture.has_event("Killing: Stopping container web"));
     assert!(fixture.condition("Ready"), "it still serves");
     fixture.now += 100;
     assert!(leave(&mut fixture).is_empty());

@@ -44,7 +44,7 @@ fn a_pre_stop_hook_runs_at_once_and_the_signal_follows() {
         "the hook outlasts the wait for the slices"
     );
     assert_eq!(ended(&mut fixture, Hook::PreStop, false), [Action::Stop { index: 0 }]);
-    assert!(fixture.said("FailedPreStopHook: PreStopHook failed"));
+    assert!(fixture.has_event("FailedPreStopHook: PreStopHook failed"));
     assert_eq!(fixture.after(25_000), [Action::Kill { index: 0 }]);
 }
 
@@ -88,7 +88,7 @@ fn a_container_is_ready_after_its_post_start_hook() {
 fn a_container_whose_post_start_hook_fails_starts_again() {
     let (mut fixture, _) = hooked("postStart");
     assert_eq!(ended(&mut fixture, Hook::PostStart, false), [Action::Stop { index: 0 }]);
-    assert!(fixture.said("FailedPostStartHook: PostStartHook failed"));
+    assert!(fixture.has_event("FailedPostStartHook: PostStartHook failed"));
     assert_eq!(fixture.exit(0, 143), [Action::Start { index: 0, attempt: 1 }]);
     // The result of the earlier run's hook changes nothing.
     fixture.settle_start(0);

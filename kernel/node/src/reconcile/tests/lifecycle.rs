@@ -39,7 +39,7 @@ fn image_and_sandbox_come_at_once_then_the_container() {
         "Created: Created container web",
         "Started: Started",
     ] {
-        assert!(fixture.said(event), "{event}");
+        assert!(fixture.has_event(event), "{event}");
     }
 }
 
@@ -181,7 +181,7 @@ fn image_trouble_is_shown_and_backs_off() {
     assert_eq!(fixture.waits(0), "ErrImagePull");
     assert!(fixture.after(2000).is_empty());
     assert_eq!(fixture.waits(0), "ImagePullBackOff");
-    assert!(fixture.said("BackOff: Back-off pulling image \"web:1\""));
+    assert!(fixture.has_event("BackOff: Back-off pulling image \"web:1\""));
     assert!(fixture.after(7_999).is_empty());
     assert_eq!(fixture.after(1), [Action::EnsureImage { index: 0 }]);
     fixture.report(failed());
@@ -203,7 +203,7 @@ fn a_sandbox_that_fails_is_tried_again() {
             })
             .is_empty()
     );
-    assert!(fixture.said("FailedCreatePodSandBox: Failed to create pod sandbox: no address"));
+    assert!(fixture.has_event("FailedCreatePodSandBox: Failed to create pod sandbox: no address"));
     assert_eq!(fixture.wake_at, Some(fixture.now + 500));
     assert_eq!(fixture.after(500), [Action::CreateSandbox]);
     let waiting = fixture.status().container_statuses.unwrap()[0]
@@ -234,5 +234,5 @@ fn a_lost_shim_starts_the_pod_anew() {
         [Action::Start { index: 0, attempt: 1 }],
         "init containers come first again"
     );
-    assert!(fixture.said("SandboxChanged"));
+    assert!(fixture.has_event("SandboxChanged"));
 }

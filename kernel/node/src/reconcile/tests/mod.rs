@@ -219,7 +219,7 @@ impl Fixture {
         self.turn()
     }
 
-    fn said(&self, text: &str) -> bool {
+    fn has_event(&self, text: &str) -> bool {
         self.events.iter().any(|event| event.contains(text))
     }
 }

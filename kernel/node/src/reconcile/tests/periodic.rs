@@ -69,7 +69,7 @@ fn a_pod_that_exceeds_a_limit_of_storage_is_evicted() {
         fixture.report(Report::StorageMeasured { excess }),
         [Action::Stop { index: 0 }]
     );
-    assert!(fixture.said(&format!("Evicted: {message}")));
+    assert!(fixture.has_event(&format!("Evicted: {message}")));
     let status = fixture.status();
     assert_eq!(
         (

@@ -54,7 +54,7 @@ fn readiness_is_asked_at_once_and_quickly_until_first_seen() {
     assert_eq!(fixture.after(100), ask);
     answer(&mut fixture, ProbeKind::Readiness, false);
     assert_eq!(fixture.wake_at, Some(fixture.now + 200));
-    assert!(!fixture.said("Unhealthy"), "quick tries are no news");
+    assert!(!fixture.has_event("Unhealthy"), "quick tries are no news");
     assert_eq!(fixture.after(200), ask);
     answer(&mut fixture, ProbeKind::Readiness, true);
     assert!(fixture.condition("Ready"));
@@ -65,7 +65,7 @@ fn readiness_is_asked_at_once_and_quickly_until_first_seen() {
         answer(&mut fixture, ProbeKind::Readiness, false);
         assert_eq!(fixture.condition("Ready"), n < 3);
     }
-    assert!(fixture.said("Unhealthy: Readiness probe failed: connection refused"));
+    assert!(fixture.has_event("Unhealthy: Readiness probe failed: connection refused"));
     assert!(fixture.actual.containers[0].state.is_running());
 }
 
@@ -92,7 +92,7 @@ fn a_failing_liveness_probe_restarts_the_container() {
         answer(&mut fixture, ProbeKind::Liveness, false),
         [Action::Stop { index: 0 }]
     );
-    assert!(fixture.said("Killing: Container web failed liveness probe, will be restarted"));
+    assert!(fixture.has_event("Killing: Container web failed liveness probe, will be restarted"));
     assert_eq!(fixture.after(30_000), [Action::Kill { index: 0 }]);
     assert_eq!(fixture.exit(0, 137), [Action::Start { index: 0, attempt: 1 }]);
 }
@@ -180,7 +180,7 @@ fn a_probe_that_could_not_be_made_changes_nothing() {
         assert!(unknown.is_empty(), "{unknown:?}");
         assert_eq!(fixture.condition("Ready"), ready);
         assert_eq!(fixture.wake_at, Some(fixture.now + 5000));
-        assert!(fixture.said("probe errored and resulted in unknown state: no shell"));
+        assert!(fixture.has_event("probe errored and resulted in unknown state: no shell"));
     }
 }
 

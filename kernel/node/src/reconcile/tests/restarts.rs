@@ -68,7 +68,7 @@ fn the_back_off_is_shown() {
         2
     );
     assert!(!container.ready);
-    assert!(fixture.said("BackOff: Back-off restarting failed container web in pod web_default(u1)"));
+    assert!(fixture.has_event("BackOff: Back-off restarting failed container web in pod web_default(u1)"));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_failed_creation_is_retried_as_the_same_run() {
     };
     assert!(fixture.report(failed(0)).is_empty());
     assert_eq!(fixture.waits(0), reason);
-    assert!(fixture.said("Failed: Error: configmap \"c\" not found"));
+    assert!(fixture.has_event("Failed: Error: configmap \"c\" not found"));
     assert_eq!(fixture.after(500), [Action::Start { index: 0, attempt: 0 }]);
     fixture.report(failed(0));
     assert!(fixture.after(999).is_empty());

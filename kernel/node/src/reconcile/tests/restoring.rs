@@ -138,7 +138,7 @@ fn a_pod_that_never_restarts_keeps_its_init_containers_when_its_shim_is_lost() {
     fixture.settle_start(1);
     assert_eq!(fixture.report(Report::SandboxLost), [Action::RemoveSandbox]);
     assert_eq!(fixture.phase(), "Failed");
-    assert!(fixture.condition("Initialized") && !fixture.said("SandboxChanged"));
+    assert!(fixture.condition("Initialized") && !fixture.has_event("SandboxChanged"));
 }
 
 #[test]

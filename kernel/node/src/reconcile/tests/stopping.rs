@@ -6,7 +6,7 @@ fn deletion_stops_then_kills_then_forgets() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.settle();
     assert_eq!(fixture.delete(30), [Action::Stop { index: 0 }]);
-    assert!(fixture.said("Killing: Stopping container web"));
+    assert!(fixture.has_event("Killing: Stopping container web"));
     assert!(fixture.turn().is_empty());
     assert_eq!(fixture.wake_at, Some(fixture.now + 30_000));
     assert!(fixture.after(29_999).is_empty());

@@ -61,7 +61,8 @@ impl Process {
             }
         };
         tokio::select! {
-            // A lost client must be noticed before the end of the queue that follows from it.
+            // The loss of the client also closes the queue. `read` comes first, so that the loss is not taken for the
+            // input's end.
             biased;
             ended = self.read(requests, Some(queue), &unacknowledged) => ended,
             () = write => Ok(()),
@@ -150,7 +151,7 @@ impl Process {
 
 async fn write_all(stream: &pipe::Sender, mut data: &[u8]) -> io::Result<()> {
     while !data.is_empty() {
-        // A full terminal that its processes have closed stays ready and takes nothing.
+        // A full terminal that its processes have closed stays writable but accepts no bytes.
         if stream.ready(Interest::WRITABLE).await?.is_write_closed() {
             return Err(io::ErrorKind::BrokenPipe.into());
         }

@@ -48,7 +48,7 @@ impl Attributes {
 
     pub fn of_entry(entry: &mut Entry<'_, impl Read>) -> io::Result<Self> {
         let header = entry.header();
-        // Linux takes the highest number for "unchanged".
+        // chown(2) interprets the highest id as "unchanged".
         let id = |id: u64| {
             u32::try_from(id)
                 .ok()
@@ -116,7 +116,7 @@ impl Attributes {
         records
     }
 
-    /// Gives them to a file, which may be open with `O_PATH`. Without root, the file keeps its owner.
+    /// Sets the attributes on a file, which may be open with `O_PATH`. Without root, the file keeps its owner.
     pub fn apply(&self, file: &File) -> io::Result<()> {
         // A new owner clears the setuid bit and the capabilities, so these come afterwards.
         if rustix::process::geteuid().is_root() {

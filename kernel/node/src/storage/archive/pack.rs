@@ -1,6 +1,6 @@
 //! Writes a directory as an archive. Pods may change it meanwhile, so each file is opened once, without following links.
 //!
-//! `tar::Builder` does not serve: it works by paths, and writes the end marker even after an error.
+//! `tar::Builder` is unsuitable: it works by paths, and writes the end marker even after an error.
 use super::{Dialect, EXTENT, PREALLOCATED_FILE, SPARSE_FILE, about, attributes::Attributes, fd_path};
 use rustix::{
     fs::{self, FileType, Mode, OFlags, ResolveFlags, SeekFrom, seek},
@@ -17,10 +17,10 @@ use tar::{EntryType, Header};
 
 const BLOCK: u64 = 512;
 
-/// Each level holds a descriptor.
+/// Limit of nested directories, since each level holds a descriptor.
 const MAX_DEPTH: usize = 256;
 
-/// Writes the archive of a directory. Sockets are left out. So is what is mounted below, which in a move is an error.
+/// Writes the archive of a directory. It skips sockets and nested mounts; in a move, a nested mount is an error.
 ///
 /// # Errors
 /// If a file cannot be read. The archive then lacks its end marker.
@@ -38,7 +38,7 @@ pub fn pack(root: &File, dialect: Dialect, out: impl Write) -> io::Result<()> {
 struct Packer<W> {
     out: W,
     dialect: Dialect,
-    /// Of the files with several names, by device and inode. Each subvolume of btrfs numbers its inodes anew.
+    /// The first name of each file with hard links, by device and inode. Subvolumes of btrfs reuse inode numbers.
     first_names: HashMap<(u64, u64), PathBuf>,
 }
 

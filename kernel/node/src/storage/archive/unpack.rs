@@ -66,8 +66,8 @@ pub fn unpack(data: impl Read, dialect: Dialect, root: &File) -> io::Result<Unpa
     Ok(tree.unpacked)
 }
 
-/// A reader that fails beyond a limit, which its owner moves. Its end is an error, too: `Archive` stops at the end marker,
-/// and would take a cut between two entries for one.
+/// A reader that fails beyond a limit, which its owner moves. The end of the input is an error, too: `Archive` stops at
+/// the end marker, and would mistake a truncation between two entries for that marker.
 struct Bounded<'a, R> {
     data: R,
     left: &'a Cell<u64>,

@@ -17,14 +17,14 @@ pub struct Driver {
     pub(super) plugins: Vec<(Plugin, Result<Arc<Loaded>, String>)>,
     pub(super) shadow: Option<Plugin>,
     drivers: Arc<Drivers>,
-    /// The facts of all calls of a comparison, which causes no events.
+    /// Set for a comparison: the node's facts that all its calls use. A comparison emits no events.
     trial: Option<Node>,
 }
 
 /// A plan to mount a volume, with the context of its FUSE program.
 pub struct Staging {
     pub plan: StagePlan,
-    /// Those of the plugin that answered.
+    /// The grants of the plugin that answered.
     pub grants: Vec<String>,
     pub token: String,
     pub epoch: u64,

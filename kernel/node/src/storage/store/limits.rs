@@ -7,10 +7,10 @@ use std::{
     io,
 };
 
-/// Operators and other programs number their projects from far below.
+/// The lowest project id of volumes. Operators and other programs use much lower ids.
 const FIRST_PROJECT: u32 = 1 << 24;
 
-/// Held while a volume takes a free project or one of its driver's places.
+/// Held while a volume takes a free project id, or is counted towards its driver's limit.
 static TAKING: Mutex<()> = Mutex::new(());
 
 impl Store {

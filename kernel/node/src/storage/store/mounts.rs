@@ -89,7 +89,7 @@ impl Entry<'_> {
         let path = self.dir.join(MOUNT);
         self.remove_overlays(&[])?;
         detach(&self.dir.join(SHARE))?;
-        // A file server may not answer.
+        // A remote volume is detached without any other access, since its file server may not answer.
         if self.dir.join(ATTACHED).exists() {
             return detach(&path);
         }
@@ -109,7 +109,7 @@ impl Entry<'_> {
     }
 }
 
-/// Asks no file server.
+/// Returns whether a path is a mount point, without a request to a file server.
 pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     let flags = AtFlags::STATX_DONT_SYNC | AtFlags::SYMLINK_NOFOLLOW;
     let status = found(rustix::fs::statx(CWD, path, flags, StatxFlags::empty()).map_err(io::Error::from))?;

@@ -7,7 +7,7 @@ fn of_two_that_dial_at_once_one_connection_remains() {
     // The second node does not wait for the first to dial.
     let at = net.hosts[1].mesh.by_name["n1"];
     let now = net.now;
-    net.hosts[1].mesh.look(at, now);
+    net.hosts[1].mesh.check_peer(at, now);
     assert_eq!(net.open(2), 1);
     net.seconds(5);
     assert_eq!((net.open(1), net.open(2)), (1, 1));

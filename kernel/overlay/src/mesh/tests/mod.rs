@@ -144,7 +144,9 @@ impl Net {
             let to = self.hosts.iter().position(|host| host.address == packet.to);
             if let Some(to) = to.filter(|to| !self.dead.contains(to)) {
                 let bytes = BytesMut::from(&packet.bytes[..]);
-                self.hosts[to].mesh.heard(self.now, packet.from, None, None, bytes);
+                self.hosts[to]
+                    .mesh
+                    .handle_datagram(self.now, packet.from, None, None, bytes);
             }
         }
         for (number, host) in self.hosts.iter_mut().enumerate() {

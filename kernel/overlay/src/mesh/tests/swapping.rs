@@ -136,7 +136,12 @@ impl AllToAll {
             assert!(status.iter().all(|peer| peer.connected.is_some()));
             assert_eq!(self.net.open(at), names.len(), "n{at}");
             assert!(!mesh.timers.iter().any(|(_, due)| *due == Timer::Grace));
-            assert!(mesh.neighbours.iter().flatten().all(|known| known.lent.is_empty()));
+            assert!(
+                mesh.neighbours
+                    .iter()
+                    .flatten()
+                    .all(|known| known.moved_ranges.is_empty())
+            );
         }
     }
 }
@@ -286,15 +291,15 @@ fn removed_peers_are_not_in_the_status() {
 /// Returns true if a packet for `to` arrives that `from` sends by way of `by`.
 fn arrives(net: &mut Net, from: usize, by: usize, to: usize) -> bool {
     let mesh = &mut net.hosts[from - 1].mesh;
-    let mut ways = Table::default();
-    let way = PeerRoute {
+    let mut routes = Table::default();
+    let route = PeerRoute {
         to: mesh.by_name[&format!("n{by}")],
         before: None,
     };
-    ways.insert(peer(to).ranges[0], way);
-    let before = std::mem::replace(&mut mesh.ways, ways);
+    routes.insert(peer(to).ranges[0], route);
+    let before = std::mem::replace(&mut mesh.routes, routes);
     net.submit(from, Offload::default(), numbered(from, to, 0));
-    net.hosts[from - 1].mesh.ways = before;
+    net.hosts[from - 1].mesh.routes = before;
     net.run(Duration::from_millis(20));
     !std::mem::take(&mut net.hosts[to - 1].given).is_empty()
 }

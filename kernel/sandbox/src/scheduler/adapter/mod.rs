@@ -63,7 +63,7 @@ impl Adapter {
         if base == 0 {
             self.kept = Mirror::default();
         }
-        self.kept.take_in(changes);
+        self.kept.apply_changes(changes);
         let deltas = std::mem::take(&mut self.kept.pending);
         let policy = self.instance.world.sampan_scheduler_policy();
         let told = self
@@ -99,7 +99,7 @@ fn check(pods: &[Pod], placed: &former::Placement) -> Result<(), String> {
 }
 
 impl Mirror {
-    fn take_in(&mut self, changes: &Changes) {
+    fn apply_changes(&mut self, changes: &Changes) {
         for Named { symbol, text } in &changes.symbols {
             if text == NOT_READY {
                 self.not_ready = *symbol;
@@ -156,7 +156,7 @@ impl Mirror {
             key: 0,
             value: node.name,
         };
-        let said = former::Node {
+        let converted = former::Node {
             id: node.id,
             name: node.name,
             allocatable: amounts(node.allocatable, node.pods),
@@ -171,7 +171,7 @@ impl Mirror {
             unschedulable: node.unschedulable,
             ready: node.ready,
         };
-        self.pending.push(former::Delta::Node(said));
+        self.pending.push(former::Delta::Node(converted));
     }
 
     fn remove_node(&mut self, id: u32) {
@@ -182,8 +182,8 @@ impl Mirror {
         self.pending.push(former::Delta::NodeGone(id));
     }
 
-    /// Counts a pod on a node. With `tell`, the plugin is informed as well.
-    fn bind(&mut self, pod: u32, (node, class): (u32, u32), tell: bool) {
+    /// Counts a pod on a node. With `notify_plugin`, the plugin is informed as well.
+    fn bind(&mut self, pod: u32, (node, class): (u32, u32), notify_plugin: bool) {
         let asked = self.asked(class);
         let Some(kept) = self.nodes.get_mut(&node) else { return };
         kept.pods.insert(pod);
@@ -192,7 +192,7 @@ impl Mirror {
         *memory += asked.memory;
         *storage += asked.ephemeral_storage;
         self.pods.insert(pod, (node, class));
-        if tell {
+        if notify_plugin {
             let usage = usage(node, asked);
             self.pending.push(former::Delta::Bound(usage));
         }

@@ -58,19 +58,19 @@ impl Mirror {
         answer
     }
 
-    fn refusal(&self, nodes: u32, said: Option<former::Refusal>, for_its_group: bool) -> wire::Refusal {
+    fn refusal(&self, nodes: u32, reported: Option<former::Refusal>, for_its_group: bool) -> wire::Refusal {
         let mut turned_down = Vec::new();
-        if let Some(said) = said {
+        if let Some(reported) = reported {
             let taint = |key| Rule::Taint(Label { key, value: 0 });
             let counts = [
-                (Rule::Unschedulable, said.cordoned),
-                (taint(self.not_ready), said.not_ready),
-                (taint(0), said.tainted),
-                (Rule::NodeAffinity, said.selector),
-                (Rule::Pods, said.pods),
-                (Rule::Cpu, said.cpu),
-                (Rule::Memory, said.memory),
-                (Rule::EphemeralStorage, said.ephemeral_storage),
+                (Rule::Unschedulable, reported.cordoned),
+                (taint(self.not_ready), reported.not_ready),
+                (taint(0), reported.tainted),
+                (Rule::NodeAffinity, reported.selector),
+                (Rule::Pods, reported.pods),
+                (Rule::Cpu, reported.cpu),
+                (Rule::Memory, reported.memory),
+                (Rule::EphemeralStorage, reported.ephemeral_storage),
             ];
             let some = counts.into_iter().filter(|(_, nodes)| *nodes > 0);
             turned_down.extend(some.map(|(rule, nodes)| TurnedDown { rule, nodes }));
