@@ -30,23 +30,23 @@ impl Guest for Gate {
                 }
             }
             "/gate/away" => {
-                let said = match send("elsewhere.example", request) {
+                let message = match send("elsewhere.example", request) {
                     Ok(_) => "it was let out".to_owned(),
                     Err(code) => format!("{code:?}"),
                 };
-                say(out, 200, &said);
+                respond(out, 200, &message);
             }
             "/gate/often" => {
                 let asked = (0..100).take_while(|_| ask_again(&request).is_ok()).count();
-                say(out, 200, &asked.to_string());
+                respond(out, 200, &asked.to_string());
             }
-            _ if !is_let_in(&request) => say(out, 401, "show the token\n"),
+            _ if !is_authorized(&request) => respond(out, 401, "show the token\n"),
             _ => pass_on(request, out),
         }
     }
 }
 
-fn is_let_in(request: &IncomingRequest) -> bool {
+fn is_authorized(request: &IncomingRequest) -> bool {
     let shown = request.headers().get("x-token");
     let wanted = std::env::var("TOKEN").unwrap_or_default();
     shown
@@ -54,7 +54,7 @@ fn is_let_in(request: &IncomingRequest) -> bool {
         .any(|shown| wanted.is_empty() || shown == wanted.as_bytes())
 }
 
-fn say(out: ResponseOutparam, status: u16, words: &str) {
+fn respond(out: ResponseOutparam, status: u16, words: &str) {
     let response = OutgoingResponse::new(Fields::new());
     let _ = response.set_status_code(status);
     let Ok(body) = response.body() else { return };
@@ -100,7 +100,7 @@ fn send(authority: &str, request: IncomingRequest) -> Result<IncomingResponse, E
     let to = onward.body().map_err(|()| ErrorCode::InternalError(None))?;
     let answer = outgoing_handler::handle(onward, None)?;
     let from = request.consume().map_err(|()| ErrorCode::InternalError(None))?;
-    carry(from, to);
+    copy_body(from, to);
     answer_to(answer)
 }
 
@@ -118,11 +118,11 @@ fn pass_on(request: IncomingRequest, out: ResponseOutparam) {
         return;
     };
     ResponseOutparam::set(out, Ok(response));
-    carry(from, to);
+    copy_body(from, to);
 }
 
 /// Copies a body in chunks.
-fn carry(from: IncomingBody, to: OutgoingBody) {
+fn copy_body(from: IncomingBody, to: OutgoingBody) {
     if let (Ok(source), Ok(sink)) = (from.stream(), to.write()) {
         loop {
             match source.blocking_read(16 << 10) {

@@ -79,7 +79,7 @@ fn steps(read: &[u8]) -> Vec<Step<'_>> {
             _ => {}
         }
     }
-    // Before an item, the error may also be of the item before it, or of the list.
+    // Before the start of an item, the error may concern the previous item or the list, so the path ends at the list.
     if matches!(read.trim_ascii_end().last(), Some(b',' | b'[')) {
         open.pop();
     }

@@ -17,7 +17,7 @@ pub enum Reason {
     Unauthorized,
     /// The requested revision was compacted.
     Expired,
-    /// May pass: there is no leader, the disk is full, or a node is away.
+    /// A temporary failure: there is no leader, the disk is full, or a node is unreachable.
     Unavailable,
     Timeout,
     /// A disruption budget is used up. It may succeed later.

@@ -3,8 +3,8 @@
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Error, Value, value::RawValue};
 
-/// The crate `serde_json` replaces an object with this key by the JSON in its string, without a limit of depth. Such a text
-/// would be another value to each of its readers.
+/// The crate `serde_json` replaces an object with this key by the JSON in its string, without a limit of depth. Different readers
+/// would then get different values from the same text.
 const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
 /// Returns the items of a list; none if the value is absent or no list.

@@ -23,8 +23,8 @@ pub struct KindInfo {
 }
 
 impl KindInfo {
-    /// Returns whether objects of this kind govern the cluster itself: its servers, its plugins, and who may join. No
-    /// plugin may write them: it could replace any other plugin, or let in a server, which receives the authority's key.
+    /// Returns whether objects of this kind govern the cluster itself: its servers, its plugins, and who may join. No plugin may
+    /// write them: it could replace any other plugin, or add a server, which receives the authority's key.
     pub fn governs_cluster(&self) -> bool {
         self.api_version.starts_with("sampan.dev/")
     }

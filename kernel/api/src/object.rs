@@ -186,8 +186,8 @@ impl Object {
         ApiError::invalid(message, vec![cause])
     }
 
-    /// Returns the size in bytes by which the state machine refuses an object. Servers of all builds and processors must
-    /// compute the same one, so a change of this formula needs a feature level.
+    /// Returns the size in bytes that the state machine checks against its limits. Servers of all builds and processors must
+    /// compute the same size, so a change of this formula needs a feature level.
     pub fn weight(&self) -> usize {
         let fields: usize = self
             .fields
@@ -203,7 +203,7 @@ impl Object {
         EMPTY_WEIGHT + managed + fields + maps.map(|(k, v)| 64 + k.len() + v.len()).sum::<usize>()
     }
 
-    /// Returns the approximate size in memory, in bytes: the weight, and the texts that it leaves out.
+    /// Returns the approximate size in memory, in bytes: the weight plus the metadata that the weight does not count.
     pub fn footprint(&self) -> usize {
         let meta = &self.metadata;
         let names = meta.name.len() + meta.generate_name.len() + meta.namespace.len() + meta.uid.len();

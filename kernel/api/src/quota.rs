@@ -50,7 +50,7 @@ impl<'a> Measure<'a> {
                     return Some(Measure::Objects(resource));
                 }
                 let kind = kinds::of_resource(name.strip_prefix("count/").unwrap_or(name))?;
-                // Events report exceeded quotas, so they have none.
+                // Events cannot have a quota, since they report that a quota is exceeded.
                 (kind.namespaced && kind.kind != "Event").then_some(Measure::Objects(kind.resource))
             }
         }

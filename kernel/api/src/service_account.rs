@@ -1,4 +1,4 @@
-//! The names by which servers and nodes speak of ServiceAccounts and their tokens.
+//! Names and constants of ServiceAccounts and their tokens, which servers and nodes share.
 
 pub const RESOURCE: &str = "serviceaccounts";
 

@@ -15,7 +15,7 @@ pub const NODE_LABEL: &str = "storage.sampan.dev/node";
 /// Annotation of a volume or snapshot: the data on the same node that it is a copy of.
 pub const SOURCE: &str = "storage.sampan.dev/source";
 
-/// Annotation of a deleted volume or snapshot: its node is to delete the data.
+/// Annotation of a deleted volume or snapshot that asks its node to delete the data.
 pub const DELETE_DATA: &str = "storage.sampan.dev/delete-data";
 
 /// Annotation of a volume: the node that its data is to move to. No pod starts with the volume meanwhile.
@@ -24,7 +24,7 @@ pub const MOVE_TO: &str = "storage.sampan.dev/move-to";
 /// Annotation of a volume, and its finalizer: a node other than the volume's that may have a copy of the data.
 pub const SECOND_COPY: &str = "storage.sampan.dev/second-copy";
 
-/// The beginning of a volume's `status.message` while only pods keep it from moving.
+/// The prefix of a volume's `status.message` while its move waits only for pods to end.
 pub const MOVE_WAITS_FOR_PODS: &str = "the move waits until these pods have ended";
 
 /// Annotation of a claim: the node that its new volume is created on.
@@ -45,7 +45,7 @@ pub const ROOM: &str = "storage.sampan.dev/room";
 /// The provisioner of classes whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-/// A volume of a pod that is a claim's.
+/// A pod's volume that refers to a PersistentVolumeClaim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodClaim {
     /// The volume's name in the pod.
@@ -163,7 +163,7 @@ impl ClassRoom {
 pub struct Topology {
     /// The node that has the data of a driver's volume.
     pub node: Option<String>,
-    /// Terms of a node selector, of which one must match, unless there are none.
+    /// Terms of a node selector. A node must match one of them; an empty list allows all nodes.
     terms: Vec<Value>,
 }
 

@@ -31,7 +31,7 @@ mod workloads;
 pub use names::is_name;
 use names::{MAX_LABEL_BYTES, bad_name, is_label_text};
 
-/// Kinds that controllers create with the labels of stored templates, which were not always checked.
+/// Kinds whose labels controllers copy from stored templates. Such a template may predate the validation of labels.
 const LABELLED_BY_TEMPLATES: [&str; 2] = ["Pod", "ReplicaSet"];
 
 /// Kinds whose names, as those of roles, only have to be a segment of a path.
@@ -150,7 +150,7 @@ pub fn invalid(object: &Object, causes: Vec<Cause>) -> ApiError {
 /// # Errors
 /// `BadRequest` with every field.
 pub fn unknown_fields(object: &Object, fields: Vec<String>, wanted: FieldValidation) -> Result<Vec<String>, ApiError> {
-    let say = |field: &String| format!("unknown field \"{field}\"");
+    let message_for = |field: &String| format!("unknown field \"{field}\"");
     match wanted {
         FieldValidation::Ignore => Ok(Vec::new()),
         FieldValidation::Strict if !fields.is_empty() => {
@@ -159,7 +159,7 @@ pub fn unknown_fields(object: &Object, fields: Vec<String>, wanted: FieldValidat
             let message =
                 format!("{kind} in version \"{version}\" cannot be handled as a {kind}: strict decoding error");
             let cause = |field: String| Cause {
-                message: say(&field),
+                message: message_for(&field),
                 field,
             };
             Err(ApiError {
@@ -167,7 +167,7 @@ pub fn unknown_fields(object: &Object, fields: Vec<String>, wanted: FieldValidat
                 ..ApiError::new(Reason::BadRequest, message)
             })
         }
-        _ => Ok(fields.iter().map(say).collect()),
+        _ => Ok(fields.iter().map(message_for).collect()),
     }
 }
 
@@ -229,7 +229,7 @@ fn rules(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause
     }
 }
 
-/// Checks the rules of pods, and of the pods in templates, that plans need not keep.
+/// Checks the rules for pods and pod templates that do not apply to the objects of plans.
 fn rules_of_pods(kind: &KindInfo, object: &Object, value: &Value, causes: &mut Vec<Cause>) {
     let spec = holder_of_pods(kind, value);
     let Some((path, pod_spec)) = pod_spec(kind, spec) else {

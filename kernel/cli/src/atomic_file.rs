@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 /// A file that is being written. Dropping it removes the temporary file.
 pub struct AtomicFile {
-    aside: NamedTempFile,
+    temporary: NamedTempFile,
     dir: PathBuf,
     place: PathBuf,
     force: bool,
@@ -32,9 +32,9 @@ impl AtomicFile {
             Some(dir) if dir != Path::new("") => dir,
             _ => Path::new("."),
         };
-        let aside = tempfile::Builder::new().prefix(prefix).tempfile_in(dir);
+        let temporary = tempfile::Builder::new().prefix(prefix).tempfile_in(dir);
         Ok(AtomicFile {
-            aside: aside.with_context(|| cannot(dir))?,
+            temporary: temporary.with_context(|| cannot(dir))?,
             dir: dir.to_owned(),
             place: place.to_owned(),
             force,
@@ -42,7 +42,7 @@ impl AtomicFile {
     }
 
     pub fn file(&mut self) -> &mut File {
-        self.aside.as_file_mut()
+        self.temporary.as_file_mut()
     }
 
     /// Error message for a failed write.
@@ -56,11 +56,11 @@ impl AtomicFile {
     /// If the file exists by now and `force` is not set, or the disk fails.
     pub fn keep(self) -> Result<()> {
         let what = || cannot(&self.dir);
-        self.aside.as_file().sync_all().with_context(what)?;
+        self.temporary.as_file().sync_all().with_context(what)?;
         let kept = if self.force {
-            self.aside.persist(&self.place)
+            self.temporary.persist(&self.place)
         } else {
-            self.aside.persist_noclobber(&self.place)
+            self.temporary.persist_noclobber(&self.place)
         };
         kept.map_err(|error| match error.error.kind() {
             io::ErrorKind::AlreadyExists => taken(&self.place),

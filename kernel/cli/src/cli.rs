@@ -201,7 +201,7 @@ pub fn main() -> ExitCode {
         _ => 1,
     };
     if !outlives_reader {
-        terminal::end_with_the_reader();
+        terminal::restore_sigpipe();
         terminal::end_if_stdout_fails(failed);
     }
     let result = match cli.command {
@@ -210,12 +210,12 @@ pub fn main() -> ExitCode {
         command => run(command, &cli.global),
     };
     let code = result.unwrap_or_else(|error| {
-        failure::tell(&error);
+        failure::print_error(&error);
         ExitCode::FAILURE
     });
     match terminal::finish() {
         Err(error) if !outlives_reader => {
-            failure::tell(&error);
+            failure::print_error(&error);
             ExitCode::from(failed)
         }
         _ => code,
@@ -274,7 +274,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Member(args) => {
             let command = async |session: &Session| commands::member::run(args, session).await;
-            done(global.learning(command).await)
+            done(global.run_and_update_servers(command).await)
         }
         Command::Certificate(args) => done(commands::certificate::run(args, global).await),
         Command::Snapshot(args) => done(commands::snapshot::run(args, global).await),
@@ -325,7 +325,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Image(args) => done(commands::image::run(args, global).await),
         Command::Status(args) => {
             let command = async |session: &Session| commands::status::run(&args, session).await;
-            done(global.learning(command).await)
+            done(global.run_and_update_servers(command).await)
         }
         Command::Wasm(args) => Ok(commands::wasm::run(&args)),
         Command::Compile(args) => Ok(commands::compile::run(&args)),
@@ -375,22 +375,22 @@ impl Global {
     }
 
     /// Runs a command about the servers, and then stores their addresses.
-    async fn learning(&self, command: impl AsyncFnOnce(&Session) -> Result<()>) -> Result<()> {
+    async fn run_and_update_servers(&self, command: impl AsyncFnOnce(&Session) -> Result<()>) -> Result<()> {
         let session = self.session()?;
         command(&session).await?;
-        self.learn(&session).await;
+        self.update_servers(&session).await;
         Ok(())
     }
 
     /// Writes the addresses of all servers into the context, so that later commands can fail over. Errors are only
     /// logged.
-    async fn learn(&self, session: &Session) {
+    async fn update_servers(&self, session: &Session) {
         let learned = async {
             let members = commands::status::ask(session).await?.members;
             let servers: Vec<String> = members.into_iter().map(|member| member.address).collect();
             let path = contexts::path(self.config.as_deref())?;
             let mut contexts = Contexts::load(&path)?;
-            if contexts.learn(session.context(), &servers) {
+            if contexts.update_servers(session.context(), &servers) {
                 contexts.save(&path)
             } else {
                 Ok(())

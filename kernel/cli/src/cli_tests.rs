@@ -6,7 +6,7 @@ fn parse(line: &str) -> Result<Cli, clap::Error> {
 }
 
 #[track_caller]
-fn understood(line: &str) {
+fn assert_parses(line: &str) {
     if let Err(error) = parse(line) {
         panic!("{line}: {error}");
     }
@@ -80,7 +80,7 @@ fn usual_command_lines_are_parsed() {
         "sampan __wasm --spec x",
         "sampan __complete sampan get -n x",
     ] {
-        understood(line);
+        assert_parses(line);
     }
 }
 
@@ -134,7 +134,7 @@ fn objects_are_made_and_changed_with_kubectls_flags() {
         "sampan auth can-i delete pod/web -n team",
         "sampan auth can-i * * -q",
     ] {
-        understood(line);
+        assert_parses(line);
     }
 }
 

@@ -65,7 +65,7 @@ pub fn refuse(error: &clap::Error) -> ExitCode {
     let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     let root = cli::command();
     match unsupported::instead(&args, error, &root) {
-        Some(text) => terminal::complain(&format!("error: {text}")),
+        Some(text) => terminal::error_line(&format!("error: {text}")),
         None => {
             // There is no way to report a failure of printing.
             let _ = error.print();

@@ -311,7 +311,7 @@ impl Contexts {
 
     /// Sets the servers (`HOST:PORT`) of a context's cluster, so that later commands can fail over. The first address,
     /// which the user has configured, stays first. Returns whether the context has changed.
-    pub fn learn(&mut self, name: &str, servers: &[String]) -> bool {
+    pub fn update_servers(&mut self, name: &str, servers: &[String]) -> bool {
         let context = self.contexts.iter().find(|known| known.name == name);
         let cluster = context.map(|known| known.context.cluster.clone());
         let cluster = self
@@ -365,16 +365,19 @@ mod tests {
         contexts.put(&access("c"));
         let servers = |list: &[&str]| list.iter().map(|server| (*server).to_owned()).collect::<Vec<_>>();
         assert!(
-            !contexts.learn("c", &servers(&["10.0.0.1:7443"])),
+            !contexts.update_servers("c", &servers(&["10.0.0.1:7443"])),
             "one server is where the user found it"
         );
-        assert!(!contexts.learn("other", &servers(&["10.0.0.1:7443", "10.0.0.2:7443"])));
-        assert!(contexts.learn("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
-        assert!(!contexts.learn("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
+        assert!(!contexts.update_servers("other", &servers(&["10.0.0.1:7443", "10.0.0.2:7443"])));
+        assert!(contexts.update_servers("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
+        assert!(!contexts.update_servers("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
         let known = contexts.access(Some("c")).unwrap();
         assert_eq!(known.server, "https://127.0.0.1:7443,https://10.0.0.2:7443");
         assert_eq!(known.tls_server_name, SERVERS_HOST);
-        assert!(contexts.learn("c", &servers(&["127.0.0.1:7443"])), "the other is gone");
+        assert!(
+            contexts.update_servers("c", &servers(&["127.0.0.1:7443"])),
+            "the other is gone"
+        );
         assert_eq!(contexts.access(Some("c")).unwrap().server, "https://127.0.0.1:7443");
     }
 

@@ -28,7 +28,7 @@ static GLOBAL: OnceLock<Global> = OnceLock::new();
 
 static FROM_MANIFESTS: Mutex<Vec<&'static CustomKind>> = Mutex::new(Vec::new());
 
-/// With the reason if the server could not be asked.
+/// The server's custom kinds, or the reason why the request for them failed.
 static FROM_SERVER: OnceLock<Result<Vec<&'static CustomKind>, String>> = OnceLock::new();
 
 /// Lets later look-ups ask the cluster that these flags select.
@@ -37,7 +37,7 @@ pub fn use_cluster(global: &Global) {
 }
 
 /// Notes the kind that a manifest defines, so that its objects are known before the definition is applied.
-pub fn learn(manifest: &Value) {
+pub fn register_definition(manifest: &Value) {
     if !is_definition(manifest) {
         return;
     }

@@ -14,9 +14,9 @@ pub struct AlreadyReported;
 pub struct Unreachable(pub String);
 
 /// Prints an error, unless it has been printed already.
-pub fn tell(error: &anyhow::Error) {
+pub fn print_error(error: &anyhow::Error) {
     if !error.is::<AlreadyReported>() {
-        terminal::complain(&words(error));
+        terminal::error_line(&words(error));
     }
 }
 
@@ -74,7 +74,7 @@ impl ErrorTracker {
     /// Prints an error.
     pub fn fail(&mut self, error: &anyhow::Error) {
         self.failed = true;
-        tell(error);
+        print_error(error);
     }
 
     /// Reports whether there was an error.

@@ -58,8 +58,8 @@ impl Component {
 
     /// Returns name, version and summary in one line.
     pub fn describe(&self) -> String {
-        let said = self.loaded.description();
-        let line = format!("{} {}: {}", said.name, said.version, said.summary);
+        let described = self.loaded.description();
+        let line = format!("{} {}: {}", described.name, described.version, described.summary);
         line.chars().take(200).collect()
     }
 

@@ -77,13 +77,13 @@ pub fn service_port<'a>(service: &'a Doc, wanted: &str) -> Result<&'a Value> {
         None => bail!(
             "{} has no port {wanted}: it has {}",
             service.full_name(),
-            said(ports, "port")
+            format_ports(ports, "port")
         ),
     }
 }
 
 /// Lists ports for an error message.
-pub fn said(ports: &[Value], field: &str) -> String {
+pub fn format_ports(ports: &[Value], field: &str) -> String {
     let one = |port: &Value| match port["name"].as_str() {
         Some(name) => format!("{} ({name})", port[field]),
         None => port[field].to_string(),

@@ -63,7 +63,7 @@ pub fn note(line: &str) {
 }
 
 /// Says on stderr that a list is empty; `None` stands for all namespaces.
-pub fn tell_empty(namespace: Option<&str>) {
+pub fn note_no_resources(namespace: Option<&str>) {
     match namespace {
         Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
         None => eprintln!("No resources found"),
@@ -78,7 +78,7 @@ pub fn warn_of(problems: &[NodeProblem]) {
 }
 
 /// Prints an error to stderr.
-pub fn complain(text: &str) {
+pub fn error_line(text: &str) {
     let red = coloured(&std::io::stderr());
     let text = printable(text);
     match text.split_once(':') {
@@ -89,7 +89,7 @@ pub fn complain(text: &str) {
 
 /// Restores the default action of SIGPIPE, so that `sampan get pods | head -1` ends quietly. Not for servers, which
 /// must survive a closed pipe.
-pub fn end_with_the_reader() {
+pub fn restore_sigpipe() {
     // SAFETY: called from `main` while the process has one thread; SIG_DFL is a valid disposition.
     unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
 }
@@ -116,7 +116,7 @@ pub fn end_if_stdout_fails(code: u8) {
         let message = panic.payload().downcast_ref::<String>();
         match message.and_then(|message| message.strip_prefix("failed printing to ")) {
             Some(reason) => {
-                complain(&format!("error: cannot write to {reason}"));
+                error_line(&format!("error: cannot write to {reason}"));
                 std::process::exit(code.into());
             }
             None => report(panic),

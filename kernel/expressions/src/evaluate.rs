@@ -322,7 +322,7 @@ fn as_bool(value: Evaluated<Value<'_>>) -> Evaluated<bool> {
     }
 }
 
-/// Returns the value within an optional, and whether there was one around it.
+/// Unwraps an optional, and returns whether the value was one.
 fn unwrapped(value: Value<'_>) -> (Option<Value<'_>>, bool) {
     match value {
         Value::Optional(value) => (value.as_deref().cloned(), true),

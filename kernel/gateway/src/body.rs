@@ -82,7 +82,7 @@ pub async fn read_authenticated(api: &Backend, body: RequestBody) -> Result<Byte
         .upper()
         .is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES);
     if !api.has_certificate() && is_large {
-        // The cheapest call. Only its authentication counts.
+        // The cheapest call serves to authenticate the client. Any other result is ignored.
         if let Err(error) = api.discover("v1", "pods").await
             && error.reason == Reason::Unauthorized
         {

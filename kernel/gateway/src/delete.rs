@@ -92,7 +92,7 @@ fn request(call: &Call, options: DeleteOptions) -> Result<rpc::DeleteRequest, Fa
         expect: expect.map_err(|_| Failure::bad_request("preconditions.resourceVersion must be a number"))?,
         uid: preconditions.uid.unwrap_or_default(),
         propagation: propagation.into(),
-        // Kubernetes takes a negative period for one second.
+        // Kubernetes treats a negative grace period as one second.
         grace_period_seconds: grace.map(|seconds| {
             if seconds < 0 {
                 1

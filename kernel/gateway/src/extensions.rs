@@ -37,7 +37,7 @@ pub async fn serve(api: &Backend, request: Request<RequestBody>) -> Result<Respo
     let request = rpc::ExtensionRequest {
         method: head.method.as_str().to_owned(),
         target: match head.uri.query() {
-            // The server would answer a hash of OpenAPI that is not its own with a redirect.
+            // OpenAPI requests lose their query: the extension server would redirect a request with a hash that is not its own.
             Some(query) if !head.uri.path().starts_with("/openapi/") => format!("{}?{query}", head.uri.path()),
             _ => head.uri.path().to_owned(),
         },

@@ -5,7 +5,7 @@ use tokio::{
     sync::Semaphore,
 };
 
-/// Size from which on a conversion takes milliseconds, and so far longer than a change of threads.
+/// Size from which a conversion takes milliseconds, which is far longer than a switch of threads.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// Limits the conversions at once, and so the memory of their parsed JSON.

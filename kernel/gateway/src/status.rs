@@ -107,7 +107,7 @@ impl From<ApiError> for Failure {
                 let cause = json!({"reason": "ResourceVersionTooLarge", "message": "Too large resource version"});
                 failure.details = json!({"causes": [cause], "retryAfterSeconds": 1});
             }
-            // With details, kubectl prints the causes of this reason in place of the message.
+            // If an `Invalid` Status has details, kubectl prints their causes in place of the message.
             Reason::Invalid if error.causes.is_empty() && subject.is_some() => {
                 let why = error
                     .message

@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn aliases_expand_in_proportion_to_the_text() {
-        // Each of them is within the limits of the largest body.
+        // Both texts are within the absolute limits, so only the budget for their length refuses them.
         for text in [nested_aliases("{k: {}}", 4), nested_aliases(&"x".repeat(1000), 3)] {
             let error = parse::<Json>(&text).err().unwrap();
             assert!(is_over_budget(&error), "{error}");

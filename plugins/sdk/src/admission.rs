@@ -214,11 +214,11 @@ macro_rules! export_admission {
             struct Export;
             impl lifecycle::Guest for Export {
                 fn describe() -> lifecycle::Description {
-                    let said = <$policy as Admission>::describe();
+                    let described = <$policy as Admission>::describe();
                     lifecycle::Description {
-                        name: said.name,
-                        version: said.version,
-                        summary: said.summary,
+                        name: described.name,
+                        version: described.version,
+                        summary: described.summary,
                     }
                 }
                 fn configure(config: String) -> Result<(), String> {

@@ -128,11 +128,11 @@ macro_rules! export_controller {
             struct Export;
             impl lifecycle::Guest for Export {
                 fn describe() -> lifecycle::Description {
-                    let said = <$policy as $crate::controller::Controller>::describe();
+                    let described = <$policy as $crate::controller::Controller>::describe();
                     lifecycle::Description {
-                        name: said.name,
-                        version: said.version,
-                        summary: said.summary,
+                        name: described.name,
+                        version: described.version,
+                        summary: described.summary,
                     }
                 }
                 fn configure(config: String) -> Result<(), String> {

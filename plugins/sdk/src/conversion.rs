@@ -111,11 +111,11 @@ macro_rules! export_conversion {
             struct Export;
             impl lifecycle::Guest for Export {
                 fn describe() -> lifecycle::Description {
-                    let said = <$policy as Conversion>::describe();
+                    let described = <$policy as Conversion>::describe();
                     lifecycle::Description {
-                        name: said.name,
-                        version: said.version,
-                        summary: said.summary,
+                        name: described.name,
+                        version: described.version,
+                        summary: described.summary,
                     }
                 }
                 fn configure(config: String) -> Result<(), String> {

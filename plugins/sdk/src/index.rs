@@ -41,6 +41,9 @@ enum Outcome {
 }
 
 /// An index of the nodes for one kind of pods.
+///
+/// `heap` has an entry for each feasible node in `outcomes`. Any other entry is outdated. `numbers` maps each reason to its
+/// position in `reasons`.
 pub struct Index<R> {
     /// By node number.
     outcomes: Vec<Outcome>,

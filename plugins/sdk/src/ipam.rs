@@ -226,11 +226,11 @@ macro_rules! export_ipam {
             struct Export;
             impl lifecycle::Guest for Export {
                 fn describe() -> lifecycle::Description {
-                    let said = <$policy as $crate::ipam::Ipam>::describe();
+                    let described = <$policy as $crate::ipam::Ipam>::describe();
                     lifecycle::Description {
-                        name: said.name,
-                        version: said.version,
-                        summary: said.summary,
+                        name: described.name,
+                        version: described.version,
+                        summary: described.summary,
                     }
                 }
                 fn configure(config: String) -> Result<(), String> {

@@ -105,6 +105,9 @@ type EntryKey<P> = <<P as Policy>::Entry as TableEntry>::Key;
 type Op<P> = <<P as Policy>::Entry as TableEntry>::Op;
 
 /// Adapts a policy to its contract.
+///
+/// `claims` is the inverse of `desired`: it lists a key under an entry key exactly if `desired` has that entry for the key.
+/// Neither holds an empty collection.
 pub struct Planner<P: Policy> {
     policy: P,
     view: View,

@@ -12,7 +12,7 @@ fn ranges_of_a_nodes_pods_are_sound() {
         range("10.42.3.0/24, fd42:0:0:3::/64").to_string(),
         "10.42.3.0/24,fd42:0:0:3::/64"
     );
-    for (wrong, said) in [
+    for (wrong, expected) in [
         ("10.42.0.0", "expected a range of addresses, as in 10.42.0.0/24"),
         ("", "expected a range of addresses"),
         ("10.42.0.0/30", "too small: expected a range of IPv4 of /8 to /29"),
@@ -31,7 +31,7 @@ fn ranges_of_a_nodes_pods_are_sound() {
         ("10.0.0.0/8,fd42::/112", "fewer addresses of IPv6"),
     ] {
         let error = of_node(wrong).unwrap_err();
-        assert!(error.contains(said), "{wrong}: {error}");
+        assert!(error.contains(expected), "{wrong}: {error}");
     }
 }
 
@@ -40,7 +40,7 @@ fn ranges_of_a_cluster_go_together() {
     let both = ClusterRanges::read("10.42.0.0/16,fd42::/56", "10.96.0.0/12,fd96::/112").unwrap();
     assert!(both.is_dual());
     assert_eq!(ClusterRanges::read("", ""), Ok(ClusterRanges::default()));
-    for (pods, services, said) in [
+    for (pods, services, expected) in [
         ("10.42.0.0/16,fd42::/56", "", "give both or neither one (--service-cidr"),
         (
             "",
@@ -70,7 +70,7 @@ fn ranges_of_a_cluster_go_together() {
         ),
     ] {
         let error = ClusterRanges::read(pods, services).unwrap_err();
-        assert!(error.contains(said), "{pods} {services}: {error}");
+        assert!(error.contains(expected), "{pods} {services}: {error}");
     }
 }
 
@@ -92,7 +92,7 @@ fn a_nodes_ranges_are_of_its_clusters_families_and_away_from_services() {
     let single = ClusterRanges::default();
     let small = ClusterRanges::read("10.42.0.0/24", "").unwrap();
     let dual = ClusterRanges::read("10.42.0.0/16,fd42::/56", "10.96.0.0/12,fd96::/112").unwrap();
-    for (cluster, node, said) in [
+    for (cluster, node, expected) in [
         (
             single,
             "10.96.3.0/24",
@@ -113,7 +113,7 @@ fn a_nodes_ranges_are_of_its_clusters_families_and_away_from_services() {
         (dual, "10.43.0.0/24,fd42::/64", "as in 10.42.0.0/24,fd42::/64, or"),
     ] {
         let error = cluster.admits(range(node)).unwrap_err();
-        assert!(error.contains(said), "{node}: {error}");
+        assert!(error.contains(expected), "{node}: {error}");
     }
     for (cluster, node) in [
         (single, "10.42.0.0/16"),

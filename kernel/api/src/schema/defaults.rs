@@ -84,7 +84,7 @@ pub fn default_pull_policy(image: &str) -> &'static str {
 fn rolling_update(strategy: &mut Map<String, Value>) -> Defaults {
     match text(strategy, "type") {
         "" | "RollingUpdate" => vec![("rollingUpdate", json!({}))],
-        // Left from a RollingUpdate whose fields were defaults.
+        // The object may still have the defaulted `rollingUpdate` of its former strategy.
         "Recreate" | "OnDelete" => {
             strategy.remove("rollingUpdate");
             Vec::new()
@@ -272,7 +272,7 @@ pub fn complete_pod(spec: &mut Value) -> bool {
     changed
 }
 
-/// A container requests what it is limited to, if it does not say otherwise.
+/// Defaults each missing request of a container to its limit.
 fn request_limits(container: &mut Map<String, Value>) -> bool {
     let Some(Value::Object(resources)) = container.get_mut("resources") else {
         return false;
@@ -292,7 +292,7 @@ fn request_limits(container: &mut Map<String, Value>) -> bool {
     requests.len() != before
 }
 
-/// On the node's network, a port of a container is one of the node.
+/// Defaults `hostPort` to `containerPort`: on the node's network, a container's port is a port of the node.
 fn open_on_host(port: &mut Map<String, Value>) -> bool {
     let number = port.get("containerPort").cloned();
     let is_open = port.get("hostPort").is_some_and(|number| *number != 0);

@@ -143,8 +143,8 @@ fn complete_fields(schema: &Schema, of: &Type, fields: &mut Map<String, Value>) 
     changed
 }
 
-/// Completes the fields that a value has, and adds none. The defaults of a Job depend on each other, so in a template they
-/// would outlast a change of the field that they came from.
+/// Completes the fields that a value has, and adds none. The defaults of a Job depend on each other, so a default stored in a
+/// template would go stale when the field that it depends on changes.
 fn complete_given(schema: &Schema, of: &FieldType, value: &mut Value) -> bool {
     let given = value.clone();
     complete_value(schema, of, value);
@@ -154,7 +154,7 @@ fn complete_given(schema: &Schema, of: &FieldType, value: &mut Value) -> bool {
     *value != given
 }
 
-/// Returns whether a value means the same as no value.
+/// Returns whether a value is equivalent to an absent field: null, an empty list or an empty map.
 fn is_nothing(of: &FieldType, value: &Value) -> bool {
     match (of, value) {
         (_, Value::Null) => true,
@@ -164,7 +164,7 @@ fn is_nothing(of: &FieldType, value: &Value) -> bool {
     }
 }
 
-/// Returns whether a field gets its default. To Kubernetes, an empty text is none, and so is a 0 in some types.
+/// Returns whether a field gets its default. Kubernetes treats an empty string as unset, and in some types a 0, too.
 fn is_unset(of: &Type, value: Option<&Value>) -> bool {
     match value {
         None => true,
@@ -216,7 +216,7 @@ impl Reader {
         let Support::Refused { accepted, reason } = &field.support else {
             return;
         };
-        // Of two possible values of a bool, the one that is not listed is refused, also if it is false.
+        // If the table lists an accepted value for a bool, the other value is refused, even if it is `false`.
         let is_harmless = is_empty(value) && (accepted.is_empty() || !value.is_boolean());
         if !is_harmless && !accepted.contains(value) {
             let message = || match (value, accepted.is_empty()) {
@@ -296,7 +296,7 @@ fn is_base64(text: &str) -> bool {
     STANDARD.decode(text).is_ok() || STANDARD.decode(text.replace(['\r', '\n'], "")).is_ok()
 }
 
-/// Returns whether a value asks for nothing.
+/// Returns whether a value is null or the zero value of its type.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,

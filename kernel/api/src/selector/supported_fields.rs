@@ -18,7 +18,7 @@ const POD: &[SupportedField] = &[
     ("status.phase", "Pending"),
     ("status.podIP", ""),
     ("status.nominatedNodeName", ""),
-    // Kubernetes lacks it. With it, the controller `volume-binder` is not called for other pods.
+    // Kubernetes lacks this field. The controller `volume-binder` selects by it, so pods without claims do not trigger it.
     ("spec.hasClaims", "false"),
 ];
 

@@ -81,7 +81,7 @@ mod tests {
             wrong("Secret", &json!({"data": {"a": "eA=="}, "stringData": {"a": "x"}})),
             []
         );
-        for (kind, more, field, said) in [
+        for (kind, more, field, expected) in [
             (
                 "ConfigMap",
                 json!({"data": {"a/b": "x"}}),
@@ -112,7 +112,7 @@ mod tests {
             let [(at, message)] = &wrong[..] else {
                 panic!("{more}: {wrong:?}")
             };
-            assert!(at == field && message.contains(said), "{more}: {at}: {message}");
+            assert!(at == field && message.contains(expected), "{more}: {at}: {message}");
         }
     }
 

@@ -158,12 +158,12 @@ mod tests {
         pairs.collect()
     }
 
-    fn one(list: &str, more: &Value, field: &str, said: &str) {
+    fn one(list: &str, more: &Value, field: &str, expected: &str) {
         let wrong = wrong(list, more);
         let [(at, message)] = &wrong[..] else {
             panic!("{more}: {wrong:?}")
         };
-        assert!(at == field && message.contains(said), "{more}: {at}: {message}");
+        assert!(at == field && message.contains(expected), "{more}: {at}: {message}");
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(wrong("containers", &good), []);
         assert_eq!(wrong("containers", &json!({"lifecycle": {}})), []);
         let both = json!({"exec": {"command": ["a"]}, "httpGet": get});
-        for (more, field, said) in [
+        for (more, field, expected) in [
             (
                 json!({"livenessProbe": both}),
                 "livenessProbe",
@@ -201,7 +201,7 @@ mod tests {
                 "required: one of exec, httpGet, sleep",
             ),
         ] {
-            one("containers", &more, field, said);
+            one("containers", &more, field, expected);
         }
     }
 
@@ -241,7 +241,7 @@ mod tests {
             "env[0].valueFrom.fieldRef.fieldPath",
             json!({"secretKeyRef": {}, "configMapKeyRef": {}}),
         );
-        for (more, field, said) in [
+        for (more, field, expected) in [
             (
                 from(json!("x"), field("metadata.name")),
                 "env[0].valueFrom",
@@ -278,7 +278,7 @@ mod tests {
                 "\"v2\" is not v1",
             ),
         ] {
-            one("containers", &more, field, said);
+            one("containers", &more, field, expected);
         }
     }
 }

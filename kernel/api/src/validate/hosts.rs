@@ -105,12 +105,12 @@ mod tests {
     }
 
     fn all(cases: &[(Value, &str, &str)]) {
-        for (more, field, said) in cases {
+        for (more, field, expected) in cases {
             let wrong = wrong(more);
             let [(at, message)] = &wrong[..] else {
                 panic!("{more}: {wrong:?}")
             };
-            assert!(at == field && message.contains(said), "{more}: {at}: {message}");
+            assert!(at == field && message.contains(expected), "{more}: {at}: {message}");
         }
     }
 

@@ -57,7 +57,7 @@ pub(super) fn limit_range(spec: &Value, causes: &mut Vec<Cause>) {
         if !types.insert(of) {
             add(format!("{at}.type"), format!("\"{of}\" is a duplicate"), causes);
         }
-        // By resource, the last of the fields that must ascend.
+        // For each resource, the previous field with an amount. The amounts must ascend in the order of the fields below.
         let mut lower = BTreeMap::new();
         for field in ["min", "defaultRequest", "default", "max", "maxLimitRequestRatio"] {
             for (name, amount) in amounts(&format!("{at}.{field}"), &item[field], causes) {

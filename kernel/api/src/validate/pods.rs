@@ -212,7 +212,7 @@ mod tests {
             "initContainers": [{"name": "i", "image": "i", "ports": [{"containerPort": 80, "hostPort": 8080}]}]});
         let one = |port: Value| ports(json!([port]));
         let first = |field: &str| format!("containers[0].ports[0].{field}");
-        for (more, field, said) in [
+        for (more, field, expected) in [
             (
                 one(json!({"containerPort": 80, "hostPort": 70_000})),
                 first("hostPort"),
@@ -268,7 +268,7 @@ mod tests {
             let [(at, message)] = &wrong[..] else {
                 panic!("{more}: {wrong:?}")
             };
-            assert!(*at == field && message.contains(said), "{more}: {at}: {message}");
+            assert!(*at == field && message.contains(expected), "{more}: {at}: {message}");
         }
     }
 

@@ -38,10 +38,10 @@ pub(super) fn priority_class(class: &Object, causes: &mut Vec<Cause>) {
     let system = SYSTEM_CLASSES.iter().find(|(known, ..)| *known == name);
     match (system, value) {
         (_, None) => cause("value", "required: a whole number".to_owned()),
-        (Some((_, worth, _)), Some(value)) if i64::from(*worth) != value => {
+        (Some((_, system_value, _)), Some(value)) if i64::from(*system_value) != value => {
             cause(
                 "value",
-                format!("{value} is not {worth}, which this class of the system is worth"),
+                format!("{value} is not {system_value}, which this class of the system is worth"),
             );
         }
         (Some(_), Some(_)) => {}

@@ -142,12 +142,12 @@ mod tests {
 
     /// Checks that each value is wrong in one field, with this message.
     fn all(cases: &[(Value, &str, &str)]) {
-        for (spec, field, said) in cases {
+        for (spec, field, expected) in cases {
             let causes = of("web", spec);
             let [Cause { field: at, message }] = &causes[..] else {
                 panic!("{spec}: {causes:?}")
             };
-            assert!(at == field && message.contains(said), "{spec}: {at}: {message}");
+            assert!(at == field && message.contains(expected), "{spec}: {at}: {message}");
         }
     }
 
@@ -178,7 +178,7 @@ mod tests {
             assert_eq!(of(name, &json!({})), [], "{name}");
         }
         let longer = "a".repeat(64);
-        for (name, said) in [
+        for (name, expected) in [
             ("9bad", "\"9bad\" is not a valid name of a Service"),
             ("a.b", "is not a valid name of a Service"),
             (longer.as_str(), "63 at most"),
@@ -188,7 +188,10 @@ mod tests {
             let [Cause { field, message }] = &causes[..] else {
                 panic!("{name}: {causes:?}")
             };
-            assert!(field == "metadata.name" && message.contains(said), "{name}: {message}");
+            assert!(
+                field == "metadata.name" && message.contains(expected),
+                "{name}: {message}"
+            );
         }
         let made = |prefix: &str| {
             let service =

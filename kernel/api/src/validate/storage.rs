@@ -89,7 +89,7 @@ pub(super) fn volume(volume: &Object, spec: &Value, causes: &mut Vec<Cause>) {
     if !spec["csi"].is_null() {
         name("spec.csi.driver".to_owned(), &spec["csi"]["driver"], causes);
     }
-    // So no two volumes have the same data.
+    // The handle names the data, so this rule keeps two volumes from sharing it.
     if storage::has_driver(volume) && spec["csi"]["volumeHandle"] != volume.metadata.name {
         add("spec.csi.volumeHandle".to_owned(), "must be the volume's name", causes);
     }

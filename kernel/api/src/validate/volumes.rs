@@ -189,13 +189,13 @@ mod tests {
         causes.into_iter().map(|cause| (cause.field, cause.message)).collect()
     }
 
-    fn one(volumes: &Value, mounts: &Value, field: &str, said: &str) {
+    fn one(volumes: &Value, mounts: &Value, field: &str, expected: &str) {
         let wrong = wrong(volumes, mounts);
         let [(at, message)] = &wrong[..] else {
             panic!("{volumes} {mounts}: {wrong:?}")
         };
         assert!(
-            at == field && message.contains(said),
+            at == field && message.contains(expected),
             "{volumes} {mounts}: {at}: {message}"
         );
     }
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn volumes_have_a_name_and_one_source() {
         let in_item = |volume: Value| json!([{"name": "a"}, volume]);
-        for (volume, field, said) in [
+        for (volume, field, expected) in [
             (json!({"emptyDir": {}}), "name", "\"\" is not a valid name of a volume"),
             (json!({"name": "A_b"}), "name", "63 at most"),
             (json!({"name": "a"}), "name", "\"a\" is a duplicate"),
@@ -251,7 +251,7 @@ mod tests {
             ),
         ] {
             let field = format!("spec.volumes[1].{field}");
-            one(&in_item(volume), &json!([]), field.trim_end_matches('.'), said);
+            one(&in_item(volume), &json!([]), field.trim_end_matches('.'), expected);
         }
     }
 
@@ -259,7 +259,7 @@ mod tests {
     fn mounts_name_a_volume_and_have_a_path_of_their_own() {
         let volumes = json!([{"name": "a"}]);
         let mounts = |mount: Value| json!([{"name": "a", "mountPath": "/a"}, mount]);
-        for (mount, field, said) in [
+        for (mount, field, expected) in [
             (
                 json!({"name": "b", "mountPath": "/b"}),
                 "name",
@@ -277,7 +277,7 @@ mod tests {
             ),
         ] {
             let field = format!("spec.containers[0].volumeMounts[1].{field}");
-            one(&volumes, &mounts(mount), &field, said);
+            one(&volumes, &mounts(mount), &field, expected);
         }
     }
 }

@@ -127,7 +127,7 @@ pub(super) mod tests {
         causes.into_iter().map(|cause| (cause.field, cause.message)).collect()
     }
 
-    /// Checks that a spec is valid, and that each change of a field makes it invalid for one cause with the given text.
+    /// Asserts that a spec is valid, and that each change of a field yields one cause, which has the given text.
     pub fn assert_causes(kind: &str, valid: &Value, changes: &[(&str, Value, &str)]) {
         let version = crate::kinds::of_name(kind).unwrap().api_version;
         let causes = |spec: &Value| {
@@ -154,7 +154,7 @@ pub(super) mod tests {
         ] {
             assert_eq!(wrong("Deployment", &more), [], "{more}");
         }
-        for (more, field, said) in [
+        for (more, field, expected) in [
             (
                 json!({"strategy": {"type": "Recreate", "rollingUpdate": {"maxSurge": 1}}}),
                 "spec.strategy.rollingUpdate",
@@ -180,7 +180,7 @@ pub(super) mod tests {
             let [(at, message)] = &wrong[..] else {
                 panic!("{more}: {wrong:?}")
             };
-            assert!(at == field && message.contains(said), "{more}: {at}: {message}");
+            assert!(at == field && message.contains(expected), "{more}: {at}: {message}");
         }
         // A ReplicaSet has no deadline.
         assert_eq!(wrong("ReplicaSet", &json!({"minReadySeconds": 700})), []);

@@ -167,7 +167,7 @@ pub fn conclude(
         Ok(written) => {
             written.warnings.iter().for_each(|warning| ready.manifest.warn(warning));
             let doc = written.object.as_ref().unwrap_or(&ready.doc);
-            errors.note(write_flags.say(doc, done.unwrap_or(word(written.outcome))));
+            errors.note(write_flags.print_result(doc, done.unwrap_or(word(written.outcome))));
         }
         Err(error) => errors.fail(&ready.manifest.locate_any(error)),
     }
@@ -205,7 +205,7 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
         let is_conflict = result.as_ref().err().and_then(failure::reason) == Some(Reason::Conflict);
         let done = args.mode.server_side.then_some("serverside-applied");
         conclude(ready, result, done, &args.write_flags, &mut errors);
-        // A manifest with a revision conflicts if that is outdated, too.
+        // An outdated revision in the manifest causes a conflict, too, and the advice does not apply to it.
         if args.mode.server_side && is_conflict && ready.doc.revision() == 0 {
             eprintln!("{}", server_side::CONFLICT_ADVICE);
         }
@@ -213,7 +213,7 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
     }
     sorted.unknown.iter().for_each(|error| errors.fail(error));
     match pruning {
-        // An object could be missing among the applied ones only because of an error.
+        // An object whose apply failed could be missing from the applied ones, and would be pruned.
         Some(_) if errors.failed() => terminal::warn("nothing is pruned because of the errors above"),
         Some(pruning) => {
             let unselected = &sorted.unselected;

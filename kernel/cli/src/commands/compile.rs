@@ -16,7 +16,7 @@ pub struct CompileArgs {
 
 /// Returns a compiler that runs child processes of this executable, even if the file has been replaced on disk. The
 /// built-in plugins are precompiled.
-pub fn apart() -> Compiler {
+pub fn in_child_process() -> Compiler {
     Compiler::in_child_process("/proc/self/exe", [NAME]).with_precompiled(precompiled())
 }
 

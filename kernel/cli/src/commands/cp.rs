@@ -125,7 +125,7 @@ impl Container<'_> {
             match tested {
                 Ok(end @ (End::Interrupted(_) | End::Exited(129..))) => return Ok(end),
                 Ok(end) => end == End::Exited(0),
-                // Without the program `test`, the destination is taken as the new name.
+                // If the container has no program `test`, the destination counts as the new name, not as a directory.
                 Err(error) if failure::reason(&error) == Some(Reason::BadRequest) => false,
                 Err(error) => return Err(error),
             }

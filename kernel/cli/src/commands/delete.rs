@@ -91,7 +91,7 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
     let mut errors = ErrorTracker::default();
     let (targets, unknown) = args.targets(session)?;
     let mut docs = objects(&args, targets, session, &scope, &mut errors).await?;
-    // A definition would take its objects with it, before their own deletion.
+    // Definitions go last: deleting one deletes its objects, whose own deletion would then fail.
     docs.sort_by_key(|doc| crate::custom_kinds::is_definition(&doc.value));
     if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.built_in_kind() == "Pod") {
         terminal::warn(
@@ -102,7 +102,7 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
     let mut going = Vec::new();
     for doc in docs {
         if let Some(outcome) = errors.note(args.delete(&doc, grace, session).await).flatten() {
-            args.say(&doc);
+            args.print_result(&doc);
             if args.dry_run == DryRun::None && (outcome == Outcome::Deleting || args.cascade == Cascade::Foreground) {
                 going.push(doc);
             }
@@ -240,7 +240,7 @@ impl DeleteArgs {
         self.all || selectors.iter().any(selects)
     }
 
-    fn say(&self, doc: &Doc) {
+    fn print_result(&self, doc: &Doc) {
         if self.output.is_some() {
             println!("{}", doc.full_name());
             return;

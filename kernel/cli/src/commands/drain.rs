@@ -198,10 +198,10 @@ async fn evict(pod: &Doc, args: &DrainArgs, session: &Session) -> Result<()> {
             Err(error) if failure::reason(&error) == Some(Reason::TooManyRequests) => {
                 let what = format!("error when evicting pods/\"{}\" -n \"{}\"", pod.name(), pod.namespace());
                 if is_dry_run {
-                    terminal::complain(&format!("{what}: {error:#}"));
+                    terminal::error_line(&format!("{what}: {error:#}"));
                     return Err(AlreadyReported.into());
                 }
-                terminal::complain(&format!(
+                terminal::error_line(&format!(
                     "{what} (will retry after {EVICTION_RETRY_DELAY:?}): {error:#}"
                 ));
                 tokio::time::sleep(EVICTION_RETRY_DELAY).await;

@@ -160,7 +160,7 @@ fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, 
     }
     if first && !single {
         let namespaced = groups.iter().any(|(kind, _)| kind.namespaced);
-        terminal::tell_empty((namespaced && !args.all_namespaces).then_some(session.namespace.as_str()));
+        terminal::note_no_resources((namespaced && !args.all_namespaces).then_some(session.namespace.as_str()));
     }
     Ok(())
 }

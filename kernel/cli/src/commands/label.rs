@@ -105,7 +105,7 @@ async fn change(args: &LabelArgs, map: &MetadataMap, doc: &Doc, changes: &Change
     let before = doc.at(&format!("/metadata/{}", map.field));
     let (patch, done) = difference(before, changes, args.overwrite, map)?;
     if patch.is_empty() {
-        return args.write_flags.say(doc, &format!("not {}", map.done));
+        return args.write_flags.print_result(doc, &format!("not {}", map.done));
     }
     let patch = json!({"metadata": {map.field: patch}});
     args.write_flags

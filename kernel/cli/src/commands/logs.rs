@@ -139,7 +139,7 @@ async fn pods(args: &LogsArgs, session: &Session) -> Result<Vec<Doc>> {
         scope.check()?;
         let found = session.list(&scope.selection(kind, session)).await?.objects;
         if found.is_empty() {
-            terminal::tell_empty(Some(&session.namespace));
+            terminal::note_no_resources(Some(&session.namespace));
         }
         return Ok(found);
     }
@@ -195,7 +195,7 @@ async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session)
         previous: args.previous,
         timestamps: args.timestamps || args.since_time.is_some(),
         since_seconds: args.since_seconds(Timestamp::now()),
-        // Older nodes ignore it, so `SinceFilter` does this.
+        // Older nodes ignore this field, so `SinceFilter` filters on the client.
         since_time: None,
     };
     let mut stream = session.once(async { session.runtime().logs(request).await }).await?;

@@ -82,7 +82,10 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         } else {
             "patched"
         };
-        errors.note(args.write_flags.say(written.object.as_ref().unwrap_or(&doc), word));
+        errors.note(
+            args.write_flags
+                .print_result(written.object.as_ref().unwrap_or(&doc), word),
+        );
     }
     errors.finish()
 }

@@ -147,17 +147,17 @@ async fn listen(place: &[IpAddr], mut port: u16) -> Result<Vec<TcpListener>> {
             Err(error) => failures.push((at, error)),
         }
     }
-    let said = |at: SocketAddr| format!("unable to listen on {at}: is the port in use?");
+    let listen_error = |at: SocketAddr| format!("unable to listen on {at}: is the port in use?");
     if listeners.is_empty()
         && let Some((at, error)) = failures.pop()
     {
-        return Err(error).context(said(at));
+        return Err(error).context(listen_error(at));
     }
     // No warning on hosts without IPv6.
     for (at, error) in failures {
         let lacking = [Errno::ADDRNOTAVAIL, Errno::AFNOSUPPORT].map(Errno::raw_os_error);
         if !error.raw_os_error().is_some_and(|number| lacking.contains(&number)) {
-            terminal::warn(&format!("{}: {error}", said(at)));
+            terminal::warn(&format!("{}: {error}", listen_error(at)));
         }
     }
     Ok(listeners)
@@ -190,7 +190,7 @@ fn remote(named: &Doc, pod: &Doc, wanted: &str) -> Result<u16> {
         None => bail!(
             "pod {} has no port {wanted}: it has {}",
             pod.name(),
-            owner_pods::said(&ports, "containerPort")
+            owner_pods::format_ports(&ports, "containerPort")
         ),
     }
 }
@@ -202,7 +202,7 @@ async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Re
         let way = way.clone();
         tokio::spawn(async move {
             if let Err(error) = carry(stream, port, &way).await {
-                crate::failure::tell(&error);
+                crate::failure::print_error(&error);
             }
         });
     }

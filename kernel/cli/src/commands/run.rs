@@ -96,7 +96,7 @@ pub async fn run(args: RunArgs, global: &Global) -> Result<ExitCode> {
             println!("---");
         }
         match &session {
-            Some(session) => write_flags.say(
+            Some(session) => write_flags.print_result(
                 &create_one(&manifest, write_flags.on_server(), session).await?,
                 "created",
             )?,

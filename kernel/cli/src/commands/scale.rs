@@ -48,7 +48,7 @@ async fn scale_custom(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<
         );
     }
     if args.write_flags.on_client() {
-        return args.write_flags.say(doc, "scaled");
+        return args.write_flags.print_result(doc, "scaled");
     }
     let patch = rpc::PatchRequest {
         key,
@@ -59,7 +59,7 @@ async fn scale_custom(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<
         ..Default::default()
     };
     session.once(session.objects().patch(patch)).await?;
-    args.write_flags.say(&session.get(&doc.key()).await?, "scaled")
+    args.write_flags.print_result(&session.get(&doc.key()).await?, "scaled")
 }
 
 pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {

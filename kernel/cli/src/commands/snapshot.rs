@@ -178,12 +178,12 @@ async fn to_stdout(session: &Session) -> Result<()> {
 }
 
 async fn save(file: &Path, force: bool, session: &Session) -> Result<()> {
-    let mut aside = AtomicFile::begin(file, ".snapshot-", force)?;
+    let mut temporary = AtomicFile::begin(file, ".snapshot-", force)?;
     let saved = tokio::select! {
-        saved = receive(session, aside.file()) => saved?,
+        saved = receive(session, temporary.file()) => saved?,
         _ = tokio::signal::ctrl_c() => bail!("interrupted: no file written"),
     };
-    aside.keep()?;
+    temporary.keep()?;
     println!(
         "{}: revision {} of {}, {}",
         file.display(),

@@ -26,7 +26,7 @@ pub struct StatusArgs {
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let found = ask(session).await?;
     let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
-    // As the server knows them: the status must also be available without a leader.
+    // A stale read, since the status must also be available without a leader.
     let request = rpc::ListRequest {
         selection: Some(Scope::default().selection(targets::kind("nodes")?, session)),
         stale: true,
@@ -165,7 +165,7 @@ fn state(member: &rpc::Member) -> String {
         return if full { "quota reached" } else { "active" }.to_owned();
     }
     match member.silent_ms {
-        // The leader has contact with it, the server that answered this request has not.
+        // The leader reaches this member, but the server that answered the request does not.
         Some(_) if member.active => "unreachable".to_owned(),
         Some(silent) => format!(
             "away for {}",

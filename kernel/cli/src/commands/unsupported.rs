@@ -95,7 +95,7 @@ mod tests {
     use crate::cli::{Cli, command};
     use clap::Parser;
 
-    fn said(line: &str) -> Option<String> {
+    fn advice_for(line: &str) -> Option<String> {
         let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let error = Cli::try_parse_from(std::iter::once("sampan".to_owned()).chain(args.clone())).unwrap_err();
         instead(&args, &error, &command())
@@ -107,12 +107,12 @@ mod tests {
             let line = format!("{name} web --image=web:1");
             let expected = format!("there is no `sampan {name}`: {instead}");
             assert_eq!(
-                said(&line),
+                advice_for(&line),
                 Some(expected),
                 "if the command exists now, remove it from the table"
             );
         }
-        let text = said("-n team proxy -p 8001").unwrap();
+        let text = advice_for("-n team proxy -p 8001").unwrap();
         assert!(text.starts_with("there is no `sampan proxy`"), "{text}");
     }
 
@@ -130,7 +130,7 @@ mod tests {
                     let line = format!("{command} {flag}=x");
                     let expected = format!("`sampan {command}` has no {flag}: {instead}");
                     assert_eq!(
-                        said(&line),
+                        advice_for(&line),
                         Some(expected),
                         "if the flag exists now, remove it from the table"
                     );
@@ -163,22 +163,22 @@ mod tests {
             ("get pods -v=6", "`sampan get` has no --v: `-v`, `-vv`"),
             ("-v8 get pods", "`sampan get` has no --v: "),
         ] {
-            let text = said(line).unwrap_or_default();
+            let text = advice_for(line).unwrap_or_default();
             assert!(text.starts_with(begin), "{line}: {text}");
         }
     }
 
     #[test]
     fn kinds_without_flags_are_created_from_files() {
-        let text = said("create pod web --image=web:1").unwrap();
+        let text = advice_for("create pod web --image=web:1").unwrap();
         assert!(
             text.contains("`sampan create pod`") && text.contains("-f FILE"),
             "{text}"
         );
-        assert_eq!(said("create -n team pod web --image=web:1"), Some(text));
-        let text = said("create httproute web --image=web:1").unwrap();
+        assert_eq!(advice_for("create -n team pod web --image=web:1"), Some(text));
+        let text = advice_for("create httproute web --image=web:1").unwrap();
         assert!(text.starts_with("HTTPRoute is not supported: "), "{text}");
-        let text = said("create deploymnt web --image=web:1").unwrap();
+        let text = advice_for("create deploymnt web --image=web:1").unwrap();
         assert!(text.contains("did you mean \"deployment\""), "{text}");
     }
 
@@ -193,7 +193,7 @@ mod tests {
             "up --token=x",
             "get pods -6",
         ] {
-            assert_eq!(said(line), None, "{line}");
+            assert_eq!(advice_for(line), None, "{line}");
         }
     }
 }

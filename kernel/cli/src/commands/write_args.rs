@@ -105,7 +105,7 @@ impl WriteArgs {
             ..PatchRequest::default()
         };
         let written = self.patch(doc, request, session).await?;
-        self.say(written.object.as_ref().unwrap_or(doc), done)
+        self.print_result(written.object.as_ref().unwrap_or(doc), done)
     }
 
     /// Sends a patch of an object, or applies it here with `--dry-run=client`. Sets the key and the dry run of the request.
@@ -143,7 +143,7 @@ impl WriteArgs {
     ///
     /// # Errors
     /// If the object cannot be printed in the format of `-o`.
-    pub fn say(&self, doc: &Doc, done: &str) -> Result<()> {
+    pub fn print_result(&self, doc: &Doc, done: &str) -> Result<()> {
         match &self.output {
             Some(format) => print!("{}", format.one(&doc.clone().without_managed_fields())?),
             None => println!("{} {done}{}", doc.full_name(), self.dry_run.suffix()),

@@ -204,7 +204,7 @@ impl Client {
     }
 
     /// Watches pods, and updates the history and the endpoints of both apps.
-    pub async fn witness(
+    pub async fn watch_pods(
         &self,
         history: Arc<Mutex<PodHistory>>,
         apps: [(&'static str, watch::Sender<Vec<SocketAddr>>); 2],

@@ -56,7 +56,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let mut settings = Settings::new(home.path().join("data"));
     settings.rootless |= args.rootless;
     settings.name = "demo".to_owned();
-    settings.compiler = compile::apart();
+    settings.compiler = compile::in_child_process();
     // Avoids conflicts with a cluster on this host, and with other demos.
     settings.cgroup.clone_from(&cgroup);
     // The same for the pod range, which must not overlap with the range of Services either.
@@ -77,8 +77,8 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     report.check(Point::ClusterStarts, true, format!("ready after {took:.0} ms"));
 
     let client = Client::new(channel(&cluster.access())?);
-    let told = tell(client, report, home.path(), rootless).await;
-    let (mut report, error) = match told {
+    let outcome = run_demo(client, report, home.path(), rootless).await;
+    let (mut report, error) = match outcome {
         (report, Ok(())) => (report, None),
         (report, Err(error)) => (report, Some(error)),
     };
@@ -105,50 +105,50 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
 }
 
 /// Runs all steps on the started cluster.
-async fn tell(client: Client, report: Report, home: &Path, rootless: bool) -> (Report, Result<()>) {
+async fn run_demo(client: Client, report: Report, home: &Path, rootless: bool) -> (Report, Result<()>) {
     let (web, web_ready) = watch::channel(Vec::new());
     let (hello, hello_ready) = watch::channel(Vec::new());
     let history = Arc::new(Mutex::new(PodHistory::default()));
-    let witness = {
+    let watcher = {
         let (client, history) = (client.clone(), history.clone());
-        tokio::spawn(async move { client.witness(history, [("web", web), ("hello", hello)]).await })
+        tokio::spawn(async move { client.watch_pods(history, [("web", web), ("hello", hello)]).await })
     };
     let mut apps = vec![App::hello(hello_ready)];
     if !rootless {
         apps.insert(0, App::web(web_ready));
     }
-    let mut story = DemoSteps {
+    let mut demo = DemoSteps {
         client,
         report,
         history,
         apps,
         front: None,
     };
-    let told = chapters(&mut story, home, rootless).await;
-    witness.abort();
-    (story.report, told)
+    let outcome = run_steps(&mut demo, home, rootless).await;
+    watcher.abort();
+    (demo.report, outcome)
 }
 
-async fn chapters(story: &mut DemoSteps, home: &Path, rootless: bool) -> Result<()> {
-    images(story, home, rootless).await?;
-    story.deployments().await?;
+async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<()> {
+    images(demo, home, rootless).await?;
+    demo.deployments().await?;
     if !rootless {
-        story.service().await?;
+        demo.service().await?;
     }
-    story.job().await?;
-    story.swaps().await?;
-    story.hostile().await?;
-    story.delete_all().await
+    demo.job().await?;
+    demo.swaps().await?;
+    demo.hostile().await?;
+    demo.delete_all().await
 }
 
 /// Builds the demo's images from embedded files, and loads them onto the node.
-async fn images(story: &DemoSteps, home: &Path, rootless: bool) -> Result<()> {
-    let step = story.report.step("build and load the images");
+async fn images(demo: &DemoSteps, home: &Path, rootless: bool) -> Result<()> {
+    let step = demo.report.step("build and load the images");
     let images = demo_images::ALL.iter().filter(|image| !rootless || image.is_wasm());
     let count = images.clone().count();
     for image in images {
         let archive = fs::read(image.pack(home).await?)?;
-        let loaded = story.client.load_image(archive).await;
+        let loaded = demo.client.load_image(archive).await;
         loaded.with_context(|| format!("cannot load {}", image.name))?;
     }
     step.done(&format!("{count} images"));

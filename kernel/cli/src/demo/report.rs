@@ -119,7 +119,7 @@ impl Report {
         Point::ALL.into_iter().filter(is_missing).map(Point::text).collect()
     }
 
-    /// Reports whether every point was seen that was not skipped.
+    /// Reports whether every point was either seen or skipped.
     pub fn good(&self) -> bool {
         self.missing().is_empty()
     }

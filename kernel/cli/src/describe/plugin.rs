@@ -25,7 +25,7 @@ pub fn describe(doc: &Doc, related: &Related, page: &mut Page) {
     page.field(0, "Mode", doc.text("/spec/mode"));
     page.field(0, "Digest", doc.text("/spec/digest"));
     match list(&doc.value, "/spec/grants") {
-        // It is built in, or was loaded before there were grants.
+        // A controller without grants is built in, or was loaded before grants existed.
         [] if doc.text("/spec/world") == World::Controller.as_str() => {
             page.field(0, "Grants", "everything, Secrets included");
         }

@@ -114,9 +114,9 @@ fn conditions(pod: &Value, page: &mut Page) {
 
 /// Returns the QoS class of a pod.
 fn quality(pod: &Value) -> String {
-    let said = text(pod, "/status/qosClass");
-    if !said.is_empty() {
-        return said.to_owned();
+    let reported = text(pod, "/status/qosClass");
+    if !reported.is_empty() {
+        return reported.to_owned();
     }
     let all = || {
         list(pod, "/spec/containers")

@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(["file", "file/data"].map(level), [Level::Fail; 2]);
         std::fs::create_dir(dir.path().join("open")).unwrap();
         assert_eq!(["open", "new/data"].map(level), [Level::Ok; 2]);
-        // Only root can give a directory away.
+        // Only root can change the owner of a directory.
         if std::os::unix::fs::chown(dir.path().join("open"), Some(4242), None).is_ok() {
             assert_eq!(level("open"), Level::Fail);
         }

@@ -67,7 +67,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     } else {
         println!("the data stays there; `sampan uninstall --purge` deletes it");
     }
-    // Last, because these files lead a repeated call to the data directory.
+    // These files are removed last: a repeated call needs them to find the data directory.
     if other.is_none() {
         if args.purge {
             remove_file(&path)?;

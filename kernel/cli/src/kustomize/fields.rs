@@ -1,4 +1,4 @@
-//! Access to fields by paths that do not tell lists from objects, as in kustomize: `["spec", "containers", "image"]`.
+//! Access to fields by paths that pass through lists without an index, as in kustomize: `["spec", "containers", "image"]`.
 use serde_json::{Map, Value};
 
 /// Returns the path to the pod's spec in an object of a kind.

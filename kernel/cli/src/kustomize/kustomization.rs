@@ -138,7 +138,7 @@ const UNSUPPORTED: [(&str, &str); 15] = [
     ("sortOptions", "leave it out"),
 ];
 
-/// Supported fields, to suggest one for a slip.
+/// Supported fields, from which a correction for a typo is suggested.
 const SUPPORTED: [&str; 19] = [
     "apiVersion",
     "kind",

@@ -40,7 +40,7 @@ pub struct Manifest {
 
 impl Manifest {
     pub fn new(document: Document, file: &str) -> Self {
-        crate::custom_kinds::learn(&document.value);
+        crate::custom_kinds::register_definition(&document.value);
         Manifest {
             value: document.value,
             file: file.to_owned(),

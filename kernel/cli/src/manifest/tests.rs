@@ -103,7 +103,7 @@ fn tabs_and_pasted_spaces_are_named() {
     for (text, place) in [
         ("apiVersion: v1\nkind:\u{a0} ConfigMap\nmetadata: {name: a}\n", "2:6"),
         ("apiVersion: v1\nkind: \u{a0}ConfigMap\nmetadata: {name: a}\n", "2:7"),
-        // In these the parser finds other fields than those that are meant, but no error.
+        // These parse without an error, but yield other fields than the author meant.
         ("apiVersion: v1\nkind: Pod\nmetadata:\n  name:\u{a0}a\n", "4:8"),
         ("apiVersion: v1\nkind: Pod\nmetadata:\n\u{a0}\u{a0}name: a\n", "4:1"),
         (

@@ -145,11 +145,11 @@ enum Node {
 
 fn document(tree: Spanned<Node>) -> Document {
     let mut positions = SourcePositions::default();
-    let value = plant(tree, String::new(), &mut positions);
+    let value = into_value(tree, String::new(), &mut positions);
     Document { value, positions }
 }
 
-fn plant(tree: Spanned<Node>, path: String, positions: &mut SourcePositions) -> Value {
+fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions) -> Value {
     let mark = if tree.referenced == Location::UNKNOWN {
         tree.defined
     } else {
@@ -161,7 +161,7 @@ fn plant(tree: Spanned<Node>, path: String, positions: &mut SourcePositions) -> 
             let items = items.into_iter().enumerate();
             Value::Array(
                 items
-                    .map(|(index, item)| plant(item, format!("{path}[{index}]"), positions))
+                    .map(|(index, item)| into_value(item, format!("{path}[{index}]"), positions))
                     .collect(),
             )
         }
@@ -173,7 +173,7 @@ fn plant(tree: Spanned<Node>, path: String, positions: &mut SourcePositions) -> 
                 } else {
                     format!("{path}.{name}")
                 };
-                map.insert(name, plant(entry, inner, positions));
+                map.insert(name, into_value(entry, inner, positions));
             }
             Value::Object(map)
         }

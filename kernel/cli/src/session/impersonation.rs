@@ -65,7 +65,7 @@ fn has_roles(answer: Result<rpc::DiscoverResponse, Status>) -> Result<bool, Stat
     match answer {
         Ok(response) => Ok(!response.kinds.is_empty()),
         Err(status) if status.code() == Code::Unimplemented => Ok(false),
-        // Only a server that has the call can refuse it.
+        // Only a server that implements the call can deny it.
         Err(status) if status.code() == Code::PermissionDenied => Ok(true),
         Err(status) => Err(status),
     }

@@ -23,7 +23,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Timeout of asking a server for its leader. One that has lost it says so after three seconds.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Time for which the answer holds.
+/// Time for which the result of a leader check is reused.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a call failed.

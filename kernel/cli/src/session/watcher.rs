@@ -48,7 +48,7 @@ pub struct Watcher {
 struct ReceivedEvents {
     /// Revision to resume from; 0 until all existing objects have arrived.
     revision: u64,
-    /// Existing objects until the bookmark after them, or the events of a revision until its last.
+    /// Events that are held back: existing objects until their bookmark arrives, or a revision's events until its last arrives.
     incomplete: VecDeque<WatchEvent>,
     ready: VecDeque<WatchEvent>,
 }

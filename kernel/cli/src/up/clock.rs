@@ -62,16 +62,16 @@ pub fn behind(data: &Path, now: Timestamp) -> Option<(String, String)> {
 
 /// Waits without limit until the clock has reached the cluster's creation.
 pub async fn wait(data: &Path) {
-    let mut has_told = false;
+    let mut has_warned = false;
     while let Some((found, remedy)) = behind(data, Timestamp::now()) {
         let status = format!("waiting for the clock: {found}: {remedy}");
-        if !std::mem::replace(&mut has_told, true) {
+        if !std::mem::replace(&mut has_warned, true) {
             print_line(&status);
         }
         notify::still_starting(&status);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    if has_told {
+    if has_warned {
         print_line(&format!("the clock says {:.0}: starting", Timestamp::now()));
     }
 }

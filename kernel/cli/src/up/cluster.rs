@@ -82,7 +82,7 @@ impl Cluster {
         let mut config = settings.server_config(enrolled);
         config.kube_api = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let listening = listener.zip(config.kube_api);
-        // Written beside the server's start. The agent's start tries again, and reports a failure.
+        // The shim is installed while the server starts. If that fails, the agent's start retries it and reports the error.
         let data = settings.agent.then(|| settings.data.clone());
         let shim = tokio::task::spawn_blocking(move || data.map(|data| data_dir::install_shim(&data)));
         let (server, _) = tokio::join!(Server::launch(config), shim);
@@ -133,7 +133,7 @@ impl Cluster {
             ));
         }
         if let Some(flags) = &mut settings.flags {
-            // If it were saved, each start would repeat the warning.
+            // The flag is not saved, or each start would repeat the warning.
             flags.kube_api = None;
         }
         ranges::check_pod_cidr(&settings.pod_cidr, enrolled)?;

@@ -16,7 +16,7 @@ pub fn write(cluster: &Cluster, config: &Path) -> Result<()> {
     let access = cluster.access();
     let mut contexts = Contexts::load(config)?;
     contexts.put(&access);
-    contexts.learn(&access.context, &cluster.servers());
+    contexts.update_servers(&access.context, &cluster.servers());
     contexts.save(config)
 }
 
@@ -30,7 +30,7 @@ pub async fn keep_servers(cluster: &Cluster, config: &Path) {
         if servers == known {
             continue;
         }
-        match learn(config, &name, &servers) {
+        match update_servers(config, &name, &servers) {
             Ok(()) => known = servers,
             Err(error) => tracing::warn!("the context \"{name}\" still has the earlier servers: {error:#}"),
         }
@@ -38,9 +38,9 @@ pub async fn keep_servers(cluster: &Cluster, config: &Path) {
 }
 
 /// Sets the servers of a context, unless the user has removed it.
-fn learn(config: &Path, name: &str, servers: &[String]) -> Result<()> {
+fn update_servers(config: &Path, name: &str, servers: &[String]) -> Result<()> {
     let mut contexts = Contexts::load(config)?;
-    if contexts.learn(name, servers) {
+    if contexts.update_servers(name, servers) {
         contexts.save(config)?;
     }
     Ok(())

@@ -71,7 +71,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     if settings.force_new_cluster {
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
-    settings.compiler = compile::apart();
+    settings.compiler = compile::in_child_process();
     let data = settings.data.clone();
     tokio::select! {
         () = clock::wait(&data) => {}

@@ -54,7 +54,7 @@ pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result
         taken.overlay = overlay_fallback(config.overlay.ip(), stored.overlay);
         config.overlay.set_port(taken.overlay.unwrap_or(OVERLAY_PORT));
     }
-    // A server on any port has no rule in a firewall, so its node needs none.
+    // No firewall rule can name a server's random port, so its node needs no fixed port either.
     let given = settings.agent_port.or((settings.listen.port() == 0).then_some(0));
     // The stored port comes before the default, whose owner may start later than this node.
     let wanted = given.or(stored.agent).unwrap_or(AGENT_PORT);

@@ -58,7 +58,7 @@ impl SavedFlags {
     /// Returns these flags, with the saved ones for those that were not given.
     #[must_use]
     pub fn or(self, saved: SavedFlags) -> Self {
-        // The saved one belongs to the saved --listen.
+        // The saved --advertise is valid only with the saved --listen.
         let is_elsewhere = self.listen.is_some() && self.listen != saved.listen;
         let advertise = if self.advertise.is_empty() && !is_elsewhere {
             saved.advertise

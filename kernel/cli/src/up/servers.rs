@@ -164,7 +164,7 @@ pub async fn replace(data: &Path, given: &str) -> Result<()> {
     if servers.is_empty() {
         bail!("--server is empty: expected HOST:PORT, or several with commas between them");
     }
-    // A service may have the flag at every start, also while the servers are down.
+    // A systemd service may pass the same flag at every start, even while the servers are down.
     if servers == before.servers {
         return Ok(());
     }

@@ -122,7 +122,7 @@ pub(super) fn call<'a>(name: &str, arguments: &[V<'a>], budget: &mut Budget) -> 
         }
         _ => return Err(EvalError::NoOverload),
     };
-    // A search takes time in proportion to both lengths.
+    // The cost of a search is proportional to the length of the text times that of the pattern.
     let search = (text.len() / 10 + 1).saturating_mul(pattern.as_str().len() / 4 + 1);
     budget.charge(search)?;
     Ok(match name {

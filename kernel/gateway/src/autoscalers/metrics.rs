@@ -92,7 +92,7 @@ impl Side {
                 }
             }
             if let Some((kind, field)) = TARGETS.iter().find(|(_, field)| !fields["target"][*field].is_null()) {
-                // Go's clients write a zero for the value that they do not mean.
+                // Go's clients send a zero for the fields that they do not set, so only the target's own field is kept.
                 let value = fields["target"][*field].take();
                 fields["target"] = json!({"type": kind});
                 fields["target"][*field] = value;

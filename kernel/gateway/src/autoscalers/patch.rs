@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 /// Attempts of a patch while others write the object.
 const ATTEMPTS: usize = 8;
 
-/// A new value for a place that only version 1 has; null removes it.
+/// A new value for a field or annotation that only version 1 has; null removes it.
 struct Change {
     field: &'static StoredField,
     path: Vec<String>,

@@ -34,7 +34,7 @@ fn is_set(schema: &Map<String, Value>, flag: &str) -> bool {
     schema.get(flag).is_some_and(|value| value == true)
 }
 
-/// Adds the `header` to the root and to embedded objects, and takes out what the version cannot say.
+/// Adds the `header` to the root and to embedded objects, and removes what this version of OpenAPI cannot express.
 fn complete(schema: &mut Map<String, Value>, header: &Map<String, Value>, version: Version, is_root: bool) {
     if version == Version::V2 {
         reduce(schema);

@@ -107,7 +107,7 @@ impl Handshake {
         if let Some(protocol) = protocol {
             headers.insert(protocol_header, HeaderValue::from_static(protocol));
         } else if !offered.is_empty() {
-            // The offered ones are not repeated: one of them may hold a token.
+            // The message omits the offered protocols: one of them may hold a token.
             let message = format!("unable to negotiate protocol: ask for one of {}", supported.join(", "));
             return Err(ApiError::bad_request(message));
         }

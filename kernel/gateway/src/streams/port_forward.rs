@@ -133,7 +133,7 @@ impl Pod {
         loop {
             match responses.message().await.map_err(ApiError::from) {
                 Ok(response) => writes.send(encode(&response?.data)).await.ok()?,
-                // The pod has reset this connection. On a text, kubectl would end all others, too.
+                // The pod has reset this connection. An error message would make kubectl close all other connections, too.
                 Err(error) if error.reason == Reason::Conflict => return None,
                 Err(error) => return Some(failure(error)),
             }

@@ -1,32 +1,32 @@
 //! Columns of webhook configurations, admission policies and their bindings.
-use super::{AGE, Column, NAME, plainly};
+use super::{AGE, Column, NAME, standard};
 use crate::json::text;
 use serde_json::Value;
 
-const PARAM_KIND: Column = plainly("PARAMKIND", |o, _| {
+const PARAM_KIND: Column = standard("PARAMKIND", |o, _| {
     joined(o, "/spec/paramKind/apiVersion", "/spec/paramKind/kind")
 });
 
-pub static WEBHOOKS: &[Column] = &[NAME, plainly("WEBHOOKS", |o, _| count(&o["webhooks"])), AGE];
+pub static WEBHOOKS: &[Column] = &[NAME, standard("WEBHOOKS", |o, _| count(&o["webhooks"])), AGE];
 
 pub static VALIDATING_POLICIES: &[Column] = &[
     NAME,
-    plainly("VALIDATIONS", |o, _| count(&o["spec"]["validations"])),
+    standard("VALIDATIONS", |o, _| count(&o["spec"]["validations"])),
     PARAM_KIND,
     AGE,
 ];
 
 pub static MUTATING_POLICIES: &[Column] = &[
     NAME,
-    plainly("MUTATIONS", |o, _| count(&o["spec"]["mutations"])),
+    standard("MUTATIONS", |o, _| count(&o["spec"]["mutations"])),
     PARAM_KIND,
     AGE,
 ];
 
 pub static BINDINGS: &[Column] = &[
     NAME,
-    plainly("POLICYNAME", |o, _| text(o, "/spec/policyName").to_owned()),
-    plainly("PARAMREF", |o, _| match o["spec"]["paramRef"]["selector"] {
+    standard("POLICYNAME", |o, _| text(o, "/spec/policyName").to_owned()),
+    standard("PARAMREF", |o, _| match o["spec"]["paramRef"]["selector"] {
         Value::Null => joined(o, "/spec/paramRef/namespace", "/spec/paramRef/name"),
         _ => "<selector>".to_owned(),
     }),

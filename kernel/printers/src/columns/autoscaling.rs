@@ -1,5 +1,5 @@
 //! Columns of HorizontalPodAutoscalers, and of the metrics of pods and nodes.
-use super::{AGE, Column, NAME, or_none, plainly};
+use super::{AGE, Column, NAME, or_none, standard};
 use crate::json::{at, list, number, plain, text};
 use sampan_api::{quantity, validate::autoscaling::metric_source};
 use serde_json::Value;
@@ -9,21 +9,21 @@ const MAX_SHOWN: usize = 2;
 
 pub static AUTOSCALERS: &[Column] = &[
     NAME,
-    plainly("REFERENCE", |o, _| reference(at(o, "/spec/scaleTargetRef"))),
-    plainly("TARGETS", |o, _| targets(o)),
-    plainly("MINPODS", |o, _| number(o, "/spec/minReplicas").to_string()),
-    plainly("MAXPODS", |o, _| number(o, "/spec/maxReplicas").to_string()),
-    plainly("REPLICAS", |o, _| number(o, "/status/currentReplicas").to_string()),
+    standard("REFERENCE", |o, _| reference(at(o, "/spec/scaleTargetRef"))),
+    standard("TARGETS", |o, _| targets(o)),
+    standard("MINPODS", |o, _| number(o, "/spec/minReplicas").to_string()),
+    standard("MAXPODS", |o, _| number(o, "/spec/maxReplicas").to_string()),
+    standard("REPLICAS", |o, _| number(o, "/status/currentReplicas").to_string()),
     AGE,
 ];
 
 pub static METRICS: &[Column] = &[
     NAME,
-    plainly("CPU", |o, _| format!("{}m", usage(o, "/usage/cpu"))),
-    plainly("MEMORY", |o, _| {
+    standard("CPU", |o, _| format!("{}m", usage(o, "/usage/cpu"))),
+    standard("MEMORY", |o, _| {
         format!("{}Mi", (usage(o, "/usage/memory") / 1000) >> 20)
     }),
-    plainly("WINDOW", |o, _| text(o, "/window").to_owned()),
+    standard("WINDOW", |o, _| text(o, "/window").to_owned()),
 ];
 
 /// Returns the amount of a node, or the sum over a pod's containers, in thousandths.

@@ -1,18 +1,18 @@
 //! Columns of CertificateSigningRequests.
-use super::{AGE, Column, NAME, age, or_none, plainly};
+use super::{AGE, Column, NAME, age, or_none, standard};
 use crate::json::{at, is_true, text};
 use serde_json::Value;
 
 pub static SIGNING_REQUESTS: &[Column] = &[
     NAME,
     AGE,
-    plainly("SIGNERNAME", |o, _| or_none(text(o, "/spec/signerName"))),
-    plainly("REQUESTOR", |o, _| text(o, "/spec/username").to_owned()),
-    plainly("REQUESTEDDURATION", |o, _| {
+    standard("SIGNERNAME", |o, _| or_none(text(o, "/spec/signerName"))),
+    standard("REQUESTOR", |o, _| text(o, "/spec/username").to_owned()),
+    standard("REQUESTEDDURATION", |o, _| {
         let seconds = at(o, "/spec/expirationSeconds").as_i64();
         or_none(&seconds.map(age::human).unwrap_or_default())
     }),
-    plainly("CONDITION", |o, _| state(o)),
+    standard("CONDITION", |o, _| state(o)),
 ];
 
 fn state(request: &Value) -> String {

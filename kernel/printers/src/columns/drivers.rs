@@ -1,56 +1,56 @@
 //! Columns of the kinds about runtimes and drivers on nodes: RuntimeClasses, CSI, and dynamic resource allocation.
-use super::{AGE, Column, NAME, or_else, or_none, plainly};
+use super::{AGE, Column, NAME, or_else, or_none, standard};
 use crate::json::{at, list, text, texts};
 use serde_json::Value;
 
-const NODE: Column = plainly("NODE", |o, _| text(o, "/spec/nodeName").to_owned());
+const NODE: Column = standard("NODE", |o, _| text(o, "/spec/nodeName").to_owned());
 
-pub static RUNTIME_CLASSES: &[Column] = &[NAME, plainly("HANDLER", |o, _| text(o, "/handler").to_owned()), AGE];
+pub static RUNTIME_CLASSES: &[Column] = &[NAME, standard("HANDLER", |o, _| text(o, "/handler").to_owned()), AGE];
 
 pub static CSI_DRIVERS: &[Column] = &[
     NAME,
-    plainly("ATTACHREQUIRED", |o, _| flag(o, "/spec/attachRequired")),
-    plainly("PODINFOONMOUNT", |o, _| flag(o, "/spec/podInfoOnMount")),
-    plainly("STORAGECAPACITY", |o, _| flag(o, "/spec/storageCapacity")),
-    plainly("TOKENREQUESTS", |o, _| {
+    standard("ATTACHREQUIRED", |o, _| flag(o, "/spec/attachRequired")),
+    standard("PODINFOONMOUNT", |o, _| flag(o, "/spec/podInfoOnMount")),
+    standard("STORAGECAPACITY", |o, _| flag(o, "/spec/storageCapacity")),
+    standard("TOKENREQUESTS", |o, _| {
         let audiences = list(o, "/spec/tokenRequests")
             .iter()
             .map(|request| text(request, "/audience"));
         or_else(&Vec::from_iter(audiences).join(","), "<unset>")
     }),
-    plainly("REQUIRESREPUBLISH", |o, _| flag(o, "/spec/requiresRepublish")),
-    plainly("MODES", |o, _| or_none(&texts(o, "/spec/volumeLifecycleModes"))),
+    standard("REQUIRESREPUBLISH", |o, _| flag(o, "/spec/requiresRepublish")),
+    standard("MODES", |o, _| or_none(&texts(o, "/spec/volumeLifecycleModes"))),
     AGE,
 ];
 
 pub static CSI_NODES: &[Column] = &[
     NAME,
-    plainly("DRIVERS", |o, _| list(o, "/spec/drivers").len().to_string()),
+    standard("DRIVERS", |o, _| list(o, "/spec/drivers").len().to_string()),
     AGE,
 ];
 
 pub static CAPACITIES: &[Column] = &[
     NAME,
-    plainly("STORAGECLASSNAME", |o, _| text(o, "/storageClassName").to_owned()),
-    plainly("CAPACITY", |o, _| or_else(text(o, "/capacity"), "<unset>")),
+    standard("STORAGECLASSNAME", |o, _| text(o, "/storageClassName").to_owned()),
+    standard("CAPACITY", |o, _| or_else(text(o, "/capacity"), "<unset>")),
 ];
 
 pub static ATTACHMENTS: &[Column] = &[
     NAME,
-    plainly("ATTACHER", |o, _| text(o, "/spec/attacher").to_owned()),
-    plainly("PV", |o, _| text(o, "/spec/source/persistentVolumeName").to_owned()),
+    standard("ATTACHER", |o, _| text(o, "/spec/attacher").to_owned()),
+    standard("PV", |o, _| text(o, "/spec/source/persistentVolumeName").to_owned()),
     NODE,
-    plainly("ATTACHED", |o, _| flag(o, "/status/attached")),
+    standard("ATTACHED", |o, _| flag(o, "/status/attached")),
     AGE,
 ];
 
-pub static CLAIMS: &[Column] = &[NAME, plainly("STATE", |o, _| claim_state(o)), AGE];
+pub static CLAIMS: &[Column] = &[NAME, standard("STATE", |o, _| claim_state(o)), AGE];
 
 pub static SLICES: &[Column] = &[
     NAME,
     NODE,
-    plainly("DRIVER", |o, _| text(o, "/spec/driver").to_owned()),
-    plainly("POOL", |o, _| text(o, "/spec/pool/name").to_owned()),
+    standard("DRIVER", |o, _| text(o, "/spec/driver").to_owned()),
+    standard("POOL", |o, _| text(o, "/spec/pool/name").to_owned()),
     AGE,
 ];
 

@@ -1,15 +1,15 @@
 //! Columns of the kinds that configure the Kubernetes API: APIServices, and those of flow control.
-use super::{AGE, Column, NAME, or_else, or_none, plainly};
+use super::{AGE, Column, NAME, or_else, or_none, standard};
 use crate::json::{at, condition, plain, text};
 use serde_json::Value;
 
 pub static API_SERVICES: &[Column] = &[
     NAME,
-    plainly("SERVICE", |o, _| match text(o, "/spec/service/name") {
+    standard("SERVICE", |o, _| match text(o, "/spec/service/name") {
         "" => "Local".to_owned(),
         name => format!("{}/{name}", text(o, "/spec/service/namespace")),
     }),
-    plainly("AVAILABLE", |o, _| {
+    standard("AVAILABLE", |o, _| {
         let available = condition(o, "Available");
         match (text(available, "/status"), text(available, "/reason")) {
             (status @ ("" | "True"), _) | (status, "") => or_else(status, "Unknown"),
@@ -21,24 +21,24 @@ pub static API_SERVICES: &[Column] = &[
 
 pub static FLOW_SCHEMAS: &[Column] = &[
     NAME,
-    plainly("PRIORITYLEVEL", |o, _| cell(o, "/spec/priorityLevelConfiguration/name")),
-    plainly("MATCHINGPRECEDENCE", |o, _| cell(o, "/spec/matchingPrecedence")),
-    plainly("DISTINGUISHERMETHOD", |o, _| cell(o, "/spec/distinguisherMethod/type")),
+    standard("PRIORITYLEVEL", |o, _| cell(o, "/spec/priorityLevelConfiguration/name")),
+    standard("MATCHINGPRECEDENCE", |o, _| cell(o, "/spec/matchingPrecedence")),
+    standard("DISTINGUISHERMETHOD", |o, _| cell(o, "/spec/distinguisherMethod/type")),
     AGE,
-    plainly("MISSINGPL", |o, _| {
+    standard("MISSINGPL", |o, _| {
         or_else(text(condition(o, "Dangling"), "/status"), "?")
     }),
 ];
 
 pub static PRIORITY_LEVELS: &[Column] = &[
     NAME,
-    plainly("TYPE", |o, _| cell(o, "/spec/type")),
-    plainly("NOMINALCONCURRENCYSHARES", |o, _| {
+    standard("TYPE", |o, _| cell(o, "/spec/type")),
+    standard("NOMINALCONCURRENCYSHARES", |o, _| {
         cell(o, "/spec/limited/nominalConcurrencyShares")
     }),
-    plainly("QUEUES", |o, _| queuing(o, "/queues")),
-    plainly("HANDSIZE", |o, _| queuing(o, "/handSize")),
-    plainly("QUEUELENGTHLIMIT", |o, _| queuing(o, "/queueLengthLimit")),
+    standard("QUEUES", |o, _| queuing(o, "/queues")),
+    standard("HANDSIZE", |o, _| queuing(o, "/handSize")),
+    standard("QUEUELENGTHLIMIT", |o, _| queuing(o, "/queueLengthLimit")),
     AGE,
 ];
 

@@ -1,12 +1,12 @@
 //! Columns of ResourceQuotas.
-use super::{AGE, Column, NAME, plainly};
+use super::{AGE, Column, NAME, standard};
 use crate::json::{entries, plain};
 use serde_json::Value;
 
 pub static QUOTAS: &[Column] = &[
     NAME,
-    plainly("REQUEST", |o, _| usage(o, false)),
-    plainly("LIMIT", |o, _| usage(o, true)),
+    standard("REQUEST", |o, _| usage(o, false)),
+    standard("LIMIT", |o, _| usage(o, true)),
     AGE,
 ];
 

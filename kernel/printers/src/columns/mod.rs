@@ -30,7 +30,7 @@ pub struct Column {
     pub cell: fn(&Value, Moment) -> String,
 }
 
-const fn plainly(name: &'static str, cell: fn(&Value, Moment) -> String) -> Column {
+const fn standard(name: &'static str, cell: fn(&Value, Moment) -> String) -> Column {
     Column {
         name,
         wide: false,
@@ -42,14 +42,14 @@ const fn wide(name: &'static str, cell: fn(&Value, Moment) -> String) -> Column 
     Column { name, wide: true, cell }
 }
 
-const NAME: Column = plainly("NAME", |o, _| text(o, "/metadata/name").to_owned());
-const AGE: Column = plainly("AGE", |o, now| now.age(o));
+const NAME: Column = standard("NAME", |o, _| text(o, "/metadata/name").to_owned());
+const AGE: Column = standard("AGE", |o, now| now.age(o));
 
 static PODS: &[Column] = &[
     NAME,
-    plainly("READY", |o, _| pod::ready(o)),
-    plainly("STATUS", |o, _| pod::status(o)),
-    plainly("RESTARTS", pod::restarts),
+    standard("READY", |o, _| pod::ready(o)),
+    standard("STATUS", |o, _| pod::status(o)),
+    standard("RESTARTS", pod::restarts),
     AGE,
     wide("IP", |o, _| or_none(text(o, "/status/podIP"))),
     wide("NODE", |o, _| or_none(text(o, "/spec/nodeName"))),
@@ -59,11 +59,11 @@ static PODS: &[Column] = &[
 
 static DEPLOYMENTS: &[Column] = &[
     NAME,
-    plainly("READY", |o, _| {
+    standard("READY", |o, _| {
         format!("{}/{}", number(o, "/status/readyReplicas"), workload::wanted(o))
     }),
-    plainly("UP-TO-DATE", |o, _| number(o, "/status/updatedReplicas").to_string()),
-    plainly("AVAILABLE", |o, _| number(o, "/status/availableReplicas").to_string()),
+    standard("UP-TO-DATE", |o, _| number(o, "/status/updatedReplicas").to_string()),
+    standard("AVAILABLE", |o, _| number(o, "/status/availableReplicas").to_string()),
     AGE,
     wide("CONTAINERS", |o, _| workload::containers(o)),
     wide("IMAGES", |o, _| workload::images(o)),
@@ -72,9 +72,9 @@ static DEPLOYMENTS: &[Column] = &[
 
 static REPLICA_SETS: &[Column] = &[
     NAME,
-    plainly("DESIRED", |o, _| workload::wanted(o).to_string()),
-    plainly("CURRENT", |o, _| number(o, "/status/replicas").to_string()),
-    plainly("READY", |o, _| number(o, "/status/readyReplicas").to_string()),
+    standard("DESIRED", |o, _| workload::wanted(o).to_string()),
+    standard("CURRENT", |o, _| number(o, "/status/replicas").to_string()),
+    standard("READY", |o, _| number(o, "/status/readyReplicas").to_string()),
     AGE,
     wide("CONTAINERS", |o, _| workload::containers(o)),
     wide("IMAGES", |o, _| workload::images(o)),
@@ -83,9 +83,9 @@ static REPLICA_SETS: &[Column] = &[
 
 static JOBS: &[Column] = &[
     NAME,
-    plainly("STATUS", |o, _| workload::job_status(o)),
-    plainly("COMPLETIONS", |o, _| workload::completions(o)),
-    plainly("DURATION", workload::duration),
+    standard("STATUS", |o, _| workload::job_status(o)),
+    standard("COMPLETIONS", |o, _| workload::completions(o)),
+    standard("DURATION", workload::duration),
     AGE,
     wide("CONTAINERS", |o, _| workload::containers(o)),
     wide("IMAGES", |o, _| workload::images(o)),
@@ -94,10 +94,10 @@ static JOBS: &[Column] = &[
 
 static NODES: &[Column] = &[
     NAME,
-    plainly("STATUS", |o, _| node_status(o)),
-    plainly("ROLES", |o, _| roles(o)),
+    standard("STATUS", |o, _| node_status(o)),
+    standard("ROLES", |o, _| roles(o)),
     AGE,
-    plainly("VERSION", |o, _| or_none(text(o, "/status/nodeInfo/kubeletVersion"))),
+    standard("VERSION", |o, _| or_none(text(o, "/status/nodeInfo/kubeletVersion"))),
     wide("INTERNAL-IP", |o, _| address(o, "InternalIP")),
     wide("EXTERNAL-IP", |o, _| address(o, "ExternalIP")),
     wide("OS-IMAGE", |o, _| or_unknown(text(o, "/status/nodeInfo/osImage"))),
@@ -111,7 +111,7 @@ static NODES: &[Column] = &[
 
 static CONFIG_MAPS: &[Column] = &[
     NAME,
-    plainly("DATA", |o, _| {
+    standard("DATA", |o, _| {
         (entries(o, "/data").count() + entries(o, "/binaryData").count()).to_string()
     }),
     AGE,
@@ -119,33 +119,33 @@ static CONFIG_MAPS: &[Column] = &[
 
 static SECRETS: &[Column] = &[
     NAME,
-    plainly("TYPE", |o, _| or_else(text(o, "/type"), "Opaque")),
-    plainly("DATA", |o, _| entries(o, "/data").count().to_string()),
+    standard("TYPE", |o, _| or_else(text(o, "/type"), "Opaque")),
+    standard("DATA", |o, _| entries(o, "/data").count().to_string()),
     AGE,
 ];
 
-static NAMESPACES: &[Column] = &[NAME, plainly("STATUS", |o, _| namespace_status(o)), AGE];
+static NAMESPACES: &[Column] = &[NAME, standard("STATUS", |o, _| namespace_status(o)), AGE];
 
 static SERVICE_ACCOUNTS: &[Column] = &[
     NAME,
-    plainly("SECRETS", |o, _| list(o, "/secrets").len().to_string()),
+    standard("SECRETS", |o, _| list(o, "/secrets").len().to_string()),
     AGE,
 ];
 
 static LEASES: &[Column] = &[
     NAME,
-    plainly("HOLDER", |o, _| text(o, "/spec/holderIdentity").to_owned()),
+    standard("HOLDER", |o, _| text(o, "/spec/holderIdentity").to_owned()),
     AGE,
 ];
 
 static EVENTS: &[Column] = &[
-    plainly("LAST SEEN", |o, now| now.since(last_seen(o))),
-    plainly("TYPE", |o, _| text(o, "/type").to_owned()),
-    plainly("REASON", |o, _| text(o, "/reason").to_owned()),
-    plainly("OBJECT", |o, _| about(o)),
+    standard("LAST SEEN", |o, now| now.since(last_seen(o))),
+    standard("TYPE", |o, _| text(o, "/type").to_owned()),
+    standard("REASON", |o, _| text(o, "/reason").to_owned()),
+    standard("OBJECT", |o, _| about(o)),
     wide("SUBOBJECT", |o, _| text(o, "/involvedObject/fieldPath").to_owned()),
     wide("SOURCE", |o, _| source(o)),
-    plainly("MESSAGE", |o, _| text(o, "/message").trim().to_owned()),
+    standard("MESSAGE", |o, _| text(o, "/message").trim().to_owned()),
     wide("FIRST SEEN", |o, now| now.since(first_seen(o))),
     wide("COUNT", |o, _| count(o).to_string()),
     wide("NAME", |o, _| text(o, "/metadata/name").to_owned()),
@@ -153,11 +153,11 @@ static EVENTS: &[Column] = &[
 
 static PLUGINS: &[Column] = &[
     NAME,
-    plainly("WORLD", |o, _| text(o, "/spec/world").to_owned()),
-    plainly("SLOT", |o, _| text(o, "/spec/slot").to_owned()),
-    plainly("MODE", |o, _| text(o, "/spec/mode").to_owned()),
-    plainly("PHASE", |o, _| or_else(text(o, "/status/phase"), "Pending")),
-    plainly("DIGEST", |o, _| short_digest(text(o, "/spec/digest"))),
+    standard("WORLD", |o, _| text(o, "/spec/world").to_owned()),
+    standard("SLOT", |o, _| text(o, "/spec/slot").to_owned()),
+    standard("MODE", |o, _| text(o, "/spec/mode").to_owned()),
+    standard("PHASE", |o, _| or_else(text(o, "/status/phase"), "Pending")),
+    standard("DIGEST", |o, _| short_digest(text(o, "/spec/digest"))),
     AGE,
     wide("VERSION", |o, _| or_none(text(o, "/status/version"))),
     wide("SIZE", |o, _| crate::size(at(o, "/status/size").as_u64().unwrap_or(0))),
@@ -166,7 +166,7 @@ static PLUGINS: &[Column] = &[
 
 static DEFINITIONS: &[Column] = &[
     NAME,
-    plainly("CREATED AT", |o, _| text(o, "/metadata/creationTimestamp").to_owned()),
+    standard("CREATED AT", |o, _| text(o, "/metadata/creationTimestamp").to_owned()),
 ];
 
 static OTHERS: &[Column] = &[NAME, AGE];
@@ -392,7 +392,7 @@ pub fn pod_is_ready(pod: &Value) -> bool {
 }
 
 /// Returns the time from start to end, or to now if there is no end.
-fn lasting(start: &str, end: &str, now: Moment) -> String {
+fn elapsed(start: &str, end: &str, now: Moment) -> String {
     match age::between(start, end) {
         Some(duration) => duration,
         None if start.is_empty() => String::new(),

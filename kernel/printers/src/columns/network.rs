@@ -1,24 +1,24 @@
 //! Columns of Services, Endpoints, EndpointSlices, NetworkPolicies, Ingresses and IngressClasses.
-use super::{AGE, Column, NAME, joined, or_else, or_none, plainly, selector, wide};
+use super::{AGE, Column, NAME, joined, or_else, or_none, selector, standard, wide};
 use crate::json::{at, list, number, plain, text, texts};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub static SERVICES: &[Column] = &[
     NAME,
-    plainly("TYPE", |o, _| or_else(text(o, "/spec/type"), "ClusterIP")),
-    plainly("CLUSTER-IP", |o, _| or_none(text(o, "/spec/clusterIP"))),
-    plainly("EXTERNAL-IP", |o, _| external_ip(o)),
-    plainly("PORT(S)", |o, _| service_ports(o)),
+    standard("TYPE", |o, _| or_else(text(o, "/spec/type"), "ClusterIP")),
+    standard("CLUSTER-IP", |o, _| or_none(text(o, "/spec/clusterIP"))),
+    standard("EXTERNAL-IP", |o, _| external_ip(o)),
+    standard("PORT(S)", |o, _| service_ports(o)),
     AGE,
     wide("SELECTOR", |o, _| or_none(&joined(at(o, "/spec/selector")))),
 ];
 
-pub static SERVICE_CIDRS: &[Column] = &[NAME, plainly("CIDRS", |o, _| texts(o, "/spec/cidrs")), AGE];
+pub static SERVICE_CIDRS: &[Column] = &[NAME, standard("CIDRS", |o, _| texts(o, "/spec/cidrs")), AGE];
 
 pub static ADDRESSES: &[Column] = &[
     NAME,
-    plainly("PARENTREF", |o, _| {
+    standard("PARENTREF", |o, _| {
         let part = |name: &str| o["spec"]["parentRef"][name].as_str().unwrap_or_default();
         let resource = [part("resource"), part("group")].join(".");
         let parts = [resource.trim_end_matches('.'), part("namespace"), part("name")];
@@ -28,7 +28,7 @@ pub static ADDRESSES: &[Column] = &[
 
 pub static ENDPOINTS: &[Column] = &[
     NAME,
-    plainly("ENDPOINTS", |o, _| {
+    standard("ENDPOINTS", |o, _| {
         first(list(o, "/subsets").iter().flat_map(ready_sockets), "<none>")
     }),
     AGE,
@@ -36,11 +36,11 @@ pub static ENDPOINTS: &[Column] = &[
 
 pub static ENDPOINT_SLICES: &[Column] = &[
     NAME,
-    plainly("ADDRESSTYPE", |o, _| text(o, "/addressType").to_owned()),
-    plainly("PORTS", |o, _| {
+    standard("ADDRESSTYPE", |o, _| text(o, "/addressType").to_owned()),
+    standard("PORTS", |o, _| {
         first(list(o, "/ports").iter().map(endpoint_port), "<unset>")
     }),
-    plainly("ENDPOINTS", |o, _| {
+    standard("ENDPOINTS", |o, _| {
         first(list(o, "/endpoints").iter().flat_map(addresses), "<unset>")
     }),
     AGE,
@@ -48,23 +48,23 @@ pub static ENDPOINT_SLICES: &[Column] = &[
 
 pub static POLICIES: &[Column] = &[
     NAME,
-    plainly("POD-SELECTOR", |o, _| selector(at(o, "/spec/podSelector"))),
+    standard("POD-SELECTOR", |o, _| selector(at(o, "/spec/podSelector"))),
     AGE,
 ];
 
 pub static INGRESSES: &[Column] = &[
     NAME,
-    plainly("CLASS", |o, _| or_none(text(o, "/spec/ingressClassName"))),
-    plainly("HOSTS", |o, _| hosts(o)),
-    plainly("ADDRESS", |o, _| address(o)),
-    plainly("PORTS", |o, _| ports(o)),
+    standard("CLASS", |o, _| or_none(text(o, "/spec/ingressClassName"))),
+    standard("HOSTS", |o, _| hosts(o)),
+    standard("ADDRESS", |o, _| address(o)),
+    standard("PORTS", |o, _| ports(o)),
     AGE,
 ];
 
 pub static INGRESS_CLASSES: &[Column] = &[
     NAME,
-    plainly("CONTROLLER", |o, _| text(o, "/spec/controller").to_owned()),
-    plainly("PARAMETERS", |o, _| parameters(o)),
+    standard("CONTROLLER", |o, _| text(o, "/spec/controller").to_owned()),
+    standard("PARAMETERS", |o, _| parameters(o)),
     AGE,
 ];
 

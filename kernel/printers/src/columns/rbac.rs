@@ -1,16 +1,16 @@
 //! Columns of roles and bindings.
-use super::{AGE, Column, NAME, plainly, wide};
+use super::{AGE, Column, NAME, standard, wide};
 use crate::json::{list, text};
 use serde_json::Value;
 
 pub static ROLES: &[Column] = &[
     NAME,
-    plainly("CREATED AT", |o, _| text(o, "/metadata/creationTimestamp").to_owned()),
+    standard("CREATED AT", |o, _| text(o, "/metadata/creationTimestamp").to_owned()),
 ];
 
 pub static BINDINGS: &[Column] = &[
     NAME,
-    plainly("ROLE", |o, _| {
+    standard("ROLE", |o, _| {
         format!("{}/{}", text(o, "/roleRef/kind"), text(o, "/roleRef/name"))
     }),
     AGE,

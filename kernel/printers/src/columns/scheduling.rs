@@ -1,21 +1,21 @@
 //! Columns of PriorityClasses, PodDisruptionBudgets and PodGroups.
-use super::{AGE, Column, NAME, or_else, plainly};
+use super::{AGE, Column, NAME, or_else, standard};
 use crate::json::{at, number, plain, text};
 use serde_json::Value;
 
 pub static PRIORITY_CLASSES: &[Column] = &[
     NAME,
-    plainly("VALUE", |o, _| number(o, "/value").to_string()),
-    plainly("GLOBAL-DEFAULT", |o, _| is_default(o).to_string()),
+    standard("VALUE", |o, _| number(o, "/value").to_string()),
+    standard("GLOBAL-DEFAULT", |o, _| is_default(o).to_string()),
     AGE,
-    plainly("PREEMPTIONPOLICY", |o, _| preemption(o)),
+    standard("PREEMPTIONPOLICY", |o, _| preemption(o)),
 ];
 
 pub static DISRUPTION_BUDGETS: &[Column] = &[
     NAME,
-    plainly("MIN AVAILABLE", |o, _| amount(at(o, "/spec/minAvailable"))),
-    plainly("MAX UNAVAILABLE", |o, _| amount(at(o, "/spec/maxUnavailable"))),
-    plainly("ALLOWED DISRUPTIONS", |o, _| {
+    standard("MIN AVAILABLE", |o, _| amount(at(o, "/spec/minAvailable"))),
+    standard("MAX UNAVAILABLE", |o, _| amount(at(o, "/spec/maxUnavailable"))),
+    standard("ALLOWED DISRUPTIONS", |o, _| {
         number(o, "/status/disruptionsAllowed").to_string()
     }),
     AGE,
@@ -23,8 +23,8 @@ pub static DISRUPTION_BUDGETS: &[Column] = &[
 
 pub static POD_GROUPS: &[Column] = &[
     NAME,
-    plainly("PHASE", |o, _| or_else(text(o, "/status/phase"), "Pending")),
-    plainly("MINMEMBER", |o, _| number(o, "/spec/minMember").max(1).to_string()),
+    standard("PHASE", |o, _| or_else(text(o, "/status/phase"), "Pending")),
+    standard("MINMEMBER", |o, _| number(o, "/spec/minMember").max(1).to_string()),
     AGE,
 ];
 

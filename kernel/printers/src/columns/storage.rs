@@ -1,12 +1,12 @@
 //! Columns of PersistentVolumes, claims, StorageClasses and snapshots.
-use super::{AGE, Column, NAME, or_none, plainly, wide};
+use super::{AGE, Column, NAME, or_none, standard, wide};
 use crate::json::{at, plain, text};
 use sampan_api::storage;
 use serde_json::Value;
 
-const STATUS: Column = plainly("STATUS", |o, _| phase(o).to_owned());
-const CLASS: Column = plainly("STORAGECLASS", |o, _| text(o, "/spec/storageClassName").to_owned());
-const ATTRIBUTES: Column = plainly("VOLUMEATTRIBUTESCLASS", |o, _| {
+const STATUS: Column = standard("STATUS", |o, _| phase(o).to_owned());
+const CLASS: Column = standard("STORAGECLASS", |o, _| text(o, "/spec/storageClassName").to_owned());
+const ATTRIBUTES: Column = standard("VOLUMEATTRIBUTESCLASS", |o, _| {
     match text(o, "/spec/volumeAttributesClassName") {
         "" => "<unset>".to_owned(),
         name => name.to_owned(),
@@ -19,16 +19,16 @@ const NODE: Column = wide("NODE", |o, _| {
 
 pub static VOLUMES: &[Column] = &[
     NAME,
-    plainly("CAPACITY", |o, _| text(o, "/spec/capacity/storage").to_owned()),
-    plainly("ACCESS MODES", |o, _| access_modes(&o["spec"])),
-    plainly("RECLAIM POLICY", |o, _| {
+    standard("CAPACITY", |o, _| text(o, "/spec/capacity/storage").to_owned()),
+    standard("ACCESS MODES", |o, _| access_modes(&o["spec"])),
+    standard("RECLAIM POLICY", |o, _| {
         text(o, "/spec/persistentVolumeReclaimPolicy").to_owned()
     }),
     STATUS,
-    plainly("CLAIM", |o, _| claim_of(o)),
+    standard("CLAIM", |o, _| claim_of(o)),
     CLASS,
     ATTRIBUTES,
-    plainly("REASON", |o, _| text(o, "/status/reason").to_owned()),
+    standard("REASON", |o, _| text(o, "/status/reason").to_owned()),
     AGE,
     MODE,
     NODE,
@@ -37,9 +37,9 @@ pub static VOLUMES: &[Column] = &[
 pub static CLAIMS: &[Column] = &[
     NAME,
     STATUS,
-    plainly("VOLUME", |o, _| text(o, "/spec/volumeName").to_owned()),
-    plainly("CAPACITY", |o, _| text(o, "/status/capacity/storage").to_owned()),
-    plainly("ACCESS MODES", |o, _| access_modes(&o["status"])),
+    standard("VOLUME", |o, _| text(o, "/spec/volumeName").to_owned()),
+    standard("CAPACITY", |o, _| text(o, "/status/capacity/storage").to_owned()),
+    standard("ACCESS MODES", |o, _| access_modes(&o["status"])),
     CLASS,
     ATTRIBUTES,
     AGE,
@@ -47,13 +47,13 @@ pub static CLAIMS: &[Column] = &[
 ];
 
 pub static CLASSES: &[Column] = &[
-    plainly("NAME", |o, _| {
+    standard("NAME", |o, _| {
         text(o, "/metadata/name").to_owned() + if is_default(o) { " (default)" } else { "" }
     }),
-    plainly("PROVISIONER", |o, _| text(o, "/provisioner").to_owned()),
-    plainly("RECLAIMPOLICY", |o, _| text(o, "/reclaimPolicy").to_owned()),
-    plainly("VOLUMEBINDINGMODE", |o, _| text(o, "/volumeBindingMode").to_owned()),
-    plainly("ALLOWVOLUMEEXPANSION", |o, _| {
+    standard("PROVISIONER", |o, _| text(o, "/provisioner").to_owned()),
+    standard("RECLAIMPOLICY", |o, _| text(o, "/reclaimPolicy").to_owned()),
+    standard("VOLUMEBINDINGMODE", |o, _| text(o, "/volumeBindingMode").to_owned()),
+    standard("ALLOWVOLUMEEXPANSION", |o, _| {
         (o["allowVolumeExpansion"] == true).to_string()
     }),
     AGE,
@@ -61,17 +61,17 @@ pub static CLASSES: &[Column] = &[
 
 pub static ATTRIBUTES_CLASSES: &[Column] = &[
     NAME,
-    plainly("DRIVERNAME", |o, _| text(o, "/driverName").to_owned()),
+    standard("DRIVERNAME", |o, _| text(o, "/driverName").to_owned()),
     AGE,
 ];
 
 pub static SNAPSHOTS: &[Column] = &[
     NAME,
-    plainly("READYTOUSE", |o, _| (o["status"]["readyToUse"] == true).to_string()),
-    plainly("SOURCEPVC", |o, _| {
+    standard("READYTOUSE", |o, _| (o["status"]["readyToUse"] == true).to_string()),
+    standard("SOURCEPVC", |o, _| {
         text(o, "/spec/source/persistentVolumeClaimName").to_owned()
     }),
-    plainly("RESTORESIZE", |o, _| text(o, "/status/restoreSize").to_owned()),
+    standard("RESTORESIZE", |o, _| text(o, "/status/restoreSize").to_owned()),
     AGE,
     NODE,
 ];

@@ -1,5 +1,5 @@
 //! Columns and cells of workloads.
-use super::{AGE, Column, Moment, NAME, joined, lasting, or_none, plainly, selector, wide};
+use super::{AGE, Column, Moment, NAME, elapsed, joined, or_none, selector, standard, wide};
 use crate::json::{at, is_true, list, number, text};
 use serde_json::Value;
 
@@ -8,16 +8,16 @@ const IMAGES: Column = wide("IMAGES", |o, _| images(o));
 
 pub static POD_TEMPLATES: &[Column] = &[
     NAME,
-    plainly("CONTAINERS", |o, _| containers(o)),
-    plainly("IMAGES", |o, _| images(o)),
-    plainly("POD LABELS", |o, _| joined(at(o, "/template/metadata/labels"))),
+    standard("CONTAINERS", |o, _| containers(o)),
+    standard("IMAGES", |o, _| images(o)),
+    standard("POD LABELS", |o, _| joined(at(o, "/template/metadata/labels"))),
 ];
 
 pub static REPLICATION_CONTROLLERS: &[Column] = &[
     NAME,
-    plainly("DESIRED", |o, _| wanted(o).to_string()),
-    plainly("CURRENT", |o, _| number(o, "/status/replicas").to_string()),
-    plainly("READY", |o, _| number(o, "/status/readyReplicas").to_string()),
+    standard("DESIRED", |o, _| wanted(o).to_string()),
+    standard("CURRENT", |o, _| number(o, "/status/replicas").to_string()),
+    standard("READY", |o, _| number(o, "/status/readyReplicas").to_string()),
     AGE,
     CONTAINERS,
     IMAGES,
@@ -26,7 +26,7 @@ pub static REPLICATION_CONTROLLERS: &[Column] = &[
 
 pub static STATEFUL_SETS: &[Column] = &[
     NAME,
-    plainly("READY", |o, _| {
+    standard("READY", |o, _| {
         format!("{}/{}", number(o, "/status/readyReplicas"), wanted(o))
     }),
     AGE,
@@ -36,18 +36,18 @@ pub static STATEFUL_SETS: &[Column] = &[
 
 pub static DAEMON_SETS: &[Column] = &[
     NAME,
-    plainly("DESIRED", |o, _| {
+    standard("DESIRED", |o, _| {
         number(o, "/status/desiredNumberScheduled").to_string()
     }),
-    plainly("CURRENT", |o, _| {
+    standard("CURRENT", |o, _| {
         number(o, "/status/currentNumberScheduled").to_string()
     }),
-    plainly("READY", |o, _| number(o, "/status/numberReady").to_string()),
-    plainly("UP-TO-DATE", |o, _| {
+    standard("READY", |o, _| number(o, "/status/numberReady").to_string()),
+    standard("UP-TO-DATE", |o, _| {
         number(o, "/status/updatedNumberScheduled").to_string()
     }),
-    plainly("AVAILABLE", |o, _| number(o, "/status/numberAvailable").to_string()),
-    plainly("NODE SELECTOR", |o, _| {
+    standard("AVAILABLE", |o, _| number(o, "/status/numberAvailable").to_string()),
+    standard("NODE SELECTOR", |o, _| {
         joined(at(o, "/spec/template/spec/nodeSelector"))
     }),
     AGE,
@@ -58,20 +58,20 @@ pub static DAEMON_SETS: &[Column] = &[
 
 pub static REVISIONS: &[Column] = &[
     NAME,
-    plainly("CONTROLLER", |o, _| or_none(&controller(o).unwrap_or_default())),
-    plainly("REVISION", |o, _| number(o, "/revision").to_string()),
+    standard("CONTROLLER", |o, _| or_none(&controller(o).unwrap_or_default())),
+    standard("REVISION", |o, _| number(o, "/revision").to_string()),
     AGE,
 ];
 
 pub static CRON_JOBS: &[Column] = &[
     NAME,
-    plainly("SCHEDULE", |o, _| text(o, "/spec/schedule").to_owned()),
-    plainly("TIMEZONE", |o, _| or_none(text(o, "/spec/timeZone"))),
-    plainly("SUSPEND", |o, _| {
+    standard("SCHEDULE", |o, _| text(o, "/spec/schedule").to_owned()),
+    standard("TIMEZONE", |o, _| or_none(text(o, "/spec/timeZone"))),
+    standard("SUSPEND", |o, _| {
         String::from(if o["spec"]["suspend"] == true { "True" } else { "False" })
     }),
-    plainly("ACTIVE", |o, _| list(o, "/status/active").len().to_string()),
-    plainly("LAST SCHEDULE", |o, now| match text(o, "/status/lastScheduleTime") {
+    standard("ACTIVE", |o, _| list(o, "/status/active").len().to_string()),
+    standard("LAST SCHEDULE", |o, now| match text(o, "/status/lastScheduleTime") {
         "" => or_none(""),
         time => now.since(time),
     }),
@@ -140,5 +140,5 @@ pub fn duration(job: &Value, now: Moment) -> String {
         "" if is_true(job, "Failed") => text(crate::json::condition(job, "Failed"), "/lastTransitionTime"),
         end => end,
     };
-    lasting(text(job, "/status/startTime"), end, now)
+    elapsed(text(job, "/status/startTime"), end, now)
 }

@@ -55,7 +55,7 @@ impl Admission for Guardrails {
         Ok(())
     }
 
-    /// An image that the pod has already passes, so that the finalizers of older pods can be removed.
+    /// Accepts any image that the pod had before, so that the finalizers of older pods can be removed.
     fn validate(&self, request: &Request) -> Verdict {
         let (pod, old) = match (request.object.read::<Pod>(), request.old_object.read::<Option<Pod>>()) {
             (Ok(pod), Ok(old)) => (pod, old),

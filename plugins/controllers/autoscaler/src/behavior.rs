@@ -43,7 +43,7 @@ impl<'a> Behavior<'a> {
         let stable = self.stabilize(current, recommended, at_ms, status);
         // Without `behavior`, Kubernetes lets the replicas double with each step, or reach 4.
         let most = rate_limit(self.up, 1, current, &status.history, at_ms).unwrap_or((2 * current).max(4));
-        // A percentage of no replicas would never allow one.
+        // At zero replicas, a policy in percent would never allow the first one.
         let most = most.max((self.up["selectPolicy"] != "Disabled").into());
         let least = rate_limit(self.down, -1, current, &status.history, at_ms).unwrap_or(0);
         let (replicas, reason, message) = if stable > most && most < self.max {

@@ -72,7 +72,7 @@ impl<'a> Metric<'a> {
             || self.problem().is_some();
         match self.kind {
             "Object" | "External" if has_source || target.replicas > 0 => self.propose_by_sum(target, pods),
-            // The pods that would report it are those that are scaled to zero.
+            // The target is scaled to zero, so no pod can report the metric.
             _ if target.replicas == 0 => Ok(self.propose_none()),
             _ => self.propose_by_average(target.replicas, pods),
         }
@@ -107,7 +107,7 @@ impl<'a> Metric<'a> {
             }
             current["averageUtilization"] = json!(self.level(ready) as i32);
         }
-        // Pods without a value get the one that speaks against a change.
+        // Pods without a value count with the value that dampens the change.
         let (goal, mut all) = (self.goal(), ready);
         let is_above = self.level(ready) > goal;
         if is_above {
@@ -177,7 +177,7 @@ impl<'a> Metric<'a> {
             needed => needed.min(target.replicas),
         };
         match self.problem() {
-            // The sum lacks a pod, so it is too low.
+            // The sum lacks a pod and is too low, so it cannot justify scaling down.
             Some(problem) if replicas < target.replicas => Err(problem.to_owned()),
             _ => Ok(Proposal {
                 replicas,

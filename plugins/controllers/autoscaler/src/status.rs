@@ -20,7 +20,7 @@ pub struct Status<'a> {
     pub history: History,
     autoscaler: &'a Object,
     now_ms: u64,
-    /// The changes of the fields that have no member here.
+    /// The patch for the status fields that have no field in this struct.
     patch: Value,
     conditions: Vec<Value>,
     metrics: Vec<Value>,

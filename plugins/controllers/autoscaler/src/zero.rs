@@ -82,7 +82,7 @@ pub fn record(autoscaler: &Object, replicas: i64, status: &mut Status<'_>) {
     } else if replicas == 0 {
         let message = "a connection to a Service of the pods starts the first one";
         status.set(SCALED_TO_ZERO, true, "ScaledToZero", message);
-        // The replica that a connection wakes stays for a whole stabilization window.
+        // This keeps the first replica after a scale-up from zero for a whole stabilization window.
         status.history.forget_recommendation();
     } else {
         status.set(SCALED_TO_ZERO, false, "NotScaledToZero", "the target has replicas");

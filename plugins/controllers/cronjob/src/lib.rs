@@ -22,8 +22,8 @@ const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 /// The longest requeue. Delays run on a monotonic clock, so this bounds how late a jump of the time is noticed.
 const MAX_WAIT_MS: u64 = 60_000;
 
-/// A last time that is further in the future comes from a wrong clock. Waiting for it could take years; up to this limit a
-/// delay does less harm than a time that starts twice.
+/// A `lastScheduleTime` that is further in the future comes from a wrong clock, and waiting for it could take years. Up to this
+/// limit, a delay does less harm than running a scheduled time twice.
 const MAX_SET_BACK_MS: u64 = 3 * 3_600_000;
 
 #[derive(Default)]

@@ -179,7 +179,7 @@ impl<'a> Rollout<'a> {
                         step.delete.push(old);
                     }
                 }
-                // A pod that has failed keeps its share of the limit, or a broken template would reach all nodes.
+                // A failed pod still counts towards `maxSurge`, or a broken template would reach all nodes.
                 (_, None) if !node.others.iter().all(Object::is_deleting) => surging += 1,
                 (_, None) if self.is_served(node) => waiting.push(name.as_str()),
                 (_, None) => step.create.push(name),

@@ -48,7 +48,7 @@ impl Controller for Deployment {
         match current {
             None if !paused => created = Some(create(&mut plan, &deployment, &sets, snapshot)),
             _ => {
-                let revision = take_up(&mut plan, &deployment, &sets, current);
+                let revision = sync_revision(&mut plan, &deployment, &sets, current);
                 if paused || rollout::is_rescaled(&deployment, &sets) {
                     rollout::scale_in_proportion(&mut plan, &deployment, &sets, current);
                 } else {
@@ -167,7 +167,7 @@ fn annotations(deployment: &Object, revision: &str) -> sampan_sdk::Value {
 
 /// Gives the current ReplicaSet the highest revision if it is an older one that is reused. Returns the Deployment's
 /// revision.
-fn take_up(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>) -> Option<String> {
+fn sync_revision(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>) -> Option<String> {
     let current = current?;
     let others = sets
         .iter()

@@ -76,8 +76,8 @@ fn replicas(set: &Object) -> i64 {
     set.spec_number("/replicas", 0)
 }
 
-/// Returns whether a ReplicaSet has no pods, not even terminating ones. Its status must be of its present spec: pods may
-/// have been created since an older one.
+/// Returns whether a ReplicaSet has no pods, not even terminating ones. Its status must reflect the current generation: pods may
+/// have been created since an older status.
 fn is_empty(set: &Object) -> bool {
     let count = |field: &str| set.status()[field].as_i64().unwrap_or(0);
     count("observedGeneration") >= set.generation()
@@ -110,7 +110,7 @@ fn scale(plan: &mut Plan, deployment: &Object, set: &Object, to: i64) {
 }
 
 /// Scales a ReplicaSet. If its size is right already, only the annotations are updated.
-fn settle(plan: &mut Plan, deployment: &Object, set: &Object, to: i64) {
+fn scale_or_annotate(plan: &mut Plan, deployment: &Object, set: &Object, to: i64) {
     if replicas(set) == to {
         resize(plan, deployment, set, to)
     } else {
@@ -188,7 +188,7 @@ pub fn scale_in_proportion(plan: &mut Plan, deployment: &Object, sets: &[Object]
     }
     if active.len() < 2 {
         for set in active {
-            settle(plan, deployment, set, bounds.wanted);
+            scale_or_annotate(plan, deployment, set, bounds.wanted);
         }
         return;
     }
@@ -217,7 +217,7 @@ pub fn scale_in_proportion(plan: &mut Plan, deployment: &Object, sets: &[Object]
         *first = (*first + to_add - added).max(0);
     }
     for (set, size) in active.iter().zip(sizes) {
-        settle(plan, deployment, set, size);
+        scale_or_annotate(plan, deployment, set, size);
     }
 }
 

@@ -132,8 +132,8 @@ fn replica_failure(deployment: &Object, shown: &Shown<'_>, now_ms: u64) -> Optio
     let mut sets = shown.current.into_iter().chain(shown.sets);
     let failure = sets.find_map(|set| set.condition("ReplicaFailure"))?;
     let text = |field: &str| failure[field].as_str().unwrap_or_default();
-    let said = (text("status"), text("reason"), text("message").to_owned());
-    Some(condition(deployment, "ReplicaFailure", said, false, now_ms))
+    let state = (text("status"), text("reason"), text("message").to_owned());
+    Some(condition(deployment, "ReplicaFailure", state, false, now_ms))
 }
 
 /// Returns the condition Progressing; `None` if the Deployment has no deadline.
@@ -148,20 +148,20 @@ fn progressing(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, counts: 
         .and_then(|condition| condition["reason"].as_str())
         .unwrap_or_default();
     let name = shown.current.map_or_else(|| deployment.name(), Object::name);
-    let say = |status, reason, message, touched| {
-        let said = (status, reason, message);
-        Some(condition(deployment, "Progressing", said, touched, now_ms))
+    let progressing_as = |status, reason, message, touched| {
+        let state = (status, reason, message);
+        Some(condition(deployment, "Progressing", state, touched, now_ms))
     };
     if deployment.spec()["paused"] == true {
         // A missed deadline stays reported while the rollout is paused.
         if was == "ProgressDeadlineExceeded" {
             return known.cloned();
         }
-        return say("Unknown", "DeploymentPaused", "Deployment is paused".to_owned(), false);
+        return progressing_as("Unknown", "DeploymentPaused", "Deployment is paused".to_owned(), false);
     }
     if is_complete(deployment, shown.sets, shown.current) {
         let message = format!("ReplicaSet \"{name}\" has successfully progressed.");
-        return say("True", "NewReplicaSetAvailable", message, false);
+        return progressing_as("True", "NewReplicaSetAvailable", message, false);
     }
     // A completed rollout stays complete, even if pods fail later.
     if was == "NewReplicaSetAvailable" && counts.total == counts.updated && shown.created.is_none() {
@@ -170,7 +170,7 @@ fn progressing(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, counts: 
     let better = counts.are_better_than(&Counts::known(deployment));
     if let Some((status, reason, message)) = progress(shown, was, better, name) {
         plan.requeue_after(&deployment.key, deadline_ms);
-        return say(status, reason, message, true);
+        return progressing_as(status, reason, message, true);
     }
     let since = known
         .and_then(|condition| condition["lastUpdateTime"].as_str())
@@ -178,7 +178,7 @@ fn progressing(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, counts: 
     let until = since.unwrap_or(now_ms).saturating_add(deadline_ms);
     if until <= now_ms {
         let message = format!("ReplicaSet \"{name}\" has timed out progressing.");
-        return say("False", "ProgressDeadlineExceeded", message, false);
+        return progressing_as("False", "ProgressDeadlineExceeded", message, false);
     }
     if was != "ProgressDeadlineExceeded" {
         plan.requeue_after(&deployment.key, until - now_ms);

@@ -41,7 +41,7 @@ impl Controller for Disruption {
 }
 
 /// Returns whether a budget selects a pod. Without a selector it selects none, with an empty one all.
-fn means(budget: &Object, pod: &Object) -> bool {
+fn selects(budget: &Object, pod: &Object) -> bool {
     let selector = &budget.spec()["selector"];
     let part = |name: &str| match &selector[name] {
         Value::Object(labels) => labels.is_empty(),
@@ -60,7 +60,7 @@ fn pods_of(budget: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
             .matching_labels(&budget.spec()["selector"]["matchLabels"])
             .only(POD),
     );
-    pods.retain(|pod| means(budget, pod) && !matches!(pod.phase(), "Succeeded" | "Failed"));
+    pods.retain(|pod| selects(budget, pod) && !matches!(pod.phase(), "Succeeded" | "Failed"));
     pods
 }
 

@@ -68,7 +68,8 @@ impl Controller for Endpoints {
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         if key.resource == ENDPOINTS {
-            // Only the Service's key writes, so that no call writes an object twice. `Owns` reports owned objects.
+            // Only the reconciliation of the Service writes, so that no call writes an object twice. `Owns` already triggers it
+            // for owned Endpoints.
             let key_of_service = Key::new("services", &key.namespace, &key.name);
             if let Some(service) = snapshot.get(&key_of_service)
                 && snapshot.count(&Query::owned(ENDPOINTS, &service)) == 0
@@ -87,14 +88,14 @@ impl Controller for Endpoints {
 
 /// A group of endpoints that may share slices: they have the same address family and ports.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Alike {
+struct GroupKey {
     family: &'static str,
     /// The ports of the slices, as JSON.
     ports: String,
 }
 
 /// The endpoints of a Service.
-type Groups = BTreeMap<Alike, Vec<Endpoint>>;
+type Groups = BTreeMap<GroupKey, Vec<Endpoint>>;
 
 fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     let object = snapshot.get(&Key::new(ENDPOINTS, &service.key.namespace, service.name()));
@@ -120,9 +121,9 @@ fn add_placeholders(service: &Object, wanted: &mut Groups) {
         families.push("IPv4");
     }
     for family in families {
-        if wanted.keys().all(|alike| alike.family != family) {
+        if wanted.keys().all(|group_key| group_key.family != family) {
             let ports = "[]".to_owned();
-            wanted.insert(Alike { family, ports }, Vec::new());
+            wanted.insert(GroupKey { family, ports }, Vec::new());
         }
     }
 }
@@ -142,7 +143,7 @@ fn of_pods(service: &Object, snapshot: &dyn Snapshot) -> Groups {
         for (family, address) in endpoint::addresses(service, &pod) {
             let endpoint = Endpoint::new(service, &pod, address, zone.as_deref());
             let ports = ports.clone();
-            wanted.entry(Alike { family, ports }).or_default().push(endpoint);
+            wanted.entry(GroupKey { family, ports }).or_default().push(endpoint);
         }
     }
     wanted

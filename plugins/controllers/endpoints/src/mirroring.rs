@@ -1,6 +1,6 @@
 //! Reads the endpoints of a Service without a selector from its Endpoints object.
 use crate::{
-    Alike, Groups,
+    GroupKey, Groups,
     endpoint::{Endpoint, family, with_shared_fields},
 };
 use sampan_sdk::{Value, controller::Object, serde_json::json};
@@ -25,7 +25,7 @@ pub fn endpoints(object: &Object) -> Groups {
                 let json = with_shared_fields(json, address);
                 let (family, ports) = (family(ip), ports.clone());
                 groups
-                    .entry(Alike { family, ports })
+                    .entry(GroupKey { family, ports })
                     .or_default()
                     .push(Endpoint { json });
             }

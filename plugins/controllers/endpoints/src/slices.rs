@@ -1,6 +1,6 @@
 //! Distributes endpoints over slices with few writes. Endpoints stay in their slice; new ones are added to slices that
 //! change anyway, then to those with space, then to new ones.
-use crate::{Alike, Groups, MANAGED_BY, SERVICE_NAME, SLICES, endpoint::Endpoint};
+use crate::{GroupKey, Groups, MANAGED_BY, SERVICE_NAME, SLICES, endpoint::Endpoint};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan},
@@ -23,28 +23,34 @@ struct Held {
 
 /// Brings the slices of a Service to the desired state.
 pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Groups, existing: Vec<Object>) {
-    let mut held: BTreeMap<Alike, Vec<Object>> = BTreeMap::new();
+    let mut held: BTreeMap<GroupKey, Vec<Object>> = BTreeMap::new();
     for slice in existing {
-        match alike(&slice).filter(|alike| wanted.contains_key(alike)) {
-            Some(alike) => held.entry(alike).or_default().push(slice),
+        match group_key(&slice).filter(|group_key| wanted.contains_key(group_key)) {
+            Some(group_key) => held.entry(group_key).or_default().push(slice),
             None => plan.delete(&slice),
         }
     }
     let labels = labels(service, manager);
-    while let Some((alike, endpoints)) = wanted.pop_first() {
-        let slices = held.remove(&alike).unwrap_or_default();
+    while let Some((group_key, endpoints)) = wanted.pop_first() {
+        let slices = held.remove(&group_key).unwrap_or_default();
         if endpoints.is_empty() {
-            keep_placeholder(plan, service, &labels, &alike, &slices);
+            keep_placeholder(plan, service, &labels, &group_key, &slices);
         } else {
-            fill(plan, service, &labels, &alike, endpoints, slices);
+            fill(plan, service, &labels, &group_key, endpoints, slices);
         }
     }
 }
 
 /// Leaves exactly one slice, without endpoints.
-fn keep_placeholder(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, alike: &Alike, slices: &[Object]) {
+fn keep_placeholder(
+    plan: &mut Plan,
+    service: &Object,
+    labels: &Map<String, Value>,
+    group_key: &GroupKey,
+    slices: &[Object],
+) {
     let Some((kept, others)) = slices.split_first() else {
-        return create(plan, service, labels, alike, &[]);
+        return create(plan, service, labels, group_key, &[]);
     };
     let labels = replacing(kept, labels.clone());
     plan.patch(kept, json!({"metadata": {"labels": labels}, "endpoints": []}));
@@ -52,7 +58,7 @@ fn keep_placeholder(plan: &mut Plan, service: &Object, labels: &Map<String, Valu
 }
 
 /// Returns the group of a slice's endpoints.
-fn alike(slice: &Object) -> Option<Alike> {
+fn group_key(slice: &Object) -> Option<GroupKey> {
     let family = ["IPv4", "IPv6"]
         .into_iter()
         .find(|family| slice.json["addressType"] == *family)?;
@@ -60,7 +66,7 @@ fn alike(slice: &Object) -> Option<Alike> {
         Value::Null => json!([]).to_string(),
         ports => ports.to_string(),
     };
-    Some(Alike { family, ports })
+    Some(GroupKey { family, ports })
 }
 
 /// Brings the slices of a group of endpoints to the desired state.
@@ -68,7 +74,7 @@ fn fill(
     plan: &mut Plan,
     service: &Object,
     labels: &Map<String, Value>,
-    alike: &Alike,
+    group_key: &GroupKey,
     wanted: Vec<Endpoint>,
     slices: Vec<Object>,
 ) {
@@ -106,19 +112,19 @@ fn fill(
     held.iter().for_each(|held| update(plan, held, labels));
     while rest.peek().is_some() {
         let endpoints: Vec<Value> = rest.by_ref().take(MAX_ENDPOINTS).collect();
-        create(plan, service, labels, alike, &endpoints);
+        create(plan, service, labels, group_key, &endpoints);
     }
 }
 
-fn create(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, alike: &Alike, endpoints: &[Value]) {
-    let ports: Value = serde_json::from_str(&alike.ports).unwrap_or_default();
+fn create(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, group_key: &GroupKey, endpoints: &[Value]) {
+    let ports: Value = serde_json::from_str(&group_key.ports).unwrap_or_default();
     let namespace = &service.key.namespace;
     let slice = json!({
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
         "metadata": {"generateName": format!("{}-", service.name()), "namespace": namespace, "labels": labels,
             "ownerReferences": [service.controller_owner_ref()]},
-        "addressType": alike.family,
+        "addressType": group_key.family,
         "endpoints": endpoints,
         "ports": ports,
     });

@@ -49,8 +49,8 @@ fn listed<'a>(service: &Object, wanted: &'a Groups) -> Vec<(&'a str, &'a Value)>
     let needs_ports = !service.spec()["ports"][0].is_null();
     let mut listed: Vec<_> = wanted
         .iter()
-        .filter(|(alike, _)| alike.family == family && !(needs_ports && alike.ports == "[]"))
-        .flat_map(|(alike, endpoints)| endpoints.iter().map(|one| (alike.ports.as_str(), &one.json)))
+        .filter(|(group_key, _)| group_key.family == family && !(needs_ports && group_key.ports == "[]"))
+        .flat_map(|(group_key, endpoints)| endpoints.iter().map(|one| (group_key.ports.as_str(), &one.json)))
         .filter(|(_, one)| is_ready(one) || one["conditions"]["terminating"] != true)
         .collect();
     listed.sort_by_cached_key(|&(_, one)| (!is_ready(one), one["addresses"][0].as_str()));

@@ -85,7 +85,7 @@ pub fn of(job: &Object, index: Option<i64>, failures: Option<Failures>) -> Value
         ending = format!("-{index}-");
         annotations[INDEX] = json!(index.to_string());
         labels[INDEX] = json!(index.to_string());
-        tell_index(&mut spec, name, index);
+        inject_index(&mut spec, name, index);
     }
     if let Some(failures) = failures {
         annotations[FAILURES] = json!(failures.counted.to_string());
@@ -111,7 +111,7 @@ fn prefix(name: &str, ending: &str) -> String {
 }
 
 /// Sets the environment variable and the host name that contain a pod's completion index.
-fn tell_index(spec: &mut Value, name: &str, index: i64) {
+fn inject_index(spec: &mut Value, name: &str, index: i64) {
     let hostname = format!("{name}-{index}");
     // Older servers accepted Jobs with other names. Their pods have the host names of all pods.
     if hostname.len() <= MAX_HOSTNAME && !hostname.contains('.') {

@@ -95,7 +95,7 @@ impl<'a> Run<'a> {
             self.terminating.push(pod);
         }
         if is_deleting && !is_tracked(pod) {
-            // It is counted, or was superfluous.
+            // The pod was already counted, or was deleted as superfluous.
             return;
         }
         if pod.phase() == "Succeeded" {
@@ -142,8 +142,8 @@ impl<'a> Run<'a> {
         failed.failure != Failure::Ignore && self.has_place(failed.pod)
     }
 
-    /// Returns a counter of the status. `released` is the number of pods without the finalizer. They are counted,
-    /// except for those of older builds, which never had it.
+    /// Returns a counter of the status, but at least `released`, the number of pods without the finalizer. The status already
+    /// counts those, except for the pods of older builds, which never had the finalizer.
     fn recorded(&self, counter: &str, released: usize) -> i64 {
         let recorded = self.job.status()[counter].as_i64().unwrap_or(0);
         recorded.max(whole(released))
@@ -190,7 +190,8 @@ impl<'a> Run<'a> {
             }
             let results = self.results(None, &Change::default());
             if results.iter().any(|(pod, ..)| pod.is_deleting()) {
-                // Somebody may wait until they are gone. If a new pod were refused, so would be the whole plan.
+                // This plan only releases the deleted pods, since a client may wait for them to go. A refused new pod would fail
+                // the whole plan.
                 Change::default()
             } else {
                 self.scale(plan)
@@ -319,7 +320,7 @@ impl<'a> Run<'a> {
         results.filter(|(pod, ..)| is_tracked(pod)).collect()
     }
 
-    /// Returns what a pod adds to the failures that is stopped by the verdict: 1 if the Job fails.
+    /// Returns the failures to count for a pod that the verdict stops: 1 if the Job fails.
     fn stopped(&self, pod: &Object, verdict: Option<&Verdict>) -> i64 {
         let fails = verdict.is_some_and(|verdict| !verdict.is_success);
         i64::from(fails && self.has_place(pod) && failure_policy::of(self.job, pod) != Failure::Ignore)

@@ -45,8 +45,8 @@ impl<'a> Run<'a> {
         usize::try_from(wanted).unwrap_or(0)
     }
 
-    /// Returns the active pods that exceed the wanted number, and those without a completion index of their own. The
-    /// pods that have come furthest stay.
+    /// Returns the active pods that exceed the wanted number, and those without a completion index of their own. Bound, running,
+    /// ready and older pods are kept first.
     fn superfluous(&self, wanted: usize) -> Vec<&'a Object> {
         let mut pods = self.active.clone();
         pods.sort_by_key(|pod| {
@@ -144,8 +144,8 @@ impl<'a> Run<'a> {
         last
     }
 
-    /// Returns how long to wait before the next pod, after the failures since the last success. Deleted pods are
-    /// replaced at once: when they are counted they are gone, and the time of their failure with them.
+    /// Returns the backoff delay before the next pod, from the failures since the last success. Deleted pods are replaced at
+    /// once: they disappear when they are counted, so the time of their failure is lost.
     fn delay(&self) -> Option<u64> {
         let success = self.succeeded.iter().map(|pod| ended_ms(pod)).max().unwrap_or(0);
         let failed = self.failed.iter().filter(|failed| !failed.pod.is_deleting());

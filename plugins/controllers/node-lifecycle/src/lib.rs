@@ -9,7 +9,7 @@ use sampan_sdk::{
     serde_json::json,
     time,
 };
-use taints::{is_about_readiness, is_away};
+use taints::{has_unready_taint, is_about_readiness};
 use workload::pods::tolerates;
 use zones::RateLimits;
 
@@ -74,7 +74,7 @@ impl Controller for NodeLifecycle {
             let lost = pods_on(key, snapshot);
             lost.iter()
                 .take(MAX_BATCH)
-                .for_each(|pod| bury(&mut plan, pod, "node no longer exists", now_ms));
+                .for_each(|pod| force_delete(&mut plan, pod, "node no longer exists", now_ms));
             if lost.len() > MAX_BATCH {
                 plan.requeue_after(key, 0);
             }
@@ -82,12 +82,12 @@ impl Controller for NodeLifecycle {
         };
         let taints = taints::desired(&node, taints::evicting(&node).is_some(), now_ms);
         taints::write(&mut plan, &node, &taints);
-        tell(&mut plan, &node, &taints);
-        let is_off = is_away(&taints) && taints.iter().any(|taint| taint["key"] == OUT_OF_SERVICE);
+        emit_readiness_event(&mut plan, &node, &taints);
+        let is_off = has_unready_taint(&taints) && taints.iter().any(|taint| taint["key"] == OUT_OF_SERVICE);
         if is_off {
             let pods = pods_on(key, snapshot);
             for pod in pods.iter().filter(|pod| pod.is_deleting()).take(MAX_BATCH) {
-                bury(&mut plan, pod, "node is out of service", now_ms);
+                force_delete(&mut plan, pod, "node is out of service", now_ms);
             }
             // The deletion of a pod does not trigger this controller.
             if !pods.is_empty() {
@@ -97,7 +97,7 @@ impl Controller for NodeLifecycle {
                 return Ok(plan);
             }
         }
-        if is_away(&taints) && unready(&mut plan, key, snapshot, now_ms) {
+        if has_unready_taint(&taints) && unready(&mut plan, key, snapshot, now_ms) {
             plan.requeue_after(key, 0);
         }
         let executing: Vec<&Value> = taints.iter().filter(|taint| taint["effect"] == "NoExecute").collect();
@@ -148,8 +148,8 @@ fn unready(plan: &mut Plan, node: &Key, snapshot: &dyn Snapshot, now_ms: u64) ->
 }
 
 /// Emits an event if a node became ready or not ready.
-fn tell(plan: &mut Plan, node: &Object, taints: &[Value]) {
-    let what = match (is_away(taints::of(node)), is_away(taints)) {
+fn emit_readiness_event(plan: &mut Plan, node: &Object, taints: &[Value]) {
+    let what = match (has_unready_taint(taints::of(node)), has_unready_taint(taints)) {
         (false, true) => "NodeNotReady",
         (true, false) => "NodeReady",
         _ => return,
@@ -166,7 +166,7 @@ fn pods_on(node: &Key, snapshot: &dyn Snapshot) -> Vec<Object> {
 
 /// Deletes a pod of a node that is gone or off. No agent is left to terminate the pod, so its phase is set to
 /// `Failed` first: an ended pod is deleted without a grace period.
-fn bury(plan: &mut Plan, pod: &Object, why: &str, now_ms: u64) {
+fn force_delete(plan: &mut Plan, pod: &Object, why: &str, now_ms: u64) {
     let reason = json!({
         "type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",
         "message": format!("PodGC: {why}"), "lastTransitionTime": time::format(now_ms),

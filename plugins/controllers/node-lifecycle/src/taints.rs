@@ -29,7 +29,7 @@ pub fn is_about_readiness(taint: &Value) -> bool {
     taint["key"] == NOT_READY || taint["key"] == UNREACHABLE
 }
 
-pub fn is_away(taints: &[Value]) -> bool {
+pub fn has_unready_taint(taints: &[Value]) -> bool {
     taints.iter().any(is_about_readiness)
 }
 
@@ -44,8 +44,8 @@ pub fn added_ms(taint: &Value) -> u64 {
     taint["timeAdded"].as_str().and_then(time::parse).unwrap_or(0)
 }
 
-/// Returns the desired taints of a node. One that is not ready gets the effect `NoExecute` only if it `evicts`. Taints of other
-/// origins stay, in the same order.
+/// Returns the desired taints of a node. An unready node gets the effect `NoExecute` only if `evicts` is set. Taints that others
+/// have set stay, in the same order.
 pub fn desired(node: &Object, evicts: bool, now_ms: u64) -> Vec<Value> {
     let mut wanted = Vec::new();
     if node.spec()["unschedulable"] == true {

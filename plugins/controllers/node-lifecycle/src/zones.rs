@@ -111,9 +111,9 @@ struct Zone<'a> {
     /// The numbers of nodes that count for its health.
     ready: usize,
     unready: usize,
-    /// The unready nodes that do not evict yet.
+    /// The unready nodes that have no `NoExecute` taint yet.
     waiting: Vec<&'a Object>,
-    /// When the last node began to evict.
+    /// When a node of the zone last got the `NoExecute` taint.
     tainted_ms: Option<u64>,
 }
 
@@ -158,7 +158,7 @@ fn zones(nodes: &[Object]) -> BTreeMap<[&str; 2], Zone<'_>> {
     zones
 }
 
-/// Removes the evicting taints, so that the tolerations of pods count anew when the first node is back.
+/// Removes the `NoExecute` taints of unready nodes, so that the pods' tolerations restart when the first node is ready again.
 fn stop_evictions(nodes: &[Object], now_ms: u64) -> Plan {
     let mut plan = Plan::default();
     let mut tainted = nodes.iter().filter(|node| taints::evicting(node).is_some());

@@ -15,7 +15,7 @@ impl Controller for ReplicaSet {
     }
 
     fn watches() -> Vec<Watch> {
-        // A pod without an owner reaches the ReplicaSets whose selectors match it.
+        // A pod without an owner triggers the ReplicaSets whose selectors match it.
         vec![
             Watch::For("replicasets.apps"),
             Watch::Owns("pods"),

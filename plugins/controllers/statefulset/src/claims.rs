@@ -28,7 +28,7 @@ fn is_of_policy(owner: &Value, set: &Object, ordinal: i64) -> bool {
 }
 
 /// Returns whether a claim is being deleted, or will be since its owner is gone. `pod` is the pod of its ordinal.
-fn is_going(claim: &Object, set: &Object, ordinal: i64, pod: Option<&Object>) -> bool {
+fn is_pending_deletion(claim: &Object, set: &Object, ordinal: i64, pod: Option<&Object>) -> bool {
     let exists = |owner: &Value| owner["uid"] == set.uid() || pod.is_some_and(|pod| owner["uid"] == pod.uid());
     let is_gone = |owner: &Value| is_of_policy(owner, set, ordinal) && !exists(owner);
     claim.is_deleting() || claim.owners().iter().any(is_gone)
@@ -37,7 +37,7 @@ fn is_going(claim: &Object, set: &Object, ordinal: i64, pod: Option<&Object>) ->
 /// Returns a claim that must be gone before the ordinal gets a new pod.
 pub fn awaited(set: &Object, ordinal: i64, snapshot: &dyn Snapshot) -> Option<Object> {
     let mut claims = claim_templates(set).filter_map(|(name, _)| snapshot.get(&key(set, name, ordinal)));
-    claims.find(|claim| is_going(claim, set, ordinal, None))
+    claims.find(|claim| is_pending_deletion(claim, set, ordinal, None))
 }
 
 /// Creates the claims that an ordinal lacks.
@@ -78,12 +78,12 @@ pub fn update(set: &Object, pods: &BTreeMap<i64, Object>, snapshot: &dyn Snapsho
     }
     for claim in claims.values().flatten() {
         match origin_of(set, claim) {
-            Some((_, ordinal)) if is_going(claim, set, ordinal, pods.get(&ordinal)) => {}
+            Some((_, ordinal)) if is_pending_deletion(claim, set, ordinal, pods.get(&ordinal)) => {}
             Some((template, ordinal)) => {
                 apply_policy(claim, set, ordinal, pods.get(&ordinal), plan);
                 expansion::request(claim, template, set, snapshot, plan);
             }
-            // Its template was removed, which must not cost the data.
+            // The claim's template was removed. The set releases the claim, so that the data is not garbage-collected.
             None if claim.controller() == Some(set.uid()) => {
                 let others = claim.owners().iter().filter(|owner| owner["uid"] != set.uid());
                 set_owners(claim, others.cloned().collect(), plan);

@@ -16,7 +16,7 @@ use workload::{
 /// The fields to read of each pod.
 const POD: &[&str] = &["apiVersion", "kind", "metadata", "status.phase", "status.conditions"];
 
-/// Delay until an ordinal is tried again that waits for an object whose changes may not reach the set.
+/// Retry delay for an ordinal that waits for an object whose changes may not trigger the set.
 const RETRY_DELAY_MS: u64 = 5000;
 
 /// A StatefulSet with its pods and revisions.
@@ -175,7 +175,7 @@ impl<'a> Rollout<'a> {
             return surplus.for_each(|pod| self.delete(pod, plan));
         }
         let is_available = |pod: &Object| self.availability.is_available(pod);
-        // As in Kubernetes, a pod that is not available goes only if it is the only such one.
+        // As in Kubernetes, an unavailable pod is deleted only if all other pods are available.
         if let Some(highest) = surplus.next()
             && self.unavailable() == 0
             && (is_available(highest) || surplus.all(is_available))
@@ -206,7 +206,7 @@ impl<'a> Rollout<'a> {
             let may_go = if is_ready(pod) {
                 is_next && spare > 0
             } else {
-                // A pod of a rollout that was given up need not wait for its turn.
+                // A pod of an abandoned rollout is deleted out of order.
                 (is_next && underway < limit) || revisions::of_pod(pod) != current
             };
             if may_go {

@@ -8,7 +8,7 @@ use sampan_sdk::{
 /// The fields that the states are read from.
 pub const POD: &[&str] = &["metadata", "spec.nodeName", "status.phase", "status.conditions"];
 
-/// The age from which on an ended pod is replaced. A node that rejects a pod would otherwise get new ones without a pause.
+/// The minimum age at which an ended pod is replaced. A node that rejects a pod would otherwise get new ones without a pause.
 const MIN_AGE_MS: u64 = 10_000;
 
 /// Returns whether a pod has neither ended nor is being deleted.

@@ -91,7 +91,7 @@ mod tests {
         datapath
     }
 
-    fn said(datapath: &Datapath<HubAndSpoke>) -> Vec<String> {
+    fn route_texts(datapath: &Datapath<HubAndSpoke>) -> Vec<String> {
         let text = |entry: Entry| match entry {
             Entry::Route(route) => format!("{} via {} at {}", route.peer, route.via, route.underlay),
             other => panic!("{other:?}"),
@@ -102,11 +102,11 @@ mod tests {
     #[test]
     fn spokes_go_through_the_hub_and_the_hub_goes_straight() {
         assert_eq!(
-            said(&seen_from("east")),
+            route_texts(&seen_from("east")),
             ["hub via hub at 192.0.2.2", "west via hub at 192.0.2.2"]
         );
         assert_eq!(
-            said(&seen_from("hub")),
+            route_texts(&seen_from("hub")),
             ["east via east at 192.0.2.1", "west via west at 192.0.2.3"]
         );
     }
@@ -116,12 +116,12 @@ mod tests {
         let mut datapath = seen_from("east");
         assert_eq!(datapath.apply(&[node("hub", "10.244.2.0/24", "192.0.2.9")]).len(), 2);
         assert_eq!(
-            said(&datapath),
+            route_texts(&datapath),
             ["hub via hub at 192.0.2.9", "west via hub at 192.0.2.9"]
         );
         datapath.assert_matches_fresh_instance();
         datapath.delete("Node", "", "hub");
-        assert!(said(&datapath).is_empty(), "nothing is reached without the hub");
+        assert!(route_texts(&datapath).is_empty(), "nothing is reached without the hub");
         datapath.assert_matches_fresh_instance();
     }
 

@@ -1,5 +1,5 @@
-//! Selects the Ingresses that this plugin handles: those whose class has its controller, and those without a class if
-//! the default class has.
+//! Selects the Ingresses that this plugin handles: those whose class names its controller, and those without a class if the
+//! default class names it.
 use sampan_sdk::{
     ingress::{NamespacedName, View},
     network::{Ingress, IngressClass},

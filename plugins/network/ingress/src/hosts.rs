@@ -65,13 +65,13 @@ fn host(text: &str) -> Option<HostName> {
 /// Returns the routes of a host in order of precedence: exact paths first, then prefixes, the longest first. If two
 /// Ingresses have the same path, the older one wins.
 fn routes(host: &str, ours: &[(&NamespacedName, &Ingress)]) -> Vec<Route> {
-    let mut said = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let mut routes = Vec::new();
     for (name, ingress) in ours {
         let rules = ingress.spec.rules.iter().filter(|rule| rule.host == host);
         for path in rules.flat_map(|rule| &rule.http.paths) {
             let Some(matched) = matched(path) else { continue };
-            if said.insert(matched.clone()) {
+            if seen.insert(matched.clone()) {
                 routes.push(route(matched, &path.backend, name, ingress));
             }
         }

@@ -39,7 +39,7 @@ pub fn of(service: &NamespacedName, view: &View) -> Vec<Entry> {
             .flat_map(|(_, ingress)| ingress.backends());
         if let Some(backend) = backends.find(|backend| backend.service.is_none()) {
             let name = name(&service.namespace, backend);
-            pools.insert(name.clone(), nobody(name));
+            pools.insert(name.clone(), empty_pool(name));
         }
     }
     let ours = view
@@ -57,7 +57,7 @@ pub fn of(service: &NamespacedName, view: &View) -> Vec<Entry> {
     pools.into_values().map(Entry::Pool).collect()
 }
 
-fn nobody(name: String) -> Pool {
+fn empty_pool(name: String) -> Pool {
     Pool {
         name,
         protocol: Protocol::Http1,
@@ -79,7 +79,7 @@ fn pool(name: String, service: &NamespacedName, port: &IngressPort, view: &View)
             }
     };
     let Some(port) = ports.into_iter().find(is_meant) else {
-        return nobody(name);
+        return empty_pool(name);
     };
     let of_family = |family| {
         let endpoints = Endpoints::of(view, service, port, family);

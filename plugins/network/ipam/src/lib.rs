@@ -76,7 +76,7 @@ mod tests {
         node.release("c");
         assert_eq!(given(&mut node, "d"), "10.42.0.5");
         assert_eq!(given(&mut node, "e"), "10.42.0.6");
-        // After a full round. Skipped are the first and the last address of the range, and the node's own.
+        // Allocation has wrapped around. It skips the first and the last address of the range, and the node's own.
         assert_eq!(given(&mut node, "f"), "10.42.0.2");
         assert_eq!(given(&mut node, "g"), "10.42.0.4");
         let full = node.claim("h", &[]).unwrap_err();

@@ -81,7 +81,7 @@ impl LoadBalancer {
     }
 
     /// Checks that the pool does not overlap with the ranges of pods and Services.
-    pub fn is_apart(&self, snapshot: &dyn Snapshot) -> Result<(), String> {
+    pub fn check_no_overlap(&self, snapshot: &dyn Snapshot) -> Result<(), String> {
         let cluster = snapshot.get(&Key::new(CLUSTER.0, "", CLUSTER.1));
         let said = cluster.map_or(Value::Null, |cluster| cluster.status()["ranges"].clone());
         for (of, usual) in USUAL {

@@ -16,7 +16,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 /// Begins the type of a port's condition, as in `ports.sampan.dev/TCP-80`.
 const PREFIX: &str = "ports.sampan.dev/";
 
-/// Interval at which a Service asks again for a port whose release does not wake it.
+/// Retry interval of a Service that waits for a port whose release does not trigger it.
 const RETRY_MS: u64 = 60_000;
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -56,7 +56,8 @@ fn external_addresses(service: &Object) -> BTreeSet<IpAddr> {
     parsed(items(&service.spec()["externalIPs"]))
 }
 
-/// Returns the ports that a Service holds. Without a record, which older versions did not write, its addresses show it.
+/// Returns the ports that a Service holds. Older versions did not record them: without a record, a Service that has an address of
+/// a node holds all its ports.
 fn held_by(service: &Object, of_nodes: &BTreeSet<IpAddr>) -> BTreeSet<Port> {
     if service.spec()["type"] != "LoadBalancer" {
         return BTreeSet::new();

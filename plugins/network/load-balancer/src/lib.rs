@@ -117,7 +117,7 @@ impl LoadBalancer {
         if !class.is_empty() && class != CLASS {
             return;
         }
-        if let Err(why) = self.is_apart(snapshot) {
+        if let Err(why) = self.check_no_overlap(snapshot) {
             // Present addresses are kept until the configuration is corrected.
             return plan.warning(service, "AllocationFailed", why);
         }

@@ -47,7 +47,7 @@ pub fn sets(view: &View) -> [Entry; 2] {
     ]
 }
 
-/// Returns the rules that let a pod reach its node. DNS needs a rule of a policy, as where pods serve it.
+/// Returns the rules that let a pod reach its node, except for DNS. A policy must allow DNS, as in clusters where pods serve it.
 pub fn egress_rules() -> [Rule; 2] {
     let around_dns =
         |protocol| [(0, dns::PORT - 1), (dns::PORT + 1, u16::MAX)].map(|(first, last)| Ports { protocol, first, last });

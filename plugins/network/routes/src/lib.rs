@@ -60,7 +60,7 @@ mod tests {
         testing::{Datapath, network_node as node},
     };
 
-    fn said(entries: &[Entry]) -> Vec<String> {
+    fn route_texts(entries: &[Entry]) -> Vec<String> {
         let text = |entry: &Entry| match entry {
             Entry::Route(route) => format!(
                 "{} to {} via {} at {}",
@@ -81,7 +81,7 @@ mod tests {
         ];
         assert_eq!(datapath.apply(&nodes).len(), 2);
         assert_eq!(
-            said(&datapath.entries()),
+            route_texts(&datapath.entries()),
             [
                 "10.244.2.0/24 to b via b at 192.0.2.2",
                 "10.244.3.0/24 to c via c at 192.0.2.3"
@@ -91,7 +91,10 @@ mod tests {
         assert_eq!(datapath.apply(&nodes), []);
         assert_eq!(datapath.apply(&[node("c", "10.244.3.0/24", "192.0.2.9")]).len(), 1);
         assert_eq!(datapath.delete("Node", "", "b").len(), 1);
-        assert_eq!(said(&datapath.entries()), ["10.244.3.0/24 to c via c at 192.0.2.9"]);
+        assert_eq!(
+            route_texts(&datapath.entries()),
+            ["10.244.3.0/24 to c via c at 192.0.2.9"]
+        );
         datapath.assert_matches_fresh_instance();
     }
 
@@ -113,9 +116,15 @@ mod tests {
         let mut datapath = Datapath::<Routes>::new("a", &Value::Null);
         datapath.apply(&[node("c", "10.244.2.0/24", "192.0.2.3")]);
         datapath.apply(&[node("b", "10.244.2.0/24", "192.0.2.2")]);
-        assert_eq!(said(&datapath.entries()), ["10.244.2.0/24 to b via b at 192.0.2.2"]);
+        assert_eq!(
+            route_texts(&datapath.entries()),
+            ["10.244.2.0/24 to b via b at 192.0.2.2"]
+        );
         datapath.assert_matches_fresh_instance();
         assert!(matches!(datapath.delete("Node", "", "b")[..], [Op::Set(_)]));
-        assert_eq!(said(&datapath.entries()), ["10.244.2.0/24 to c via c at 192.0.2.3"]);
+        assert_eq!(
+            route_texts(&datapath.entries()),
+            ["10.244.2.0/24 to c via c at 192.0.2.3"]
+        );
     }
 }

@@ -175,8 +175,8 @@ fn pool(endpoints: &Endpoints, policy: TrafficPolicy, view: &View) -> Pool {
     }
 }
 
-/// Returns the address at which pods reach an endpoint. No packet goes to a loopback address, but a pod with `hostNetwork` on a
-/// node at 127.0.0.1 has that one. It is reached at the node's address towards its pods, which they can connect to anyway.
+/// Returns the address at which pods reach an endpoint. Packets cannot be forwarded to a loopback address, which a pod with
+/// `hostNetwork` has on a node at 127.0.0.1. Pods reach such an endpoint at their gateway, which they may connect to anyway.
 fn reachable(address: Address, is_local: bool, view: &View) -> Option<Address> {
     let ip = IpAddr::from(address);
     if !ip.is_loopback() {

@@ -12,7 +12,7 @@ use crate::{
 };
 use sampan_sdk::scheduler::types::{Rule, Scorer};
 
-/// In the order of [`Judged::raw`].
+/// In the order of [`ScoredNode::raw`].
 pub const SCORERS: [Scorer; 7] = [
     Scorer::Resources,
     Scorer::Balance,
@@ -38,7 +38,7 @@ pub fn weights(weights: &Weights) -> [i64; 7] {
 
 /// A feasible node and its scores.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judged {
+pub struct ScoredNode {
     pub node: u32,
     pub pods: u32,
     pub raw: [i64; 7],
@@ -49,21 +49,21 @@ pub struct Judged {
 /// The results for all nodes.
 #[derive(Debug, Default)]
 pub struct FullScan {
-    pub judged: Vec<Judged>,
+    pub scored: Vec<ScoredNode>,
     pub refused: Vec<(u32, Vec<Rule>)>,
 }
 
 impl FullScan {
     /// Returns the best node: the one with the highest total, then the fewest pods, then the lowest number.
     pub fn best(&self) -> Option<u32> {
-        let order = |judged: &&Judged| (-judged.total, judged.pods, judged.node);
-        Some(self.judged.iter().min_by_key(order)?.node)
+        let order = |scored: &&ScoredNode| (-scored.total, scored.pods, scored.node);
+        Some(self.scored.iter().min_by_key(order)?.node)
     }
 }
 
 /// Evaluates every node, or only the one that the pod is pinned to.
-pub fn survey(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Rules, pinned: u32) -> FullScan {
-    let mut survey = FullScan::default();
+pub fn scan(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Rules, pinned: u32) -> FullScan {
+    let mut scan = FullScan::default();
     let mut willing: Vec<&Node> = Vec::new();
     for node in cluster.mirror.nodes() {
         let against = if pinned != 0 && node.id != pinned {
@@ -74,7 +74,7 @@ pub fn survey(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Ru
         if against.is_empty() {
             willing.push(node)
         } else {
-            survey.refused.push((node.id, against))
+            scan.refused.push((node.id, against))
         }
     }
     let spread = spread_scores(cluster, rules, &willing);
@@ -84,12 +84,12 @@ pub fn survey(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Ru
             scores.fit(&rules.demand, &node.room, names),
             scores.balance(&rules.demand, &node.room, names),
             images(&cluster.mirror, &rules.images, node),
-            rules.liked(node, names),
-            rules.disliked(node),
-            pulled(cluster, rules, node),
+            rules.preferred_weight(node, names),
+            rules.soft_taints(node),
+            pod_affinity(cluster, rules, node),
             spread.unwrap_or(0),
         ];
-        survey.judged.push(Judged {
+        scan.scored.push(ScoredNode {
             node: node.id,
             pods: node.room.pods,
             raw,
@@ -97,25 +97,25 @@ pub fn survey(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Ru
             total: 0,
         });
     }
-    normalize(&mut survey.judged, &spread, weights, !rules.soft.is_empty());
-    survey
+    normalize(&mut scan.scored, &spread, weights, !rules.soft.is_empty());
+    scan
 }
 
-fn normalize(judged: &mut [Judged], spread: &[Option<i64>], weights: &[i64; 7], spreads: bool) {
-    let highest = |scorer: usize| judged.iter().map(|judged| judged.raw[scorer]).max().unwrap_or(0);
-    let (liked, disliked, pulled) = (highest(3), highest(4), highest(5));
-    let least_pulled = judged.iter().map(|judged| judged.raw[5]).min().unwrap_or(0);
+fn normalize(scored: &mut [ScoredNode], spread: &[Option<i64>], weights: &[i64; 7], spreads: bool) {
+    let highest = |scorer: usize| scored.iter().map(|scored| scored.raw[scorer]).max().unwrap_or(0);
+    let (preferred_weight, soft_taints, pod_affinity) = (highest(3), highest(4), highest(5));
+    let least_pod_affinity = scored.iter().map(|scored| scored.raw[5]).min().unwrap_or(0);
     let (lowest, most) = (spread.iter().flatten().min(), spread.iter().flatten().max());
-    for (judged, spread) in judged.iter_mut().zip(spread) {
-        let normalized = &mut judged.normalized;
-        normalized[3] = upwards(normalized[3], liked);
-        normalized[4] = downwards(normalized[4], disliked);
-        normalized[5] = between(normalized[5], least_pulled, pulled);
+    for (scored, spread) in scored.iter_mut().zip(spread) {
+        let normalized = &mut scored.normalized;
+        normalized[3] = upwards(normalized[3], preferred_weight);
+        normalized[4] = downwards(normalized[4], soft_taints);
+        normalized[5] = between(normalized[5], least_pod_affinity, pod_affinity);
         normalized[6] = match (spread, lowest, most) {
             (Some(raw), Some(lowest), Some(most)) if spreads => spread_norm(*raw, *lowest, *most),
             _ => 0,
         };
-        judged.total = normalized
+        scored.total = normalized
             .iter()
             .zip(weights)
             .map(|(score, weight)| score * weight)
@@ -124,7 +124,7 @@ fn normalize(judged: &mut [Judged], spread: &[Option<i64>], weights: &[i64; 7], 
 }
 
 /// Returns the raw inter-pod affinity score of a node.
-fn pulled(cluster: &Cluster, rules: &Rules, node: &Node) -> i64 {
+fn pod_affinity(cluster: &Cluster, rules: &Rules, node: &Node) -> i64 {
     let counts = &cluster.counts;
     let pull = rules
         .pulls

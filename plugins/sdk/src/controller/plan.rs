@@ -85,14 +85,14 @@ impl Plan {
     }
 
     pub fn normal(&mut self, about: &Object, reason: &str, message: String) {
-        self.tell(about, false, reason, message);
+        self.push_event(about, false, reason, message);
     }
 
     pub fn warning(&mut self, about: &Object, reason: &str, message: String) {
-        self.tell(about, true, reason, message);
+        self.push_event(about, true, reason, message);
     }
 
-    fn tell(&mut self, about: &Object, warning: bool, reason: &str, message: String) {
+    fn push_event(&mut self, about: &Object, warning: bool, reason: &str, message: String) {
         self.events.push(Event {
             about: about.key.clone(),
             warning,

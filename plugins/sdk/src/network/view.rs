@@ -166,8 +166,8 @@ impl View {
         pod.spec.node_name == self.node
     }
 
-    /// Applies a change, and calls `told` with a description of it.
-    pub(crate) fn apply(&mut self, delta: Delta, told: &mut dyn FnMut(&View, &Change<'_>)) {
+    /// Applies a change, and calls `on_change` with a description of it.
+    pub(crate) fn apply(&mut self, delta: Delta, on_change: &mut dyn FnMut(&View, &Change<'_>)) {
         let (key, json) = match delta {
             Delta::Changed(object) => (object.key, Some(object.json)),
             Delta::Gone(key) => (key, None),
@@ -184,7 +184,7 @@ impl View {
                 let before = swap(&mut self.$map, name, json);
                 let after = self.$map.get(name);
                 let before = before.as_ref();
-                told(self, &$change(Pair { name, before, after }));
+                on_change(self, &$change(Pair { name, before, after }));
             }};
         }
         match resource.as_str() {
@@ -193,7 +193,7 @@ impl View {
                 self.index_node(before.as_ref(), name);
                 let after = self.nodes.get(name);
                 let before = before.as_ref();
-                told(self, &Change::Node(Pair { name, before, after }));
+                on_change(self, &Change::Node(Pair { name, before, after }));
             }
             "namespaces" => pair!(namespaces, Change::Namespace),
             "services" => pair!(services, Change::Service),
@@ -205,19 +205,19 @@ impl View {
                 self.index_ingress(before.as_ref(), name);
                 let after = self.ingresses.get(name);
                 let before = before.as_ref();
-                told(self, &Change::Ingress(Pair { name, before, after }));
+                on_change(self, &Change::Ingress(Pair { name, before, after }));
             }
             "endpointslices.discovery.k8s.io" => {
                 let before = self.swap_slice(name, json);
                 let after = self.slice(name);
                 let before = before.as_ref();
-                told(self, &Change::EndpointSlice(Pair { name, before, after }));
+                on_change(self, &Change::EndpointSlice(Pair { name, before, after }));
             }
             other => {
                 let before = swap(self.others.entry(other.to_owned()).or_default(), name, json);
                 let after = self.others.get(other).and_then(|objects| objects.get(name));
                 let before = before.as_ref();
-                told(self, &Change::Other(other, Pair { name, before, after }));
+                on_change(self, &Change::Other(other, Pair { name, before, after }));
             }
         }
     }

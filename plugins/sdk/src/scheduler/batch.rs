@@ -48,13 +48,15 @@ pub trait SchedulePod {
 pub use SchedulePod as Places;
 
 /// Assembles the answer of a call.
+///
+/// `known` maps each refusal in `placement.refusals` to its position there.
 struct BatchResults {
     placement: Placement,
     known: Map<Refusal, u32>,
 }
 
 impl BatchResults {
-    fn say(&mut self, said: ScheduleResult) {
+    fn record(&mut self, said: ScheduleResult) {
         let placement = &mut self.placement;
         match said {
             Ok(node) => placement.nodes.push(node),
@@ -98,12 +100,12 @@ pub fn place(policy: &mut impl SchedulePod, pods: &[Pod], groups: &[PodGroup]) -
             Some(group) if group.first as usize == place && size > 0 => {
                 let members = &pods[place..pods.len().min(place.saturating_add(size))];
                 let said = place_group(policy, members, group.least);
-                said.into_iter().for_each(|said| answers.say(said));
+                said.into_iter().for_each(|said| answers.record(said));
                 place += members.len();
             }
             Some(_) => {}
             None => {
-                answers.say(place_one(policy, &pods[place], true));
+                answers.record(place_one(policy, &pods[place], true));
                 place += 1;
             }
         }

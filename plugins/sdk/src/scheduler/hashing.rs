@@ -1,4 +1,4 @@
-//! A fast hash for small numbers. It does not resist collisions on purpose; the kernel chooses the numbers, not users.
+//! A fast hash for small numbers. It need not resist collision attacks: the kernel chooses the numbers, not users.
 use std::{
     collections::HashMap,
     hash::{BuildHasherDefault, Hasher},

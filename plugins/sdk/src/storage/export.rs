@@ -16,11 +16,11 @@ macro_rules! export_storage {
             struct Export;
             impl lifecycle::Guest for Export {
                 fn describe() -> lifecycle::Description {
-                    let said = <$driver as Driver>::describe();
+                    let described = <$driver as Driver>::describe();
                     lifecycle::Description {
-                        name: said.name,
-                        version: said.version,
-                        summary: said.summary,
+                        name: described.name,
+                        version: described.version,
+                        summary: described.summary,
                     }
                 }
                 fn configure(config: String) -> Result<(), String> {

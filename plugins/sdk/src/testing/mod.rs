@@ -40,7 +40,7 @@ struct Watched<'a> {
 }
 
 impl Watched<'_> {
-    /// Notes a resource. A list of all resources returns those that the controller may read.
+    /// Records a read of a resource. `*` needs no declaration: it lists only the resources that the controller may read.
     fn note(&self, resource: &str) {
         if resource != "*" {
             self.read.borrow_mut().push(resource.to_owned());

@@ -31,7 +31,7 @@ impl Reconciliation<'_> {
         if node.is_none() && claim.annotation(SELECTED_NODE).is_some() {
             return self.plan.patch(claim, annotation(SELECTED_NODE, None));
         }
-        // A copy is made where its source is, so it need not wait for a pod.
+        // A copy is created on the node of its source, so it need not wait for a pod.
         let is_copy = data_source(claim).is_some();
         let is_late = class
             .as_ref()
@@ -61,7 +61,7 @@ impl Reconciliation<'_> {
             && !provision::is_allowed(claim, class, node)
             && self.user_of(claim).is_none()
         {
-            // The scheduler would send the next pod to the same node.
+            // Clears the selected node, or the scheduler would send the next pod there again.
             self.plan.patch(claim, annotation(SELECTED_NODE, None));
         } else if let Err(message) = self.provision(claim, class.as_ref(), node) {
             self.plan.warning(claim, "ProvisioningFailed", message);
@@ -148,7 +148,7 @@ impl Reconciliation<'_> {
         };
         self.plan
             .warning(claim, "ProvisioningFailed", format!("on the node {node}: {error}"));
-        // Once its pod is gone, the claim starts anew: on the node of the next pod, with the class as it is then.
+        // Once the pod is gone, provisioning restarts on the node of the next pod, with the class as it is then.
         let may_move = is_node_gone || claim.annotation(SELECTED_NODE).is_some();
         if may_move && volume.annotation(PROVISIONING).is_some() && self.user_of(claim).is_none() {
             self.plan.patch(claim, annotation(SELECTED_NODE, None));

@@ -1,4 +1,4 @@
-//! The room that nodes report for new volumes, and the claims that leave a node without room.
+//! The capacity that nodes report for new volumes, and the claims that move away from a full node.
 use crate::{
     Reconciliation,
     objects::{CLASSES, SELECTED_NODE, annotation, data_source, node_of, request, text},
@@ -6,12 +6,12 @@ use crate::{
 use sampan_sdk::controller::Object;
 use serde_json::{Value, json};
 
-/// Label of a class: nodes are to report their room for it.
+/// Label of a class that asks nodes to report their capacity for it.
 const USED: &str = "storage.sampan.dev/used";
 /// Annotation of a node: the largest new volume of each class that has a limit.
 const ROOM: &str = "storage.sampan.dev/room";
 
-/// Returns whether a node can create the volume of a claim, or has not said otherwise.
+/// Returns whether a node has the capacity for the volume of a claim. A node that reports no limit has it.
 pub fn has_room(node: &Object, claim: &Object) -> bool {
     let report: Value = serde_json::from_str(node.annotation(ROOM).unwrap_or_default()).unwrap_or_default();
     let most = report[text(&claim.spec()["storageClassName"])]["bytes"].as_u64();
@@ -26,7 +26,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Gives up a volume that its node has no room for, if another node has. A pod cannot change its node, so one that
+    /// Abandons a new volume if its node lacks the capacity and another node has it. A pod cannot change its node, so a pod that
     /// waits there is deleted, but only if a controller and the scheduler will replace it elsewhere.
     pub fn leave_full_node(&mut self, claim: &Object, volume: &Object) {
         let node = self.get("nodes", node_of(volume).unwrap_or_default());

@@ -85,7 +85,7 @@ impl Reconciliation<'_> {
         if let Some(pod) = self.user_of(claim) {
             let message = format!("the claim stays until the pod {} is deleted", pod.name());
             self.plan.normal(claim, "ClaimInUse", message);
-            // Its deletion goes unnoticed if another pod takes its name at once.
+            // The watch misses the pod's deletion if another pod takes its name at once.
             self.plan.requeue_after(&claim.key, RETRY_MS);
         } else if let Some(copy) = self.unfinished_copy(text(&claim.spec()["volumeName"])) {
             self.plan

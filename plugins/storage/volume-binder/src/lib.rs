@@ -19,7 +19,7 @@ use sampan_sdk::controller::{
     Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
 };
 
-/// Delay before an object is reconciled again that waits for something without a watch.
+/// Retry delay for an object that waits for something that is not watched.
 const RETRY_MS: u64 = 5_000;
 
 #[derive(Default)]

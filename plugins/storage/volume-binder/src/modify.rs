@@ -10,7 +10,7 @@ use serde_json::json;
 const MODIFY_TO: &str = "storage.sampan.dev/modify-to";
 
 impl Reconciliation<'_> {
-    /// Returns whether the volume is patched, which a plan can do only once.
+    /// Returns whether it has patched the volume, since a plan can patch an object only once.
     pub fn modify(&mut self, claim: &Object, volume: &Object) -> bool {
         let (wanted, csi) = (attributes_class(claim), &volume.spec()["csi"]);
         let asked = volume.annotation(MODIFY_TO);

@@ -24,7 +24,7 @@ impl Reconciliation<'_> {
                     self.plan.requeue_after(&pod.key, 0);
                 }
                 Some(claim) if !is_foreign(&claim) && !claim.is_deleting() => {
-                    // A pod with a nodeName of its own has passed no scheduler that would have selected it.
+                    // A pod that sets `nodeName` itself bypasses the scheduler, which would have set the claim's selected node.
                     if claim.phase() == "Pending"
                         && claim.annotation(SELECTED_NODE).is_none()
                         && self.get("nodes", node).is_some()

@@ -25,7 +25,8 @@ impl Reconciliation<'_> {
             .and_then(|key| self.state.get(&key))
             .filter(|claim| is_for(volume, claim));
         if let Some(claim) = &claim {
-            // A deleted claim requeues its volumes, and another finalizer may keep it for long.
+            // A claim that is being deleted requeues its volumes, so requeuing it would loop for as long as another finalizer
+            // keeps it.
             if !claim.is_deleting() {
                 self.plan.requeue_after(&claim.key, 0);
             }

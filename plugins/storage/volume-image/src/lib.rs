@@ -91,7 +91,7 @@ fn image(Request { volume, node, .. }: &Request) -> Result<(Image, u64), String>
     let file_system = parameter(volume, "fsType")
         .or(parameter(volume, CSI_FS_TYPE))
         .unwrap_or("ext4");
-    // A smaller ext4 is mostly journal, and the other two programs refuse much less.
+    // A smaller ext4 is mostly journal, and the mkfs of xfs and btrfs refuse much smaller sizes.
     let (smallest, package) = match file_system {
         "ext4" => (16 * MIB, "e2fsprogs"),
         "xfs" => (300 * MIB, "xfsprogs"),

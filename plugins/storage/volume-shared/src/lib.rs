@@ -79,7 +79,7 @@ fn plan(Request { volume, node, .. }: &Request) -> Result<StagePlan, String> {
     let share = match parameter(volume, "program").or(fallback) {
         Some(program) => {
             let is_of_superblock = |flag: &MountFlag| matches!(flag, MountFlag::Sync | MountFlag::Lazytime);
-            // Beside a fallback, the other options are those of NFS.
+            // With a fallback program, the other options are meant for NFS and are ignored.
             if mount_flags.iter().any(is_of_superblock) || (!options.is_empty() && Some(program) != fallback) {
                 return Err(
                     "FUSE has the mount options noatime, nodiratime and noexec: put others into the program's grant"

@@ -31,7 +31,7 @@ impl Controller for Hostile {
                     .unwrap_or(0_u64);
                 plan.patch(&map, json!({"data": {"count": (count + 1).to_string()}}));
             }
-            // So does each new object.
+            // Each new object triggers it again.
             "multiply" => {
                 let metadata = json!({"generateName": "copy-", "namespace": key.namespace});
                 let copy = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});

@@ -54,8 +54,8 @@ impl Pruning {
         })
     }
 
-    /// Deletes what is not among the applied objects, in their namespaces. `unselected` are objects that the manifests have,
-    /// too, but without the labels: the stored object may still have them.
+    /// Deletes the objects that were not applied, in the namespaces of those that were. `unselected` are the objects whose
+    /// manifests do not match the selector. They are kept, although their stored labels may still match.
     pub async fn run(
         &self,
         applied: &BTreeSet<Key>,
@@ -120,7 +120,7 @@ async fn delete(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result
             result => drop(result?),
         }
     }
-    write_flags.say(doc, "pruned")
+    write_flags.print_result(doc, "pruned")
 }
 
 #[cfg(test)]

@@ -43,5 +43,5 @@ async fn decide(name: &str, condition: &str, write_flags: &WriteArgs, session: &
         ..PatchRequest::default()
     };
     let written = write_flags.patch(&doc, request, session).await?;
-    write_flags.say(written.object.as_ref().unwrap_or(&doc), &condition.to_lowercase())
+    write_flags.print_result(written.object.as_ref().unwrap_or(&doc), &condition.to_lowercase())
 }

@@ -45,7 +45,7 @@ impl Row {
         }
     }
 
-    /// Time of issue. The authority is valid from long before that, so its end tells the time.
+    /// Returns the time of issue. The authority's certificate is backdated, so its time of issue is computed from its expiry.
     fn issued(&self, certificate: &Certificate) -> Timestamp {
         let of_authority = certificate.not_after.checked_sub(lifetimes::AUTHORITY).ok();
         let of_authority = of_authority.filter(|_| self.role == "authority");

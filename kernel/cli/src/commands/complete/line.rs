@@ -33,7 +33,7 @@ const OF_KINDS: [(&str, &str); 12] = [
     ("cordon", "nodes"),
     ("uncordon", "nodes"),
     ("drain", "nodes"),
-    // Of `top`.
+    // The subcommands of `top`.
     ("node", "nodes"),
     ("pod", "pods"),
     ("plugin", "plugins"),

@@ -46,7 +46,7 @@ pub fn unpack(archive: impl Read, name: &Path, destination: &Path) -> Result<usi
     Ok(target.copied)
 }
 
-/// A reader that fails beyond a limit, which its owner moves.
+/// A reader that fails once `left` bytes have been read. The caller resets `left` between reads.
 struct Limited<'a, R> {
     reader: R,
     left: &'a Cell<u64>,

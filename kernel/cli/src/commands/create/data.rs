@@ -117,7 +117,7 @@ pub fn secret(args: SecretArgs) -> Result<(Value, WriteArgs)> {
     if append_hash {
         name_hash::append(&mut value);
     }
-    // The default is not a part of the hash: kubectl leaves it to the server.
+    // The default type is set after hashing: kubectl leaves it to the server, so its hash does not include it.
     if value["type"] == "" {
         value["type"] = "Opaque".into();
     }

@@ -91,7 +91,7 @@ impl<'a> Rule<'a> {
             Some((route, "tls")) => (route, Some("")),
             Some((route, tls)) => (route, Some(tls.strip_prefix("tls=")?)),
         };
-        // A path may have the sign, too.
+        // The path may contain `=`, too, so the split is at the last one.
         let (place, service) = route.rsplit_once('=')?;
         let (host, path) = place.split_at(place.find('/')?);
         let (path, kind) = match path.strip_suffix('*') {

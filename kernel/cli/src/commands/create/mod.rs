@@ -230,12 +230,12 @@ pub async fn create(
     let doc = in_namespace(value, Some(namespace))?;
     let written = session.create(&doc.value, options).await?;
     written.warn();
-    write_flags.say(written.object.as_ref().unwrap_or(&doc), done)
+    write_flags.print_result(written.object.as_ref().unwrap_or(&doc), done)
 }
 
 /// Prints a manifest in place of creating the object. As in kubectl, it has a namespace only with `--namespace`.
 pub(super) fn print_only(value: Value, namespace: Option<&str>, write_flags: &WriteArgs, done: &str) -> Result<()> {
-    write_flags.say(&in_namespace(value, namespace)?, done)
+    write_flags.print_result(&in_namespace(value, namespace)?, done)
 }
 
 /// Sets the namespace of an object, unless its kind has none.

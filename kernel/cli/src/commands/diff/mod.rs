@@ -66,7 +66,7 @@ pub async fn run(args: &DiffArgs, global: &Global) -> ExitCode {
         Ok(false) => ExitCode::SUCCESS,
         Ok(true) => ExitCode::FAILURE,
         Err(error) => {
-            failure::tell(&error);
+            failure::print_error(&error);
             ExitCode::from(FAILED)
         }
     }

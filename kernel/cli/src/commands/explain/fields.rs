@@ -61,7 +61,7 @@ fn split(path: &str) -> Result<(&'static KindInfo, Vec<&str>)> {
     let mut parts = path.trim_end_matches('.').split('.');
     let kind = targets::kind(parts.next().unwrap_or_default())?;
     let names: Vec<&str> = parts.collect();
-    // The group of a custom kind tells it from others of the same name.
+    // The group distinguishes a custom kind from other kinds of the same name.
     let is_field = |name: &&str| Schema::get().of_kind(kind).is_some_and(|of| of.field(name).is_some());
     let has_own_group = names
         .iter()
@@ -318,7 +318,7 @@ mod tests {
             text.contains("\n    template\t<PodTemplateSpec> -required-\n"),
             "{text}"
         );
-        // Ends only if no type contains itself.
+        // The recursive listing terminates only if no type contains itself.
         for kind in kinds::all() {
             assert!(explain(kind.resource, None, true).is_ok(), "{}", kind.resource);
         }

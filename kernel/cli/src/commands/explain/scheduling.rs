@@ -82,18 +82,18 @@ fn scores(verdict: &NodeVerdict, wide: bool) -> String {
         .scores
         .iter()
         .filter(|score| wide || score.normalized * score.weight != 0);
-    let said = weighed.map(|score| {
+    let parts = weighed.map(|score| {
         if wide {
             format!("{}={}*{}", score.scorer, score.normalized, score.weight)
         } else {
             format!("{}={}", score.scorer, score.normalized * score.weight)
         }
     });
-    let said: Vec<String> = said.collect();
-    if said.is_empty() {
+    let parts: Vec<String> = parts.collect();
+    if parts.is_empty() {
         "<none>".to_owned()
     } else {
-        said.join(" ")
+        parts.join(" ")
     }
 }
 

@@ -108,7 +108,7 @@ async fn write(args: &BuildArgs, reference: &Reference, output: &Path) -> Result
     Ok(digest)
 }
 
-/// Says what the nodes do with an image once they have it.
+/// Returns the progress message for the time in which the nodes compile or unpack the image.
 fn work(source: &BuildSource) -> String {
     match source {
         BuildSource::Wasm { path } => {
@@ -201,11 +201,11 @@ fn warn_without_program(config: &BuildConfig) {
     }
 }
 
-/// Puts the flags' settings in place of those of the Dockerfile. Variables, ports and labels come together.
+/// Overrides the Dockerfile's settings with those of the flags. Variables, ports and labels are merged.
 fn merge(mut config: BuildConfig, flags: BuildConfig) -> BuildConfig {
     if !flags.entrypoint.is_empty() {
         config.entrypoint = flags.entrypoint;
-        // They were for another program.
+        // The Dockerfile's arguments belong to the entrypoint that was replaced.
         config.cmd.clear();
     }
     if !flags.cmd.is_empty() {
@@ -214,7 +214,7 @@ fn merge(mut config: BuildConfig, flags: BuildConfig) -> BuildConfig {
     for entry in flags.env {
         match entry.split_once('=') {
             Some((name, value)) => dockerfile::set_variable(&mut config.env, name, value),
-            // Packing refuses it.
+            // Packing the image reports the malformed entry.
             None => config.env.push(entry),
         }
     }
@@ -288,7 +288,7 @@ mod tests {
         assert_eq!(words("/server --port 80").unwrap(), ["/server", "--port", "80"]);
         assert_eq!(words("[\"a b\", \"c\"]").unwrap(), ["a b", "c"]);
         assert!(words("[1]").is_err());
-        // It would have no effect.
+        // An empty command would have no effect, so it is refused.
         assert!(words(" ").is_err() && words("[]").is_err());
     }
 }

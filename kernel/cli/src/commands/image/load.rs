@@ -128,8 +128,8 @@ async fn with_progress<T>(
 
 type Failure = Arc<Mutex<Option<std::io::Error>>>;
 
-/// Streams an archive in messages, and tells `sent` after the last one. After a read error the stream ends, and the
-/// error is in `failure`.
+/// Streams an archive in messages, and notifies `sent` after the last one. A read error ends the stream and is stored in
+/// `failure`.
 fn chunks(
     reader: Pin<Box<dyn AsyncRead + Send>>,
     sent: oneshot::Sender<()>,

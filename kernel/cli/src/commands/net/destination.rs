@@ -129,7 +129,7 @@ fn of_pod(pod: &Doc, wanted: &str) -> Result<TraceTarget> {
     let number = match named.and_then(|port| port["containerPort"].as_u64()) {
         Some(number) => u16::try_from(number).context("the port has no number")?,
         None => number(wanted, || {
-            let has = owner_pods::said(&ports, "containerPort");
+            let has = owner_pods::format_ports(&ports, "containerPort");
             format!("must specify a port of {name}, as pod/NAME:PORT: it has {has}")
         })?,
     };
@@ -164,7 +164,7 @@ mod tests {
         Doc::new(value).unwrap()
     }
 
-    fn said(to: Result<TraceTarget>) -> String {
+    fn outcome(to: Result<TraceTarget>) -> String {
         match to {
             Ok(to) => format!("{} {}/{}", to.address, to.port, to.protocol),
             Err(error) => format!("{error:#}"),
@@ -179,22 +179,22 @@ mod tests {
             "web",
             json!({"spec": {"clusterIP": "10.96.0.1", "ports": ports}}),
         );
-        assert_eq!(said(of_service(&web, "")), "10.96.0.1 80/tcp");
-        assert_eq!(said(of_service(&web, "dns")), "10.96.0.1 53/udp");
+        assert_eq!(outcome(of_service(&web, "")), "10.96.0.1 80/tcp");
+        assert_eq!(outcome(of_service(&web, "dns")), "10.96.0.1 53/udp");
         let wrong = "service/web has no port 99999: it has 80 (http), 53 (dns)";
-        assert_eq!(said(of_service(&web, "99999")), wrong);
+        assert_eq!(outcome(of_service(&web, "99999")), wrong);
         let ext = doc(
             "Service",
             "ext",
             json!({"spec": {"type": "ExternalName", "externalName": "www.example.test"}}),
         );
         assert_eq!(
-            said(of_service(&ext, "")),
+            outcome(of_service(&ext, "")),
             "service/ext is an alias of www.example.test and has no address of its own: trace to an address of \
              www.example.test"
         );
         let young = doc("Service", "web", json!({"spec": {"ports": ports}}));
-        assert_eq!(said(of_service(&young, "")), "service/web has no address yet");
+        assert_eq!(outcome(of_service(&young, "")), "service/web has no address yet");
     }
 
     #[test]
@@ -227,13 +227,13 @@ mod tests {
             "w1",
             json!({"spec": {"containers": containers}, "status": {"podIP": "10.42.0.3"}}),
         );
-        assert_eq!(said(of_pod(&pod, "8080")), "10.42.0.3 8080/tcp");
-        assert_eq!(said(of_pod(&pod, "http")), "10.42.0.3 8080/tcp");
+        assert_eq!(outcome(of_pod(&pod, "8080")), "10.42.0.3 8080/tcp");
+        assert_eq!(outcome(of_pod(&pod, "http")), "10.42.0.3 8080/tcp");
         let which = "must specify a port of pod/w1, as pod/NAME:PORT: it has 8080 (http), 53";
-        assert_eq!(said(of_pod(&pod, "")), which);
+        assert_eq!(outcome(of_pod(&pod, "")), which);
         for wrong in ["0", "99999", "-1", "https"] {
             assert_eq!(
-                said(of_pod(&pod, wrong)),
+                outcome(of_pod(&pod, wrong)),
                 format!("\"{wrong}\" is not a valid port: must be between 1 and 65535")
             );
         }
@@ -245,10 +245,10 @@ mod tests {
         assert_eq!(split("svc/web:http"), ("svc/web", "http"));
         assert_eq!(split("[fd00::1]:80"), ("[fd00::1]", "80"));
         assert_eq!(split("[fd00::1]"), ("[fd00::1]", ""));
-        assert_eq!(said_number(split("1.2.3.4").1), "none");
+        assert_eq!(port_text(split("1.2.3.4").1), "none");
     }
 
-    fn said_number(port: &str) -> String {
+    fn port_text(port: &str) -> String {
         number(port, || "none".to_owned()).unwrap_err().to_string()
     }
 }

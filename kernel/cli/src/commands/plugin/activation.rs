@@ -1,4 +1,4 @@
-//! The wait for a plugin that was activated: until the servers or nodes use it, the plugin before it decides.
+//! Waits until the servers or nodes use an activated plugin. Until then, the previous plugin makes the decisions.
 use crate::{
     doc::{Doc, number},
     print::age,

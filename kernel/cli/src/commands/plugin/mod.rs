@@ -216,16 +216,16 @@ async fn ask(verb: Verb, global: &Global) -> Result<()> {
         Verb::Activate { args, waiting } => {
             let active = session.once(client.activate(request(&args))).await?;
             let active = waiting.wait(Doc::from_message(&active)?, session).await?;
-            say(&args, &active, "activated")?;
+            print_result(&args, &active, "activated")?;
         }
         Verb::Shadow(args) => {
             let shadow = session.once(client.shadow(request(&args))).await?;
-            say(&args, &Doc::from_message(&shadow)?, "shadowing")?;
+            print_result(&args, &Doc::from_message(&shadow)?, "shadowing")?;
         }
         Verb::Rollback { args, waiting } => {
             let active = session.once(client.rollback(request(&args))).await?;
             let active = waiting.wait(Doc::from_message(&active)?, session).await?;
-            say(&args, &active, "rolled back")?;
+            print_result(&args, &active, "rolled back")?;
         }
         Verb::Remove { args, force } => {
             let name = args.name.clone();
@@ -236,13 +236,13 @@ async fn ask(verb: Verb, global: &Global) -> Result<()> {
                 println!("plugin.sampan.dev/{} removed", args.name);
                 return Ok(());
             }
-            say(&args, &Doc::from_message(&removed)?, "removed")?;
+            print_result(&args, &Doc::from_message(&removed)?, "removed")?;
         }
     }
     Ok(())
 }
 
-fn say(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
+fn print_result(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
     let done = if doc.name() == args.name {
         done.to_owned()
     } else {
@@ -253,7 +253,7 @@ fn say(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
         output: args.output.clone(),
         ..WriteArgs::default()
     }
-    .say(doc, &done)
+    .print_result(doc, &done)
 }
 
 /// Streams a component: the header, then the bytes in chunks.
@@ -335,7 +335,7 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
         output: args.output,
         ..WriteArgs::default()
     }
-    .say(&doc, &done)
+    .print_result(&doc, &done)
 }
 
 /// Reads a config from the command line, or from a file.

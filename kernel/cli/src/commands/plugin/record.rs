@@ -51,13 +51,13 @@ pub struct RecordArgs {
 
 pub async fn run(args: RecordArgs, session: &Session) -> Result<()> {
     let file = &args.file;
-    let mut aside = AtomicFile::begin(file, ".recording-", args.force)?;
-    let mut writer = Writer::new(io::BufWriter::new(aside.file()));
+    let mut temporary = AtomicFile::begin(file, ".recording-", args.force)?;
+    let mut writer = Writer::new(io::BufWriter::new(temporary.file()));
     let why = receive(&args, session, &mut writer).await?;
     let (decisions, bytes) = (writer.decisions, writer.bytes);
     let written = writer.finish(&why).and_then(|mut out| out.flush());
-    written.with_context(|| aside.cannot())?;
-    aside.keep()?;
+    written.with_context(|| temporary.cannot())?;
+    temporary.keep()?;
     println!(
         "{}: {decisions} decisions of {}, {}",
         file.display(),

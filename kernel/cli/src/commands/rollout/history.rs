@@ -107,7 +107,7 @@ pub async fn undo(doc: &Doc, wanted: i64, write_flags: &WriteArgs, session: &Ses
     let template = template(set);
     if &template == doc.at("/spec/template") {
         let message = format!("skipped rollback (current template already matches revision {found})");
-        return write_flags.say(doc, &message);
+        return write_flags.print_result(doc, &message);
     }
     // Fields that the older template lacks must be removed, so the patch sets them to null.
     let mut cause = json!({});

@@ -126,16 +126,28 @@ mod tests {
 
     #[test]
     fn the_words_of_each_stage() {
-        let say = |replicas: i64, updated: i64, available: i64| {
+        let status_of = |replicas: i64, updated: i64, available: i64| {
             let deployment = json!({"metadata": {"name": "web", "generation": 2}, "spec": {"replicas": 3}, "status":
                 {"observedGeneration": 2, "replicas": replicas, "updatedReplicas": updated, "availableReplicas": available}});
             verdict(&deployment).unwrap()
         };
-        assert!(say(4, 1, 3).0.ends_with("1 out of 3 new replicas have been updated..."));
-        assert!(say(4, 3, 3).0.ends_with("1 old replicas are pending termination..."));
-        assert!(say(3, 3, 2).0.ends_with("2 of 3 updated replicas are available..."));
+        assert!(
+            status_of(4, 1, 3)
+                .0
+                .ends_with("1 out of 3 new replicas have been updated...")
+        );
+        assert!(
+            status_of(4, 3, 3)
+                .0
+                .ends_with("1 old replicas are pending termination...")
+        );
+        assert!(
+            status_of(3, 3, 2)
+                .0
+                .ends_with("2 of 3 updated replicas are available...")
+        );
         assert_eq!(
-            say(3, 3, 3),
+            status_of(3, 3, 3),
             ("deployment \"web\" successfully rolled out".to_owned(), true)
         );
         let unseen = json!({"metadata": {"name": "web", "generation": 3}, "status": {"observedGeneration": 2}});

@@ -151,7 +151,7 @@ async fn merge(doc: &Doc, change: Value, done: &str, write_flags: &WriteArgs, se
     written.warn();
     match written.outcome {
         Outcome::Unchanged => Ok(()),
-        _ => write_flags.say(written.object.as_ref().unwrap_or(doc), done),
+        _ => write_flags.print_result(written.object.as_ref().unwrap_or(doc), done),
     }
 }
 
@@ -176,7 +176,7 @@ mod tests {
         for pattern in ["", "we", "*x", "b*", "w*x*b"] {
             assert!(!matches(pattern, "web"), "{pattern}");
         }
-        // A matcher that goes back would not end.
+        // A backtracking matcher would take exponential time here.
         assert!(!matches(&("*a".repeat(30) + "b"), &"a".repeat(63)));
     }
 

@@ -139,7 +139,7 @@ mod tests {
                 json!({"name": "B", "$patch": "delete"}),
             ]
         );
-        // What the old reference has and the new one has not is removed.
+        // The patch removes the fields that only the old reference has.
         changes.set = vec![json!({"name": "C", "valueFrom": {"secretKeyRef": {"name": "t", "key": "k"}}})];
         assert_eq!(
             changes.patch(&env)[0],

@@ -99,7 +99,7 @@ fn containers(before: Option<&rpc::PodUsage>, pod: &rpc::PodUsage, elapsed: u64)
     let load = |container: &rpc::ContainerUsage| {
         let mut earlier = before.into_iter().flat_map(|pod| &pod.containers);
         let earlier = earlier.find(|before| before.name == container.name);
-        // A container that was not there has started since.
+        // A container that the first sample lacks has started since, so its counter began at 0.
         let cpu = earlier.map_or(Some(0), |before| before.cpu_micros);
         let load = Load {
             millicores: millicores(cpu, container.cpu_micros, elapsed),

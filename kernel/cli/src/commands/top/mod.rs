@@ -95,7 +95,7 @@ pub async fn run(args: TopArgs, session: &Session) -> Result<()> {
 async fn nodes(shown: &SelectionArgs, session: &Session) -> Result<()> {
     let nodes = shown.objects("nodes", false, session).await?;
     if nodes.is_empty() {
-        terminal::tell_empty(None);
+        terminal::note_no_resources(None);
         return Ok(());
     }
     let loads = measure(shown.name.as_deref().unwrap_or_default(), shown.is_wide(), session).await?;
@@ -107,7 +107,7 @@ async fn pods(args: &PodArgs, session: &Session) -> Result<()> {
     let pods = args.shown.objects("pods", args.all_namespaces, session).await?;
     let node = match pods.as_slice() {
         [] => {
-            terminal::tell_empty((!args.all_namespaces).then_some(session.namespace.as_str()));
+            terminal::note_no_resources((!args.all_namespaces).then_some(session.namespace.as_str()));
             return Ok(());
         }
         // The other nodes need not be asked for a single pod.

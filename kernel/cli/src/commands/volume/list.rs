@@ -71,7 +71,7 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
             "{}",
             crate::print::yaml::to_text(&json!({"kind": "VolumeList", "items": items}))?
         ),
-        Format::Table | Format::Wide if items.is_empty() => terminal::tell_empty(namespace),
+        Format::Table | Format::Wide if items.is_empty() => terminal::note_no_resources(namespace),
         Format::Table | Format::Wide => print_table(&items, args, matches!(format, Format::Wide)),
         _ => bail!("unsupported output format: use wide, json or yaml"),
     }

@@ -87,9 +87,9 @@ enum Function {
     Print,
     Printf,
     Println,
-    /// As `index`, but returns whether there is a value. Of kubectl.
+    /// As `index`, but returns whether there is a value. An extension of kubectl.
     Exists,
-    /// Of kubectl.
+    /// An extension of kubectl.
     Base64Decode,
 }
 

@@ -203,7 +203,7 @@ impl Reader<'_> {
         if end == BlockEnd::Else {
             self.spaces();
             if chains && self.eat("if") {
-                // The `end` belongs to the inner one, too.
+                // The inner `if` consumes the `end` that both share.
                 otherwise.push(Node::If(self.branches(true)?));
                 end = BlockEnd::End;
             } else {

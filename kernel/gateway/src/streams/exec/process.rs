@@ -36,7 +36,7 @@ pub struct Process {
     requests: mpsc::Sender<rpc::ExecRequest>,
     responses: Streaming<rpc::ExecResponse>,
     has_stdin: bool,
-    /// Kubernetes tells an attached client no exit code, and `kubectl run` takes one for a failure to attach.
+    /// Kubernetes sends no exit code to an attached client, and `kubectl run` would treat one as a failure to attach.
     is_attached: bool,
     /// The version of Kubernetes' protocol, from 1 to 5.
     version: u8,
@@ -47,7 +47,7 @@ impl Process {
         let has_stdin = start.stdin;
         let is_attached = matches!(start.process, Some(rpc::exec_start::Process::Attach(_)));
         let (requests, queued) = mpsc::channel(QUEUE_LENGTH);
-        // The queue is empty, and its receiver is here.
+        // Cannot fail: the queue is empty, and its receiver is alive.
         let _ = requests.try_send(rpc::ExecRequest::from(exec_request::Input::Start(start)));
         let responses = api.runtime().exec(ReceiverStream::new(queued)).await?.into_inner();
         Ok(Process {

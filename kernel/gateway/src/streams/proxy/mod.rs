@@ -100,7 +100,7 @@ async fn connect(api: &Backend, first: rpc::PortForwardRequest, method: Method) 
     let closed = CancellationToken::new();
     let data = connection::chunks(reads).chain(stream::unfold(closed.clone().drop_guard(), |_| ready(None)));
     let mut call = tonic::Request::new(Requests::new(first, data.boxed()));
-    // The server authorizes the verb of this method. Only a call within the process can carry it.
+    // The server derives the verb to authorize from this method. Only a call within the process can carry an extension.
     call.extensions_mut().insert(method);
     let mut responses = api.runtime().port_forward(call).await?.into_inner();
     tokio::spawn(async move {

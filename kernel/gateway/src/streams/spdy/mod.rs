@@ -151,7 +151,8 @@ impl<'a> Session<'a> {
             match self.parser.next().ok()? {
                 // Even ids are the answers to our own pings.
                 Some(Event::Ping(id)) if id.is_multiple_of(2) => {}
-                // A full queue must not stop the reading: the client may wait for that before it reads.
+                // A full queue drops the reply: blocking could deadlock with a client that reads only after it has finished
+                // writing.
                 Some(Event::Ping(id)) => drop(self.writes.try_send(ping(id))),
                 Some(event) => return Some(event),
                 None => self.parser.buffer.extend_from_slice(&self.reads.next().await?),

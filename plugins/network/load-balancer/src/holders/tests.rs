@@ -66,7 +66,7 @@ fn the_ingress_of_one_node_holds_its_port_on_all() {
     let away = node(1, false, true);
     assert_refused(&mut late, &[&away, &new, &ingress], "its ingress");
     assert_eq!(reconcile(&mut late, &[&away, &new]), (1, 1, String::new()));
-    // A node that took the port at the same time releases it, since the record stays.
+    // The Service keeps its record, so a node that took the port at the same time has to release it.
     let (addresses, held, _) = reconcile(&mut late, &[&node(1, true, true), &ingress]);
     assert_eq!((addresses, held), (0, 1));
 }

@@ -49,6 +49,8 @@ pub struct Spec {
 }
 
 /// Counts by topology domain.
+///
+/// `counts` holds no 0. `total` is its sum, and `levels`, if present, is its histogram.
 #[derive(Debug)]
 pub struct Counter {
     pub spec: Spec,

@@ -8,7 +8,7 @@ mod pod_terms;
 mod topology;
 
 pub use counter::{Counter, Spec, Subject};
-pub use pod_terms::{Carries, PodTerms, Seen};
+pub use pod_terms::{PodTerms, Seen, TermWeights};
 pub use topology::{NODE_KEY, NOWHERE, Reachable, Topology};
 
 use crate::{
@@ -30,9 +30,12 @@ struct Share {
 }
 
 /// All counters.
+///
+/// `ids` maps the spec of each counter to its position in `counters`. Each counter is listed in exactly one of `by_namespace`,
+/// `general` and `of_carried`.
 #[derive(Debug, Default)]
 pub struct Counts {
-    carries: Carries,
+    term_weights: TermWeights,
     pub topology: Topology,
     pub carried: PodTerms,
     counters: Vec<Counter>,
@@ -50,9 +53,9 @@ pub struct Counts {
 
 impl Counts {
     /// Creates the counts of an empty cluster.
-    pub fn new(carries: Carries) -> Self {
+    pub fn new(term_weights: TermWeights) -> Self {
         Counts {
-            carries,
+            term_weights,
             ..Counts::default()
         }
     }
@@ -75,13 +78,13 @@ impl Counts {
         self.ids.insert(spec.clone(), id);
         self.counters.push(Counter::new(spec));
         for class in mirror.classes() {
-            self.enlist(mirror, class, id);
+            self.count_class(mirror, class, id);
         }
         id
     }
 
     /// Adds the pods of a class to a counter, if the class contributes to it.
-    fn enlist(&mut self, mirror: &Mirror, class: &Class, id: u32) {
+    fn count_class(&mut self, mirror: &Mirror, class: &Class, id: u32) {
         self.work += 1;
         let share = &mut self.shares[class.said.id as usize];
         let counter = &mut self.counters[id as usize];
@@ -143,7 +146,7 @@ impl EventHandler for Counts {
             self.shares.resize_with(place + 1, Share::default);
         }
         let carried: Vec<(u32, i32)> = self
-            .carries
+            .term_weights
             .of(class)
             .map(|(what, amount)| (self.carried.number(what), amount))
             .collect();
@@ -163,7 +166,7 @@ impl EventHandler for Counts {
             carries: carried,
         };
         for counter in counters {
-            self.enlist(mirror, class, counter);
+            self.count_class(mirror, class, counter);
         }
     }
 
@@ -215,7 +218,7 @@ impl EventHandler for Counts {
     fn start_anew(&mut self, mirror: &Mirror) {
         let generation = self.generation + 1;
         *self = Counts {
-            carries: self.carries,
+            term_weights: self.term_weights,
             generation,
             ..Counts::default()
         };

@@ -7,7 +7,7 @@ use sampan_sdk::scheduler::types::{PodTerm, PreferredPod};
 
 /// A term of existing pods.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct What {
+pub struct ExistingTerm {
     pub term: Term,
     /// Set for a required anti-affinity. Other terms only affect scores.
     pub forbids: bool,
@@ -15,16 +15,16 @@ pub struct What {
 
 /// How existing pods' terms are weighted.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Carries {
+pub struct TermWeights {
     /// The weight of a required affinity.
     pub hard_weight: i32,
     /// Set if preferred terms are considered.
     pub preferred: bool,
 }
 
-impl Carries {
+impl TermWeights {
     /// Returns the terms of a class that affect other pods, with their amounts.
-    pub fn of<'a>(&self, class: &'a Class) -> impl Iterator<Item = (What, i32)> + 'a {
+    pub fn of<'a>(&self, class: &'a Class) -> impl Iterator<Item = (ExistingTerm, i32)> + 'a {
         let said = &class.said;
         let forbid = said.anti_affinity.iter().map(|term| (what(class, term, true), 1));
         let hard_weight = self.hard_weight;
@@ -46,18 +46,20 @@ impl Carries {
     }
 }
 
-fn what(class: &Class, term: &PodTerm, forbids: bool) -> What {
-    What {
+fn what(class: &Class, term: &PodTerm, forbids: bool) -> ExistingTerm {
+    ExistingTerm {
         term: class.term(term),
         forbids,
     }
 }
 
 /// All terms of existing pods, without duplicates, by number.
+///
+/// `ids` maps each term to its position in `all`. Each term is listed in either `by_namespace` or `general`.
 #[derive(Debug, Default)]
 pub struct PodTerms {
-    all: Vec<What>,
-    ids: Map<What, u32>,
+    all: Vec<ExistingTerm>,
+    ids: Map<ExistingTerm, u32>,
     by_namespace: Map<u32, Vec<u32>>,
     general: Vec<u32>,
 }
@@ -70,7 +72,7 @@ pub struct Seen {
 }
 
 impl PodTerms {
-    pub fn number(&mut self, what: What) -> u32 {
+    pub fn number(&mut self, what: ExistingTerm) -> u32 {
         if let Some(id) = self.ids.get(&what) {
             return *id;
         }
@@ -88,7 +90,7 @@ impl PodTerms {
         self.all.len()
     }
 
-    pub fn get(&self, id: u32) -> &What {
+    pub fn get(&self, id: u32) -> &ExistingTerm {
         &self.all[id as usize]
     }
 

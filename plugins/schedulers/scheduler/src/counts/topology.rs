@@ -43,7 +43,7 @@ impl Reachable {
 struct Key {
     symbol: u32,
     of_node: Vec<u32>,
-    /// The number of nodes in each domain, and the exclusive or of their numbers: with one node, that is its number.
+    /// For each domain: the number of its nodes, and the XOR of their ids. If a domain has one node, the XOR is its id.
     parts: Map<u32, (u32, u32)>,
     /// The number of domains with more than one node.
     shared: usize,
@@ -68,7 +68,7 @@ pub struct Topology {
     filters: Vec<Filter>,
     filter_ids: Map<Reachable, u32>,
     reaches: Map<(u32, u32), Reach>,
-    /// Rises when the first domain of a key gets a second node, or the last such domain loses it.
+    /// Incremented when a key changes between local (one node in each domain) and shared.
     pub locality: u64,
 }
 

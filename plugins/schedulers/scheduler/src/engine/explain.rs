@@ -1,6 +1,6 @@
 //! Explains where a pod would be placed now.
 use super::Engine;
-use crate::full_scan::{Judged, SCORERS};
+use crate::full_scan::{SCORERS, ScoredNode};
 use sampan_sdk::scheduler::{
     batch::refusal,
     types::{Explanation, Pod, Score, Verdict},
@@ -19,41 +19,40 @@ impl Engine {
         // The pod's own nomination must not count against it.
         let nomination = self.cluster.mirror.drop_nomination(pod.id);
         let nominated = nomination.as_ref().map_or(0, |nomination| nomination.node);
-        let mut survey = self.survey(pod, rules);
+        let mut scan = self.scan(pod, rules);
         let node = self.best(pod, rules, nominated).unwrap_or(0);
         if let Some(nomination) = nomination {
             self.cluster.mirror.nominate(nomination);
         }
-        survey
-            .judged
-            .sort_unstable_by_key(|judged| (-judged.total, judged.pods, judged.node));
-        let judged = survey.judged.iter().map(|judged| self.verdict(judged));
-        let refused = survey.refused.iter().map(|(node, against)| Verdict {
+        scan.scored
+            .sort_unstable_by_key(|scored| (-scored.total, scored.pods, scored.node));
+        let scored = scan.scored.iter().map(|scored| self.verdict(scored));
+        let refused = scan.refused.iter().map(|(node, against)| Verdict {
             node: *node,
             against: against.clone(),
             scores: Vec::new(),
             total: 0,
         });
-        let verdicts = judged.chain(refused).take(most as usize).collect();
+        let verdicts = scored.chain(refused).take(most as usize).collect();
         Explanation {
             node,
-            refusal: self.counted(survey.refused),
+            refusal: self.counted(scan.refused),
             verdicts,
         }
     }
 
-    fn verdict(&self, judged: &Judged) -> Verdict {
+    fn verdict(&self, scored: &ScoredNode) -> Verdict {
         let score = |place: usize| Score {
             scorer: SCORERS[place],
-            raw: judged.raw[place],
-            normalized: judged.normalized[place],
+            raw: scored.raw[place],
+            normalized: scored.normalized[place],
             weight: self.weights[place],
         };
         Verdict {
-            node: judged.node,
+            node: scored.node,
             against: Vec::new(),
             scores: (0..SCORERS.len()).map(score).collect(),
-            total: judged.total,
+            total: scored.total,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Caches indexes, and finds those that belong to a set of rules.
 use crate::{
     hashing::Map,
-    index::{Index, Judge, Layout, Pair, Question, Weighing},
+    index::{Index, Layout, Pair, Question, ScoreContext, Scratch},
     rules::Rules,
 };
 use sampan_sdk::scheduler::lru::to_evict;
@@ -35,27 +35,27 @@ impl IndexCache {
     /// Runs `task` with the indexes of a set of rules, which are built if necessary.
     pub fn with<T>(
         &mut self,
-        judge: &Judge<'_>,
+        context: &ScoreContext<'_>,
         (number, rules): (u32, Rc<Rules>),
-        weighing: &mut Weighing,
-        task: impl FnOnce(&mut Pair<'_>, &Question, &mut Weighing) -> T,
+        scratch: &mut Scratch,
+        task: impl FnOnce(&mut Pair<'_>, &Question, &mut Scratch) -> T,
     ) -> T {
-        let asked = self.asked(judge, number, rules);
+        let asked = self.asked(context, number, rules);
         let question = &asked.question;
         self.clock += 1;
-        let mut base = self.take(asked.base, judge, weighing, || {
-            Index::build(judge, Rc::clone(&asked.base_rules), Rc::clone(&asked.base_layout))
+        let mut base = self.take(asked.base, context, scratch, || {
+            Index::build(context, Rc::clone(&asked.base_rules), Rc::clone(&asked.base_layout))
         });
         let mut marks = asked.marks.map(|marks| {
-            self.take(marks, judge, weighing, || {
-                Index::build(judge, Rc::clone(&question.rules), Rc::clone(&question.layout))
+            self.take(marks, context, scratch, || {
+                Index::build(context, Rc::clone(&question.rules), Rc::clone(&question.layout))
             })
         });
         let mut pair = Pair {
             base: &mut base,
             marks: marks.as_deref_mut(),
         };
-        let done = task(&mut pair, question, weighing);
+        let done = task(&mut pair, question, scratch);
         self.indexes[asked.base] = Some(base);
         if let Some(place) = asked.marks {
             self.indexes[place] = marks;
@@ -67,21 +67,21 @@ impl IndexCache {
     fn take(
         &mut self,
         place: usize,
-        judge: &Judge<'_>,
-        weighing: &mut Weighing,
+        context: &ScoreContext<'_>,
+        scratch: &mut Scratch,
         build: impl FnOnce() -> Index,
     ) -> Box<Index> {
         let mut index = self.indexes[place].take().unwrap_or_else(|| {
             let index = Box::new(build());
-            self.make_space(judge, index.size());
-            weighing.work += index.size();
+            self.make_space(context, index.size());
+            scratch.work += index.size();
             index
         });
         index.used = self.clock;
         index
     }
 
-    fn asked(&mut self, judge: &Judge<'_>, number: u32, rules: Rc<Rules>) -> Rc<Asked> {
+    fn asked(&mut self, context: &ScoreContext<'_>, number: u32, rules: Rc<Rules>) -> Rc<Asked> {
         let place = number as usize;
         if self.asked.len() <= place {
             self.asked.resize_with(place + 1, || None);
@@ -89,7 +89,7 @@ impl IndexCache {
         if let Some(asked) = &self.asked[place] {
             return Rc::clone(asked);
         }
-        let layout = Rc::new(Layout::of(&rules, &judge.cluster.counts));
+        let layout = Rc::new(Layout::of(&rules, &context.cluster.counts));
         let base = (rules.base(), layout.both_keys());
         let base_rules = Rc::new(base.0.clone());
         let next = self.indexes.len();
@@ -113,12 +113,12 @@ impl IndexCache {
     }
 
     /// Evicts other indexes so that one of this size fits.
-    fn make_space(&mut self, judge: &Judge<'_>, size: usize) {
+    fn make_space(&mut self, context: &ScoreContext<'_>, size: usize) {
         let kept = self
             .indexes
             .iter()
             .map(|index| Some((index.as_ref()?.used, index.as_ref()?.size())));
-        for place in to_evict(kept, size, judge.cluster.mirror.node_count()) {
+        for place in to_evict(kept, size, context.cluster.mirror.node_count()) {
             self.indexes[place] = None;
         }
     }

@@ -6,9 +6,9 @@ mod place;
 use crate::{
     Cluster,
     config::{Config, DefaultConstraint, Defaulting},
-    counts::{Carries, Counts},
+    counts::{Counts, TermWeights},
     full_scan,
-    index::{Judge, Pair, Question, Weighing},
+    index::{Pair, Question, ScoreContext, Scratch},
     names::Names,
     rules::{Compiler, RuleCache},
     score::Scores,
@@ -28,7 +28,7 @@ pub struct Engine {
     pub cluster: Cluster,
     rule_cache: RuleCache,
     index_cache: IndexCache,
-    weighing: Weighing,
+    scratch: Scratch,
     locality: u64,
     synced: u64,
 }
@@ -49,7 +49,7 @@ impl Engine {
             config,
             rule_cache: RuleCache::default(),
             index_cache: IndexCache::default(),
-            weighing: Weighing::default(),
+            scratch: Scratch::default(),
             locality: 0,
             synced: 0,
         }
@@ -113,26 +113,29 @@ impl Engine {
     fn with_index<T>(
         &mut self,
         rules: u32,
-        task: impl FnOnce(&mut Pair<'_>, &Judge<'_>, &Question, &mut Weighing) -> T,
+        task: impl FnOnce(&mut Pair<'_>, &ScoreContext<'_>, &Question, &mut Scratch) -> T,
     ) -> T {
-        let judge = Judge {
+        let context = ScoreContext {
             cluster: &self.cluster,
             scores: &self.scores,
             weights: &self.weights,
         };
         let numbered = (rules, self.rule_cache.get(rules));
         let task =
-            |pair: &mut Pair<'_>, question: &Question, weighing: &mut Weighing| task(pair, &judge, question, weighing);
-        self.index_cache.with(&judge, numbered, &mut self.weighing, task)
+            |pair: &mut Pair<'_>, question: &Question, scratch: &mut Scratch| task(pair, &context, question, scratch);
+        self.index_cache.with(&context, numbered, &mut self.scratch, task)
     }
 }
 
 /// Creates an empty cluster whose counts follow the config.
 fn cluster_of(config: &Config) -> Cluster {
     let texts = config.texts();
-    let carries = Carries {
+    let term_weights = TermWeights {
         hard_weight: config.hard_pod_affinity_weight.0,
         preferred: !config.ignore_preferred_terms_of_existing_pods,
     };
-    Cluster::new(Names::watching(texts.iter().map(String::as_str)), Counts::new(carries))
+    Cluster::new(
+        Names::watching(texts.iter().map(String::as_str)),
+        Counts::new(term_weights),
+    )
 }

@@ -3,7 +3,7 @@ use super::Engine;
 use crate::{
     Cluster,
     counts::Counts,
-    full_scan::{FullScan, survey},
+    full_scan::{FullScan, scan},
     preempt::cheapest,
     single_node,
 };
@@ -47,39 +47,39 @@ impl Engine {
     }
 
     fn start_work(&mut self) {
-        self.weighing.work = 0;
+        self.scratch.work = 0;
         self.cluster.counts.work = 0;
     }
 
     fn work(&self) -> usize {
-        self.weighing.work + self.cluster.counts.work
+        self.scratch.work + self.cluster.counts.work
     }
 
     /// Returns the best feasible node. The node that the pod was nominated to is preferred if it is feasible by now.
     pub(super) fn best(&mut self, pod: &Pod, rules: u32, nominated: u32) -> Option<u32> {
         if pod.pinned != 0 {
-            return self.will_do(rules, pod.pinned).then_some(pod.pinned);
+            return self.is_feasible(rules, pod.pinned).then_some(pod.pinned);
         }
-        if nominated != 0 && self.will_do(rules, nominated) {
+        if nominated != 0 && self.is_feasible(rules, nominated) {
             return Some(nominated);
         }
-        if self.needs_survey(rules) {
-            self.weighing.work += 2 * self.cluster.mirror.node_count();
-            return self.survey(pod, rules).best();
+        if self.needs_full_scan(rules) {
+            self.scratch.work += 2 * self.cluster.mirror.node_count();
+            return self.scan(pod, rules).best();
         }
-        self.with_index(rules, |pair, judge, question, weighing| {
-            pair.best(judge, question, weighing)
+        self.with_index(rules, |pair, context, question, scratch| {
+            pair.best(context, question, scratch)
         })
     }
 
-    fn will_do(&self, rules: u32, node: u32) -> bool {
+    fn is_feasible(&self, rules: u32, node: u32) -> bool {
         let node = self.cluster.mirror.node(node);
         node.is_some_and(|node| single_node::against(&self.cluster, &self.rule_cache.get(rules), node).is_empty())
     }
 
     /// Returns whether the index cannot be used. That is so if nominated pods affect where this one may go, since
     /// counters do not include them, or if the rules have too many topology keys.
-    fn needs_survey(&self, rules: u32) -> bool {
+    fn needs_full_scan(&self, rules: u32) -> bool {
         let (mirror, counts) = (&self.cluster.mirror, &self.cluster.counts);
         let rules = self.rule_cache.get(rules);
         if rules.many_keys {
@@ -97,19 +97,19 @@ impl Engine {
         !filters.is_empty() && mirror.nominations.values().any(counts_for)
     }
 
-    pub(super) fn survey(&self, pod: &Pod, rules: u32) -> FullScan {
+    pub(super) fn scan(&self, pod: &Pod, rules: u32) -> FullScan {
         let rules = self.rule_cache.get(rules);
-        survey(&self.cluster, &self.scores, &self.weights, &rules, pod.pinned)
+        scan(&self.cluster, &self.scores, &self.weights, &rules, pod.pinned)
     }
 
     fn refuse(&mut self, pod: &Pod, rules: u32, may_preempt: bool) -> Refused {
-        let mut refused: Refused = if pod.pinned != 0 || self.needs_survey(rules) {
-            self.weighing.work += 2 * self.cluster.mirror.node_count();
-            let refused = self.survey(pod, rules).refused;
+        let mut refused: Refused = if pod.pinned != 0 || self.needs_full_scan(rules) {
+            self.scratch.work += 2 * self.cluster.mirror.node_count();
+            let refused = self.scan(pod, rules).refused;
             self.counted(refused).into()
         } else {
-            self.with_index(rules, |pair, judge, question, weighing| {
-                pair.refusal(judge, question, weighing)
+            self.with_index(rules, |pair, context, question, scratch| {
+                pair.refusal(context, question, scratch)
             })
             .into()
         };
@@ -143,8 +143,8 @@ impl Engine {
             let (_, victims) = crate::preempt::victims(&self.cluster, &asked, node)?;
             return Some((pod.pinned, victims));
         }
-        self.with_index(rules, |pair, judge, _, weighing| {
-            cheapest(judge.cluster, &asked, &mut pair.base.ranking, &mut weighing.work)
+        self.with_index(rules, |pair, context, _, scratch| {
+            cheapest(context.cluster, &asked, &mut pair.base.ranking, &mut scratch.work)
         })
     }
 

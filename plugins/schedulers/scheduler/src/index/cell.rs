@@ -19,9 +19,9 @@ pub struct Cell {
 }
 
 /// Returns the upper half of a rank: the score of the free resources, then the fewest pods.
-pub fn upper(worth: i64, pods: u32) -> u32 {
-    let worth = worth.clamp(0, i64::from(u16::MAX)) as u32;
-    worth << 16 | (u32::from(u16::MAX) - pods.min(u16::MAX.into()))
+pub fn upper(score: i64, pods: u32) -> u32 {
+    let score = score.clamp(0, i64::from(u16::MAX)) as u32;
+    score << 16 | (u32::from(u16::MAX) - pods.min(u16::MAX.into()))
 }
 
 /// Returns a rank. The highest is the best; among equals, the lowest node number comes first.
@@ -30,7 +30,7 @@ pub fn rank(upper: u32, node: u32) -> u64 {
 }
 
 /// Returns the score that a rank contains.
-pub fn worth(rank: u64) -> i64 {
+pub fn score(rank: u64) -> i64 {
     (rank >> 48) as i64
 }
 

@@ -1,5 +1,5 @@
 //! Finds the best node of an index by comparing the best nodes of its rows.
-use super::{Index, Judge, Pair, Question, cell, rows::Row, spread::SpreadRoom};
+use super::{Index, Pair, Question, ScoreContext, cell, rows::Row, spread::SpreadRoom};
 use crate::{
     counts::Counts,
     rules::Rules,
@@ -8,7 +8,7 @@ use crate::{
 
 /// Buffers for placing a pod, kept to avoid allocations.
 #[derive(Debug, Default)]
-pub struct Weighing {
+pub struct Scratch {
     /// The lowest count for each required spread constraint.
     pub(super) least: Vec<i32>,
     /// Set if no existing pod matches the affinity, but the pod itself does.
@@ -36,7 +36,7 @@ impl Range {
     }
 }
 
-impl Weighing {
+impl Scratch {
     pub(super) fn prepare(&mut self, rules: &Rules, counts: &Counts) {
         self.least.clear();
         self.least.extend(rules.hard.iter().map(|hard| {
@@ -53,66 +53,71 @@ impl Weighing {
 }
 
 impl Pair<'_> {
-    pub(super) fn catch_up(&mut self, judge: &Judge<'_>) -> usize {
-        let marks = self.marks.as_deref_mut().map_or(0, |marks| marks.catch_up(judge));
-        1 + self.base.catch_up(judge) + marks
+    pub(super) fn catch_up(&mut self, context: &ScoreContext<'_>) -> usize {
+        let marks = self.marks.as_deref_mut().map_or(0, |marks| marks.catch_up(context));
+        1 + self.base.catch_up(context) + marks
     }
 
     /// Returns the best node for the current state of the mirror.
-    pub fn best(&mut self, judge: &Judge<'_>, question: &Question, weighing: &mut Weighing) -> Option<u32> {
-        weighing.work += self.catch_up(judge);
+    pub fn best(&mut self, context: &ScoreContext<'_>, question: &Question, scratch: &mut Scratch) -> Option<u32> {
+        scratch.work += self.catch_up(context);
         if self.is_flat(&question.rules) {
             return self.base.best_of_all();
         }
-        let counts = &judge.cluster.counts;
-        weighing.prepare(&question.rules, counts);
-        self.make_rows(question, weighing);
-        weighing.work += weighing.rows.len() / 4;
-        let mut rows = std::mem::take(&mut weighing.rows);
+        let counts = &context.cluster.counts;
+        scratch.prepare(&question.rules, counts);
+        self.make_rows(question, scratch);
+        scratch.work += scratch.rows.len() / 4;
+        let mut rows = std::mem::take(&mut scratch.rows);
         let base = &*self.base;
-        rows.retain(|row| base.pods_against(question, row, weighing, counts).is_none());
+        rows.retain(|row| base.pods_against(question, row, scratch, counts).is_none());
         if !question.rules.pulls.is_empty() {
             for row in &mut rows {
-                row.pulled = base.pulled(question, row, &weighing.locals, counts);
+                row.pod_affinity = base.pod_affinity(question, row, &scratch.locals, counts);
             }
         }
         if !question.rules.soft.is_empty() {
-            base.weigh_spread(question, &mut rows, weighing, counts);
+            base.weigh_spread(question, &mut rows, scratch, counts);
         }
-        let best = self.best_of(judge, &rows);
-        weighing.rows = rows;
+        let best = self.best_of(context, &rows);
+        scratch.rows = rows;
         best
     }
 
     /// Returns whether all rows have equal scores apart from the rank of their nodes.
     fn is_flat(&self, rules: &Rules) -> bool {
         let counted = rules.are_alone() && rules.soft.is_empty() && rules.pulls.is_empty();
-        counted && self.base.bases.iter().all(|base| base.liked == 0 && base.disliked == 0)
+        counted
+            && self
+                .base
+                .bases
+                .iter()
+                .all(|base| base.preferred_weight == 0 && base.soft_taints == 0)
     }
 
     /// Returns the best node of the feasible rows.
-    fn best_of(&mut self, judge: &Judge<'_>, rows: &[Row]) -> Option<u32> {
-        let (mut pulled, mut spread) = (Range::EMPTY, Range::EMPTY);
-        let (mut liked, mut disliked) = (0, 0);
+    fn best_of(&mut self, context: &ScoreContext<'_>, rows: &[Row]) -> Option<u32> {
+        let (mut pod_affinity, mut spread) = (Range::EMPTY, Range::EMPTY);
+        let (mut preferred_weight, mut soft_taints) = (0, 0);
         for row in rows {
             let base = &self.base.bases[row.base as usize];
-            liked = liked.max(base.liked);
-            disliked = disliked.max(base.disliked);
-            pulled.add(row.pulled);
+            preferred_weight = preferred_weight.max(base.preferred_weight);
+            soft_taints = soft_taints.max(base.soft_taints);
+            pod_affinity.add(row.pod_affinity);
             if let Some(raw) = row.spread {
                 spread.add(raw);
             }
         }
-        let [_, _, _, of_affinity, of_taints, of_pods, of_spread] = *judge.weights;
+        let [_, _, _, of_affinity, of_taints, of_pods, of_spread] = *context.weights;
         let mut best: Option<(i64, u64)> = None;
         for row in rows {
             let base = &self.base.bases[row.base as usize];
-            let apart = of_affinity * upwards(base.liked, liked)
-                + of_taints * downwards(base.disliked, disliked)
-                + of_pods * between(row.pulled, pulled.0, pulled.1)
+            let apart = of_affinity * upwards(base.preferred_weight, preferred_weight)
+                + of_taints * downwards(base.soft_taints, soft_taints)
+                + of_pods * between(row.pod_affinity, pod_affinity.0, pod_affinity.1)
                 + of_spread * row.spread.map_or(0, |raw| spread_norm(raw, spread.0, spread.1));
             if let Some(top) = self.top_of(row) {
-                best = best.max(Some((apart + cell::worth(top), cell::tie(top))));
+                best = best.max(Some((apart + cell::score(top), cell::tie(top))));
             }
         }
         best.map(|(_, tie)| cell::node(tie))

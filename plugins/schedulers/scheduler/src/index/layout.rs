@@ -178,7 +178,7 @@ impl Layout {
             Own::Count { counter, key } => count(*counter, *key),
             Own::Any { counter, key } => count(*counter, *key).min(1),
             Own::AnyOf(all) => i32::from(all.iter().any(|near| count(near.counter, near.key) > 0)),
-            Own::Sum(all) => all.iter().map(|pull| pulled(counts, pull, node)).sum(),
+            Own::Sum(all) => all.iter().map(|pull| pod_affinity(counts, pull, node)).sum(),
         }));
     }
 
@@ -231,7 +231,7 @@ impl Layout {
 }
 
 /// Returns the affinity score of a node for one term; negative for an anti-affinity.
-fn pulled(counts: &Counts, pull: &Pull, node: u32) -> i32 {
+fn pod_affinity(counts: &Counts, pull: &Pull, node: u32) -> i32 {
     match counts.topology.part(pull.near.key, node) {
         NOWHERE => 0,
         part => pull.weight.saturating_mul(counts.get(pull.near.counter).at(part)),

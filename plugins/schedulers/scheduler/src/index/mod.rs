@@ -24,7 +24,7 @@ use sampan_sdk::scheduler::types::Rule;
 use slots::Slots;
 use std::rc::Rc;
 
-pub use choose::Weighing;
+pub use choose::Scratch;
 pub use layout::{Layout, MAX_KEYS};
 pub use rows::{Pair, Question};
 
@@ -35,8 +35,8 @@ const NONE: u32 = u32::MAX;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Base {
     against: Option<Rule>,
-    liked: i64,
-    disliked: i64,
+    preferred_weight: i64,
+    soft_taints: i64,
     images: i64,
     /// The domain for each shared key of the layout.
     parts: Vec<u32>,
@@ -45,6 +45,9 @@ struct Base {
 }
 
 /// An index of nodes for a set of rules.
+///
+/// A cell's `live` is the number of nodes that `slots` assigns to it. The heap of an open cell has an entry with the current rank
+/// of each of these nodes, and may have outdated ones.
 pub struct Index {
     rules: Rc<Rules>,
     layout: Rc<Layout>,
@@ -77,7 +80,7 @@ pub struct Index {
 }
 
 /// Computes the scores of free resources.
-pub struct Judge<'a> {
+pub struct ScoreContext<'a> {
     pub cluster: &'a Cluster,
     pub scores: &'a Scores,
     pub weights: &'a [i64; 7],
@@ -85,8 +88,8 @@ pub struct Judge<'a> {
 
 impl Index {
     /// Builds an index of all nodes, or of those with counts of their own if the layout has such values.
-    pub fn build(judge: &Judge<'_>, rules: Rc<Rules>, layout: Rc<Layout>) -> Self {
-        let mirror = &judge.cluster.mirror;
+    pub fn build(context: &ScoreContext<'_>, rules: Rc<Rules>, layout: Rc<Layout>) -> Self {
+        let mirror = &context.cluster.mirror;
         let mut index = Index {
             slots: if layout.is_base() {
                 Slots::All(Vec::with_capacity(mirror.node_numbers()))
@@ -114,18 +117,18 @@ impl Index {
             used: 0,
         };
         if index.layout.is_base() {
-            mirror.nodes().for_each(|node| index.settle(judge, node, true));
+            mirror.nodes().for_each(|node| index.update_node(context, node, true));
         } else {
-            let marked = index.layout.marked(&judge.cluster.counts);
+            let marked = index.layout.marked(&context.cluster.counts);
             let nodes = marked.into_iter().filter_map(|node| mirror.node(node));
-            nodes.for_each(|node| index.settle(judge, node, true));
+            nodes.for_each(|node| index.update_node(context, node, true));
         }
         index
     }
 
     /// Applies the changes since the last call. Returns the number of evaluated nodes.
-    pub fn catch_up(&mut self, judge: &Judge<'_>) -> usize {
-        let (mirror, counts) = (&judge.cluster.mirror, &judge.cluster.counts);
+    pub fn catch_up(&mut self, context: &ScoreContext<'_>) -> usize {
+        let (mirror, counts) = (&context.cluster.mirror, &context.cluster.counts);
         if self.seen == mirror.journal.end() {
             return 0;
         }
@@ -140,7 +143,7 @@ impl Index {
         let touched = mirror.journal.since(self.seen).filter(|touched| touched.len() <= most);
         let Some(touched) = touched.filter(|_| !images_moved && !sparse) else {
             let (used, ranking) = (self.used, self.ranking.take());
-            *self = Index::build(judge, self.rules.clone(), self.layout.clone());
+            *self = Index::build(context, self.rules.clone(), self.layout.clone());
             (self.used, self.ranking) = (used, ranking);
             return self.slots.size();
         };
@@ -148,13 +151,13 @@ impl Index {
         let layout = Rc::clone(&self.layout);
         for Touched { node: id, shape } in touched {
             match mirror.node(id) {
-                Some(node) if base || layout.is_marked(counts, id) => self.settle(judge, node, shape),
+                Some(node) if base || layout.is_marked(counts, id) => self.update_node(context, node, shape),
                 _ => self.leave(id),
             }
         }
         self.seen = mirror.journal.end();
         if self.entries > 4 * self.slots.size() + 64 {
-            self.sweep();
+            self.compact();
         }
         looked_at
     }
@@ -172,7 +175,7 @@ impl Index {
     }
 
     /// Drops outdated entries from all heaps.
-    fn sweep(&mut self) {
+    fn compact(&mut self) {
         self.entries = 0;
         for cell in &mut self.cells {
             cell.clear();

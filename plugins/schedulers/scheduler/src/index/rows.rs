@@ -1,6 +1,6 @@
 //! Combines the cells of the base index and of the marks index to rows that rules are evaluated for.
 use super::{
-    Index, NONE, Weighing, cell,
+    Index, NONE, Scratch, cell,
     layout::{At, Layout, MISSING},
 };
 use crate::{
@@ -31,9 +31,9 @@ pub(super) struct Row {
     /// The base in the base index, for both kinds of cells.
     pub base: u32,
     pub live: u32,
-    /// The position of the row's node values in [`Weighing::locals`].
+    /// The position of the row's node values in [`Scratch::locals`].
     locals: usize,
-    pub pulled: i64,
+    pub pod_affinity: i64,
     /// `None` if a label is missing.
     pub spread: Option<i64>,
 }
@@ -58,29 +58,29 @@ impl Pair<'_> {
     }
 
     /// Creates the rows of all nodes on which the pod fits.
-    pub(super) fn make_rows(&mut self, question: &Question, weighing: &mut Weighing) {
+    pub(super) fn make_rows(&mut self, question: &Question, scratch: &mut Scratch) {
         self.match_bases();
-        weighing.rows.clear();
-        weighing.locals.clear();
-        weighing.taken.clear();
-        weighing.taken.resize(self.base.cells.len(), 0);
+        scratch.rows.clear();
+        scratch.locals.clear();
+        scratch.taken.clear();
+        scratch.taken.resize(self.base.cells.len(), 0);
         if let Some(marks) = self.marks.as_deref() {
             for (number, cell) in open(marks) {
                 let base = marks.in_base.1[cell.base as usize];
                 let in_base = self.base.plain.get(base as usize).map(|cell| *cell as usize);
-                if let Some(taken) = in_base.and_then(|cell| weighing.taken.get_mut(cell)) {
+                if let Some(taken) = in_base.and_then(|cell| scratch.taken.get_mut(cell)) {
                     *taken += cell.live;
-                    weighing.add_row(number, base, cell.live, true);
-                    weighing.locals.extend_from_slice(&cell.locals);
+                    scratch.add_row(number, base, cell.live, true);
+                    scratch.locals.extend_from_slice(&cell.locals);
                 }
             }
         }
         for (number, cell) in open(self.base) {
-            let live = cell.live - weighing.taken[number as usize];
+            let live = cell.live - scratch.taken[number as usize];
             if live > 0 {
-                weighing.add_row(number, cell.base, live, false);
+                scratch.add_row(number, cell.base, live, false);
                 let present = self.base.bases[cell.base as usize].present;
-                question.layout.add_none(present, &mut weighing.locals);
+                question.layout.add_none(present, &mut scratch.locals);
             }
         }
     }
@@ -127,13 +127,13 @@ impl Index {
         &self,
         question: &Question,
         row: &Row,
-        weighing: &Weighing,
+        scratch: &Scratch,
         counts: &Counts,
     ) -> Option<Rule> {
         let (rules, layout) = (&question.rules, &question.layout);
         let parts = &self.bases[row.base as usize].parts;
-        let locals = &weighing.locals[row.locals..];
-        for ((hard, at), least) in rules.hard.iter().zip(&layout.hard).zip(&weighing.least) {
+        let locals = &scratch.locals[row.locals..];
+        for ((hard, at), least) in rules.hard.iter().zip(&layout.hard).zip(&scratch.least) {
             let there = match read(*at, hard.counter, locals, parts, counts) {
                 MISSING => return Some(Rule::SpreadLabel),
                 there => there,
@@ -148,7 +148,7 @@ impl Index {
                 .map(|(near, at)| read(*at, near.counter, locals, parts, counts))
                 .min();
             let near_all = lowest.is_some_and(|lowest| lowest > 0);
-            if lowest == Some(MISSING) || !(near_all || weighing.first_of_its_kind) {
+            if lowest == Some(MISSING) || !(near_all || scratch.first_of_its_kind) {
                 return Some(Rule::Affinity);
             }
         }
@@ -163,7 +163,7 @@ impl Index {
     }
 
     /// Returns the raw inter-pod affinity score of a row.
-    pub(super) fn pulled(&self, question: &Question, row: &Row, locals: &[i32], counts: &Counts) -> i64 {
+    pub(super) fn pod_affinity(&self, question: &Question, row: &Row, locals: &[i32], counts: &Counts) -> i64 {
         let (shared, own) = &question.layout.pulls;
         let parts = &self.bases[row.base as usize].parts;
         let mut sum = own.map_or(0, |own| i64::from(locals[row.locals + own]));
@@ -190,7 +190,7 @@ impl Index {
     }
 }
 
-impl Weighing {
+impl Scratch {
     fn add_row(&mut self, cell: u32, base: u32, live: u32, is_marked: bool) {
         self.rows.push(Row {
             cell,
@@ -198,7 +198,7 @@ impl Weighing {
             base,
             live,
             locals: self.locals.len(),
-            pulled: 0,
+            pod_affinity: 0,
             spread: None,
         });
     }

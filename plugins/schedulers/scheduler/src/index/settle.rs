@@ -1,6 +1,6 @@
 //! Determines the base, the cell and the rank of a node in an index.
 use super::{
-    Base, Index, Judge, NONE,
+    Base, Index, NONE, ScoreContext,
     cell::{self, Cell},
     slots::Slot,
 };
@@ -14,13 +14,13 @@ use sampan_sdk::scheduler::types::Rule;
 
 impl Index {
     /// Moves a node to the cell and rank of its current state.
-    pub(super) fn settle(&mut self, judge: &Judge<'_>, node: &Node, shape: bool) {
+    pub(super) fn update_node(&mut self, context: &ScoreContext<'_>, node: &Node, shape: bool) {
         let old = self.slots.get(node.id);
         let base = match old.filter(|_| !shape) {
             Some(old) => old.base,
-            None => self.base_of(judge, node),
+            None => self.base_of(context, node),
         };
-        let (cell, rank) = self.place_of(judge, node, base);
+        let (cell, rank) = self.place_of(context, node, base);
         let slot = Slot { base, cell, rank };
         if old == Some(slot) {
             return;
@@ -37,21 +37,25 @@ impl Index {
         self.slots.set(node.id, slot);
     }
 
-    fn base_of(&mut self, judge: &Judge<'_>, node: &Node) -> u32 {
-        let (rules, mirror) = (&self.rules, &judge.cluster.mirror);
+    fn base_of(&mut self, context: &ScoreContext<'_>, node: &Node) -> u32 {
+        let (rules, mirror) = (&self.rules, &context.cluster.mirror);
         let against = rules.against(node, &mirror.names);
         let open = against.is_none();
         let base = Base {
-            liked: if open { rules.liked(node, &mirror.names) } else { 0 },
-            disliked: if open { rules.disliked(node) } else { 0 },
+            preferred_weight: if open {
+                rules.preferred_weight(node, &mirror.names)
+            } else {
+                0
+            },
+            soft_taints: if open { rules.soft_taints(node) } else { 0 },
             images: if open { images(mirror, &rules.images, node) } else { 0 },
             parts: if open {
-                self.layout.parts(&judge.cluster.counts, node.id)
+                self.layout.parts(&context.cluster.counts, node.id)
             } else {
                 Vec::new()
             },
             present: if open {
-                self.layout.present(&judge.cluster.counts, node.id)
+                self.layout.present(&context.cluster.counts, node.id)
             } else {
                 0
             },
@@ -89,7 +93,7 @@ impl Index {
     }
 
     /// Returns the cell of a node, and the upper half of its rank.
-    fn place_of(&mut self, judge: &Judge<'_>, node: &Node, base_id: u32) -> (u32, u32) {
+    fn place_of(&mut self, context: &ScoreContext<'_>, node: &Node, base_id: u32) -> (u32, u32) {
         let base = &self.bases[base_id as usize];
         if base.against.is_some() && self.plain[base_id as usize] != NONE {
             return (self.plain[base_id as usize], 0);
@@ -100,37 +104,37 @@ impl Index {
             return (cell, 0);
         }
         let rules = self.rules.clone();
-        if !self.has_room(judge, node) {
-            let mut altered = Altered::new(judge.cluster, node);
+        if !self.has_room(context, node) {
+            let mut altered = Altered::new(context.cluster, node);
             expect_awaited(&mut altered, rules.priority);
             return (self.closed_cell(altered.against(&rules)), 0);
         }
-        let (demand, room, names) = (&rules.demand, &node.room, &judge.cluster.mirror.names);
-        let [fit, balance, images, ..] = judge.weights;
-        let worth = match (*fit, *balance) {
+        let (demand, room, names) = (&rules.demand, &node.room, &context.cluster.mirror.names);
+        let [fit, balance, images, ..] = context.weights;
+        let score = match (*fit, *balance) {
             (0, 0) => 0,
-            (fit, 0) => fit * judge.scores.fit(demand, room, names),
-            (0, balance) => balance * judge.scores.balance(demand, room, names),
+            (fit, 0) => fit * context.scores.fit(demand, room, names),
+            (0, balance) => balance * context.scores.balance(demand, room, names),
             (fit, balance) => {
-                fit * judge.scores.fit(demand, room, names) + balance * judge.scores.balance(demand, room, names)
+                fit * context.scores.fit(demand, room, names) + balance * context.scores.balance(demand, room, names)
             }
         };
-        let worth = worth + images * base.images;
-        let upper = cell::upper(worth, room.pods);
-        (self.open_cell(judge, node, base_id), upper)
+        let score = score + images * base.images;
+        let upper = cell::upper(score, room.pods);
+        (self.open_cell(context, node, base_id), upper)
     }
 
-    fn has_room(&self, judge: &Judge<'_>, node: &Node) -> bool {
+    fn has_room(&self, context: &ScoreContext<'_>, node: &Node) -> bool {
         let rules = &self.rules;
         if node.nominated.is_empty() {
             return node.room.fits(&rules.demand);
         }
-        let mut altered = Altered::new(judge.cluster, node);
+        let mut altered = Altered::new(context.cluster, node);
         expect_awaited(&mut altered, rules.priority);
         altered.has_room(rules)
     }
 
-    fn open_cell(&mut self, judge: &Judge<'_>, node: &Node, base: u32) -> u32 {
+    fn open_cell(&mut self, context: &ScoreContext<'_>, node: &Node, base: u32) -> u32 {
         let plain = self.layout.is_base();
         if plain && self.plain[base as usize] != NONE {
             return self.plain[base as usize];
@@ -138,7 +142,7 @@ impl Index {
         let mut key = std::mem::take(&mut self.key);
         key.clear();
         key.push(base.cast_signed());
-        self.layout.add_locals(&judge.cluster.counts, node.id, &mut key);
+        self.layout.add_locals(&context.cluster.counts, node.id, &mut key);
         let id = self.cell_by(&key, node.id);
         self.key = key;
         if plain {

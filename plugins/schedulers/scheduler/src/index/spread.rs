@@ -1,6 +1,6 @@
 //! Scores rows by the preferred spread constraints.
 use super::{
-    Index, Question, Weighing,
+    Index, Question, Scratch,
     layout::{At, MISSING},
     rows::Row,
 };
@@ -21,10 +21,10 @@ pub struct SpreadRoom {
 
 impl Index {
     /// Sets the raw spreading score of each feasible row.
-    pub(super) fn weigh_spread(&self, question: &Question, rows: &mut [Row], weighing: &mut Weighing, counts: &Counts) {
+    pub(super) fn weigh_spread(&self, question: &Question, rows: &mut [Row], scratch: &mut Scratch, counts: &Counts) {
         let rules = &question.rules;
         let constraints = rules.soft.len();
-        let Weighing { room, locals, .. } = weighing;
+        let Scratch { room, locals, .. } = scratch;
         room.start(constraints);
         let mut nodes = 0;
         for row in rows.iter_mut() {

@@ -29,10 +29,10 @@ impl Ranking {
     /// Applies the changes since the last call. Returns the number of evaluated nodes.
     pub fn catch_up(&mut self, cluster: &Cluster, rules: &Rules) -> usize {
         let mirror = &cluster.mirror;
-        let chaff = self.heap.len() > 4 * mirror.node_count() + 64;
+        let is_bloated = self.heap.len() > 4 * mirror.node_count() + 64;
         let touched = mirror.journal.since(self.seen);
         let touched =
-            touched.filter(|touched| touched.len() <= mirror.node_count() && !chaff && !self.costs.is_empty());
+            touched.filter(|touched| touched.len() <= mirror.node_count() && !is_bloated && !self.costs.is_empty());
         self.seen = mirror.journal.end();
         let Some(touched) = touched else {
             self.heap.clear();

@@ -28,7 +28,7 @@ impl Compiler<'_> {
     }
 
     /// Returns whether terms of existing pods were added that select the class.
-    pub fn concerned(&self, class: &Class, seen: Seen) -> bool {
+    pub fn has_new_terms(&self, class: &Class, seen: Seen) -> bool {
         let cluster = &self.cluster;
         cluster
             .counts
@@ -118,13 +118,14 @@ impl Compiler<'_> {
                 pulls.push(Pull { near, weight: 1 });
             }
         }
-        let (liked, disliked) = (&class.said.preferred_affinity, &class.said.preferred_anti_affinity);
+        let (preferred_terms, preferred_anti_terms) =
+            (&class.said.preferred_affinity, &class.said.preferred_anti_affinity);
         let mut weighted = |preferred: &PreferredPod, sign: i32| Pull {
             near: self.near_to(&class.term(&preferred.term)),
             weight: sign * preferred.weight,
         };
-        pulls.extend(liked.iter().map(|preferred| weighted(preferred, 1)));
-        pulls.extend(disliked.iter().map(|preferred| weighted(preferred, -1)));
+        pulls.extend(preferred_terms.iter().map(|preferred| weighted(preferred, 1)));
+        pulls.extend(preferred_anti_terms.iter().map(|preferred| weighted(preferred, -1)));
         let mut merged: Map<u32, usize> = Map::default();
         let mut all: Vec<Pull> = Vec::new();
         for pull in pulls {

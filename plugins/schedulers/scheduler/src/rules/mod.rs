@@ -83,11 +83,11 @@ impl Rules {
     }
 
     /// Returns the sum of the weights of the preferred terms that match a node.
-    pub fn liked(&self, node: &Node, names: &Names) -> i64 {
+    pub fn preferred_weight(&self, node: &Node, names: &Names) -> i64 {
         select::preferred_weight(&self.preferred, node, names)
     }
 
-    pub fn disliked(&self, node: &Node) -> i64 {
+    pub fn soft_taints(&self, node: &Node) -> i64 {
         select::untolerated_preferences(&self.tolerations, node)
     }
 
@@ -184,7 +184,7 @@ impl RuleCache {
         let place = class.said.id as usize;
         let (seen, carried) = compiler.carried_until(class);
         if let Some(Some(compiled)) = self.of_class.get_mut(place)
-            && !compiler.concerned(class, compiled.seen)
+            && !compiler.has_new_terms(class, compiled.seen)
         {
             (compiled.seen, compiled.carried) = (seen, carried);
             return compiled.rules;

@@ -9,12 +9,12 @@ use crate::{
 /// A resource and its weight.
 #[derive(Clone, Debug)]
 struct Weighed {
-    what: What,
+    what: ResourceKind,
     weight: i64,
 }
 
 #[derive(Clone, Debug)]
-enum What {
+enum ResourceKind {
     Cpu,
     Memory,
     Storage,
@@ -35,10 +35,10 @@ impl Scores {
     pub fn new(config: &Config) -> Self {
         let weighed = |resource: &Resource| Weighed {
             what: match &*resource.name {
-                "cpu" => What::Cpu,
-                "memory" => What::Memory,
-                "ephemeral-storage" => What::Storage,
-                other => What::Extended(other.to_owned()),
+                "cpu" => ResourceKind::Cpu,
+                "memory" => ResourceKind::Memory,
+                "ephemeral-storage" => ResourceKind::Storage,
+                other => ResourceKind::Extended(other.to_owned()),
             },
             weight: resource.weight,
         };
@@ -60,8 +60,8 @@ impl Scores {
         let (mut sum, mut weights) = (0, 0);
         for weighed in &self.resources {
             let (asked, used, all) = match weighed.what {
-                What::Cpu => (demand.scored_cpu, room.scored_cpu, room.allocatable.milli_cpu),
-                What::Memory => (demand.scored_memory, room.scored_memory, room.allocatable.memory),
+                ResourceKind::Cpu => (demand.scored_cpu, room.scored_cpu, room.allocatable.milli_cpu),
+                ResourceKind::Memory => (demand.scored_memory, room.scored_memory, room.allocatable.memory),
                 _ => amounts(&weighed.what, demand, room, names),
             };
             if all == 0 {
@@ -121,13 +121,13 @@ impl Scores {
 
 /// Returns how much of a resource the pod requests, how much is in use, and how much there is. An extended resource
 /// that the pod does not request is ignored.
-fn amounts(what: &What, demand: &Demand, room: &NodeResources, names: &Names) -> (u64, u64, u64) {
+fn amounts(what: &ResourceKind, demand: &Demand, room: &NodeResources, names: &Names) -> (u64, u64, u64) {
     let (asked, used, all) = (&demand.requests, &room.requested, &room.allocatable);
     match what {
-        What::Cpu => (asked.milli_cpu, used.milli_cpu, all.milli_cpu),
-        What::Memory => (asked.memory, used.memory, all.memory),
-        What::Storage => (asked.ephemeral_storage, used.ephemeral_storage, all.ephemeral_storage),
-        What::Extended(name) => {
+        ResourceKind::Cpu => (asked.milli_cpu, used.milli_cpu, all.milli_cpu),
+        ResourceKind::Memory => (asked.memory, used.memory, all.memory),
+        ResourceKind::Storage => (asked.ephemeral_storage, used.ephemeral_storage, all.ephemeral_storage),
+        ResourceKind::Extended(name) => {
             let resource = names.symbol(name);
             let asked = demand.extended.iter().find(|amount| amount.name == resource);
             asked.map_or((0, 0, 0), |asked| {

@@ -32,6 +32,9 @@ pub struct Pod {
 }
 
 /// The mirror of the cluster.
+///
+/// `count`, `images`, `budgets_in` and `priorities` are derived from `nodes`, `budgets` and `pods`. A bound pod is in the `pods`
+/// of its node at `on_node` and in those of its class at `in_class`, and the node's `room` includes its requests.
 #[derive(Debug, Default)]
 pub struct Mirror {
     pub names: Names,

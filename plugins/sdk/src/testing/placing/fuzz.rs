@@ -28,18 +28,18 @@ pub struct Finding {
 pub fn fuzz<S: Subject>(seed: u64, mut make: impl FnMut() -> Result<S, String>) -> Result<(), Finding> {
     let finding = |round: usize| move |what: String| Finding { seed, round, what };
     let mut subject = make().map_err(finding(0))?;
-    let mut life = Life::new(seed);
+    let mut simulation = Simulation::new(seed);
     for round in 0..ROUNDS {
-        life.change();
-        life.tell(&mut subject).map_err(finding(round))?;
+        simulation.change();
+        simulation.sync(&mut subject).map_err(finding(round))?;
         let mut fresh = make().map_err(finding(round))?;
-        life.kernel.sync_all(&mut fresh).map_err(finding(round))?;
-        life.compare(&mut subject, &mut fresh).map_err(finding(round))?;
+        simulation.kernel.sync_all(&mut fresh).map_err(finding(round))?;
+        simulation.compare(&mut subject, &mut fresh).map_err(finding(round))?;
     }
     Ok(())
 }
 
-struct Life {
+struct Simulation {
     rng: Rng,
     kernel: Kernel,
     nodes: u32,
@@ -48,7 +48,7 @@ struct Life {
     shapes: Vec<PodShape>,
 }
 
-impl Life {
+impl Simulation {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let mut kernel = Kernel::default();
@@ -57,7 +57,7 @@ impl Life {
             kernel.put_node(&small_node(&mut rng, id));
         }
         let shapes = (0..8).map(|_| random_pod(&mut rng, nodes)).collect();
-        Life {
+        Simulation {
             rng,
             kernel,
             nodes,
@@ -126,7 +126,7 @@ impl Life {
         self.kernel.bind(self.pods, placed);
     }
 
-    fn tell(&mut self, subject: &mut impl Subject) -> Result<(), String> {
+    fn sync(&mut self, subject: &mut impl Subject) -> Result<(), String> {
         if self.kernel.has_changes() {
             self.kernel.sync(subject)
         } else {
@@ -134,7 +134,7 @@ impl Life {
         }
     }
 
-    fn compare(&mut self, told: &mut impl Subject, fresh: &mut impl Subject) -> Result<(), String> {
+    fn compare(&mut self, incremental: &mut impl Subject, fresh: &mut impl Subject) -> Result<(), String> {
         let mut pods: Vec<Pod> = Vec::new();
         for _ in 0..1 + self.rng.below(6) {
             self.pods += 1;
@@ -142,13 +142,13 @@ impl Life {
             let known = self.kernel.class(&self.shapes[place]);
             // A new class has to be sent before the calls below.
             if self.kernel.has_changes() {
-                self.kernel.sync(told)?;
+                self.kernel.sync(incremental)?;
                 self.kernel.sync_all(fresh)?;
             }
             let pod = self.kernel.waiting(self.pods, &self.shapes[place]);
             pods.push(Pod { class: known, ..pod });
         }
-        let (one, other) = (told.explain(&pods[0], 1000)?, fresh.explain(&pods[0], 1000)?);
+        let (one, other) = (incremental.explain(&pods[0], 1000)?, fresh.explain(&pods[0], 1000)?);
         if one != other {
             return Err(format!(
                 "explain of {:?}: {one:?} by changes, {other:?} by full sync",
@@ -169,7 +169,7 @@ impl Life {
         while !left.is_empty() {
             let first = left.len() == pods.len();
             let groups = if first { &groups[..] } else { &[] };
-            let (said, anew) = (told.place(left, groups)?, fresh.place(left, groups)?);
+            let (said, anew) = (incremental.place(left, groups)?, fresh.place(left, groups)?);
             if said != anew {
                 return Err(format!("place of {left:?}: {said:?} by changes, {anew:?} by full sync"));
             }

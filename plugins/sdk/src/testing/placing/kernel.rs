@@ -26,7 +26,7 @@ pub struct Kernel {
     pub nodes: BTreeMap<u32, Node>,
     numbers: HashMap<String, u32>,
     last_node: u32,
-    told_nodes: BTreeSet<u32>,
+    sent_nodes: BTreeSet<u32>,
     pub classes: BTreeMap<u32, PodClass>,
     class_ids: HashMap<PodClass, u32>,
     pub pods: BTreeMap<u32, Placed>,
@@ -35,12 +35,12 @@ pub struct Kernel {
     pub nominations: BTreeMap<u32, Nomination>,
     namespaces: BTreeSet<u32>,
     revision: u64,
-    untold: Untold,
+    unsent: Unsent,
 }
 
 /// Changes that were not sent to the policy yet.
 #[derive(Clone, Debug, Default)]
-struct Untold {
+struct Unsent {
     /// The first symbol that was not sent.
     symbols: usize,
     namespaces: BTreeSet<u32>,
@@ -81,7 +81,7 @@ impl Kernel {
         self.numbers.insert(shape.name.clone(), id);
         let node = self.symbols.node(id, shape);
         self.nodes.insert(id, node);
-        self.untold.nodes.insert(id);
+        self.unsent.nodes.insert(id);
         id
     }
 
@@ -92,12 +92,12 @@ impl Kernel {
         // The policy removes the pods of the node itself.
         for pod in self.there.remove(&id).unwrap_or_default() {
             self.pods.remove(&pod);
-            self.untold.pods.remove(&pod);
+            self.unsent.pods.remove(&pod);
         }
         self.nominations.retain(|_, nomination| nomination.node != id);
-        self.untold.nodes.remove(&id);
-        if self.told_nodes.remove(&id) {
-            self.untold.nodes_gone.insert(id);
+        self.unsent.nodes.remove(&id);
+        if self.sent_nodes.remove(&id) {
+            self.unsent.nodes_gone.insert(id);
         }
     }
 
@@ -115,12 +115,12 @@ impl Kernel {
         }
         let id = self.classes.last_key_value().map_or(0, |(last, _)| *last) + 1;
         if self.namespaces.insert(said.namespace) {
-            self.untold.namespaces.insert(said.namespace);
+            self.unsent.namespaces.insert(said.namespace);
         }
         self.class_ids.insert(said.clone(), id);
         self.classes.insert(id, PodClass { id, ..said });
-        self.untold.classes.insert(id);
-        self.untold.classes_gone.remove(&id);
+        self.unsent.classes.insert(id);
+        self.unsent.classes_gone.remove(&id);
         id
     }
 
@@ -143,14 +143,14 @@ impl Kernel {
             self.there.entry(old.node).or_default().remove(&pod);
         }
         self.there.entry(placed.node).or_default().insert(pod);
-        self.untold.pods.insert(pod);
+        self.unsent.pods.insert(pod);
     }
 
     /// Removes a pod.
     pub fn release(&mut self, pod: u32) {
         if let Some(old) = self.pods.remove(&pod) {
             self.there.entry(old.node).or_default().remove(&pod);
-            self.untold.pods.insert(pod);
+            self.unsent.pods.insert(pod);
         }
     }
 
@@ -158,13 +158,13 @@ impl Kernel {
     pub fn nominate(&mut self, pod: &Pod, node: u32) {
         let (pod, class) = (pod.id, pod.class);
         self.nominations.insert(pod, Nomination { pod, node, class });
-        self.untold.nominations.insert(pod);
+        self.unsent.nominations.insert(pod);
     }
 
     /// Removes the nomination of a pod.
     pub fn drop_nomination(&mut self, pod: u32) {
         if self.nominations.remove(&pod).is_some() {
-            self.untold.nominations.insert(pod);
+            self.unsent.nominations.insert(pod);
         }
     }
 
@@ -172,7 +172,7 @@ impl Kernel {
     pub fn end(&mut self, pod: u32) {
         if let Some(placed) = self.pods.get_mut(&pod) {
             placed.ending = true;
-            self.untold.pods.insert(pod);
+            self.unsent.pods.insert(pod);
         }
     }
 
@@ -186,24 +186,24 @@ impl Kernel {
         for id in self.classes.keys().copied().filter(unused).collect::<Vec<_>>() {
             self.classes.remove(&id);
             self.class_ids.retain(|_, known| *known != id);
-            if !self.untold.classes.remove(&id) {
-                self.untold.classes_gone.insert(id);
+            if !self.unsent.classes.remove(&id) {
+                self.unsent.classes_gone.insert(id);
             }
         }
     }
 
     /// Returns whether there are changes to send.
     pub fn has_changes(&self) -> bool {
-        let untold = &self.untold;
+        let unsent = &self.unsent;
         self.revision == 0
-            || untold.symbols < self.symbols.len()
-            || !(untold.namespaces.is_empty()
-                && untold.classes.is_empty()
-                && untold.classes_gone.is_empty()
-                && untold.nodes.is_empty()
-                && untold.nodes_gone.is_empty()
-                && untold.pods.is_empty()
-                && untold.nominations.is_empty())
+            || unsent.symbols < self.symbols.len()
+            || !(unsent.namespaces.is_empty()
+                && unsent.classes.is_empty()
+                && unsent.classes_gone.is_empty()
+                && unsent.nodes.is_empty()
+                && unsent.nodes_gone.is_empty()
+                && unsent.pods.is_empty()
+                && unsent.nominations.is_empty())
     }
 
     /// Sends the changes to a policy.
@@ -211,12 +211,12 @@ impl Kernel {
     /// # Errors
     /// Returns the error of the policy.
     pub fn sync(&mut self, subject: &mut impl Subject) -> Result<(), String> {
-        let untold = std::mem::take(&mut self.untold);
-        self.untold.symbols = self.symbols.len();
+        let unsent = std::mem::take(&mut self.unsent);
+        self.unsent.symbols = self.symbols.len();
         let base = self.revision;
         self.revision += STEP;
-        self.told_nodes.extend(&untold.nodes);
-        self.send(subject, base, &untold)
+        self.sent_nodes.extend(&unsent.nodes);
+        self.send(subject, base, &unsent)
     }
 
     /// Sends the whole state to a policy.
@@ -224,21 +224,21 @@ impl Kernel {
     /// # Errors
     /// Returns the error of the policy.
     pub fn sync_all(&self, subject: &mut impl Subject) -> Result<(), String> {
-        let all = Untold {
+        let all = Unsent {
             symbols: 1,
             namespaces: self.namespaces.clone(),
             classes: self.classes.keys().copied().collect(),
             nodes: self.nodes.keys().copied().collect(),
             pods: self.pods.keys().copied().collect(),
             nominations: self.nominations.keys().copied().collect(),
-            ..Untold::default()
+            ..Unsent::default()
         };
         self.send(subject, 0, &all)
     }
 
     /// Brings a policy from `base` to the current revision, in as many calls as necessary.
-    fn send(&self, subject: &mut impl Subject, base: u64, untold: &Untold) -> Result<(), String> {
-        let chunks = chunks::split(self.changes(untold));
+    fn send(&self, subject: &mut impl Subject, base: u64, unsent: &Unsent) -> Result<(), String> {
+        let chunks = chunks::split(self.changes(unsent));
         let (before, count, mut base) = (self.revision.saturating_sub(STEP), chunks.len() as u64, base);
         for (number, chunk) in (1..).zip(chunks) {
             let next = if number == count {
@@ -252,9 +252,9 @@ impl Kernel {
         Ok(())
     }
 
-    fn changes(&self, untold: &Untold) -> Changes {
+    fn changes(&self, unsent: &Unsent) -> Changes {
         let there = |pod: &&u32| self.pods.contains_key(pod);
-        let bound = untold.pods.iter().filter_map(|pod| {
+        let bound = unsent.pods.iter().filter_map(|pod| {
             let placed = self.pods.get(pod)?;
             Some(Bound {
                 pod: *pod,
@@ -266,8 +266,8 @@ impl Kernel {
         let ending = |pod: &&u32| self.pods.get(pod).is_some_and(|placed| placed.ending);
         Changes {
             // Symbol 0 is always the empty string.
-            symbols: self.symbols.from(untold.symbols.max(1)),
-            namespaces: untold
+            symbols: self.symbols.from(unsent.symbols.max(1)),
+            namespaces: unsent
                 .namespaces
                 .iter()
                 .map(|name| Namespace {
@@ -275,20 +275,20 @@ impl Kernel {
                     labels: Vec::new(),
                 })
                 .collect(),
-            classes: all(&untold.classes, &self.classes),
-            nodes_gone: untold.nodes_gone.iter().copied().collect(),
-            nodes: all(&untold.nodes, &self.nodes),
-            released: untold.pods.iter().filter(|pod| !there(pod)).copied().collect(),
+            classes: all(&unsent.classes, &self.classes),
+            nodes_gone: unsent.nodes_gone.iter().copied().collect(),
+            nodes: all(&unsent.nodes, &self.nodes),
+            released: unsent.pods.iter().filter(|pod| !there(pod)).copied().collect(),
             bound: bound.collect(),
-            ending: untold.pods.iter().filter(ending).copied().collect(),
-            nominated: all(&untold.nominations, &self.nominations),
-            nominated_no_more: untold
+            ending: unsent.pods.iter().filter(ending).copied().collect(),
+            nominated: all(&unsent.nominations, &self.nominations),
+            nominated_no_more: unsent
                 .nominations
                 .iter()
                 .filter(|pod| !self.nominations.contains_key(pod))
                 .copied()
                 .collect(),
-            classes_gone: untold.classes_gone.iter().copied().collect(),
+            classes_gone: unsent.classes_gone.iter().copied().collect(),
             ..no_changes()
         }
     }
@@ -300,7 +300,7 @@ impl Kernel {
             return problems;
         }
         for (pod, node) in pods.iter().zip(&placement.nodes) {
-            self.untold.nominations.remove(&pod.id);
+            self.unsent.nominations.remove(&pod.id);
             self.nominations.remove(&pod.id);
             if *node == 0 {
                 continue;
@@ -318,7 +318,7 @@ impl Kernel {
                 }
                 Err(problem) => {
                     problems.push(problem);
-                    self.untold.pods.insert(pod.id);
+                    self.unsent.pods.insert(pod.id);
                 }
             }
         }

@@ -39,19 +39,19 @@ pub struct Report {
 /// # Errors
 /// Returns how the policy failed.
 pub fn run(trace: &Trace, subject: &mut impl Subject) -> Result<Report, String> {
-    let mut course = Course::default();
+    let mut runner = Runner::default();
     for step in &trace.steps {
-        course.step(step, subject)?;
+        runner.step(step, subject)?;
     }
-    if course.kernel.has_changes() {
-        course.kernel.sync(subject)?;
+    if runner.kernel.has_changes() {
+        runner.kernel.sync(subject)?;
     }
-    Ok(course.finish())
+    Ok(runner.finish())
 }
 
 /// A run in progress.
 #[derive(Default)]
-struct Course {
+struct Runner {
     kernel: Kernel,
     /// Waiting pods by number.
     waiting: BTreeMap<u32, PodShape>,
@@ -60,7 +60,7 @@ struct Course {
     report: Report,
 }
 
-impl Course {
+impl Runner {
     fn step(&mut self, step: &Step, subject: &mut impl Subject) -> Result<(), String> {
         self.clock += 1;
         match step {
@@ -76,7 +76,7 @@ impl Course {
                 }
             }
             Step::Pods { count, together, pod } => {
-                self.let_end();
+                self.remove_victims();
                 let again: Vec<u32> = self.waiting.keys().take(AGAIN).copied().collect();
                 self.ask(&again, false, subject)?;
                 let new: Vec<u32> = (self.came + 1..=self.came + count).collect();
@@ -92,7 +92,7 @@ impl Course {
     }
 
     /// Removes the victims of earlier calls.
-    fn let_end(&mut self) {
+    fn remove_victims(&mut self) {
         let ending = self.kernel.pods.iter().filter(|(_, placed)| placed.ending);
         let ending: Vec<u32> = ending.map(|(pod, _)| *pod).collect();
         ending.into_iter().for_each(|pod| self.kernel.release(pod));

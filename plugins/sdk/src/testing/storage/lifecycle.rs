@@ -7,7 +7,7 @@ use std::fmt::Debug;
 /// Makes a call with an instance of the caller's choice, once or several times.
 pub type Instances<'a, D> = &'a dyn Fn(&mut dyn FnMut(&D));
 
-struct Life<'a, D> {
+struct Lifecycle<'a, D> {
     request: Request,
     instances: Instances<'a, D>,
     answers: Vec<String>,
@@ -15,29 +15,29 @@ struct Life<'a, D> {
 
 /// Returns the answers to all calls, as text. Panics if a node would not accept one.
 pub fn answers<D: Driver>(request: &Request, instances: Instances<'_, D>) -> Vec<String> {
-    let mut life = Life {
+    let mut lifecycle = Lifecycle {
         request: request.clone(),
         instances,
         answers: Vec::new(),
     };
-    if let Some(layout) = life.create() {
-        life.mount(&layout);
-        life.copy(&layout);
+    if let Some(layout) = lifecycle.create() {
+        lifecycle.mount(&layout);
+        lifecycle.copy(&layout);
         let same = |driver: &D, request: &Request| driver.modify(request, &layout, &request.volume.parameters);
-        let modified = life.call("modify", same);
+        let modified = lifecycle.call("modify", same);
         assert!(
             modified.is_none_or(|new| new == layout),
             "the same parameters give another layout"
         );
-        life.probe(&layout);
-        let removal = life.call("delete", |driver, request| driver.delete(request, &layout));
+        lifecycle.probe(&layout);
+        let removal = lifecycle.call("delete", |driver, request| driver.delete(request, &layout));
         let is_possible = removal != Some(Removal::Archive) || layout.backing != Backing::Memory;
         assert!(is_possible, "a tmpfs cannot be archived");
     }
-    life.answers
+    lifecycle.answers
 }
 
-impl<D: Driver> Life<'_, D> {
+impl<D: Driver> Lifecycle<'_, D> {
     fn call<T: Debug>(&mut self, step: &str, call: impl Fn(&D, &Request) -> Result<T, String>) -> Option<T> {
         self.request.token = format!("{}/{step}", self.request.volume.name);
         let mut answer = Err(String::new());

@@ -96,8 +96,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Carries out an `ARG`. A value of the command line goes before the default, and that before a value from above
-    /// the first stage.
+    /// Executes an `ARG`. The value comes from `--build-arg`, else from the default, else from an `ARG` before the first stage.
     fn declare(&mut self, arguments: Vec<(String, Option<String>)>) -> Result<()> {
         for (name, default) in arguments {
             self.unused.remove(&name);
@@ -131,7 +130,7 @@ impl Builder {
             }
             Some(name) => match find_stage(earlier, name) {
                 Some(stage) => (&stage.rootfs.files, format!("the stage {name}")),
-                // A registry could have an image of this name.
+                // The name must not be pulled as an image: a registry could have an unrelated one of this name.
                 None if name.parse::<usize>().is_ok() || stage.name.as_ref() == Some(&name.to_lowercase()) => {
                     bail!("--from={name} is no earlier stage: name one of these, or an image")
                 }

@@ -58,7 +58,7 @@ impl Reader {
             if entry.as_ref().is_some_and(FileEntry::is_directory) {
                 self.add_children(&path, depth + 1)?;
             }
-            // An excluded directory is there if an exception is below it.
+            // An excluded directory is kept if an exception includes a file below it.
             if let Some(entry) = entry
                 && (!is_excluded || self.files.len() > before)
             {
@@ -137,7 +137,7 @@ impl Rules {
         Ok(Self(rules))
     }
 
-    /// Reports whether an exception can bring back what is below an excluded directory.
+    /// Reports whether an exception can include a path below an excluded directory.
     fn include_below(&self, directory: &Path) -> bool {
         let names = pattern::names(directory);
         let mut exceptions = self.0.iter().filter(|rule| rule.is_exception);
@@ -148,7 +148,7 @@ impl Rules {
         let names = pattern::names(path);
         let mut is_excluded = false;
         for rule in &self.0 {
-            // Other rules would change nothing.
+            // Only a rule that would flip the result needs to be matched.
             if rule.is_exception == is_excluded && (1..=names.len()).any(|depth| rule.pattern.matches(&names[..depth]))
             {
                 is_excluded = !rule.is_exception;

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 #[derive(Default)]
 pub struct Images {
     read: HashMap<String, BaseImage>,
-    /// With its directory.
+    /// The store and its temporary directory.
     store: Option<(Store, TempDir)>,
 }
 
@@ -62,7 +62,7 @@ impl Images {
         if let Some((store, _)) = &self.store {
             return Ok(store.clone());
         }
-        // Fails if there is one already, which is as good.
+        // Fails if a provider is installed already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let dir = tempfile::tempdir().context("cannot create a temporary directory for images")?;
         let store = Store::open(dir.path().join("images"))?;

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 /// The instructions of a Dockerfile.
 #[derive(Debug)]
 pub struct Lines {
-    /// The character that continues a line, and that takes the meaning from the character after it.
+    /// The escape character. It continues a line, or makes the next character a literal.
     pub escape: char,
     /// Each instruction with the number of its first line.
     pub instructions: Vec<(usize, String)>,

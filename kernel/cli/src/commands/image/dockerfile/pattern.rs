@@ -36,7 +36,7 @@ impl Pattern {
     /// If a `[` is not closed.
     pub fn parse(text: &str, is_ignore_file: bool) -> Result<Self> {
         let mut parts = Vec::new();
-        // As in Docker, `**.key` means all names that end so, but `**a*` all that begin with an a.
+        // As in Docker, `**.key` matches all names that end in `.key`, but `**a*` only those that begin with `a`.
         let is_end = |rest: &str| !rest.contains(['*', '?', '[', ']', '\\']);
         let is_end = text.strip_prefix("**").is_some_and(is_end);
         for name in text.split('/').filter(|name| !name.is_empty()) {
@@ -53,7 +53,7 @@ impl Pattern {
                 parts.push(Part::Name(tokens));
             }
         }
-        // At the end it stands for what is in a directory, not for the directory.
+        // A trailing `**` matches the contents of a directory, not the directory itself.
         if matches!(parts.last(), Some(Part::Directories)) {
             parts.push(Part::Name(vec![Token::Any]));
         }
@@ -151,7 +151,7 @@ fn set(rest: &mut Peekable<Chars<'_>>) -> Option<Token> {
 /// only, so the time is at most the product of both lengths.
 fn wildcard<P, I>(pattern: &[P], items: &[I], is_any: impl Fn(&P) -> bool, takes: impl Fn(&P, &I) -> bool) -> bool {
     let (mut at, mut done) = (0, 0);
-    // Where the pattern goes on after the last part for any number of items, and how many items come before that.
+    // The backtracking point: the position in the pattern after the last wildcard, and the number of items consumed there.
     let mut retry: Option<(usize, usize)> = None;
     while let Some(item) = items.get(done) {
         match pattern.get(at) {
@@ -207,7 +207,7 @@ mod tests {
             }
         }
         assert!(Pattern::parse("a[b", true).is_err());
-        // In COPY, it is two stars of one name.
+        // In COPY, `**` matches within one name, like `*`.
         let copied = Pattern::parse("**/a", false).unwrap();
         assert!(copied.matches(&names(Path::new("x/a"))) && !copied.matches(&names(Path::new("a"))));
     }
@@ -229,7 +229,7 @@ mod tests {
         }
     }
 
-    /// What a pattern means, written without regard to time.
+    /// The reference implementation of matching: simple, but exponential.
     fn defined(pattern: &[char], text: &[char]) -> bool {
         match (pattern.split_first(), text.split_first()) {
             (None, rest) => rest.is_none(),

@@ -15,7 +15,7 @@ const MAX_LINKS: usize = 40;
 #[derive(Clone, Debug, Default)]
 pub struct Rootfs {
     pub files: Files,
-    /// What the image below does not have, or has otherwise.
+    /// The paths that this stage has added or replaced on top of its base image.
     changed: BTreeSet<PathBuf>,
 }
 
@@ -80,7 +80,7 @@ pub fn resolve(files: &Files, path: &Path) -> Result<PathBuf> {
     };
     let mut resolved = PathBuf::new();
     let mut links = 0;
-    // The last is the next.
+    // A stack of the remaining names, with the next one on top.
     let mut left = names(path);
     while let Some(name) = left.pop() {
         if name == ".." {

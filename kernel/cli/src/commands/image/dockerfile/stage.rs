@@ -58,7 +58,7 @@ impl Stage {
         stage
     }
 
-    /// Begins a stage with what this one has.
+    /// Begins a stage with this stage's files and configuration.
     pub fn with_stage(&self) -> Self {
         Stage {
             has_cmd: false,
@@ -125,7 +125,7 @@ impl Stage {
             }
             Setting::Entrypoint(command) => {
                 self.config.entrypoint = self.command(command);
-                // The image's own arguments are for its own entrypoint.
+                // A `CMD` inherited from the base belongs to the base's entrypoint.
                 if !self.has_cmd {
                     self.config.cmd.clear();
                 }
@@ -134,7 +134,7 @@ impl Stage {
         Ok(())
     }
 
-    /// All values are those from before the instruction.
+    /// Expands names and values. All pairs see the variables as they were before the instruction.
     fn expand_pairs(&self, pairs: &[(String, String)]) -> Result<Vec<(String, String)>> {
         let mut expanded = Vec::with_capacity(pairs.len());
         for (name, value) in pairs {

@@ -100,7 +100,7 @@ impl Expansion<'_> {
             match self.rest.next() {
                 Some('"') => return Ok(()),
                 Some('$') => text.push_str(&self.variable()?),
-                // Before other characters it stands for itself.
+                // Before any character but `"`, `$` and itself, the escape character is a literal.
                 Some(c) if c == escape => {
                     let escaped = self
                         .rest

@@ -53,9 +53,9 @@ pub fn text(diff: &PluginDiff, wide: bool) -> String {
     }
     let mut table = Table::new(["NODE", "TABLE", "ENTRY", "NOW", &format!("WITH {}", diff.candidate)]);
     for (node, entry) in entries().take(shown) {
-        let said = |words: &str, is_there: bool| match (words, is_there) {
+        let cell = |words: &str, is_there: bool| match (words, is_there) {
             (_, false) => "<none>".to_owned(),
-            // An entry without a text exists on this side.
+            // The entry exists on this side, but has no text.
             ("", true) => "…".to_owned(),
             (words, true) => words.to_owned(),
         };
@@ -67,7 +67,7 @@ pub fn text(diff: &PluginDiff, wide: bool) -> String {
             then,
             ..
         } = &entry;
-        table.row([node, of.clone(), key.clone(), said(now, was), said(then, is)]);
+        table.row([node, of.clone(), key.clone(), cell(now, was), cell(then, is)]);
     }
     text.push('\n');
     text.push_str(&table.to_text(true));
