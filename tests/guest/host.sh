@@ -118,7 +118,7 @@ case_clock_behind() {
     clock='30 days ago' reboot_guest
     trap set_clock EXIT
     await guest 'journalctl -b -u sampan | grep "clock says"'
-    note "$(guest 'journalctl -b -u sampan -o cat | grep "clock says"')"
+    show 'journalctl -b -u sampan -o cat | grep "clock says"'
     # Longer than systemd's timeout for a start, which is 90 s.
     sleep 100
     expect "the service" "$(guest 'systemctl show -p ActiveState -p NRestarts sampan | sort | xargs')" \

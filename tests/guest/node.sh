@@ -26,7 +26,7 @@ as_node() {
         without_cluster
         rm -rf "$dir/server"
         start_server "$host_address" server
-        note "$(guest "sampan install --join $host_address:7443 --token $(sampan token create)")"
+        show "sampan install --join $host_address:7443 --token $(sampan token create)"
         load_tools
     fi
     start_db
@@ -38,7 +38,7 @@ case_deleted_node() {
     remove node guest
     await guest 'journalctl -u sampan | grep -i "node.*deleted"'
     await prints '' sampan get pod db --ignore-not-found
-    expect "nodes while the agent runs" "$(sampan get nodes -o name)" ''
+    expect_none "nodes while the agent runs" sampan get nodes -o name
     guest 'systemctl restart sampan'
     sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
     await prints '*start' db_log
@@ -51,7 +51,7 @@ case_new_address() {
     before=$(containers)
     stop_server
     start_server $address server
-    note "$(guest "sampan install --server $address:7443")"
+    show "sampan install --server $address:7443"
     expect_same_containers "with the new address" "$before"
 }
 
@@ -65,7 +65,7 @@ case_rejoin() {
     start_server $address server
     remove node guest
     await prints '' sampan get pod db --ignore-not-found
-    note "$(guest "sampan install --join $address:7443 --token $(sampan token create) --rejoin")"
+    show "sampan install --join $address:7443 --token $(sampan token create) --rejoin"
     sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
     await prints '*start' db_log
     expect "log" "$(db_log)" 'preStop TERM clean start'

@@ -6,6 +6,16 @@ fail() { echo "FAILED: $*" >&2 && exit 1; }
 # Prints what a case has seen.
 note() { printf '%s\n' "$*" | sed 's/^/    /'; }
 
+# Runs a line of shell in the guest, and prints its output as a note.
+show() { guest "$1" 2>&1 | sed 's/^/    /'; }
+
+# expect_none WHAT COMMAND…: a command that fails may print nothing, too.
+expect_none() {
+    local output
+    output=$("${@:2}")
+    expect "$1" "${output:-none}" none
+}
+
 # expect WHAT ACTUAL PATTERN
 expect() {
     # shellcheck disable=SC2053

@@ -39,7 +39,8 @@ case_restart() {
         systemctl daemon-reload; systemctl restart sampan
         rm -r /run/systemd/system/sampan.service.d; systemctl daemon-reload'
     expect_same_containers "after a restart with systemd's default KillMode" "$before"
-    expect "restarts and log" "$(field pod/db '.status.containerStatuses[0].restartCount') $(db_log)" '0 '
+    expect "restarts" "$(field pod/db '.status.containerStatuses[0].restartCount')" 0
+    expect_none "lines in the log" db_log
     expect "the agent's port" "$(field node/guest $port)" 10250
     expect "processes that systemd calls left over" "$(guest 'journalctl -u sampan | grep -c left-over || true')" 0
 }
@@ -114,13 +115,14 @@ case_uninstall() {
     claim kept image 32Mi
     [ -n "$(remains)" ] || fail "the check finds nothing of a running node"
     guest 'dpkg -r sampan' >/dev/null
-    expect "left after dpkg -r" "$(remains)" ''
+    expect_none "left after dpkg -r" remains
     with_package
     guest 'sampan install' >/dev/null
     await prints '*start' db_log
     expect "log after the next install" "$(db_log)" 'preStop TERM clean start'
     without_cluster
-    expect "left after uninstall --purge" "$(remains; guest 'find /etc /var/lib -maxdepth 1 -name sampan')" ''
+    expect_none "left after uninstall --purge" remains
+    expect_none "directories" guest 'find /etc /var/lib -maxdepth 1 -name sampan'
 }
 
 # The released version has no package, so it runs under a unit like those that people wrote for it.
@@ -140,7 +142,7 @@ END
     start_db
     before=$(containers)
     note "level before: $(field cluster/cluster .status.level)"
-    note "$(guest "sampan install --replace-unit --listen $guest_address:7443")"
+    show "sampan install --replace-unit --listen $guest_address:7443"
     expect_same_containers "after the upgrade" "$before"
     guest 'systemctl restart sampan'
     expect_same_containers "after a restart" "$before"

@@ -39,7 +39,7 @@ END
     expect "mount" "$(in_pod files 'grep " /data " /proc/mounts' | grep -o 'nfs4 .*vers=[^,]*')" 'nfs4 *vers=4.1'
     expect "on the server" "$(guest 'cat /srv/volumes/pvc-*/file')" kept
     remove_claim files
-    expect "on the server after the deletion" "$(guest 'ls /srv/volumes')" ''
+    expect_none "on the server after the deletion" guest 'ls /srv/volumes'
     guest 'systemctl stop nfs-server'
 }
 
