@@ -15,7 +15,7 @@ without_cluster() {
     rm -f "$dir/cluster" "$SAMPAN_CONFIG"
 }
 
-# A cluster of the guest alone, with the pod `db`, whose log is empty.
+# A cluster of the guest alone, with the pod `store`, whose log is empty.
 with_cluster() {
     with_package
     if [ ! -e "$dir/cluster" ]; then
@@ -26,7 +26,7 @@ with_cluster() {
         touch "$dir/cluster"
     fi
     await sampan get nodes
-    start_db
+    start_store
 }
 
 use_context() { (umask 077 && guest 'cat /root/.sampan/config' >"$SAMPAN_CONFIG"); }
@@ -50,11 +50,11 @@ in_pod() { sampan exec "$1" -- sh -c "$2"; }
 # field OBJECT JSONPATH
 field() { sampan get "$1" -o "jsonpath={$2}"; }
 
-db_log() { in_pod db 'echo $(cat /data/log)'; }
+store_log() { in_pod store 'echo $(cat /data/log)'; }
 
-start_db() {
-    sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
-    await in_pod db 'pidof sleep && : >/data/log && sync'
+start_store() {
+    sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
+    await in_pod store 'pidof sleep && : >/data/log && sync'
 }
 
 # start_pod NAME [FIELDS_OF_THE_CONTAINER [FIELDS_OF_THE_POD]]
@@ -77,7 +77,7 @@ containers() { guest 'pgrep -P "$(pgrep -d, -f "^[^ ]*sampan-shim")" | xargs'; }
 
 # expect_same_containers WHAT BEFORE
 expect_same_containers() {
-    await in_pod db true
+    await in_pod store true
     [ -n "$2" ] || fail "no container ran before"
     expect "processes of containers $1" "$(containers)" "$2"
 }

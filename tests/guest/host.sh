@@ -7,8 +7,8 @@ case_ufw() {
     guest "ufw allow from $host_address to any port 22,7443 proto tcp; ufw --force enable" >/dev/null
     trap 'guest "ufw --force reset" >/dev/null' EXIT
     ! curl -sk -m 3 "https://$guest_address:6443" || fail "ufw lets the host reach port 6443"
-    await in_pod db 'timeout 4 nc $KUBERNETES_SERVICE_HOST 443 -e true'
-    await in_pod db 'nslookup kubernetes.default.svc.cluster.local'
+    await in_pod store 'timeout 4 nc $KUBERNETES_SERVICE_HOST 443 -e true'
+    await in_pod store 'nslookup kubernetes.default.svc.cluster.local'
     note "a pod reaches the Kubernetes API and DNS"
     expect "doctor" "$(guest "sampan doctor --listen $guest_address:7443" | grep -A1 firewall)" '*6443*10250*'
 }
@@ -16,7 +16,7 @@ case_ufw() {
 case_resolv_conf() {
     with_cluster
     expect "the host" "$(guest 'grep ^search /etc/resolv.conf')" 'search .'
-    expect "a pod" "$(in_pod db 'grep ^search /etc/resolv.conf')" '* cluster.local'
+    expect "a pod" "$(in_pod store 'grep ^search /etc/resolv.conf')" '* cluster.local'
 }
 
 case_apparmor() {
@@ -80,11 +80,11 @@ case_no_memory_cgroup() {
     kernel_flags=cgroup_disable=memory reboot_guest
     # The next case boots without the flag.
     trap 'guest sync; cut_power' EXIT
-    await prints '*start' db_log
+    await prints '*start' store_log
     expect "doctor" "$(guest 'sampan doctor' | grep cgroups)" 'warn*containers with a memory limit do not start*'
     start_pod limited 'resources: {limits: {memory: 32Mi}}'
     await prints '*memory limit cannot be enforced*' sampan describe pod limited
-    note "a container with a memory limit does not start, and db runs"
+    note "a container with a memory limit does not start, and store runs"
     remove pod limited
 }
 
@@ -93,7 +93,7 @@ set_clock() { guest "date -s @$(date +%s)" >/dev/null; }
 case_clock_ahead() {
     with_cluster
     clock='2 hours' reboot_guest
-    await prints '*start' db_log
+    await prints '*start' store_log
     set_clock
     await prints '*was set back by*' sampan status
     note "$(sampan status | grep 'set back')"
@@ -109,7 +109,7 @@ case_clock_ahead() {
 
 token_is_accepted() {
     local token
-    token=$(in_pod db 'cat /var/run/secrets/kubernetes.io/serviceaccount/token') &&
+    token=$(in_pod store 'cat /var/run/secrets/kubernetes.io/serviceaccount/token') &&
         answer -k -H "Authorization: Bearer $token" "https://$guest_address:6443/api"
 }
 
@@ -124,6 +124,6 @@ case_clock_behind() {
     expect "the service" "$(guest 'systemctl show -p ActiveState -p NRestarts sampan | sort | xargs')" \
         'ActiveState=activating NRestarts=0'
     set_clock
-    await prints '*start' db_log
+    await prints '*start' store_log
     note "the cluster starts once the clock is set"
 }

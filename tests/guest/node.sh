@@ -19,7 +19,7 @@ stop_server() {
     await prints '' sh -c "cat /proc/$process/cmdline 2>/dev/null || true"
 }
 
-# The guest is a node with the pod `db`, whose log is empty.
+# The guest is a node with the pod `store`, whose log is empty.
 as_node() {
     if [ ! -e "$dir/server.pid" ] || ! guest 'grep -qs node /var/lib/sampan/enrolled.json'; then
         stop_server
@@ -29,20 +29,20 @@ as_node() {
         show "sampan install --join $host_address:7443 --token $(sampan token create)"
         load_tools
     fi
-    start_db
+    start_store
 }
 
 case_deleted_node() {
     as_node
-    in_pod db 'echo kept >/data/log'
+    in_pod store 'echo kept >/data/log'
     remove node guest
     await guest 'journalctl -u sampan | grep -i "node.*deleted"'
-    await prints '' sampan get pod db --ignore-not-found
+    await prints '' sampan get pod store --ignore-not-found
     expect_none "nodes while the agent runs" sampan get nodes -o name
     guest 'systemctl restart sampan'
-    sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
-    await prints '*start' db_log
-    expect "log after systemctl restart" "$(db_log)" 'kept*start'
+    sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
+    await prints '*start' store_log
+    expect "log after systemctl restart" "$(store_log)" 'kept*start'
 }
 
 case_new_address() {
@@ -64,9 +64,9 @@ case_rejoin() {
     sampan snapshot restore "$dir/backup.snap" --data-dir "$dir/server" >/dev/null
     start_server $address server
     remove node guest
-    await prints '' sampan get pod db --ignore-not-found
+    await prints '' sampan get pod store --ignore-not-found
     show "sampan install --join $address:7443 --token $(sampan token create) --rejoin"
-    sampan apply -f "$project/tests/guest/db.yaml" >/dev/null
-    await prints '*start' db_log
-    expect "log" "$(db_log)" 'preStop TERM clean start'
+    sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
+    await prints '*start' store_log
+    expect "log" "$(store_log)" 'preStop TERM clean start'
 }

@@ -39,8 +39,8 @@ case_restart() {
         systemctl daemon-reload; systemctl restart sampan
         rm -r /run/systemd/system/sampan.service.d; systemctl daemon-reload'
     expect_same_containers "after a restart with systemd's default KillMode" "$before"
-    expect "restarts" "$(field pod/db '.status.containerStatuses[0].restartCount')" 0
-    expect_none "lines in the log" db_log
+    expect "restarts" "$(field pod/store '.status.containerStatuses[0].restartCount')" 0
+    expect_none "lines in the log" store_log
     expect "the agent's port" "$(field node/guest $port)" 10250
     expect "processes that systemd calls left over" "$(guest 'journalctl -u sampan | grep -c left-over || true')" 0
 }
@@ -68,17 +68,17 @@ case_stop_pods() {
     guest 'sampan install --stop-pods; systemctl stop sampan' >/dev/null
     expect "shims after the stop" "$(guest 'pgrep -c -f "^[^ ]*sampan-shim" || true')" 0
     guest 'sed -i /^stop-pods/d /etc/sampan/config.yaml; sampan install' >/dev/null
-    await prints '*start' db_log
-    expect "log" "$(db_log)" 'preStop TERM clean start'
+    await prints '*start' store_log
+    expect "log" "$(store_log)" 'preStop TERM clean start'
 }
 
 case_reboot() {
     with_cluster
     reboot_guest
-    await prints '*start' db_log
-    expect "log" "$(db_log)" 'preStop TERM clean start'
-    await prints NodeShutdown field pod/db '.status.containerStatuses[0].lastState.terminated.reason'
-    expect "last exit code" "$(field pod/db '.status.containerStatuses[0].lastState.terminated.exitCode')" 0
+    await prints '*start' store_log
+    expect "log" "$(store_log)" 'preStop TERM clean start'
+    await prints NodeShutdown field pod/store '.status.containerStatuses[0].lastState.terminated.reason'
+    expect "last exit code" "$(field pod/store '.status.containerStatuses[0].lastState.terminated.exitCode')" 0
 }
 
 case_power_cut() {
@@ -93,8 +93,8 @@ case_power_cut() {
     cut_power
     wait "$writer"
     boot
-    await prints '*start' db_log
-    expect "log" "$(db_log)" start
+    await prints '*start' store_log
+    expect "log" "$(store_log)" start
     sampan get configmaps -o name | sort >"$dir/stored"
     expect "lost of $(wc -l <"$dir/written") acknowledged writes" "$(sort "$dir/written" | comm -23 - "$dir/stored" | wc -l)" 0
 }
@@ -118,8 +118,8 @@ case_uninstall() {
     expect_none "left after dpkg -r" remains
     with_package
     guest 'sampan install' >/dev/null
-    await prints '*start' db_log
-    expect "log after the next install" "$(db_log)" 'preStop TERM clean start'
+    await prints '*start' store_log
+    expect "log after the next install" "$(store_log)" 'preStop TERM clean start'
     without_cluster
     expect_none "left after uninstall --purge" remains
     expect_none "directories" guest 'find /etc /var/lib -maxdepth 1 -name sampan'
@@ -139,7 +139,7 @@ ExecStart=/root/released up --listen $guest_address:7443
 END
     use_context
     load_tools
-    start_db
+    start_store
     before=$(containers)
     note "level before: $(field cluster/cluster .status.level)"
     show "sampan install --replace-unit --listen $guest_address:7443"
@@ -148,6 +148,6 @@ END
     expect_same_containers "after a restart" "$before"
     note "level after: $(field cluster/cluster .status.level)"
     reboot_guest
-    await prints '*start' db_log
-    expect "log after a reboot" "$(db_log)" 'preStop TERM clean start'
+    await prints '*start' store_log
+    expect "log after a reboot" "$(store_log)" 'preStop TERM clean start'
 }

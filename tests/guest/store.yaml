@@ -1,11 +1,11 @@
 # Writes each step of its life to its volume.
 apiVersion: v1
 kind: Pod
-metadata: {name: db}
+metadata: {name: store}
 spec:
   terminationGracePeriodSeconds: 60
   containers:
-    - name: db
+    - name: store
       image: tools:1
       command:
         - sh
@@ -16,9 +16,9 @@ spec:
           while :; do sleep 99999 & wait; done
       lifecycle: {preStop: {exec: {command: [sh, -c, echo preStop >>/data/log]}}}
       volumeMounts: [{name: data, mountPath: /data}]
-  volumes: [{name: data, persistentVolumeClaim: {claimName: db}}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: store}}]
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: db}
+metadata: {name: store}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 20Mi}}}
