@@ -101,11 +101,14 @@ case_arm64() {
     mkdir "$arm"
     cp --sparse=always "$image/disk" "$arm"
     dpkg-deb -x "$(package arm64)" "$arm"
-    echo 'busybox uname -m && sampan demo' >"$arm/command"
+    # Without udev, /dev/net/tun exists only once its module is loaded.
+    echo 'busybox uname -m && modprobe tun && sampan demo' >"$arm/command"
     printf 'write %s\n' "$arm/usr/bin/sampan /usr/bin/sampan" "$arm/command /command" | debugfs -w -f - "$arm/disk" &>/dev/null
-    timeout 1500 qemu-system-aarch64 -machine virt -accel tcg -cpu cortex-a72 -m 2G -nodefaults -display none -no-reboot \
-        -serial "file:$logs/arm64-console.log" -drive "file=$arm/disk,format=raw,if=virtio" -device virtio-rng-pci \
-        -kernel "$image/kernel" -initrd "$image/initrd" -append 'console=ttyAMA0 quiet panic=-1 mitigations=off TERM=dumb'
+    # With -icount the guest's clock follows its instructions, so that the demo's timeouts hold on a slow host.
+    timeout 1500 qemu-system-aarch64 -machine virt -accel tcg -icount shift=1 -cpu cortex-a72 -m 2G -nodefaults -display none \
+        -no-reboot -serial "file:$logs/arm64-console.log" -drive "file=$arm/disk,format=raw,if=virtio" \
+        -device virtio-rng-pci -kernel "$image/kernel" -initrd "$image/initrd" \
+        -append 'console=ttyAMA0 quiet panic=-1 mitigations=off TERM=dumb'
     note "$(tr -d '\r' <"$logs/arm64-console.log")"
     grep -q 'the command has ended with 0' "$logs/arm64-console.log"
 }
