@@ -9,7 +9,7 @@ note() { printf '%s\n' "$*" | sed 's/^/    /'; }
 # Runs a line of shell in the guest, and prints its output as a note.
 show() { guest "$1" 2>&1 | sed 's/^/    /'; }
 
-# expect_none WHAT COMMAND…: a command that fails may print nothing, too.
+# expect_none WHAT COMMAND…: the command must succeed and print nothing.
 expect_none() {
     local output
     output=$("${@:2}")

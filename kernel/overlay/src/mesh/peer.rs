@@ -35,7 +35,7 @@ const MAX_DIAL_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) struct PeerState {
     pub peer: Peer,
-    /// Whether it is a configured peer. Others are kept only for the ranges in `moved_ranges`.
+    /// True while the configuration lists this peer. The mesh keeps a removed peer only to accept its `moved_ranges`.
     pub planned: bool,
     /// Former ranges that other peers have now, and when they moved. For a while they remain valid sources.
     pub moved_ranges: HashMap<Cidr, Instant>,

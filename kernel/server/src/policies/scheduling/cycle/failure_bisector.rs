@@ -115,7 +115,7 @@ impl FailureBisector {
         BisectResult::Open
     }
 
-    /// As [`FailureBisector::failed`], for a timeout. That may be the machine's fault, so one is not enough to blame a pod.
+    /// Records a call that has timed out. A slow machine can cause a timeout, so a call with a single pod is repeated once.
     pub fn timed_out(&mut self, mut call: Call) -> BisectResult {
         if call.half_of != 0 || call.units.len() != 1 {
             return self.failed(call);
