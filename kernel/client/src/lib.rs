@@ -14,7 +14,7 @@ pub use backoff::Backoff;
 pub use control_plane::{ControlPlane, endpoint};
 pub use events::{NodeEvent, ObjectReference};
 pub use servers::Servers;
-pub use watch::{WatchEvent, list_and_watch};
+pub use watch::{WatchEvent, list_and_watch, watch_revisions};
 pub use writer::BatchWriter;
 
 /// Milliseconds of Unix time.

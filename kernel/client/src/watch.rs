@@ -18,20 +18,38 @@ pub enum WatchEvent {
 /// Sends all objects of the selection and then their changes to `changes`, until its receiver is dropped. While the
 /// control plane is unreachable nothing is sent; what changed meanwhile is sent afterwards.
 pub async fn list_and_watch(plane: ControlPlane, selection: rpc::Selection, changes: mpsc::Sender<WatchEvent>) {
+    let (revisions, mut receiver) = mpsc::channel::<Vec<WatchEvent>>(1);
+    let pass_on = async {
+        while let Some(events) = receiver.recv().await {
+            for event in events {
+                let _ = changes.send(event).await;
+            }
+        }
+    };
     tokio::select! {
-        () = keep_watching(&plane, &selection, &changes) => {}
-        // Noticed at once, even if nothing changes or the control plane is unreachable.
+        () = watch_revisions(plane, selection, revisions) => {}
+        () = pass_on => {}
         () = changes.closed() => {}
     }
 }
 
-/// Watches again after each interruption. Ends only if the receiver of `changes` was dropped.
-async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, changes: &mpsc::Sender<WatchEvent>) {
+/// Like [`list_and_watch`], but each message is a whole list or a whole revision, so the receiver sees only states that
+/// the cluster has had. For example, one revision deactivates a plugin and activates its successor.
+pub async fn watch_revisions(plane: ControlPlane, selection: rpc::Selection, revisions: mpsc::Sender<Vec<WatchEvent>>) {
+    tokio::select! {
+        () = keep_watching(&plane, &selection, &revisions) => {}
+        // Noticed at once, even if nothing changes or the control plane is unreachable.
+        () = revisions.closed() => {}
+    }
+}
+
+/// Watches again after each interruption. Ends only if the receiver of `revisions` was dropped.
+async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, revisions: &mpsc::Sender<Vec<WatchEvent>>) {
     let mut revision = 0;
     let mut backoff = Backoff::default();
     loop {
         let connection = plane.connection();
-        let watching = watch_once(plane, selection, &mut revision, &mut backoff, changes);
+        let watching = watch_once(plane, selection, &mut revision, &mut backoff, revisions);
         match plane.on_connection(connection, watching).await {
             Ok(()) => return,
             Err(error) if error.reason == Reason::Expired => {
@@ -50,53 +68,99 @@ async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, changes
     }
 }
 
-/// Returns `Ok` when the receiver of `changes` was dropped.
+/// Returns `Ok` when the receiver of `revisions` was dropped.
 async fn watch_once(
     plane: &ControlPlane,
     selection: &rpc::Selection,
     revision: &mut u64,
     backoff: &mut Backoff,
-    changes: &mpsc::Sender<WatchEvent>,
+    revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) -> Result<(), ApiError> {
     let request = rpc::WatchRequest {
         selection: Some(selection.clone()),
         revision: *revision,
     };
     let mut stream = plane.objects().watch(request).await?.into_inner();
-    // A watch from revision 0 begins with the existing objects, followed by a bookmark.
-    let mut initial = (*revision == 0).then(HashSet::new);
+    let mut pending = PendingEvents::after(*revision);
     while let Some(event) = stream.message().await? {
         backoff.reset();
-        let change = match (event.r#type(), &event.object) {
-            (rpc::EventType::Added | rpc::EventType::Modified, Some(object)) => {
-                let object = object.object()?;
-                if let Some(seen) = &mut initial {
-                    seen.insert(object.metadata.uid.clone());
-                }
-                Some(WatchEvent::Applied(Box::new(object)))
-            }
-            (rpc::EventType::Deleted, Some(object)) => Some(WatchEvent::Deleted(Box::new(object.object()?))),
-            (rpc::EventType::Bookmark, _) => initial.take().map(WatchEvent::Synced),
-            _ => None,
-        };
-        if let Some(change) = change
-            && changes.send(change).await.is_err()
-        {
+        let Some(events) = pending.push(&event)? else { continue };
+        if !events.is_empty() && revisions.send(events).await.is_err() {
             return Ok(());
         }
-        // Until the initial list or a revision is complete, a new watch has to repeat it.
-        if initial.is_none() && !event.continues {
-            *revision = event.revision.max(*revision);
-        }
+        *revision = event.revision.max(*revision);
     }
     Err(ApiError::unavailable("the control plane ended the watch"))
+}
+
+/// The events of a list or a revision that is not complete yet. After an interruption, the next watch repeats them.
+struct PendingEvents {
+    events: Vec<WatchEvent>,
+    /// The uids of the initial list, until the bookmark that ends it.
+    listed: Option<HashSet<String>>,
+}
+
+impl PendingEvents {
+    /// A watch from revision 0 begins with the existing objects.
+    fn after(revision: u64) -> Self {
+        PendingEvents {
+            events: Vec::new(),
+            listed: (revision == 0).then(HashSet::new),
+        }
+    }
+
+    /// Adds an event. Returns all events if it completes the list or its revision.
+    fn push(&mut self, event: &rpc::WatchEvent) -> Result<Option<Vec<WatchEvent>>, ApiError> {
+        match (event.r#type(), &event.object) {
+            (rpc::EventType::Added | rpc::EventType::Modified, Some(object)) => {
+                let object = object.object()?;
+                if let Some(listed) = &mut self.listed {
+                    listed.insert(object.metadata.uid.clone());
+                }
+                self.events.push(WatchEvent::Applied(Box::new(object)));
+            }
+            (rpc::EventType::Deleted, Some(object)) => {
+                self.events.push(WatchEvent::Deleted(Box::new(object.object()?)))
+            }
+            (rpc::EventType::Bookmark, _) => self.events.extend(self.listed.take().map(WatchEvent::Synced)),
+            _ => {}
+        }
+        let is_complete = self.listed.is_none() && !event.continues;
+        Ok(is_complete.then(|| std::mem::take(&mut self.events)))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::unreachable_plane::unreachable_plane;
+    use sampan_api::kinds;
     use std::time::Duration;
+
+    /// Returns how many events are passed on after each of these.
+    fn passed_on(revision: u64, events: &[(rpc::EventType, bool)]) -> Vec<Option<usize>> {
+        let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "a");
+        let mut pending = PendingEvents::after(revision);
+        let push = |&(kind, continues): &(rpc::EventType, bool)| {
+            let event = rpc::WatchEvent {
+                r#type: kind.into(),
+                object: (kind != rpc::EventType::Bookmark).then(|| rpc::Object::new(&node.key().unwrap(), &node)),
+                revision: 7,
+                continues,
+            };
+            pending.push(&event).unwrap().map(|events| events.len())
+        };
+        events.iter().map(push).collect()
+    }
+
+    #[test]
+    fn the_events_of_a_revision_or_a_list_are_passed_on_together() {
+        use rpc::EventType::{Added, Bookmark, Deleted, Modified};
+        let revisions = [(Modified, true), (Deleted, true), (Added, false), (Modified, false)];
+        assert_eq!(passed_on(5, &revisions), [None, None, Some(3), Some(1)]);
+        let list = [(Added, false), (Added, false), (Bookmark, false), (Bookmark, false)];
+        assert_eq!(passed_on(0, &list), [None, None, Some(3), Some(0)]);
+    }
 
     #[tokio::test]
     async fn a_watch_ends_with_its_receiver_although_the_control_plane_is_unreachable() {

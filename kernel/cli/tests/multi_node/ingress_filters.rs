@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    sync::atomic::{AtomicBool, AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -135,7 +135,7 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
 /// No request fails while a filter is replaced and rolled back, and one that loops does not slow down Ingresses without
 /// a filter.
 async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, &str)) {
-    let (stop, done, failed) = (AtomicBool::new(false), AtomicU32::new(0), AtomicU32::new(0));
+    let (stop, mut done, mut failed) = (AtomicBool::new(false), 0, Vec::new());
     let sealed = |is: bool| {
         let now = status(host, "gated.example", "/", TOKEN);
         now == if is { 401 } else { 200 }
@@ -145,9 +145,9 @@ async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, 
             while !stop.load(Ordering::Relaxed) {
                 // The first filter accepts any token, the second only another one: both answers are valid.
                 match status(host, "gated.example", "/", TOKEN) {
-                    200 | 401 => done.fetch_add(1, Ordering::Relaxed),
-                    _ => failed.fetch_add(1, Ordering::Relaxed),
-                };
+                    200 | 401 => done += 1,
+                    other => failed.push(other),
+                }
             }
         });
         let wait = |is: bool| {
@@ -166,9 +166,7 @@ async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, 
         stop.store(true, Ordering::Relaxed);
         assert!(taken && back, "replaced: {taken}, rolled back: {back}");
     });
-    let (done, failed) = (done.into_inner(), failed.into_inner());
-    println!("{done} requests while filters were swapped, {failed} failed");
-    assert!(done > 20 && failed == 0, "{done} done, {failed} failed");
+    assert!(done > 20 && failed.is_empty(), "{done} done, failed with {failed:?}");
 
     let alone = slowest(host);
     std::thread::scope(|scope| {

@@ -53,10 +53,11 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An event for the network controller.
 pub enum ControllerEvent {
-    /// The objects of a resource have changed.
-    Change {
+    /// The objects of a resource have changed. The controller reconciles only between revisions: within one, a slot
+    /// may have no active plugin.
+    Revision {
         resource: String,
-        change: WatchEvent,
+        events: Vec<WatchEvent>,
     },
     /// A requested plugin was loaded, or cannot be loaded.
     Loaded {
@@ -204,8 +205,9 @@ impl NetworkController {
 
     fn take(&mut self, input: ControllerEvent) {
         match input {
-            ControllerEvent::Change { resource, change } => {
-                for change in self.objects.take(&resource, change) {
+            ControllerEvent::Revision { resource, events } => {
+                let changes = events.into_iter().flat_map(|event| self.objects.take(&resource, event));
+                for change in changes.collect::<Vec<_>>() {
                     self.cluster_bounds.update(&change);
                     self.machine_ports.update(&change, self.cluster_bounds.bounds());
                     self.ingress_ports.update(&change, self.cluster_bounds.bounds());

@@ -8,7 +8,7 @@ use crate::dns::Dns;
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::RwLock;
 use sampan_api::{DEFAULT_NAMESPACE, Key, plugin, rpc::Selection};
-use sampan_client::{ControlPlane, WatchEvent, list_and_watch};
+use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
 use std::{
     collections::{BTreeMap, HashSet},
     sync::{Arc, mpsc::Sender},
@@ -97,9 +97,15 @@ impl WatchSubscribers {
         }
     }
 
-    fn dispatch(&self, resource: &str, change: WatchEvent) {
+    fn dispatch(&self, resource: &str, events: Vec<WatchEvent>) {
+        events.iter().for_each(|change| self.index(resource, change));
+        let resource = resource.to_owned();
+        let _ = self.inputs.send(ControllerEvent::Revision { resource, events });
+    }
+
+    fn index(&self, resource: &str, change: &WatchEvent) {
         if let Some(dns) = &self.dns {
-            match &change {
+            match change {
                 WatchEvent::Applied(object) => dns.changed(object),
                 WatchEvent::Deleted(object) => {
                     if let Ok(key) = object.key() {
@@ -110,16 +116,14 @@ impl WatchSubscribers {
             }
         }
         if resource == "services" {
-            self.services.take(&change);
+            self.services.take(change);
             if matches!(change, WatchEvent::Synced(_)) {
                 self.synced.send_replace(true);
             }
         }
         if resource == endpoints::RESOURCE {
-            self.ready_pods.take(&change);
+            self.ready_pods.take(change);
         }
-        let resource = resource.to_owned();
-        let _ = self.inputs.send(ControllerEvent::Change { resource, change });
     }
 }
 
@@ -148,15 +152,14 @@ impl Informers {
             resource: resource.to_owned(),
             ..Selection::default()
         };
-        let (changes, mut receiver) = mpsc::channel(64);
+        let (revisions, mut receiver) = mpsc::channel(64);
         let (plane, subscribers, resource) = (self.plane.clone(), self.subscribers.clone(), resource.to_owned());
         let pass_on = async move {
-            while let Some(change) = receiver.recv().await {
-                subscribers.dispatch(&resource, change);
+            while let Some(events) = receiver.recv().await {
+                subscribers.dispatch(&resource, events);
             }
         };
-        let list_and_watchs = futures::future::join(list_and_watch(plane, selection, changes), pass_on);
-        self.runtime
-            .spawn(self.end.clone().run_until_cancelled_owned(list_and_watchs));
+        let watch = futures::future::join(watch_revisions(plane, selection, revisions), pass_on);
+        self.runtime.spawn(self.end.clone().run_until_cancelled_owned(watch));
     }
 }
