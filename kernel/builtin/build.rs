@@ -12,7 +12,7 @@ use std::{
     process::Command,
 };
 
-#[path = "../sandbox/src/plugin_config.rs"]
+#[path = "../core/sandbox/src/plugin_config.rs"]
 mod plugin_config;
 
 /// Arguments of a nested build.
@@ -109,7 +109,7 @@ fn main() -> Result<()> {
         "plugins",
         "wit",
         "images",
-        "kernel/shim",
+        "kernel/node/shim",
         "Cargo.lock",
         "rust-toolchain.toml",
     ] {

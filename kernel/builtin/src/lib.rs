@@ -1,6 +1,6 @@
 //! Everything that the binary contains: the built-in plugins, the shim, the demo's images, and the SDK's sources.
 //!
-//! `build.rs` builds it from `plugins/`, `kernel/shim` and `images/`.
+//! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`.
 
 /// A component's name and bytes.
 pub type Component = (&'static str, &'static [u8]);

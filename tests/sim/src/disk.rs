@@ -1,6 +1,6 @@
 //! The simulated disk of a member: synced data stays, and unsynced data may be lost, truncated or damaged by a crash.
 //!
-//! The log consists of segments, as in `kernel/server`: records have a checksum, and a torn tail is truncated.
+//! The log consists of segments, as in `kernel/control/server`: records have a checksum, and a torn tail is truncated.
 use crate::random::Random;
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,4 +1,4 @@
-//! The simulated driver of a member, which works like that of `kernel/server`. It is divided into steps, and a crash
+//! The simulated driver of a member, which works like that of `kernel/control/server`. It is divided into steps, and a crash
 //! may occur between any two of them.
 //!
 //! Each round takes all inputs (messages, requests, a tick), and then persists, applies and answers until nothing is

@@ -43,7 +43,7 @@ pub const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "sampan-node",
+        "sampan-agent",
         &[
             "sampan-api",
             "sampan-client",
@@ -66,7 +66,7 @@ pub const IMPORTS: &[(&str, &[&str])] = &[
             "sampan-server",
             "sampan-gateway",
             "sampan-network",
-            "sampan-node",
+            "sampan-agent",
             "sampan-builtin",
         ],
     ),
@@ -138,6 +138,9 @@ pub const NOT_SANS_IO: &[&str] = &[
     "target_arch",
     "target_pointer_width",
 ];
+
+/// The folder of the microkernel.
+pub const CORE: &str = "kernel/core";
 
 /// The maximum number of lines of a file.
 pub const MAX_LINES: usize = 800;
@@ -232,11 +235,11 @@ pub fn hidden_skips(files: &[(PathBuf, String)]) -> Vec<String> {
 
 /// Returns modules with a banned name.
 pub fn badly_named(files: &[(PathBuf, String)]) -> Vec<String> {
-    let banned = |part: &str| BANNED.contains(&part.trim_end_matches(".rs"));
-    let bad = files
-        .iter()
-        .filter(|(path, _)| path.iter().any(|part| part.to_str().is_some_and(banned)));
-    bad.map(|(path, _)| path.display().to_string()).collect()
+    let is_banned = |part: &str| BANNED.contains(&part.trim_end_matches(".rs"));
+    let paths = files.iter().map(|(path, _)| path.display().to_string());
+    // `core` names only the microkernel.
+    let is_bad = |path: &String| path.replace(CORE, "").split('/').any(is_banned);
+    paths.filter(is_bad).collect()
 }
 
 /// Returns definitions whose name is a metaphor.
@@ -304,7 +307,7 @@ fn invariant(row: &str) -> Option<(&str, &str)> {
 /// Returns lines of the sans-IO crates that use a clock, randomness, I/O or threads. Code below `#[cfg(test)]` may.
 pub fn not_sans_io(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
     let mut found = Vec::new();
-    for crate_dir in ["kernel/api/src", "kernel/state/src"] {
+    for crate_dir in ["kernel/api/src", "kernel/core/state/src"] {
         let dir = root.join(crate_dir);
         for (path, text) in files.iter().filter(|(path, _)| path.starts_with(&dir)) {
             let code = text.split("#[cfg(test)]").next().unwrap_or_default();

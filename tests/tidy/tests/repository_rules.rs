@@ -77,7 +77,7 @@ fn api_and_state_are_sans_io() {
 fn the_checks_find_violations() {
     let file = |name: &str, text: &str| (tidy::root().join(name), text.to_owned());
     let bad = [file(
-        "kernel/state/src/util.rs",
+        "kernel/core/state/src/util.rs",
         "let now = std::time::Instant::now();\n",
     )];
     assert_eq!(tidy::without_purpose(&bad).len(), 1);

@@ -1,6 +1,6 @@
 //! Checks of what containers need from the kernel: cgroups, overlayfs, seccomp and AppArmor.
 use super::{Finding, disk::existing, kernel_text};
-use sampan_node::{
+use sampan_agent::{
     ControllerState,
     apparmor::{AppArmor, DEFAULT_PROFILE, Support},
     cgroup_controllers,

@@ -2,7 +2,7 @@
 use super::Finding;
 use crate::progress::size;
 use rustix::fs::{Access, StatVfsMountFlags};
-use sampan_node::pressure::Thresholds;
+use sampan_agent::pressure::Thresholds;
 use std::{
     io::Write,
     os::unix::fs::{MetadataExt, PermissionsExt},

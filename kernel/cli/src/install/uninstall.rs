@@ -11,7 +11,7 @@ use crate::{
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_node::AgentConfig;
+use sampan_agent::AgentConfig;
 use sampan_server::replica::Lock;
 use serde_json::{Map, Value};
 use std::{
@@ -107,7 +107,7 @@ async fn remove_pods(settings: &Settings) -> Result<Option<Lock>> {
     config.rootless = settings.rootless;
     config.shutdown_grace = settings.shutdown_grace;
     let spinner = progress::spinner("stopping the pods");
-    let removed = sampan_node::remove_node(config).await;
+    let removed = sampan_agent::remove_node(config).await;
     spinner.finish_and_clear();
     removed?;
     Ok(server)

@@ -3,8 +3,8 @@ use super::{Settings, access::AccessArgs, data_dir, kube_api::KubeApi, ranges, s
 use crate::print::age;
 use anyhow::Result;
 use clap::Args;
+use sampan_agent::pressure::{PressureConfig, Thresholds};
 use sampan_network::dns::IpNet;
-use sampan_node::pressure::{PressureConfig, Thresholds};
 use sampan_server::{enroll::enrolled, snapshot_schedule::SnapshotSchedule};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},

@@ -4,9 +4,9 @@ use super::{
 };
 use crate::{contexts::Access, failure, terminal};
 use anyhow::{Context, Result, bail};
+use sampan_agent::{Agent, AgentConfig};
 use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
 use sampan_gateway::Gateway;
-use sampan_node::{Agent, AgentConfig};
 use sampan_server::{
     Server,
     enroll::{Enrolled, enrolled, node_file, node_identity},

@@ -3,8 +3,8 @@
 use super::Settings;
 use crate::terminal;
 use anyhow::{Context, Result, bail};
+use sampan_agent::{Agent, AgentConfig, StartError};
 use sampan_api::ranges::OVERLAY_PORT;
-use sampan_node::{Agent, AgentConfig, StartError};
 use sampan_tls::files::{read_small, write_private};
 use serde::{Deserialize, Serialize};
 use std::{

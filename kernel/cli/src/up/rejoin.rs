@@ -5,8 +5,8 @@
 use super::{Settings, data_dir, print_line, servers};
 use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result, bail};
+use sampan_agent::{AgentConfig, StoppedNode};
 use sampan_api::Key;
-use sampan_node::{AgentConfig, StoppedNode};
 use sampan_server::{
     Authority,
     enroll::{self, Enroll, Enrolled, enrolled, may_join_again, node_identity},

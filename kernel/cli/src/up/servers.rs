@@ -3,12 +3,12 @@ use super::notify;
 use crate::{contexts::Access, session, terminal};
 use anyhow::{Result, bail};
 use futures::{StreamExt, stream::FuturesUnordered};
+use sampan_agent::UNREACHABLE_ADVICE;
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Reason, SERVERS_HOST,
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_client::{Backoff, Servers};
-use sampan_node::UNREACHABLE_ADVICE;
 use sampan_server::{
     KeyPair,
     enroll::{Enrolled, enrolled, node_identity},
@@ -37,7 +37,7 @@ pub struct Lookup {
 
 /// Returns the addresses of all servers that the machine knows: `first`, then those that its agent has learned.
 pub fn known(data: &Path, first: &[String]) -> Vec<String> {
-    sampan_node::known_servers(&data.join("node"), first)
+    sampan_agent::known_servers(&data.join("node"), first)
 }
 
 /// Returns the access to these servers with a certificate.

@@ -3,9 +3,9 @@ use super::{data_dir, kube_api::KubeApi, saved_flags::SavedFlags};
 use crate::commands::compile;
 use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result};
+use sampan_agent::{AgentConfig, pressure::PressureConfig};
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_network::{IngressAddresses, dns::IpNet};
-use sampan_node::{AgentConfig, pressure::PressureConfig};
 use sampan_sandbox::Compiler;
 use sampan_server::{
     BuiltinPlugin, KeyPair, Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule,

@@ -5,8 +5,8 @@ use super::{
     words,
 };
 use anyhow::{Result, bail};
+use sampan_agent::signal_number;
 use sampan_container::{BaseImage, BaseLayers, BuildConfig, resolve_owner};
-use sampan_node::signal_number;
 use std::collections::BTreeMap;
 
 /// Runs the commands that are written as a text.

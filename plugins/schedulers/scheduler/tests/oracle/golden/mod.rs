@@ -207,23 +207,23 @@ fn the_tests_that_the_page_names_are_there() {
         ),
         (
             "queue",
-            include_str!("../../../../../../kernel/server/src/policies/scheduling/queue/tests.rs"),
+            include_str!("../../../../../../kernel/control/server/src/policies/scheduling/queue/tests.rs"),
         ),
         (
             "mirror",
-            include_str!("../../../../../../kernel/server/src/policies/scheduling/mirror/tests.rs"),
+            include_str!("../../../../../../kernel/control/server/src/policies/scheduling/mirror/tests.rs"),
         ),
         (
             "refusal",
-            include_str!("../../../../../../kernel/server/src/policies/scheduling/refusal.rs"),
+            include_str!("../../../../../../kernel/control/server/src/policies/scheduling/refusal.rs"),
         ),
         (
             "admitting",
-            include_str!("../../../../../../kernel/state/tests/rules/admitting.rs"),
+            include_str!("../../../../../../kernel/core/state/tests/rules/admitting.rs"),
         ),
         (
             "binding",
-            include_str!("../../../../../../kernel/state/tests/rules/binding.rs"),
+            include_str!("../../../../../../kernel/core/state/tests/rules/binding.rs"),
         ),
         (
             "disruption",
@@ -231,7 +231,7 @@ fn the_tests_that_the_page_names_are_there() {
         ),
         (
             "evicting",
-            include_str!("../../../../../../kernel/server/tests/api_server/evicting.rs"),
+            include_str!("../../../../../../kernel/control/server/tests/api_server/evicting.rs"),
         ),
     ];
     let page = include_str!("../../../../../../docs/scheduling.md");

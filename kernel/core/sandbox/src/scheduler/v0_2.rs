@@ -1,0 +1,39 @@
+//! Contract 0.2, whose types the kernel uses.
+use crate::instance::world;
+
+mod bindings {
+    #![allow(missing_docs, clippy::all, rust_2018_idioms)]
+    wasmtime::component::bindgen!({
+        path: ["../../../wit/lifecycle", "../../../wit/scheduler/0.2"],
+        world: "sampan:scheduler/scheduler",
+        // Recordings are serialised, and compared with other generated types of this contract.
+        additional_derives: [PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize],
+    });
+}
+
+pub use bindings::Scheduler as SchedulerWorld;
+pub use bindings::sampan::scheduler::types;
+
+world!(Scheduler, SchedulerPre, (), |_| Ok(()));
+
+#[allow(clippy::derivable_impls)] // The type is generated.
+impl Default for types::Changes {
+    fn default() -> Self {
+        types::Changes {
+            symbols: Vec::new(),
+            namespaces: Vec::new(),
+            namespaces_gone: Vec::new(),
+            budgets: Vec::new(),
+            budgets_gone: Vec::new(),
+            classes: Vec::new(),
+            nodes_gone: Vec::new(),
+            nodes: Vec::new(),
+            released: Vec::new(),
+            bound: Vec::new(),
+            ending: Vec::new(),
+            nominated: Vec::new(),
+            nominated_no_more: Vec::new(),
+            classes_gone: Vec::new(),
+        }
+    }
+}
