@@ -24,7 +24,7 @@ mod pod_references;
 pub mod policies;
 mod quorum;
 mod quota_status;
-pub mod ranges;
+pub use sampan_state::ranges;
 pub mod replica;
 mod restart_on_change;
 mod retention;

@@ -2,9 +2,8 @@
 //! they are the default ones.
 //!
 //! Keeps the invariant S10 of `docs/state.md`.
-use crate::features;
+use crate::{Snapshot, features};
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
 /// The field in the status of the Cluster object.
@@ -12,15 +11,15 @@ const FIELD: &str = "ranges";
 
 /// Returns the ranges of a cluster.
 pub fn of(state: &Snapshot) -> ClusterRanges {
-    let said = state.get(&features::key()).map(|cluster| cluster.field_value("status"));
-    let said = said.unwrap_or_default();
-    let text = |name: &str| said[FIELD][name].as_str().unwrap_or_default().to_owned();
+    let status = state.get(&features::key()).map(|cluster| cluster.field_value("status"));
+    let status = status.unwrap_or_default();
+    let text = |name: &str| status[FIELD][name].as_str().unwrap_or_default().to_owned();
     // Only valid ranges are ever written.
     ClusterRanges::read(&text("pods"), &text("services")).unwrap_or_default()
 }
 
 /// Adds the ranges to the status of a Cluster object, unless they are the default ones.
-pub(crate) fn note(ranges: &ClusterRanges, status: &mut Value) {
+pub fn note(ranges: &ClusterRanges, status: &mut Value) {
     if *ranges != ClusterRanges::default() {
         status[FIELD] = json!({"pods": ranges.pods.to_string(), "services": ranges.services.to_string()});
     }

@@ -1,0 +1,261 @@
+//! Feature levels: a feature may be used once every server of the cluster understands it.
+//!
+//! A build has a *level*: which commands in the log, and which content of checkpoints and objects, it understands. The level
+//! *in force* is part of the state, in the Cluster object. The leader raises it when the builds of all members have reached
+//! a higher one, and nobody lowers it: from then on the state may contain things that a build of a lower level would get
+//! wrong. Such a build cannot join, does not start on that state, and stops serving if it meets it.
+//!
+//! To add a feature that older servers would get wrong: raise [`LEVEL`] by one, add a [`Feature`] of that level that
+//! documents what an older server would do, and check [`enabled`] before its first use. [`Feature::Standbys`] is an example.
+use crate::{Snapshot, names, priority};
+use sampan_api::{ApiError, Key, Reason, plugin::World, storage};
+
+/// The resource of the Cluster object.
+pub const RESOURCE: &str = crate::claims::CLUSTER.0;
+
+/// The name of the only Cluster object.
+pub const NAME: &str = crate::claims::CLUSTER.1;
+
+/// The level of this build.
+pub const LEVEL: u32 = 11;
+
+/// The level of builds without feature levels, and of a state that records none.
+pub const FIRST: u32 = 1;
+
+/// Features that older servers would get wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Members that stay learners until they are promoted. A leader of level 1 makes every learner a voter.
+    Standbys,
+    /// EndpointSlices, NetworkPolicies, Ingresses, IngressClasses, and plugins of the worlds `network` and `ingress`. A
+    /// server of level 2 refuses such objects when it applies them, so its state would diverge.
+    Networking,
+    /// Roles, bindings and tokens of ServiceAccounts. A server of level 8 refuses such objects when it applies them, and accepts
+    /// no token.
+    Access,
+    /// Endpoints, and `healthCheckNodePort` of Services. A server of level 7 refuses both.
+    Endpoints,
+    /// PriorityClasses, PodDisruptionBudgets and PodGroups; priorities and scheduling gates of new pods, and extended
+    /// resources when a pod is bound. A server of level 3 refuses such objects when it applies them, and accepts bindings
+    /// that others refuse.
+    Scheduling,
+    /// Ranges of pod and Service addresses other than the default ones, IPv6 included. A server of level 4 assigns addresses
+    /// of the default ranges, and an agent takes those for the cluster's.
+    Ranges,
+    /// Plugins of the world `filter`. A server of level 4 cannot read them: it does not send their bytes to nodes, and drops
+    /// bytes that they share with a removed plugin.
+    Filters,
+    /// Plugins of the world `ipam`. A server of level 5 cannot read them, with the same effects as for `filter`.
+    Ipam,
+    /// Leases, and the other objects that the servers keep in each cluster. A server of level 7 refuses Leases when it applies
+    /// them, so its state would diverge.
+    SystemObjects,
+    /// PersistentVolumes, claims, StorageClasses, VolumeSnapshots, and plugins of the world `storage`. A server of level 7
+    /// refuses such objects when it applies them, and schedules pods without regard to their volumes.
+    Storage,
+    /// VolumeAttributesClasses, and claims that name one. A server of level 8 refuses such classes when it applies them.
+    VolumeAttributes,
+    /// Moves of volumes between nodes. A server of level 8 schedules pods to a volume that is moving, and never finishes the move.
+    VolumeMoves,
+    /// Volumes of the type `image`. A server of level 8 refuses them in the pods that controllers create.
+    ImageVolumes,
+    /// CustomResourceDefinitions and their objects. A server of level 8 refuses them when it applies them.
+    CustomResources,
+    /// Plugins of the world `conversion`, and the strategy `Plugin` of definitions. A server of level 9 cannot read such plugins,
+    /// and converts by the strategy `None`.
+    ConversionPlugins,
+    /// Webhook configurations, admission policies, plugins of the world `admission`, and Pod Security levels. A server of level 8
+    /// refuses such objects when it applies them, and admits writes without regard to them.
+    Admission,
+    /// CertificateSigningRequests. A server of level 9 refuses them when it applies them.
+    SigningRequests,
+    /// APIServices. A server of level 9 refuses them when it applies them.
+    Aggregation,
+    /// FlowSchemas and PriorityLevelConfigurations. A server of level 9 refuses them when it applies them.
+    FlowControl,
+    /// RuntimeClasses, and pods that name one. A server of level 9 refuses such classes when it applies them.
+    RuntimeClasses,
+    /// ServiceCIDRs and IPAddresses. A server of level 9 refuses them when it applies them.
+    ServiceRanges,
+    /// PodTemplates, and the kinds of CSI and of dynamic resource allocation. A server of level 9 refuses them when it applies
+    /// them.
+    StoredKinds,
+    /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
+    EphemeralContainers,
+    /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
+    GeneratedNames,
+    /// Selectors of Jobs. A server of level 9 generates none, so its state would diverge.
+    JobSelectors,
+    /// Events keep their generation. A server of level 9 raises it, so its state would diverge.
+    EventGenerations,
+    /// Pods beyond their grace period hold no quota. A server of level 9 counts them, so its state would diverge.
+    OverduePods,
+    /// Finalizers keep a pod that its node has ended. A server of level 6 removes it, so its state would diverge.
+    PodFinalizers,
+    /// `metadata.managedFields`. A server of level 7 drops them, so its state would diverge.
+    ManagedFields,
+    /// Managers of the status in `metadata.managedFields`. A server of level 8 drops their subresource.
+    StatusManagers,
+    /// Other finalizers than `kubernetes` in the spec of a namespace. The garbage collector of level 9 does not wait for them.
+    NamespaceFinalizers,
+    /// Writes of a ResourceQuota's `status.hard`. A server of level 9 ignores them, so its state would diverge.
+    QuotaStatus,
+    /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
+    Autoscaling,
+    /// `minReplicas: 0`. A server of level 8 does not wake a workload.
+    ScaleToZero,
+    /// Autoscalers of custom objects. A server of level 9 does not scale them.
+    CustomScaleTargets,
+    /// Changes of a bound pod's resources. A server of level 8 does not check them against the node when it applies them, so
+    /// its state would diverge.
+    Resize,
+    /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
+    /// others refuse.
+    Sidecars,
+    /// Defaults in stored objects. To a controller of level 6, a template with defaults differs from the same without them.
+    Defaults,
+    /// StatefulSets, DaemonSets, ControllerRevisions, CronJobs, ReplicationControllers, LimitRanges and ResourceQuotas, and
+    /// bindings of pods that tolerate a cordon. A server of level 7 refuses them when it applies them.
+    Workloads,
+    /// A bound in bytes for the stored results of commands, and the removal of unused blobs. A server of level 10 remembers more
+    /// results, and removes a blob that a plugin names, so its state would diverge.
+    Retention,
+}
+
+impl Feature {
+    /// Returns the feature that plugins of a world need. The first level has schedulers and controllers.
+    pub fn of_world(world: World) -> Option<Self> {
+        match world {
+            World::Scheduler | World::Controller => None,
+            World::Network | World::Ingress => Some(Feature::Networking),
+            World::Filter => Some(Feature::Filters),
+            World::Admission => Some(Feature::Admission),
+            World::Conversion => Some(Feature::ConversionPlugins),
+            World::Ipam => Some(Feature::Ipam),
+            World::Storage => Some(Feature::Storage),
+        }
+    }
+
+    /// The lowest level with this feature.
+    pub fn level(self) -> u32 {
+        match self {
+            Feature::Standbys => 2,
+            Feature::Networking => crate::claims::LEVEL,
+            Feature::Access => 9,
+            Feature::Endpoints => 8,
+            Feature::Scheduling => priority::LEVEL,
+            Feature::Ranges | Feature::Filters => 5,
+            Feature::Admission => 9,
+            Feature::Ipam => 6,
+            Feature::CustomResources => 9,
+            Feature::ConversionPlugins => 10,
+            Feature::SystemObjects => 8,
+            Feature::Storage => 8,
+            Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
+            Feature::SigningRequests | Feature::Aggregation | Feature::FlowControl => 10,
+            Feature::RuntimeClasses | Feature::ServiceRanges | Feature::StoredKinds => 10,
+            Feature::EphemeralContainers => 8,
+            Feature::GeneratedNames => names::LEVEL,
+            Feature::ManagedFields => crate::MANAGED_FIELDS_LEVEL,
+            Feature::StatusManagers => 9,
+            Feature::NamespaceFinalizers => 10,
+            Feature::JobSelectors => crate::JOB_SELECTORS_LEVEL,
+            Feature::EventGenerations => crate::EVENT_GENERATION_LEVEL,
+            Feature::OverduePods => crate::OVERDUE_LEVEL,
+            Feature::QuotaStatus => crate::QUOTA_STATUS_LEVEL,
+            Feature::PodFinalizers => crate::FINALIZERS_LEVEL,
+            Feature::Autoscaling => 8,
+            Feature::ScaleToZero => 9,
+            Feature::CustomScaleTargets => 10,
+            Feature::Resize => crate::RESIZE_LEVEL,
+            Feature::Sidecars => crate::SIDECARS_LEVEL,
+            Feature::Defaults => 7,
+            Feature::Workloads => crate::CORDON_LEVEL,
+            Feature::Retention => crate::RETENTION_LEVEL,
+        }
+    }
+}
+
+/// Returns the key of the Cluster object.
+pub fn key() -> Key {
+    Key::new(RESOURCE, "", NAME)
+}
+
+/// Returns the level in force.
+pub fn in_force(state: &Snapshot) -> u32 {
+    let recorded = state.get(&key()).and_then(|cluster| {
+        let level = cluster.field_value("status")["level"].as_u64()?;
+        u32::try_from(level).ok()
+    });
+    recorded.unwrap_or(FIRST)
+}
+
+/// Returns whether a feature may be used.
+pub fn enabled(state: &Snapshot, feature: Feature) -> bool {
+    in_force(state) >= feature.level()
+}
+
+/// Checks that a feature may be used.
+///
+/// # Errors
+/// `Conflict`, with what to do, if it may not be used yet.
+pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
+    if enabled(state, feature) {
+        return Ok(());
+    }
+    let message = format!(
+        "this needs the features of level {}, but level {} is in force: upgrade all servers first (`sampan status` says \
+         which are behind)",
+        feature.level(),
+        in_force(state)
+    );
+    Err(ApiError::new(Reason::Conflict, message))
+}
+
+/// Checks that objects of a resource may be written.
+///
+/// # Errors
+/// As [`require`].
+pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
+    match resource {
+        "leases.coordination.k8s.io" => require(state, Feature::SystemObjects),
+        storage::VOLUMES | storage::CLAIMS | storage::CLASSES | storage::SNAPSHOTS => require(state, Feature::Storage),
+        storage::ATTRIBUTES_CLASSES => require(state, Feature::VolumeAttributes),
+        "endpointslices.discovery.k8s.io"
+        | "networkpolicies.networking.k8s.io"
+        | "ingresses.networking.k8s.io"
+        | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
+        sampan_api::definition::RESOURCE => require(state, Feature::CustomResources),
+        _ if resource.ends_with(".admissionregistration.k8s.io") => require(state, Feature::Admission),
+        _ if sampan_api::rbac::is_resource(resource) => require(state, Feature::Access),
+        "certificatesigningrequests.certificates.k8s.io" => require(state, Feature::SigningRequests),
+        "apiservices.apiregistration.k8s.io" => require(state, Feature::Aggregation),
+        "flowschemas.flowcontrol.apiserver.k8s.io" | "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io" => {
+            require(state, Feature::FlowControl)
+        }
+        "runtimeclasses.node.k8s.io" => require(state, Feature::RuntimeClasses),
+        "servicecidrs.networking.k8s.io" | "ipaddresses.networking.k8s.io" => require(state, Feature::ServiceRanges),
+        "podtemplates"
+        | "csidrivers.storage.k8s.io"
+        | "csinodes.storage.k8s.io"
+        | "csistoragecapacities.storage.k8s.io"
+        | "volumeattachments.storage.k8s.io"
+        | "deviceclasses.resource.k8s.io"
+        | "resourceclaims.resource.k8s.io"
+        | "resourceclaimtemplates.resource.k8s.io"
+        | "resourceslices.resource.k8s.io" => require(state, Feature::StoredKinds),
+        "endpoints" => require(state, Feature::Endpoints),
+        "statefulsets.apps"
+        | "daemonsets.apps"
+        | "controllerrevisions.apps"
+        | "cronjobs.batch"
+        | "replicationcontrollers"
+        | "limitranges"
+        | "resourcequotas" => require(state, Feature::Workloads),
+        priority::CLASSES | "poddisruptionbudgets.policy" | "podgroups.scheduling.x-k8s.io" => {
+            require(state, Feature::Scheduling)
+        }
+        "horizontalpodautoscalers.autoscaling" => require(state, Feature::Autoscaling),
+        _ => Ok(()),
+    }
+}
