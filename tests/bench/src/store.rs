@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Result, anyhow, ensure};
 use sampan_api::{ApiError, Key, Object, Operation, Write, kinds};
-use sampan_server::replica::{ReplicaConfig, ReplicaHandle};
+use sampan_replica::{ReplicaConfig, ReplicaHandle};
 use serde_json::json;
 use std::{
     fs::{File, OpenOptions},

@@ -270,7 +270,7 @@ async fn a_surviving_server_forms_a_new_cluster_that_others_join() {
     for number in 0..9 {
         assert!(state.get(&key(&format!("kept-{number}"))).is_some(), "kept-{number}");
     }
-    let named = sampan_server::peers::members(&state);
+    let named = sampan_replica::peers::members(&state);
     assert!(named.len() == 1 && named[0].id == id, "{named:?}");
     let ahead = server
         .replica()

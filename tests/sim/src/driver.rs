@@ -12,10 +12,9 @@ use crate::{
 };
 use bytes::Bytes;
 use sampan_state::{
-    Applied, Header, Heartbeats, Persisted, Replica, ReplicaError, Role, Snapshot, decode_checkpoint,
+    Applied, Header, Heartbeats, Persisted, Replica, ReplicaError, Role, Snapshot, announce_state, decode_checkpoint,
     encode_checkpoint,
     eraftpb::{Message, MessageType},
-    give_state,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -216,7 +215,7 @@ impl Driver {
             .filter(|message| message.msg_type() == MessageType::MsgSnapshot);
         for message in bring {
             let (header, bytes) = self.state();
-            give_state(message, &header);
+            announce_state(message, &header);
             message.mut_snapshot().data = bytes;
         }
         messages

@@ -12,7 +12,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_agent::AgentConfig;
-use sampan_server::replica::Lock;
+use sampan_replica::Lock;
 use serde_json::{Map, Value};
 use std::{
     fs, io,

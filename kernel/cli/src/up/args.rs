@@ -235,7 +235,7 @@ impl UpArgs {
             audit: self.access.audit(),
             oidc: self.access.oidc()?,
             agent: !self.no_agent,
-            quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
+            quota_bytes: self.quota.unwrap_or(sampan_replica::DEFAULT_QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
             shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),

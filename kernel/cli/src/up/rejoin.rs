@@ -7,11 +7,10 @@ use crate::{contexts::Access, terminal};
 use anyhow::{Context, Result, bail};
 use sampan_agent::{AgentConfig, StoppedNode};
 use sampan_api::Key;
+use sampan_replica::{Lock, peers};
 use sampan_server::{
     Authority,
     enroll::{self, Enroll, Enrolled, enrolled, may_join_again, node_identity},
-    peers,
-    replica::Lock,
     token::{Role, Token},
 };
 use std::{

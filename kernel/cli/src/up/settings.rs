@@ -100,7 +100,7 @@ impl Settings {
             metrics: None,
             pressure: PressureConfig::default(),
             agent: true,
-            quota_bytes: sampan_server::QUOTA,
+            quota_bytes: sampan_replica::DEFAULT_QUOTA,
             node_grace: sampan_server::NODE_GRACE,
             terminated_pods: sampan_server::PodGcConfig::default().threshold,
             shutdown_grace: Duration::from_secs(2),
@@ -149,7 +149,7 @@ impl Settings {
         let flags = [
             ("--no-agent", !self.agent),
             ("--kube-api", self.kube_api != KubeApi::Default),
-            ("--quota", self.quota_bytes != sampan_server::QUOTA),
+            ("--quota", self.quota_bytes != sampan_replica::DEFAULT_QUOTA),
             ("--audit-log", self.audit.is_some()),
             ("--oidc-issuer-url", self.oidc.is_some()),
             ("--snapshot-every", self.snapshots.is_some()),

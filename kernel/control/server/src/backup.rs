@@ -6,15 +6,18 @@
 //! Keeps the invariant S18 of `docs/backup.md`.
 use crate::{
     features::Build,
-    peers::{self, Peer, members},
     pki::{private_dir, read_small, write_private},
-    replica::{ReadError, read_checkpoint, write_checkpoint},
     server::FIRST_MEMBER,
     token,
 };
 use sampan_api::{Key, Object, Selection};
+use sampan_replica::{
+    SnapshotFileError,
+    peers::{self, Peer, members},
+    read_snapshot_file, write_checkpoint,
+};
 pub use sampan_state::ChecksumVerifier;
-use sampan_state::{CheckpointError, Header, Store, restore_as_new_cluster};
+use sampan_state::{Header, Store, restore_as_new_cluster};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -37,10 +40,8 @@ const MAX_NAMES: u64 = 64 << 10;
 pub enum BackupError {
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("{} is not a file: give one that `sampan snapshot save` wrote", .0.display())]
-    NoFile(PathBuf),
-    #[error("{} is not a usable snapshot: {reason}", path.display())]
-    Unusable { path: PathBuf, reason: CheckpointError },
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotFileError),
     #[error(
         "{} is not empty, there is {found}: a snapshot is restored into a directory of its own, choose another with \
          --data-dir", path.display()
@@ -116,23 +117,8 @@ fn name_in(cluster: &str) -> &str {
 /// # Errors
 /// If it cannot be read, is cut short, or was changed.
 pub fn inspect(path: &Path) -> Result<Contents, BackupError> {
-    let (store, header, bytes) = read(path)?;
+    let (store, header, bytes) = read_snapshot_file(path)?;
     Ok(contents(&store, header, bytes))
-}
-
-/// Returns the state in a snapshot file, its header, and the size of the file.
-pub(crate) fn read(path: &Path) -> Result<(Store, Header, u64), BackupError> {
-    let meta = fs::metadata(path).map_err(io_error(path))?;
-    if !meta.is_file() {
-        return Err(BackupError::NoFile(path.to_owned()));
-    }
-    read_checkpoint(path).map_err(|error| match error {
-        ReadError::Io(source) => io_error(path)(source),
-        ReadError::Checkpoint(reason) => BackupError::Unusable {
-            path: path.to_owned(),
-            reason,
-        },
-    })
 }
 
 fn contents(store: &Store, header: Header, bytes: u64) -> Contents {
@@ -168,7 +154,7 @@ fn stays(key: &Key, _: &Object) -> bool {
 /// As [`inspect`], or if the directory is not empty or cannot be written; nothing is left in it then.
 pub fn restore(path: &Path, data: &Path, names: Names) -> Result<Restored, BackupError> {
     check_empty(data)?;
-    let (store, header, bytes) = read(path)?;
+    let (store, header, bytes) = read_snapshot_file(path)?;
     Build::this()
         .check(&store.snapshot())
         .map_err(|error| BackupError::TooOld {

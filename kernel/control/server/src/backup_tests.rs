@@ -1,10 +1,8 @@
 //! A snapshot is restored completely or not at all, and damaged files are refused.
 use super::*;
-use crate::{
-    features,
-    replica::{ReplicaConfig, ReplicaHandle},
-};
+use crate::features;
 use sampan_api::{Operation, Plan, Write, kinds};
+use sampan_replica::{ReplicaConfig, ReplicaHandle};
 use sampan_state::{REVISION_GAP, encode_checkpoint};
 use serde_json::json;
 
@@ -30,7 +28,7 @@ async fn saved_at(dir: &Path, level: u32) -> (PathBuf, Vec<u8>) {
         member: 7,
         joins: false,
         alone: false,
-        quota_bytes: crate::QUOTA,
+        quota_bytes: sampan_replica::DEFAULT_QUOTA,
     })
     .unwrap();
     let member = object(peers::RESOURCE, "s0").with_field("spec", &json!({"id": 7, "address": "h:1"}));
@@ -84,7 +82,7 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
         member: FIRST_MEMBER,
         joins: false,
         alone: false,
-        quota_bytes: crate::QUOTA,
+        quota_bytes: sampan_replica::DEFAULT_QUOTA,
     })
     .unwrap();
     let state = replica.snapshot();
@@ -113,7 +111,10 @@ async fn an_incomplete_snapshot_is_refused_and_nothing_is_written() {
     let refused = |bytes: &[u8]| {
         fs::write(&path, bytes).unwrap();
         let error = restore(&path, &data, Names::default()).unwrap_err();
-        assert!(matches!(error, BackupError::Unusable { .. }), "{error}");
+        assert!(
+            matches!(error, BackupError::Snapshot(SnapshotFileError::Unusable { .. })),
+            "{error}"
+        );
         assert_eq!(inspect(&path).unwrap_err().to_string(), error.to_string());
         assert!(!data.exists(), "{error}");
         error.to_string()
@@ -127,7 +128,10 @@ async fn an_incomplete_snapshot_is_refused_and_nothing_is_written() {
     }
     assert!(refused(&[&good[..], b"x"].concat()).contains("1 bytes follow"));
     assert!(refused(b"").contains("not a checkpoint"));
-    assert!(matches!(inspect(dir.path()), Err(BackupError::NoFile(_))));
+    assert!(matches!(
+        inspect(dir.path()),
+        Err(BackupError::Snapshot(SnapshotFileError::NoFile(_)))
+    ));
 
     fs::write(&path, &good).unwrap();
     fs::create_dir(&data).unwrap();

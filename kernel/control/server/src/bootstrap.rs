@@ -3,12 +3,13 @@
 use crate::{
     ServerConfig,
     api_server::{AccountTokens, aggregation, flow_control, kept_objects, namespace, roles, spec_of},
-    builtins, features, new_object,
-    peers::{self, LocalMember, members},
-    replica::ReplicaHandle,
-    system_objects,
+    builtins, features, new_object, system_objects,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
+use sampan_replica::{
+    ReplicaHandle,
+    peers::{self, LocalMember, members},
+};
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::time::Duration;

@@ -6,15 +6,14 @@ mod configuration;
 use crate::{
     features::{self, Build, Feature},
     membership::changed,
-    peers,
-    policies::EventRecorder,
-    replica::{ReplicaHandle, leads},
 };
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write, kinds,
     plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, PluginStatus, World},
 };
+use sampan_plugin_host::{BUILTIN, EventRecorder};
+use sampan_replica::{ReplicaHandle, leads, peers};
 use sampan_sandbox::{PluginEngine, Precompiled};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -23,9 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
-pub const BUILTIN: &str = "sampan.dev/builtin";
 
 /// A plugin built into the binary.
 #[derive(Clone, Copy, Debug)]
@@ -304,7 +300,7 @@ fn newer(key: &Key, stored: &Object, builtin: &BuiltinPlugin, digest: &str) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replica::ReplicaConfig;
+    use sampan_replica::ReplicaConfig;
 
     #[test]
     fn every_plugin_in_the_binary_is_known() {
@@ -318,15 +314,7 @@ mod tests {
     #[test]
     fn a_slot_keeps_its_active_plugin_when_a_newer_build_brings_another() {
         let dir = tempfile::tempdir().unwrap();
-        let replica = ReplicaHandle::open(&ReplicaConfig {
-            dir: dir.path().to_owned(),
-            cluster: "test".to_owned(),
-            member: 1,
-            joins: false,
-            alone: false,
-            quota_bytes: crate::QUOTA,
-        })
-        .unwrap();
+        let replica = ReplicaHandle::open(&ReplicaConfig::first_member(dir.path(), "test")).unwrap();
         let upload = |names: &[&'static str]| {
             let builtins: Vec<_> = names
                 .iter()

@@ -1,6 +1,6 @@
 //! Reads and sets one of the conditions in an object's status.
-use crate::clock;
 use sampan_api::{Key, Object, Operation, Write, time::Timestamp};
+use sampan_replica::clock;
 use serde_json::{Value, json};
 
 pub struct Condition {

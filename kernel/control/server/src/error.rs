@@ -1,6 +1,7 @@
 //! Errors of a server's start.
-use crate::{pki::PkiError, replica::OpenError};
+use crate::pki::PkiError;
 use sampan_api::ApiError;
+use sampan_replica::OpenError;
 use sampan_tls::CredentialsError;
 use std::{io, net::SocketAddr, path::PathBuf};
 
@@ -28,7 +29,7 @@ pub enum StartError {
     TooOld(String),
     /// The cluster has other ranges than requested.
     #[error("{0}")]
-    Ranges(String),
+    Ranges(sampan_state::ranges::RangesMismatch),
     #[error(transparent)]
     Tls(#[from] CredentialsError),
 }

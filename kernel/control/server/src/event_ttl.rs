@@ -1,6 +1,6 @@
 //! Deletes old events.
-use crate::replica::{ReplicaHandle, leads};
 use sampan_api::{Object, Operation, Plan, Selection, Write, plan::Deletion, time::Timestamp};
+use sampan_replica::{ReplicaHandle, leads};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 

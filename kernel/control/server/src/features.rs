@@ -1,15 +1,12 @@
 //! Writes the Cluster object: creates it, and raises the feature level once the builds of all members have reached it.
 //!
 //! Keeps the invariant S15 of `docs/state.md`.
-use crate::{
-    new_object,
-    peers::{self, Peer},
-    ranges,
-};
+use crate::{new_object, ranges};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges,
     validate::scheduling::SYSTEM_CLASSES,
 };
+use sampan_replica::peers::{self, Peer};
 pub use sampan_state::features::*;
 use sampan_state::{Snapshot, priority};
 use serde_json::json;

@@ -1,15 +1,13 @@
 //! Records warning events for Ingresses whose class, certificates or Services cannot be used. Every node serves all
 //! Ingresses, so only the leader reports, once for all. This only reports: the plugins on the nodes decide how requests are
 //! served, and plugins cannot read Secrets.
-use crate::{
-    policies::EventRecorder,
-    replica::{ReplicaHandle, leads},
-};
 use k8s_openapi::api::{
     core::v1::{Secret, Service},
     networking::v1::{Ingress, IngressBackend, IngressServiceBackend},
 };
 use sampan_api::{Key, Object, Selection};
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::{ReplicaHandle, leads};
 use sampan_state::Snapshot;
 use sampan_tls::KeyPair;
 use std::{

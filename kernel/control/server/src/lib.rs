@@ -1,31 +1,28 @@
-//! The control plane: Raft driver, log on disk, gRPC services, authentication, the scheduling loop, running plugins.
+//! The control plane: gRPC services, authentication, admission, membership, and the start of the core.
 mod address;
 pub mod api_server;
 pub mod backup;
 mod bootstrap;
 mod builtins;
 mod certificate;
-mod clock;
 mod conditions;
+mod controller_api;
 mod custom;
 mod disk_usage;
 mod error;
 mod event_ttl;
 pub mod features;
 mod ingress_events;
-mod leader_loop;
 mod membership;
 pub mod metrics;
-pub mod peers;
 pub mod pki;
+mod plugin_supervisor;
 mod pod_gc;
 mod pod_metrics;
 mod pod_references;
-pub mod policies;
 mod quorum;
 mod quota_status;
 pub use sampan_state::ranges;
-pub mod replica;
 mod restart_on_change;
 mod retention;
 mod server;
@@ -40,14 +37,14 @@ mod system_objects;
 mod transport_threads;
 pub mod webhooks;
 
-pub use builtins::{BUILTIN, BuiltinPlugin};
+pub use builtins::BuiltinPlugin;
 pub use error::StartError;
 pub use membership::{enroll, token};
 pub use pki::{Authority, KeyPair};
 pub use pod_gc::PodGcConfig;
 pub use quorum::{MissingVoters, Quorum};
 pub use sampan_tls::Lifetimes;
-pub use server::{NODE_GRACE, QUOTA, Server, ServerConfig};
+pub use server::{NODE_GRACE, Server, ServerConfig};
 
 /// Creates an object of a cluster-scoped resource.
 pub(crate) fn new_object(resource: &str, name: &str) -> Result<sampan_api::Object, sampan_api::ApiError> {

@@ -1,9 +1,9 @@
 //! Readiness of a server that starts: without a majority of the voters there is no leader, and without a leader nothing
 //! can be read or written.
-use crate::{
-    Server,
+use crate::Server;
+use sampan_replica::{
+    ReplicaStatus,
     peers::{Absence, Peer, Peers},
-    replica::ReplicaStatus,
 };
 use std::{fmt, time::Duration};
 

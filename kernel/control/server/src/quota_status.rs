@@ -1,6 +1,6 @@
 //! Restores the `status.hard` of a ResourceQuota after a client has overwritten it.
-use crate::leader_loop::LeaderLoop;
 use sampan_api::{ApiError, Object, Operation, Plan, Selection, Write};
+use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::{QUOTAS, Snapshot};
 use serde_json::json;
 use std::time::Duration;

@@ -3,8 +3,9 @@
 //! The pod template lists the versions of these objects in an annotation, so that a change of one is a change of the template.
 //! A version is uid and generation: a digest of the content would let every reader of pods test guesses of a password. This is
 //! part of the server because a plugin would need the right to read all Secrets.
-use crate::{leader_loop::LeaderLoop, pod_references};
+use crate::pod_references;
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, validate};
+use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::{Event, Snapshot};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};

@@ -1,7 +1,7 @@
 //! Starts and stops the control plane: the order of its parts.
 mod config;
 
-pub use config::{NODE_GRACE, QUOTA, ServerConfig};
+pub use config::{NODE_GRACE, ServerConfig};
 
 use crate::{
     StartError,
@@ -14,22 +14,24 @@ use crate::{
     bootstrap::{self, bootstrap},
     builtins,
     certificate::OwnCertificate,
+    controller_api::ControllerApi,
     error::cannot_write,
     event_ttl, ingress_events,
     membership::{self, pod_range, removal},
-    peers::{AddressBook, LocalMember, Peers, members},
     pki::{Authority, PkiError, private_dir, read_small, write_private},
-    pod_metrics,
-    policies::{EventRecorder, Policies},
-    ranges,
-    replica::{OpenError, ReplicaConfig, ReplicaHandle, holds_state},
-    restart_on_change,
+    plugin_supervisor::Policies,
+    pod_metrics, ranges, restart_on_change,
     shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
     storage_migration, system_objects,
     transport_threads::TransportThreads,
 };
 use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::{
+    OpenError, ReplicaConfig, ReplicaHandle, holds_state,
+    peers::{AddressBook, LocalMember, Peers, members},
+};
 use sampan_sandbox::PluginEngine;
 use sampan_tls::Credentials;
 use std::{
@@ -157,9 +159,10 @@ impl Server {
         let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
+        let controllers = Arc::new(ControllerApi::default());
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
-            policies: Arc::new(Policies::start(replica.clone(), engine.clone(), &events)),
+            policies: Policies::start(&replica, &engine, &events, controllers.clone()),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes: NodeClients::new(credentials.clone()),
@@ -185,10 +188,11 @@ impl Server {
             replica: replica.clone(),
             engine,
         });
-        api.policies.set_reviewer(&api);
+        controllers.set_reviewer(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let running = serve_clients(&api, listener, &threads).await?;
         tasks.extend(spawn_background_tasks(&api, &config));
+        tasks.push(tokio::spawn(pod_metrics::run(api.clone(), controllers.samples.clone())));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
@@ -370,7 +374,6 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let mut tasks = vec![
         tokio::spawn(watching),
         tokio::spawn(telling),
-        tokio::spawn(pod_metrics::run(api.clone())),
         tokio::spawn(crate::api_server::move_volumes(api.clone())),
         tokio::spawn(membership::status::keep_updated(api.clone())),
         tokio::spawn(membership::availability::run(replica.clone(), closing.clone())),

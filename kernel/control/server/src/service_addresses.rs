@@ -4,12 +4,12 @@
 use crate::{
     conditions::{self, Condition},
     features::{self, Feature},
-    leader_loop::LeaderLoop,
     new_object, ranges,
 };
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, plan::Deletion, ranges::covers, validate,
 };
+use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::{
     Event, Snapshot,
     claims::{self, Claim},

@@ -3,8 +3,8 @@
 use crate::{
     api_server::{ApiServer, serve_unavailable},
     membership::removal,
-    replica::ReplicaHandle,
 };
+use sampan_replica::ReplicaHandle;
 use std::{
     net::TcpListener,
     sync::Arc,

@@ -1,12 +1,8 @@
 //! The leader's part in CertificateSigningRequests: it signs the approved ones for clients of the cluster, and deletes old ones.
-use crate::{
-    clock,
-    leader_loop::LeaderLoop,
-    pki::{Authority, SigningRequest},
-    replica::{ReplicaHandle, leads},
-};
+use crate::pki::{Authority, SigningRequest};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{Object, Operation, Plan, Selection, Write, json::items, plan::Deletion, time::Timestamp};
+use sampan_replica::{ReplicaHandle, clock, leader_loop::LeaderLoop, leads};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

@@ -1,7 +1,7 @@
 //! Scheduled snapshots: writes the state to a file at full intervals of the clock (with six hours at 00:00, 06:00, 12:00 and
 //! 18:00 UTC), and keeps the newest few. Snapshots missed while the server was off are skipped.
-use crate::replica::{ReplicaHandle, UNFINISHED, save_checkpoint};
 use jiff::Timestamp;
+use sampan_replica::{ReplicaHandle, UNFINISHED, save_checkpoint};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -121,7 +121,8 @@ fn is_time(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{backup::inspect, replica::ReplicaConfig};
+    use crate::backup::inspect;
+    use sampan_replica::ReplicaConfig;
 
     fn time(text: &str) -> Timestamp {
         text.parse().unwrap()
@@ -151,15 +152,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn the_newest_are_kept_and_what_is_not_its_own_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let replica = ReplicaHandle::open(&ReplicaConfig {
-            dir: dir.path().join("server"),
-            cluster: "lab-1".to_owned(),
-            member: 1,
-            joins: false,
-            alone: false,
-            quota_bytes: crate::QUOTA,
-        })
-        .unwrap();
+        let replica = ReplicaHandle::open(&ReplicaConfig::first_member(&dir.path().join("server"), "lab-1")).unwrap();
         let schedule = SnapshotSchedule {
             every: Duration::from_secs(60),
             keep: 2,

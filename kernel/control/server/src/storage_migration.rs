@@ -3,11 +3,9 @@
 //! To the controller of a Deployment, a template with defaults is another one than the same without them, and it would
 //! replace all pods. So a Deployment gets its defaults in one plan with its ReplicaSets, and until then the API server keeps
 //! the form of their templates. Policies decide all the while, and an object that cannot be written stays as it is.
-use crate::{
-    features::{self, Feature},
-    replica::{ReplicaHandle, leads},
-};
+use crate::features::{self, Feature};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds, schema};
+use sampan_replica::{ReplicaHandle, leads};
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -125,8 +123,9 @@ fn completed(key: &Key, object: &Object) -> Option<Write> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{api_server::namespace, replica::ReplicaConfig};
+    use crate::api_server::namespace;
     use sampan_api::MAX_OBJECT_BYTES;
+    use sampan_replica::ReplicaConfig;
     use serde_json::{Value, json};
     use std::sync::Arc;
 
@@ -139,14 +138,7 @@ mod tests {
     impl Leader {
         async fn start() -> Self {
             let dir = tempfile::tempdir().unwrap();
-            let replica = ReplicaHandle::open(&ReplicaConfig {
-                dir: dir.path().to_owned(),
-                cluster: "test".to_owned(),
-                member: 1,
-                joins: false,
-                alone: false,
-                quota_bytes: crate::QUOTA,
-            });
+            let replica = ReplicaHandle::open(&ReplicaConfig::first_member(dir.path(), "test"));
             let leader = Leader {
                 replica: replica.unwrap(),
                 _dir: dir,

@@ -3,15 +3,15 @@
 use crate::{
     api_server::{ApiServer, namespace},
     features::{self, Feature},
-    leader_loop::LeaderLoop,
     membership::availability::is_unavailable,
-    peers, ranges,
+    ranges,
 };
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write,
     dual_stack::{self, ClusterRanges},
     plan::Deletion,
 };
+use sampan_replica::{leader_loop::LeaderLoop, peers};
 use sampan_state::{Event, Snapshot, claims::Claim};
 use serde_json::{Value, json};
 use std::{

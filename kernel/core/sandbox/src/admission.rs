@@ -51,7 +51,7 @@ impl AdmissionPlugin {
             return Err(self
                 .instance
                 .guarded
-                .rubbish(format!("its rules have more than {MAX_RULE_ITEMS} items")));
+                .invalid(format!("its rules have more than {MAX_RULE_ITEMS} items")));
         }
         Ok(rules)
     }
@@ -64,12 +64,12 @@ impl AdmissionPlugin {
         match self.instance.guarded.call(|store| policy.call_mutate(store, request))? {
             Ok(None) => {}
             Ok(Some(json)) => {
-                let rubbish = |error| {
+                let invalid = |error| {
                     self.instance
                         .guarded
-                        .rubbish(format!("the object is not JSON: {error}"))
+                        .invalid(format!("the object is not JSON: {error}"))
                 };
-                answer.object = Some(serde_json::from_str(&json).map_err(rubbish)?);
+                answer.object = Some(serde_json::from_str(&json).map_err(invalid)?);
             }
             Err(denial) => answer.denial = Some(bounded(denial)),
         }

@@ -161,7 +161,7 @@ impl ControllerPlugin {
     /// Returns the filters of watched objects. Of the filters for a resource, an object must match one.
     ///
     /// # Errors
-    /// If the call fails; `Rubbish` if a selector is malformed.
+    /// If the call fails; `Invalid` if a selector is malformed.
     pub fn predicates(&mut self) -> Result<Vec<Selection>, CallError> {
         let Some(additions) = &self.0.world.additions else {
             return Ok(Vec::new());
@@ -179,13 +179,13 @@ impl ControllerPlugin {
             })
         });
         let selections: Result<_, _> = selections.collect();
-        selections.map_err(|error| self.0.guarded.rubbish(error.message))
+        selections.map_err(|error| self.0.guarded.invalid(error.message))
     }
 
     /// Returns what the controller asks to read and write.
     ///
     /// # Errors
-    /// If the call fails; `Rubbish` if it declares an unknown resource.
+    /// If the call fails; `Invalid` if it declares an unknown resource.
     pub fn access_request(&mut self) -> Result<AccessRequest, CallError> {
         let mut watched: Vec<String> = self.watches()?.into_iter().map(|watch| watch.resource).collect();
         watched.extend(self.selects()?);
@@ -197,7 +197,7 @@ impl ControllerPlugin {
         let declared = declared.map(|rules| (rules.reads, rules.writes));
         let request = AccessRequest::new(&watched, declared, true);
         match request.grants.iter().find_map(|grant| check_grant(grant).err()) {
-            Some(wrong) => Err(self.0.guarded.rubbish(wrong)),
+            Some(wrong) => Err(self.0.guarded.invalid(wrong)),
             None => Ok(request),
         }
     }
@@ -241,7 +241,7 @@ impl ControllerPlugin {
             (result, _) => result,
         };
         let answer = answer?.map_err(CallError::refused)?;
-        let plan = plan::kernel_plan(answer).map_err(|what| self.0.guarded.rubbish(what))?;
+        let plan = plan::kernel_plan(answer).map_err(|what| self.0.guarded.invalid(what))?;
         let access = &self.0.guarded.store.data().imports.access;
         let mut resources = plan.writes.iter().map(|write| &*write.key.resource);
         let denied = resources.find(|resource| !access.allows(AccessVerb::Write, resource));

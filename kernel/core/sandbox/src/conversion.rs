@@ -29,15 +29,15 @@ impl ConversionPlugin {
     ///
     /// # Errors
     /// If the call fails, or its result is not JSON.
-    pub fn convert(&mut self, object: &str, api_version: &str) -> Result<Result<Value, String>, CallError> {
+    pub fn convert(&mut self, object: &str, api_version: &str) -> Result<Result<Value, Unconvertible>, CallError> {
         let policy = self.instance.world.sampan_conversion_policy();
         let guarded = &mut self.instance.guarded;
         match guarded.call(|store| policy.call_convert(store, object, api_version))? {
             Ok(json) => match serde_json::from_str(&json) {
                 Ok(converted) => Ok(Ok(converted)),
-                Err(error) => Err(guarded.rubbish(format!("the object is not JSON: {error}"))),
+                Err(error) => Err(guarded.invalid(format!("the object is not JSON: {error}"))),
             },
-            Err(reason) => Ok(Err(bounded(reason))),
+            Err(reason) => Ok(Err(Unconvertible(bounded(reason)))),
         }
     }
 
@@ -45,3 +45,8 @@ impl ConversionPlugin {
         self.instance.guarded.figures()
     }
 }
+
+/// A plugin's reason to refuse an object.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unconvertible(pub String);

@@ -1,5 +1,5 @@
 //! Errors of loading and of calling a plugin.
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 /// Why a component was not loaded.
 #[derive(Debug, thiserror::Error)]
@@ -52,12 +52,28 @@ pub enum CallError {
     #[error("{0}")]
     Forbidden(String),
     #[error("its answer is invalid: {0}")]
-    Rubbish(String),
+    Invalid(String),
     #[error("its instance failed earlier and cannot be used again")]
     Poisoned,
 }
 
+/// The rule of its contract that a plugin's answer breaks.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidAnswer(pub(crate) String);
+
+/// Formats an [`InvalidAnswer`].
+macro_rules! invalid {
+    ($($text:tt)*) => { $crate::InvalidAnswer(format!($($text)*)) };
+}
+pub(crate) use invalid;
+
 impl CallError {
+    /// Returns the error for an answer that the caller rejects.
+    pub fn invalid(why: impl Display) -> Self {
+        CallError::Invalid(why.to_string())
+    }
+
     pub(crate) fn refused(words: String) -> Self {
         CallError::Refused(bounded(words))
     }

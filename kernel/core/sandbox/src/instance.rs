@@ -187,19 +187,19 @@ impl<T: 'static> LimitedStore<T> {
         match error.downcast_ref::<Trap>() {
             Some(Trap::Interrupt) => CallError::Deadline(self.limits.deadline),
             Some(_) => CallError::Trap(text()),
-            None => CallError::Rubbish(text()),
+            None => CallError::Invalid(text()),
         }
     }
 
     /// Returns the error for an invalid answer and poisons the instance.
-    pub fn rubbish(&mut self, what: String) -> CallError {
+    pub fn invalid(&mut self, what: impl std::fmt::Display) -> CallError {
         self.poisoned = true;
         self.traps += 1;
-        CallError::Rubbish(bounded(what))
+        CallError::Invalid(bounded(what.to_string()))
     }
 
     /// Returns the error for a refusal after which the instance cannot continue, and poisons it.
-    pub fn refused_for_good(&mut self, words: String) -> CallError {
+    pub fn refused_permanently(&mut self, words: String) -> CallError {
         self.poisoned = true;
         CallError::refused(words)
     }

@@ -37,7 +37,7 @@ impl IpamPlugin {
     pub fn start(&mut self, me: &Identity) -> Result<(), CallError> {
         let policy = self.instance.world.sampan_ipam_policy();
         let started = self.instance.guarded.call(|store| policy.call_start(store, me))?;
-        started.map_err(|words| self.instance.guarded.refused_for_good(words))
+        started.map_err(|words| self.instance.guarded.refused_permanently(words))
     }
 
     /// Passes the addresses that pods already have.
@@ -54,15 +54,15 @@ impl IpamPlugin {
     /// # Errors
     /// `Refused` with the plugin's message if it has no address; the instance can be called again. After any other
     /// error it cannot be used.
-    pub fn claim(
+    pub fn claim<E: std::fmt::Display>(
         &mut self,
         pod: &Pod,
-        check: impl FnOnce(Ipv4Addr) -> Result<(), String>,
+        check: impl FnOnce(Ipv4Addr) -> Result<(), E>,
     ) -> Result<Ipv4Addr, CallError> {
         let policy = self.instance.world.sampan_ipam_policy();
         let answer = self.instance.guarded.call(|store| policy.call_claim(store, pod))?;
         let address = Ipv4Addr::from(answer.map_err(CallError::refused)?);
-        check(address).map_err(|what| self.instance.guarded.rubbish(what))?;
+        check(address).map_err(|what| self.instance.guarded.invalid(what))?;
         Ok(address)
     }
 

@@ -32,7 +32,7 @@ pub use breaker::CircuitBreaker;
 pub use cache::digest_of;
 pub use compiler::{Compiler, compile_for_parent};
 pub use engine::{Limits, Loaded, PluginEngine};
-pub use error::{CallError, LoadError};
+pub use error::{CallError, InvalidAnswer, LoadError};
 pub use figures::Figures;
 pub use inspect::{Description, Inspection};
 pub use precompiled::Precompiled;

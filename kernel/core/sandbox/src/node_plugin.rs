@@ -25,14 +25,14 @@ macro_rules! node_plugin {
             /// Returns the resources that the plugin watches.
             ///
             /// # Errors
-            /// If the call fails; `Rubbish` if there are too many resources.
+            /// If the call fails; `Invalid` if there are too many resources.
             pub fn watches(&mut self) -> Result<Vec<String>, $crate::CallError> {
                 let policy = self.instance.world.$policy();
                 let watches = self.instance.guarded.call(|store| policy.call_watches(store))?;
                 let most = $crate::node_plugin::MAX_WATCHES;
                 if watches.len() > most {
                     let what = format!("it watches {} resources, and {most} are the limit", watches.len());
-                    return Err(self.instance.guarded.rubbish(what));
+                    return Err(self.instance.guarded.invalid(what));
                 }
                 Ok(watches)
             }
@@ -48,7 +48,7 @@ macro_rules! node_plugin {
                 tables.sort();
                 tables.dedup();
                 let started = self.instance.guarded.call(|store| policy.call_start(store, me))?;
-                started.map_err(|words| self.instance.guarded.refused_for_good(words))?;
+                started.map_err(|words| self.instance.guarded.refused_permanently(words))?;
                 self.tables = tables;
                 Ok(&self.tables)
             }
@@ -66,8 +66,8 @@ macro_rules! node_plugin {
             ) -> Result<Vec<Op>, $crate::CallError> {
                 let policy = self.instance.world.$policy();
                 let answer = self.instance.guarded.call(|store| policy.call_plan(store, deltas))?;
-                let ops = answer.map_err(|words| self.instance.guarded.refused_for_good(words))?;
-                check(&ops, &self.tables, bounds, sum).map_err(|what| self.instance.guarded.rubbish(what))?;
+                let ops = answer.map_err(|words| self.instance.guarded.refused_permanently(words))?;
+                check(&ops, &self.tables, bounds, sum).map_err(|what| self.instance.guarded.invalid(what))?;
                 sum.apply(&ops);
                 Ok(ops)
             }

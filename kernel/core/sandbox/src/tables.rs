@@ -1,4 +1,5 @@
 //! Tables of typed entries: the sum of the operations of a node's plugin, and the checks that all its worlds share.
+use crate::{InvalidAnswer, error::invalid};
 use std::{
     collections::BTreeMap,
     fmt::{Debug, Display},
@@ -17,7 +18,7 @@ pub trait TableEntry: Clone + Debug + Eq {
     fn table_of(key: &Self::Key) -> Self::Table;
     fn set(self) -> Self::Op;
     fn remove(key: Self::Key) -> Self::Op;
-    fn said(op: &Self::Op) -> TableChange<'_, Self>;
+    fn change_of(op: &Self::Op) -> TableChange<'_, Self>;
 }
 
 /// An entry in one table, and the entry of the same key in another.
@@ -54,7 +55,7 @@ macro_rules! tabled {
                 Op::Remove(key)
             }
 
-            fn said(op: &Op) -> $crate::tables::TableChange<'_, Self> {
+            fn change_of(op: &Op) -> $crate::tables::TableChange<'_, Self> {
                 match op {
                     Op::Set(entry) => $crate::tables::TableChange::Set(entry),
                     Op::Remove(key) => $crate::tables::TableChange::Remove(key),
@@ -128,7 +129,7 @@ impl<E: TableEntry> Tables<E> {
     /// Applies operations that were checked.
     pub(crate) fn apply(&mut self, ops: &[E::Op]) {
         for op in ops {
-            match E::said(op) {
+            match E::change_of(op) {
                 TableChange::Set(entry) => self.insert(entry.clone()),
                 TableChange::Remove(key) => {
                     let table = E::table_of(key);
@@ -172,28 +173,28 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
         ops: &'a [E::Op],
         filled: &[E::Table],
         before: &Tables<E>,
-        check_entry: impl Fn(&E) -> Result<(), String>,
-    ) -> Result<Self, String> {
+        check_entry: impl Fn(&E) -> Result<(), InvalidAnswer>,
+    ) -> Result<Self, InvalidAnswer> {
         if ops.len() > MAX_OPS {
-            return Err(format!("a plan of {} operations: {MAX_OPS} are the limit", ops.len()));
+            return Err(invalid!("a plan of {} operations: {MAX_OPS} are the limit", ops.len()));
         }
         let mut after = EntriesAfterPlan(BTreeMap::new());
         for (number, op) in ops.iter().enumerate() {
-            let (key, entry) = match E::said(op) {
+            let (key, entry) = match E::change_of(op) {
                 TableChange::Set(entry) => (entry.key(), Some(entry)),
                 TableChange::Remove(key) => (key.clone(), None),
             };
-            let refused = |why: String| {
+            let refused = |why: InvalidAnswer| {
                 let verb = if entry.is_some() { "set" } else { "remove" };
-                format!("operation {number} of its plan ({verb} {key}): {why}")
+                invalid!("operation {number} of its plan ({verb} {key}): {why}")
             };
             let table = E::table_of(&key);
             if !filled.contains(&table) {
-                return Err(refused(format!("it does not fill the table {table}")));
+                return Err(refused(invalid!("it does not fill the table {table}")));
             }
             match entry {
                 Some(entry) => check_entry(entry).map_err(refused)?,
-                None if !after.is_there(&key, before) => return Err(refused("there is no such entry".to_owned())),
+                None if !after.is_there(&key, before) => return Err(refused(invalid!("there is no such entry"))),
                 None => {}
             }
             after.0.insert(key, (entry, number));
@@ -207,14 +208,14 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
         planned.map_or(before.get(key).is_some(), |(entry, _)| entry.is_some())
     }
 
-    fn check_counts(&self, filled: &[E::Table], before: &Tables<E>) -> Result<(), String> {
+    fn check_counts(&self, filled: &[E::Table], before: &Tables<E>) -> Result<(), InvalidAnswer> {
         for table in filled {
             let of_table = || self.0.iter().filter(|(key, _)| E::table_of(key) == *table);
             let new = of_table().filter(|(key, (entry, _))| entry.is_some() && before.get(key).is_none());
             let gone = of_table().filter(|(key, (entry, _))| entry.is_none() && before.get(key).is_some());
             let count = (before.count(*table) + new.count()).saturating_sub(gone.count());
             if count > MAX_ENTRIES {
-                return Err(format!(
+                return Err(invalid!(
                     "its plan leaves {count} entries in the table {table}: {MAX_ENTRIES} are the limit"
                 ));
             }
@@ -232,11 +233,11 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
         before: &Tables<E>,
         named: impl Fn(&E::Key) -> bool,
         names: impl Fn(&E) -> Vec<E::Key>,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidAnswer> {
         let missing = |entry: &E| names(entry).into_iter().find(|key| !self.is_there(key, before));
         for (key, (entry, number)) in &self.0 {
             if let Some(missing) = entry.and_then(missing) {
-                return Err(format!(
+                return Err(invalid!(
                     "operation {number} of its plan (set {key}): there is no {missing}"
                 ));
             }
@@ -246,7 +247,7 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
         }
         for entry in before.entries().filter(|entry| !self.0.contains_key(&entry.key())) {
             if let Some(missing) = missing(entry) {
-                return Err(format!(
+                return Err(invalid!(
                     "its plan removes the {missing}, which the {} name",
                     entry.key()
                 ));

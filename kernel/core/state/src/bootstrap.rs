@@ -60,7 +60,7 @@ pub fn reset_to_single_member(
     member: u64,
     keep: impl Fn(&Key, &Object) -> bool,
 ) -> Result<(Store, Header), ReplicaError> {
-    let log = Log::new(recovered).map_err(ReplicaError::Log)?;
+    let log = Log::new(recovered).map_err(|gap| ReplicaError::Log(gap.to_string()))?;
     for entry in log.all() {
         apply_entry(&mut store, entry)?;
     }

@@ -41,7 +41,7 @@ pub use grants::Grant;
 pub use log::{Persisted, Recovered};
 pub use merge::merge_patch;
 pub use raft::eraftpb;
-pub use replica::{Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, Role, give_state};
+pub use replica::{Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, Role, announce_state};
 pub use snapshot::{Event, EventKind, Snapshot};
 pub use store::{Applied, Committed, RETENTION_LEVEL, Store, digest_of};
 pub use view::{OVERDUE, OVERDUE_LEVEL, SIDECARS_LEVEL, holds_quota};

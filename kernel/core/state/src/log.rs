@@ -64,10 +64,19 @@ pub struct Log {
     pub applied: u64,
 }
 
+/// Entries that a recovered log lacks.
+#[derive(Debug, thiserror::Error)]
+pub enum LogGap {
+    #[error("entry {expected} is missing, the next one is {next}")]
+    Within { expected: u64, next: u64 },
+    #[error("entries up to {commit} were committed, and those after {last} are missing")]
+    AtEnd { commit: u64, last: u64 },
+}
+
 impl Log {
     /// # Errors
-    /// If entries are missing, as text.
-    pub fn new(mut recovered: Recovered) -> Result<Self, String> {
+    /// If entries are missing.
+    pub fn new(mut recovered: Recovered) -> Result<Self, LogGap> {
         let Recovered {
             checkpoint_index: index,
             checkpoint_term: term,
@@ -81,7 +90,10 @@ impl Log {
         }
         for (entry, expected) in entries.iter().zip(*index + 1..) {
             if entry.index != expected {
-                return Err(format!("entry {expected} is missing, the next one is {}", entry.index));
+                return Err(LogGap::Within {
+                    expected,
+                    next: entry.index,
+                });
             }
         }
         // The checkpoint may be newer than the last record.
@@ -91,10 +103,10 @@ impl Log {
         }
         let last = *index + entries.len() as u64;
         if hard_state.commit > last {
-            return Err(format!(
-                "entries up to {} were committed, and those after {last} are missing",
-                hard_state.commit
-            ));
+            return Err(LogGap::AtEnd {
+                commit: hard_state.commit,
+                last,
+            });
         }
         let bytes = recovered.entries.iter().map(weight).sum();
         Ok(Log {

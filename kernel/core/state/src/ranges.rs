@@ -25,26 +25,30 @@ pub fn note(ranges: &ClusterRanges, status: &mut Value) {
     }
 }
 
+/// A cluster has these ranges instead of the requested ones.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this cluster was made with --cluster-cidr {} --service-cidr {}, which cannot be changed: leave both out, or make a new \
+     cluster in another --data-dir", .0.pods, .0.services
+)]
+pub struct RangesMismatch(ClusterRanges);
+
 /// Checks that a cluster has the requested ranges.
 ///
 /// # Errors
 /// The cluster's ranges, and what to do.
-pub fn check(asked: &ClusterRanges, has: &ClusterRanges) -> Result<(), String> {
+pub fn check(asked: &ClusterRanges, has: &ClusterRanges) -> Result<(), RangesMismatch> {
     if asked == has {
         return Ok(());
     }
-    Err(format!(
-        "this cluster was made with --cluster-cidr {} --service-cidr {}, which cannot be changed: leave both out, or make a new \
-         cluster in another --data-dir",
-        has.pods, has.services
-    ))
+    Err(RangesMismatch(*has))
 }
 
 /// Does the same as [`check`] for the ranges given at a server's start, if any.
 ///
 /// # Errors
 /// As [`check`].
-pub fn check_given(asked: Option<ClusterRanges>, state: &Snapshot) -> Result<(), String> {
+pub fn check_given(asked: Option<ClusterRanges>, state: &Snapshot) -> Result<(), RangesMismatch> {
     let has = of(state);
     check(&asked.unwrap_or(has), &has)
 }

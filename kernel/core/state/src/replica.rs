@@ -122,7 +122,7 @@ impl Replica {
         };
         let node = RawNode::new(
             &config,
-            Log::new(recovered).map_err(ReplicaError::Log)?,
+            Log::new(recovered).map_err(|gap| ReplicaError::Log(gap.to_string()))?,
             &slog::Logger::root(slog::Discard, slog::o!()),
         )?;
         let mut replica = Replica {
@@ -444,7 +444,7 @@ impl Replica {
 
 /// Changes a `MsgSnapshot` message to announce the state with this header, which may be newer than the one that the
 /// message was created for.
-pub fn give_state(message: &mut Message, header: &Header) {
+pub fn announce_state(message: &mut Message, header: &Header) {
     message.mut_snapshot().metadata = Some(SnapshotMetadata {
         conf_state: header.members.clone(),
         index: header.index,

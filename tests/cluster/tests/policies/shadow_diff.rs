@@ -10,7 +10,8 @@ use sampan_api::{
         plugins_client::PluginsClient,
     },
 };
-use sampan_server::{BuiltinPlugin, features::Build, policies::replay::Writer};
+use sampan_scheduling::recording::Writer;
+use sampan_server::{BuiltinPlugin, features::Build};
 use serde_json::json;
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Instant};
 use tonic::transport::Channel;

@@ -45,7 +45,7 @@ async fn swap(plane: &ControlPlane, number: usize) {
 }
 
 /// Returns the node and the scheduler of each pod. Panics if a pod is bound twice.
-async fn observe(mut changes: sampan_server::replica::Changes, pods: usize) -> BTreeMap<String, (String, String)> {
+async fn observe(mut changes: sampan_replica::Changes, pods: usize) -> BTreeMap<String, (String, String)> {
     let mut bound = BTreeMap::new();
     while bound.len() < pods {
         let batch = tokio::time::timeout(TIMEOUT, changes.next()).await;

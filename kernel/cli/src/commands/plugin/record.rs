@@ -8,7 +8,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::RecordRequest};
-use sampan_server::policies::replay::Writer;
+use sampan_scheduling::recording::Writer;
 use std::{
     io::{self, Write},
     path::PathBuf,

@@ -10,7 +10,10 @@ use crate::{
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::PlacedAnew};
-use sampan_server::policies::replay::{self, Compared, Difference, Recording, Scenario, SimulationResult, Source};
+use sampan_scheduling::{
+    recording::Recording,
+    replay::{self, Compared, Difference, Scenario, SimulationResult, Source},
+};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -268,7 +271,7 @@ impl<'a> ReplayReport<'a> {
 }
 
 fn compared(one: &Replayed<'_>) -> Value {
-    let difference = |one: &Difference| json!({"line": one.line, "pod": one.pod, "recorded": one.recorded, "said": one.said, "why": one.why});
+    let difference = |one: &Difference| json!({"line": one.line, "pod": one.pod, "recorded": one.recorded, "said": one.replayed, "why": one.why});
     let all = &one.compared;
     json!({
         "policy": one.policy.name, "decisions": all.decisions, "allTheSame": all.all_the_same(),
@@ -326,7 +329,7 @@ fn differences(all: &[Difference], policy: &str, wide: bool) -> String {
             one.line.to_string(),
             one.pod.clone(),
             or_none(&one.recorded),
-            or_none(&one.said),
+            or_none(&one.replayed),
         ];
         row.extend(wide.then(|| or_none(&one.why)));
         table.row(row);

@@ -6,18 +6,19 @@ use super::{
 };
 use crate::{
     builtins::components,
-    clock::now_millis,
     features::{self, Build, Feature},
     membership::pod_range,
-    new_object,
-    peers::{self, Peer, is_better, members},
-    ranges,
+    new_object, ranges,
     token::{Role, Token},
 };
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     dual_stack::{ClusterRanges, DualStackRange},
     rpc, validate,
+};
+use sampan_replica::{
+    clock::now_millis,
+    peers::{self, Peer, is_better, members},
 };
 use sampan_state::Snapshot;
 use serde_json::json;

@@ -9,11 +9,12 @@ use super::{
     membership::Membership,
     nodes::Nodes,
     objects::Objects,
+    peer_service::PeersService,
     plugins::Plugins,
     runtime::Runtime,
     volumes::Volumes,
 };
-use crate::{peers::PeersService, transport_threads::TransportThreads};
+use crate::transport_threads::TransportThreads;
 use futures::{FutureExt, future::join_all};
 use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,

@@ -3,11 +3,7 @@
 mod contacts;
 pub mod leases;
 
-use crate::{
-    metrics,
-    peers::Peers,
-    replica::{ReplicaHandle, leads},
-};
+use crate::metrics;
 use contacts::{Contacts, FAILOVER_TIMEOUT};
 use parking_lot::Mutex;
 use sampan_api::{
@@ -15,6 +11,7 @@ use sampan_api::{
     rpc::{HeardRequest, peers_client::PeersClient},
     time::Timestamp,
 };
+use sampan_replica::{ReplicaHandle, leads, peers::Peers};
 use serde_json::{Value, json};
 use std::{
     collections::{HashMap, HashSet},

@@ -3,15 +3,17 @@
 //! Keeps the invariant S14 of `docs/state.md`.
 use super::{ApiServer, authorization, caller, join::JoinHandler};
 use crate::{
-    clock::now_millis,
     membership::leadership,
-    peers::{self, Peer, members},
     token::{Role, Token},
 };
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     plan::Deletion,
     rpc::{self, membership_client::MembershipClient},
+};
+use sampan_replica::{
+    clock::now_millis,
+    peers::{self, Peer, members},
 };
 use sampan_state::Snapshot;
 use serde_json::json;

@@ -18,6 +18,7 @@ mod nodes;
 mod objects;
 mod offload;
 mod pagination;
+mod peer_service;
 mod plugins;
 mod pod_connection;
 mod removed;
@@ -43,13 +44,7 @@ pub use removed::serve_unavailable;
 pub(crate) use server_clocks::keep_time;
 pub(crate) use volumes::move_volumes;
 
-use crate::{
-    features::Build,
-    peers::Peers,
-    pki::Authority,
-    policies::{EventRecorder, Policies},
-    replica::ReplicaHandle,
-};
+use crate::{features::Build, pki::Authority, plugin_supervisor::Policies};
 pub(crate) use authentication::{AccountTokens, caller, kept_objects};
 pub(crate) use authorization::roles;
 pub(crate) use join::spec_of;
@@ -57,6 +52,8 @@ pub(crate) use objects::chain::Author;
 pub(crate) use offload::computing;
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;
 use sampan_tls::{Credentials, Renewer};
 use std::{

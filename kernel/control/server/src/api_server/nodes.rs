@@ -68,7 +68,7 @@ async fn listen(
         let answer = rpc::HeartbeatResponse {
             interval_ms: api.liveness.interval_ms(),
             servers: api.peers.book().all().into_iter().map(|peer| peer.address).collect(),
-            clock_ms: Some(crate::clock::now_millis()),
+            clock_ms: Some(sampan_replica::clock::now_millis()),
         };
         if answers.send(Ok(answer)).await.is_err() {
             return;

@@ -3,8 +3,8 @@
 //! While one server's clock agrees with the time, nobody can tell which clock is wrong, and the time goes on. Every server
 //! checks this for itself, since followers also use the time.
 use super::ApiServer;
-use crate::{clock, peers::Peer, replica::MAX_CLOCK_SKEW_MS};
 use jiff::SignedDuration;
+use sampan_replica::{MAX_CLOCK_SKEW_MS, clock, peers::Peer};
 use std::{sync::Arc, time::Duration};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,8 +1,8 @@
 //! Streams a snapshot to a client; the first chunk names the cluster and the revision.
 use super::ResponseStream;
-use crate::replica::state_chunks;
 use futures::StreamExt as _;
 use sampan_api::rpc::SnapshotPiece;
+use sampan_replica::state_chunks;
 use sampan_state::{Header, Store};
 
 /// Streams the bytes of a checkpoint.

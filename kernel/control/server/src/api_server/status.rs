@@ -1,14 +1,16 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
 use super::ApiServer;
 use crate::{
-    clock, disk_usage,
+    disk_usage,
     features::{self, Build},
-    peers::{self, Peer},
-    replica::ReplicaStatus,
 };
 use sampan_api::{
     ApiError, Key,
     rpc::{self, StatusRequest, StatusResponse, cluster_client::ClusterClient},
+};
+use sampan_replica::{
+    ReplicaStatus, clock,
+    peers::{self, Peer},
 };
 use sampan_state::Snapshot;
 use std::time::Duration;

@@ -3,12 +3,12 @@
 //! They are megabytes, and this build runs them from the binary, so a new cluster stores them after its start. Until then it
 //! has one server and only plugins without a configuration, which any build replaces with its own when it starts. Whatever
 //! ends that state calls [`store`] first: a server's join, and the write of a Plugin object.
-use crate::replica::ReplicaHandle;
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Selection,
     plugin::{self, PluginSpec},
 };
+use sampan_replica::ReplicaHandle;
 use sampan_sandbox::Precompiled;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;

@@ -1,7 +1,7 @@
 //! The leader's work for CustomResourceDefinitions: deletes the objects of deleted ones, and retries names that were taken.
 //! The state removes a definition with its last object.
-use crate::leader_loop::LeaderLoop;
 use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, plan::Deletion};
+use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! Marks the servers that cannot serve clients in their Member objects, so that they leave the Service `kubernetes`. The leader
 //! knows them from Raft's heartbeats, and writes only changes.
 use super::CAUGHT_UP;
-use crate::{
+use sampan_api::{ApiError, Object, Operation, Plan, Selection, Write};
+use sampan_replica::{
+    ReplicaHandle, ReplicaStatus,
     leader_loop::while_leading,
     peers::{self, Peer},
-    replica::{ReplicaHandle, ReplicaStatus},
 };
-use sampan_api::{ApiError, Object, Operation, Plan, Selection, Write};
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::{collections::HashMap, convert::Infallible, time::Duration};

@@ -2,7 +2,6 @@
 //! result. `enrolled.json` is written last, so an interrupted join is simply repeated.
 use crate::{
     features::Build,
-    peers::Peer,
     pki::{self, KeyPair, fingerprint, private_dir, read_small, write_private},
     token::{Role, Token},
 };
@@ -12,6 +11,7 @@ use sampan_api::{
     dual_stack::ClusterRanges,
     rpc::{JoinRequest, JoinResponse, membership_client::MembershipClient},
 };
+use sampan_replica::peers::Peer;
 use sampan_tls::{
     Certificate, CertificateRejected, CredentialsError, Dialer, Request, Tcp, Validity,
     files::{read_pair, write_pair},

@@ -1,9 +1,6 @@
 //! Transfers leadership to a member that an administrator chooses.
-use crate::{
-    peers::Peer,
-    replica::{ReplicaHandle, ReplicaStatus},
-};
 use sampan_api::{ApiError, Reason};
+use sampan_replica::{ReplicaHandle, ReplicaStatus, peers::Peer};
 use std::time::{Duration, Instant};
 
 /// Time for the new leader to take over. It needs the whole log first.

@@ -13,12 +13,12 @@ pub mod removal;
 pub mod status;
 pub mod token;
 
-use crate::{
-    features,
-    peers::{Peer, members},
-    replica::{ReplicaHandle, ReplicaStatus},
-};
+use crate::features;
 use sampan_api::ApiError;
+use sampan_replica::{
+    ReplicaHandle, ReplicaStatus,
+    peers::{Peer, members},
+};
 use sampan_state::{
     Snapshot,
     eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2},
@@ -93,7 +93,7 @@ fn change(kind: ConfChangeType, member: u64) -> ConfChangeV2 {
 }
 
 /// Keeps the address book and, while this member leads, Raft's members equal to the members in the state.
-pub async fn keep(replica: ReplicaHandle, peers: Arc<crate::peers::Peers>, closing: CancellationToken) {
+pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peers>, closing: CancellationToken) {
     let mut leading = replica.leadership();
     let mut known = None;
     loop {
@@ -175,7 +175,7 @@ async fn apply_step(replica: &ReplicaHandle, step: &MembershipStep) {
 
 /// Waits until a Member object changes.
 pub async fn changed(replica: &ReplicaHandle, since: Snapshot) {
-    replica.changed_since(since, &[crate::peers::RESOURCE]).await;
+    replica.changed_since(since, &[sampan_replica::peers::RESOURCE]).await;
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Ranges of pod addresses. Each node has one, and each server, since it may become a node.
-use crate::peers::{self, member};
 use sampan_api::{
     ApiError, Key, Object, Reason, Selection,
     dual_stack::{self, ClusterRanges, DualStackRange},
 };
+use sampan_replica::peers::{self, member};
 use sampan_state::Snapshot;
 use serde_json::Value;
 

@@ -3,9 +3,11 @@
 use crate::{
     StartError,
     features::{self, Build},
-    peers::{Peers, member, members},
     pki::{PkiError, read_small, write_private},
-    replica::ReplicaHandle,
+};
+use sampan_replica::{
+    ReplicaHandle,
+    peers::{Peers, member, members},
 };
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

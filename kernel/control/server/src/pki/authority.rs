@@ -5,7 +5,7 @@
 //!
 //! Keeps the invariant C2 of `docs/security.md`.
 use super::{
-    identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX, member_host},
+    identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX},
     request::{self, RequestError, SigningRequest},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -15,6 +15,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SigningKey,
     SubjectPublicKeyInfo,
 };
+use sampan_replica::peers::member_host;
 use sampan_tls::{
     Certificate, KeyPair, Lifetimes, Validity,
     files::{private_dir, read_small, write_private},

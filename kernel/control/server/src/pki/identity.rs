@@ -132,11 +132,6 @@ impl Identity {
     }
 }
 
-/// Returns the host name in a member's certificate that other members verify, whatever its address.
-pub fn member_host(name: &str) -> String {
-    format!("{name}.member.sampan")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ mod validity;
 
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
 pub use front_proxy::FRONT_PROXY_CLIENT;
-pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX, member_host};
+pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX};
 pub use request::{RequestError, SigningRequest};
 pub use validity::{BoundObject, Validity};
 

@@ -10,15 +10,16 @@ mod scrape;
 mod store;
 mod usage;
 
-pub use store::{SampleStore, Samples};
+pub use store::SampleStore;
 
-use crate::{api_server::ApiServer, replica::leads};
+use crate::api_server::ApiServer;
 use futures::{
     StreamExt,
     future::{AbortHandle, abortable},
     stream::FuturesUnordered,
 };
 use sampan_api::{ApiError, Key, Object, Selection, validate::autoscaling::sample_seconds};
+use sampan_replica::leads;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use usage::UsageCache;
 
@@ -69,22 +70,22 @@ enum ReadError {
 }
 
 /// Samples the metrics of all autoscalers while this member leads, until the server closes.
-pub async fn run(api: Arc<ApiServer>) {
+pub async fn run(api: Arc<ApiServer>, samples: Arc<SampleStore>) {
     let mut leadership = api.replica.leadership();
     while let Some(Some(term)) = api.closing.run_until_cancelled(leads(&mut leadership)).await {
         let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
         tokio::select! {
             () = api.closing.cancelled() => return,
             () = lost => {}
-            () = follow(&api) => {}
+            () = follow(&api, &samples) => {}
         }
-        api.policies.samples.clear();
+        samples.clear();
         api.closing.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
     }
 }
 
 /// Runs one sampler for each autoscaler. Returns when changes were missed.
-async fn follow(api: &ApiServer) {
+async fn follow(api: &ApiServer, samples: &SampleStore) {
     let state = api.replica.snapshot();
     let Ok(mut changes) = api.replica.watch_only(state.revision(), vec![AUTOSCALERS.to_owned()]) else {
         return;
@@ -103,11 +104,11 @@ async fn follow(api: &ApiServer) {
             }
             if let Some((_, sampler)) = running.remove(&key) {
                 sampler.abort();
-                api.policies.samples.remove(&key);
+                samples.remove(&key);
                 usage.clear();
             }
             if let Some(autoscaler) = autoscaler {
-                let (sampler, handle) = abortable(sampler::run(api, &usage, key.clone(), autoscaler.clone()));
+                let (sampler, handle) = abortable(sampler::run(api, samples, &usage, key.clone(), autoscaler.clone()));
                 samplers.push(sampler);
                 running.insert(key, (autoscaler, handle));
             }

@@ -1,6 +1,7 @@
 //! Takes the samples of one autoscaler: finds the pods of each metric, reads them, and turns counters into rates.
 use super::{
-    ReadError, Reading, custom_target::CustomTarget, exposition::SeriesSum, scrape::scrape, usage::UsageCache,
+    ReadError, Reading, SampleStore, custom_target::CustomTarget, exposition::SeriesSum, scrape::scrape,
+    usage::UsageCache,
 };
 use crate::api_server::ApiServer;
 use futures::future::join_all;
@@ -49,8 +50,8 @@ struct Sampler<'a> {
 }
 
 /// Publishes samples until the future is dropped.
-pub async fn run(api: &ApiServer, usage: &UsageCache, key: Key, autoscaler: Arc<Object>) {
-    let (spec, store) = (autoscaler.field_value("spec"), &api.policies.samples);
+pub async fn run(api: &ApiServer, store: &SampleStore, usage: &UsageCache, key: Key, autoscaler: Arc<Object>) {
+    let spec = autoscaler.field_value("spec");
     let (Some(seconds), Some(metrics)) = (sample_seconds(&autoscaler), spec["metrics"].as_array()) else {
         return;
     };

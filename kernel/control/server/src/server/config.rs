@@ -5,19 +5,16 @@ use crate::{
     enroll::Enrolled,
     features::Build,
     membership::pod_range,
-    peers::member,
     ranges,
     snapshot_schedule::SnapshotSchedule,
     system_objects,
 };
 use sampan_api::dual_stack::ClusterRanges;
+use sampan_replica::peers::member;
 use sampan_sandbox::Compiler;
 use sampan_state::Snapshot;
 use sampan_tls::Lifetimes;
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
-
-/// Default quota of the state, in bytes.
-pub const QUOTA: u64 = 8 << 30;
 
 /// Default time without a heartbeat after which a node counts as lost. Kubernetes had the same default for a long time.
 pub const NODE_GRACE: Duration = Duration::from_secs(40);
@@ -91,7 +88,7 @@ impl ServerConfig {
             names: Vec::new(),
             cluster_name: "sampan".to_owned(),
             builtin_plugins: Vec::new(),
-            quota_bytes: QUOTA,
+            quota_bytes: sampan_replica::DEFAULT_QUOTA,
             node_grace: NODE_GRACE,
             event_ttl: Duration::from_secs(60 * 60),
             pod_gc: crate::PodGcConfig::default(),

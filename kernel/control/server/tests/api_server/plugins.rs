@@ -5,7 +5,8 @@ use sampan_api::{
     plugin::{Mode, World},
     rpc::{self, plugins_client::PluginsClient},
 };
-use sampan_server::{BUILTIN, BuiltinPlugin, Server};
+use sampan_plugin_host::BUILTIN;
+use sampan_server::{BuiltinPlugin, Server};
 use serde_json::json;
 
 fn builtin(name: &'static str, bytes: &'static [u8], mode: Mode) -> BuiltinPlugin {

@@ -1,5 +1,6 @@
 //! Checks a controller's plan and converts it to the kernel's types.
 use super::types;
+use crate::{InvalidAnswer, error::invalid};
 use sampan_api::{Key, MAX_OBJECT_BYTES, Object, Operation, Write, definition, kinds, plan::Deletion};
 use serde_json::Value;
 use std::time::Duration;
@@ -45,9 +46,9 @@ pub(super) fn guest_key(key: &Key) -> types::Key {
 ///
 /// # Errors
 /// The first invalid write, and why.
-pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, String> {
+pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, InvalidAnswer> {
     if plan.writes.len().max(plan.wake_ups.len()) > MAX_WRITES || plan.events.len() > MAX_EVENTS {
-        let what = format!(
+        let what = invalid!(
             "a plan of {} writes, {} events and {} wake-ups is too large",
             plan.writes.len(),
             plan.events.len(),
@@ -59,7 +60,7 @@ pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, String> {
         .writes
         .into_iter()
         .enumerate()
-        .map(|(number, write)| kernel_write(write).map_err(|why| format!("write {number} of its plan: {why}")));
+        .map(|(number, write)| kernel_write(write).map_err(|why| invalid!("write {number} of its plan: {why}")));
     let events = plan.events.into_iter().map(|event| PolicyEvent {
         about: kernel_key(&event.about),
         warning: event.severity == types::Severity::Warning,
@@ -78,16 +79,17 @@ pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, String> {
 }
 
 /// Checks that a controller may write objects of a built-in resource under this key.
-fn check_key(key: &Key) -> Result<(), String> {
-    let kind = kinds::of_resource(&key.resource).ok_or_else(|| format!("no resource \"{}\" is known", key.resource))?;
+fn check_key(key: &Key) -> Result<(), InvalidAnswer> {
+    let kind =
+        kinds::of_resource(&key.resource).ok_or_else(|| invalid!("no resource \"{}\" is known", key.resource))?;
     if kind.namespaced == key.namespace.is_empty() {
-        return Err(format!(
+        return Err(invalid!(
             "{key} {} a namespace",
             if kind.namespaced { "needs" } else { "has no" }
         ));
     }
     if kind.governs_cluster() {
-        return Err(format!(
+        return Err(invalid!(
             "{key}: controllers cannot write objects of {}",
             kind.api_version
         ));
@@ -95,42 +97,42 @@ fn check_key(key: &Key) -> Result<(), String> {
     Ok(())
 }
 
-fn kernel_write(write: types::Write) -> Result<Write, String> {
+fn kernel_write(write: types::Write) -> Result<Write, InvalidAnswer> {
     let key = kernel_key(&write.key);
     // The server checks the scope and the kind of a custom resource, since they are part of the state.
     let is_custom = definition::is_custom_resource(&key.resource);
     if !is_custom {
         check_key(&key)?;
     }
-    let object = |json: &str| -> Result<Object, String> {
-        let object = Object::from_json(json.as_bytes()).map_err(|error| error.message)?;
+    let object = |json: &str| -> Result<Object, InvalidAnswer> {
+        let object = Object::from_json(json.as_bytes()).map_err(|error| InvalidAnswer(error.message))?;
         let own = if is_custom {
             Key::new(&key.resource, &object.metadata.namespace, &object.metadata.name)
         } else {
-            object.key().map_err(|error| error.message)?
+            object.key().map_err(|error| InvalidAnswer(error.message))?
         };
         let elsewhere = |own: &str, key: &str| !own.is_empty() && own != key;
         if own.resource != key.resource
             || (!key.name.is_empty() && own.name != key.name)
             || elsewhere(&own.namespace, &key.namespace)
         {
-            return Err(format!("the object is {own}, and its key {key}"));
+            return Err(invalid!("the object is {own}, and its key {key}"));
         }
         Ok(object)
     };
-    let patch = |json: &str| -> Result<Value, String> {
+    let patch = |json: &str| -> Result<Value, InvalidAnswer> {
         if json.len() > MAX_OBJECT_BYTES {
-            return Err(format!(
+            return Err(invalid!(
                 "the patch has {} bytes, and {MAX_OBJECT_BYTES} are the limit",
                 json.len()
             ));
         }
-        let value: Value =
-            sampan_api::json::read(json.as_bytes()).map_err(|error| format!("the patch is not valid JSON: {error}"))?;
+        let value: Value = sampan_api::json::read(json.as_bytes())
+            .map_err(|error| invalid!("the patch is not valid JSON: {error}"))?;
         if value.is_object() {
             Ok(value)
         } else {
-            Err("the patch is not a JSON object".to_owned())
+            Err(invalid!("the patch is not a JSON object"))
         }
     };
     let operation = match &write.operation {
@@ -142,7 +144,7 @@ fn kernel_write(write: types::Write) -> Result<Write, String> {
         types::Operation::Delete => Operation::Delete(Deletion::default()),
     };
     if key.name.is_empty() && !matches!(operation, Operation::Create(_)) {
-        return Err(format!("a key of {} has no name", key.resource));
+        return Err(invalid!("a key of {} has no name", key.resource));
     }
     Ok(Write {
         key,
@@ -170,7 +172,7 @@ mod tests {
     #[test]
     fn a_node_may_wake_thousands_of_ingresses() {
         assert_eq!(kernel_plan(wakes(10_000)).unwrap().wake_ups.len(), 10_000);
-        let error = kernel_plan(wakes(10_001)).unwrap_err();
+        let error = kernel_plan(wakes(10_001)).unwrap_err().to_string();
         assert_eq!(error, "a plan of 0 writes, 0 events and 10001 wake-ups is too large");
     }
 }

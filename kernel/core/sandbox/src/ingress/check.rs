@@ -8,7 +8,7 @@ use super::{
     Bounds, Certificate, Entry, EntryKey, HostName, Op, Path, Pool, Route, Routing, Table, VirtualHost,
     bounds::AddressRanges,
 };
-use crate::tables::EntriesAfterPlan;
+use crate::{InvalidAnswer, error::invalid, tables::EntriesAfterPlan};
 use sampan_api::validate::is_name;
 
 /// Limits of the backends in a pool and of the routes of a host.
@@ -23,7 +23,7 @@ const MAX_PATH_BYTES: usize = 16 << 10;
 ///
 /// # Errors
 /// The first refused operation, and why.
-pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, routing: &Routing) -> Result<(), String> {
+pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, routing: &Routing) -> Result<(), InvalidAnswer> {
     let reach = AddressRanges::of(bounds);
     let after = EntriesAfterPlan::of(ops, tables, routing, |entry| match entry {
         Entry::Pool(pool) => check_pool(pool, &reach),
@@ -46,51 +46,53 @@ fn short(text: &str) -> String {
     text.escape_debug().take(128).collect()
 }
 
-fn check_pool(pool: &Pool, reach: &AddressRanges) -> Result<(), String> {
+fn check_pool(pool: &Pool, reach: &AddressRanges) -> Result<(), InvalidAnswer> {
     if pool.name.is_empty() || pool.name.len() > MAX_NAME_BYTES {
         let length = pool.name.len();
-        return Err(format!("a name has 1 to {MAX_NAME_BYTES} bytes, and this one {length}"));
+        return Err(invalid!(
+            "a name has 1 to {MAX_NAME_BYTES} bytes, and this one {length}"
+        ));
     }
     if pool.backends.len() > MAX_BACKENDS {
         let count = pool.backends.len();
-        return Err(format!("{count} backends: {MAX_BACKENDS} are the limit"));
+        return Err(invalid!("{count} backends: {MAX_BACKENDS} are the limit"));
     }
     for backend in &pool.backends {
         let address = backend.address;
         if !reach.covers(address) {
-            return Err(format!(
+            return Err(invalid!(
                 "the backend {address} is not the address of a pod or a Service"
             ));
         }
         if backend.port == 0 {
-            return Err(format!("the backend {address} has port 0"));
+            return Err(invalid!("the backend {address} has port 0"));
         }
     }
     Ok(())
 }
 
-fn check_host(host: &HostName) -> Result<(), String> {
+fn check_host(host: &HostName) -> Result<(), InvalidAnswer> {
     match host {
         HostName::Exact(name) | HostName::Wildcard(name) if !is_name(name) => {
-            Err(format!("\"{}\" is not a host name", short(name)))
+            Err(invalid!("\"{}\" is not a host name", short(name)))
         }
         _ => Ok(()),
     }
 }
 
-fn check_virtual_host(host: &VirtualHost) -> Result<(), String> {
+fn check_virtual_host(host: &VirtualHost) -> Result<(), InvalidAnswer> {
     check_host(&host.host)?;
     if host.routes.len() > MAX_ROUTES {
         let count = host.routes.len();
-        return Err(format!("{count} routes: {MAX_ROUTES} are the limit"));
+        return Err(invalid!("{count} routes: {MAX_ROUTES} are the limit"));
     }
     host.routes.iter().try_for_each(check_route)
 }
 
-fn check_route(route: &Route) -> Result<(), String> {
+fn check_route(route: &Route) -> Result<(), InvalidAnswer> {
     let (Path::Exact(path) | Path::Prefix(path)) = &route.path;
     if !path.starts_with('/') || path.len() > MAX_PATH_BYTES {
-        return Err(format!(
+        return Err(invalid!(
             "\"{}\" is not a path: it must begin with / and have at most {MAX_PATH_BYTES} bytes",
             short(path)
         ));
@@ -101,20 +103,20 @@ fn check_route(route: &Route) -> Result<(), String> {
         text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.bytes().all(plain)
     };
     if let Some(rewrite) = route.rewrite.as_ref().filter(|text| !is_sound(text)) {
-        return Err(format!("\"{}\" cannot be the path of a request", short(rewrite)));
+        return Err(invalid!("\"{}\" cannot be the path of a request", short(rewrite)));
     }
     if let Some(filter) = route.filter.as_ref().filter(|name| !is_name(name)) {
-        return Err(format!("\"{}\" is not the name of a filter", short(filter)));
+        return Err(invalid!("\"{}\" is not the name of a filter", short(filter)));
     }
     Ok(())
 }
 
-fn check_certificate(certificate: &Certificate, bounds: &Bounds) -> Result<(), String> {
+fn check_certificate(certificate: &Certificate, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     check_host(&certificate.host)?;
     let secret = &certificate.secret;
     if !bounds.secrets.contains(secret) {
         let (namespace, name) = (short(&secret.namespace), short(&secret.name));
-        return Err(format!("no Ingress names the Secret {namespace}/{name}"));
+        return Err(invalid!("no Ingress names the Secret {namespace}/{name}"));
     }
     Ok(())
 }

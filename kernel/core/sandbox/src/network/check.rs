@@ -7,7 +7,7 @@ use super::{
     Address, Bounds, Datapath, Destination, Entry, EntryKey, Family, Frontend, Op, PeerSet, PodRules, Pool, Range,
     Route, Rule, Scope, Table,
 };
-use crate::tables::EntriesAfterPlan;
+use crate::{InvalidAnswer, error::invalid, tables::EntriesAfterPlan};
 
 /// Limits of the backends of a frontend, members of a set, rules of a pod, and ports of a rule.
 const MAX_BACKENDS: usize = 10_000;
@@ -25,7 +25,7 @@ const MAX_AFFINITY_SECONDS: u32 = 86_400;
 ///
 /// # Errors
 /// The first refused operation, and why.
-pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, datapath: &Datapath) -> Result<(), String> {
+pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, datapath: &Datapath) -> Result<(), InvalidAnswer> {
     let after = EntriesAfterPlan::of(ops, tables, datapath, |entry| check_entry(entry, bounds))?;
     let is_set = |key: &EntryKey| matches!(key, EntryKey::Peers(_));
     after.check_references(datapath, is_set, |entry| {
@@ -40,7 +40,7 @@ pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, datapath: &Datapath)
     })
 }
 
-fn check_entry(entry: &Entry, bounds: &Bounds) -> Result<(), String> {
+fn check_entry(entry: &Entry, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     match entry {
         Entry::Route(route) => check_route(route, bounds),
         Entry::Frontend(frontend) => check_frontend(frontend, bounds),
@@ -49,11 +49,11 @@ fn check_entry(entry: &Entry, bounds: &Bounds) -> Result<(), String> {
     }
 }
 
-fn check_range(range: Range) -> Result<(), String> {
+fn check_range(range: Range) -> Result<(), InvalidAnswer> {
     if range.is_sound() {
         return Ok(());
     }
-    Err(format!("{range} is not a range: the bits beyond its prefix must be 0"))
+    Err(invalid!("{range} is not a range: the bits beyond its prefix must be 0"))
 }
 
 /// Escapes and shortens a text for an error message.
@@ -61,20 +61,20 @@ fn short(text: &str) -> String {
     text.escape_debug().take(128).collect()
 }
 
-fn check_route(route: &Route, bounds: &Bounds) -> Result<(), String> {
+fn check_route(route: &Route, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     check_range(route.range)?;
     let known = |name: &str| {
         bounds
             .nodes
             .get(name)
-            .ok_or_else(|| format!("there is no node {}", short(name)))
+            .ok_or_else(|| invalid!("there is no node {}", short(name)))
     };
     let (peer, via) = (known(&route.peer)?, known(&route.via)?);
     if route.peer == bounds.node || route.via == bounds.node {
-        return Err("it leads to this node itself".to_owned());
+        return Err(invalid!("it leads to this node itself"));
     }
     if !peer.pod_ranges.iter().any(|range| range.covers(route.range)) {
-        return Err(format!("the pods of node {} are not in this range", route.peer));
+        return Err(invalid!("the pods of node {} are not in this range", route.peer));
     }
     if let Some(own) = bounds.nodes.get(&bounds.node)
         && own
@@ -82,15 +82,15 @@ fn check_route(route: &Route, bounds: &Bounds) -> Result<(), String> {
             .iter()
             .any(|own| own.covers(route.range) || route.range.covers(*own))
     {
-        return Err("this node's own pods are in this range".to_owned());
+        return Err(invalid!("this node's own pods are in this range"));
     }
     if !via.addresses.contains(&route.underlay) {
-        return Err(format!("node {} has no address {}", route.via, route.underlay));
+        return Err(invalid!("node {} has no address {}", route.via, route.underlay));
     }
     Ok(())
 }
 
-fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), String> {
+fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     let key = frontend.key;
     let within = |ranges: &[Range], address| ranges.iter().any(|range| range.contains(address));
     let (family, allowed) = match (key.destination, frontend.scope) {
@@ -109,14 +109,14 @@ fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), String> {
         ),
     };
     if key.port == 0 {
-        return Err("port 0 is invalid".to_owned());
+        return Err(invalid!("port 0 is invalid"));
     }
     if !allowed {
         return Err(match frontend.scope {
-            Scope::Cluster => "the address is outside the Services' ranges".to_owned(),
-            Scope::LoadBalancer => "the address is outside the load balancers' ranges".to_owned(),
-            Scope::External => "no Service has this external address".to_owned(),
-            Scope::NodePort => format!(
+            Scope::Cluster => invalid!("the address is outside the Services' ranges"),
+            Scope::LoadBalancer => invalid!("the address is outside the load balancers' ranges"),
+            Scope::External => invalid!("no Service has this external address"),
+            Scope::NodePort => invalid!(
                 "a node port must be in {}-{} and at all addresses of the node",
                 bounds.node_ports.start(),
                 bounds.node_ports.end()
@@ -124,28 +124,31 @@ fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), String> {
         });
     }
     if frontend.service.len() > MAX_NAME_BYTES {
-        return Err(format!(
+        return Err(invalid!(
             "the Service's name has {} bytes: {MAX_NAME_BYTES} are the limit",
             frontend.service.len()
         ));
     }
     if frontend.affinity_seconds > MAX_AFFINITY_SECONDS {
-        return Err(format!(
+        return Err(invalid!(
             "an affinity of {} s: {MAX_AFFINITY_SECONDS} s are the limit",
             frontend.affinity_seconds
         ));
     }
     if frontend.sources.len() > MAX_PORTS {
-        return Err(format!("{} sources: {MAX_PORTS} are the limit", frontend.sources.len()));
+        return Err(invalid!(
+            "{} sources: {MAX_PORTS} are the limit",
+            frontend.sources.len()
+        ));
     }
     frontend.sources.iter().try_for_each(|range| check_range(*range))?;
     check_pool(&frontend.inside, family)?;
     frontend.outside.iter().try_for_each(|pool| check_pool(pool, family))
 }
 
-fn check_pool(pool: &Pool, family: Family) -> Result<(), String> {
+fn check_pool(pool: &Pool, family: Family) -> Result<(), InvalidAnswer> {
     if pool.backends.len() > MAX_BACKENDS {
-        return Err(format!(
+        return Err(invalid!(
             "{} backends: {MAX_BACKENDS} are the limit",
             pool.backends.len()
         ));
@@ -153,38 +156,38 @@ fn check_pool(pool: &Pool, family: Family) -> Result<(), String> {
     for backend in &pool.backends {
         let address: Address = backend.address;
         if address.family() != family {
-            return Err(format!("the backend {address} is of the other address family"));
+            return Err(invalid!("the backend {address} is of the other address family"));
         }
         if !address.is_unicast() {
-            return Err(format!("packets cannot be sent to a backend at {address}"));
+            return Err(invalid!("packets cannot be sent to a backend at {address}"));
         }
         if backend.port == 0 {
-            return Err(format!("the backend {address} has port 0"));
+            return Err(invalid!("the backend {address} has port 0"));
         }
     }
     Ok(())
 }
 
-fn check_peers(set: &PeerSet) -> Result<(), String> {
+fn check_peers(set: &PeerSet) -> Result<(), InvalidAnswer> {
     if set.name.is_empty() || set.name.len() > MAX_NAME_BYTES {
-        return Err(format!(
+        return Err(invalid!(
             "a name has 1 to {MAX_NAME_BYTES} bytes, and this one {}",
             set.name.len()
         ));
     }
     if set.members.len() > MAX_MEMBERS {
-        return Err(format!("{} members: {MAX_MEMBERS} are the limit", set.members.len()));
+        return Err(invalid!("{} members: {MAX_MEMBERS} are the limit", set.members.len()));
     }
     set.members.iter().try_for_each(|range| check_range(*range))
 }
 
-fn check_rules(rules: &PodRules, bounds: &Bounds) -> Result<(), String> {
+fn check_rules(rules: &PodRules, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     if !bounds.pods.contains(&rules.pod) {
-        return Err("no such pod is on this node".to_owned());
+        return Err(invalid!("no such pod is on this node"));
     }
     let count = rules.ingress.iter().chain(&rules.egress).map(Vec::len).sum::<usize>();
     if count > MAX_RULES {
-        return Err(format!("{count} rules: {MAX_RULES} are the limit"));
+        return Err(invalid!("{count} rules: {MAX_RULES} are the limit"));
     }
     rules
         .ingress
@@ -194,16 +197,16 @@ fn check_rules(rules: &PodRules, bounds: &Bounds) -> Result<(), String> {
         .try_for_each(check_ports)
 }
 
-fn check_ports(rule: &Rule) -> Result<(), String> {
+fn check_ports(rule: &Rule) -> Result<(), InvalidAnswer> {
     let ports = rule.ports.as_deref().unwrap_or_default();
     if ports.len() > MAX_PORTS {
-        return Err(format!(
+        return Err(invalid!(
             "{} ranges of ports in a rule: {MAX_PORTS} are the limit",
             ports.len()
         ));
     }
     match ports.iter().find(|ports| ports.first > ports.last) {
-        Some(ports) => Err(format!("{} to {} is not a range of ports", ports.first, ports.last)),
+        Some(ports) => Err(invalid!("{} to {} is not a range of ports", ports.first, ports.last)),
         None => Ok(()),
     }
 }

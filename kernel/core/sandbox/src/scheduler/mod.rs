@@ -79,7 +79,7 @@ impl SchedulerPlugin {
     /// pods, at least one. It fits the question, but whether its nodes and victims exist is not checked.
     ///
     /// # Errors
-    /// If the call fails; `Rubbish` if the answer does not fit the question.
+    /// If the call fails; `Invalid` if the answer does not fit the question.
     pub fn place(&mut self, pods: &[Pod], groups: &[PodGroup]) -> Result<Placement, CallError> {
         match &mut self.0 {
             ContractVersion::First(adapter) => adapter.place(pods, groups),
@@ -88,7 +88,7 @@ impl SchedulerPlugin {
                 let placed = instance.guarded.call(|store| policy.call_place(store, pods, groups))?;
                 match check::placement(pods, groups, &placed) {
                     Ok(()) => Ok(placed),
-                    Err(what) => Err(instance.guarded.rubbish(what)),
+                    Err(what) => Err(instance.guarded.invalid(what)),
                 }
             }
         }
@@ -109,7 +109,7 @@ impl SchedulerPlugin {
                 let explained = instance.guarded.call(|store| policy.call_explain(store, *pod, most))?;
                 match check::explanation(&explained, most) {
                     Ok(()) => Ok(explained),
-                    Err(what) => Err(instance.guarded.rubbish(what)),
+                    Err(what) => Err(instance.guarded.invalid(what)),
                 }
             }
         }

@@ -103,5 +103,5 @@ fn file_system(backing: &Backing) -> Option<&String> {
 pub fn require(holds: bool, otherwise: &str) -> Result<(), CallError> {
     holds
         .then_some(())
-        .ok_or_else(|| CallError::Rubbish(otherwise.to_owned()))
+        .ok_or_else(|| CallError::Invalid(otherwise.to_owned()))
 }

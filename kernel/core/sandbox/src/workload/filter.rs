@@ -86,7 +86,7 @@ pub enum Failed {
     #[error("it ended without a response")]
     Silent,
     #[error("it reported an error: {0}")]
-    Said(String),
+    Reported(String),
 }
 
 /// A loaded filter.

@@ -27,7 +27,7 @@ fn place(behaviour: &str) -> Result<Placement, String> {
     let mut plugin = plugin(behaviour);
     let placed = plugin.place(&pods(1..4), &[group]);
     placed.map_err(|error| match error {
-        CallError::Rubbish(words) => {
+        CallError::Invalid(words) => {
             assert!(matches!(plugin.place(&pods(1..2), &[]), Err(CallError::Poisoned)));
             words
         }
@@ -78,7 +78,7 @@ fn it_explains_at_most_as_much_as_was_asked_for() {
     assert_eq!(explained.verdicts[0].total, 3);
     let error = plugin("chatty").explain(&pod, 2).unwrap_err();
     assert!(
-        matches!(&error, CallError::Rubbish(words) if words == "3 verdicts where 2 were asked for"),
+        matches!(&error, CallError::Invalid(words) if words == "3 verdicts where 2 were asked for"),
         "{error}"
     );
 }

@@ -295,7 +295,7 @@ fn rubbish_is_told_by_what_it_is() {
         let mut plugin = controller();
         let error = plugin.reconcile(&[key(name)], Arc::new(Two), 0).unwrap_err();
         assert!(
-            matches!(&error, CallError::Rubbish(said) if said.contains(words)),
+            matches!(&error, CallError::Invalid(said) if said.contains(words)),
             "{name}: {error}"
         );
         assert!(matches!(plugin.watches(), Err(CallError::Poisoned)), "{name}");

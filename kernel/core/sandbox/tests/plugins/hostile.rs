@@ -97,7 +97,7 @@ fn ten_million_assignments_are_not_taken() {
     let before = resident();
     let error = loaded.scheduler().unwrap().place(&pods(1..11), &[]).unwrap_err();
     assert!(
-        matches!(&error, CallError::Rubbish(words) if words.contains("fuel")),
+        matches!(&error, CallError::Invalid(words) if words.contains("fuel")),
         "{error}"
     );
     // The guest's memory is freed with the instance.
@@ -114,12 +114,12 @@ fn resident() -> usize {
 fn answers_that_do_not_fit_the_question_are_rubbish() {
     let error = place("short");
     assert!(
-        matches!(&error, CallError::Rubbish(words) if words == "9 nodes for 10 pods"),
+        matches!(&error, CallError::Invalid(words) if words == "9 nodes for 10 pods"),
         "{error}"
     );
     let error = place("silent");
     assert!(
-        matches!(&error, CallError::Rubbish(words) if words == "0 reasons for 10 pods without a node"),
+        matches!(&error, CallError::Invalid(words) if words == "0 reasons for 10 pods without a node"),
         "{error}"
     );
 }

@@ -132,7 +132,7 @@ fn a_hostile_plugin_assigns_no_address() {
     let check = |address: Ipv4Addr| Err(format!("{address} will not do"));
     let error = failure("outside", check);
     assert!(
-        matches!(&error, CallError::Rubbish(said) if said == "169.254.169.254 will not do"),
+        matches!(&error, CallError::Invalid(said) if said == "169.254.169.254 will not do"),
         "{error}"
     );
     assert!(matches!(plugin("trap-keep").keep(&[]), Err(CallError::Trap(_))));

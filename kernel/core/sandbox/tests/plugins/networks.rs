@@ -159,7 +159,7 @@ fn too_large_answers_are_refused() {
         let mut datapath = Datapath::default();
         let error = plugin.plan(&[], &bounds(), &mut datapath).unwrap_err();
         assert_eq!(datapath, Datapath::default(), "{behaviour}");
-        let CallError::Rubbish(words) = error else {
+        let CallError::Invalid(words) = error else {
             panic!("{behaviour}: {error}")
         };
         words
@@ -215,7 +215,7 @@ fn operations_beyond_the_bounds_are_named() {
     ] {
         let error = plan(behaviour);
         assert!(
-            matches!(&error, CallError::Rubbish(said) if said == words),
+            matches!(&error, CallError::Invalid(said) if said == words),
             "{behaviour}: {error}"
         );
     }

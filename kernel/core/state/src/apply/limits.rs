@@ -17,6 +17,11 @@ const CLAIMS: &str = "persistentvolumeclaims";
 /// The feature level from which a quota keeps the `status.hard` that a writer of its status gives it.
 pub const QUOTA_STATUS_LEVEL: u32 = 10;
 
+/// The bound of a LimitRange or ResourceQuota that an object breaks.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct LimitViolation(String);
+
 /// Removes from a plan the creations of pods and claims that the limits of their namespace forbid. Returns the first refusal.
 pub fn remove_excess_creations(state: &Snapshot, writes: &mut Vec<Write>, now_ms: u64) -> Option<ApiError> {
     let mut draft = Draft::new(state, 0, state.revision() + 1, now_ms);
@@ -57,7 +62,7 @@ impl Draft<'_> {
         if before.is_some_and(|before| counts_the_same(before, object, self.level())) {
             return Ok(());
         }
-        let forbidden = |why: String| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
+        let forbidden = |why: LimitViolation| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
         if matches!(&*key.resource, "pods" | CLAIMS) {
             let ranges = self.others(LIMIT_RANGES, key);
             limit_range::enforce(&ranges, before, object).map_err(forbidden)?;
@@ -74,7 +79,7 @@ impl Draft<'_> {
     }
 
     /// Adds the change of an object to all quotas of its namespace, or to none.
-    fn charge(&mut self, key: &Key, after: Option<&Object>) -> Result<(), String> {
+    fn charge(&mut self, key: &Key, after: Option<&Object>) -> Result<(), LimitViolation> {
         let mut changed = Vec::new();
         for stored in self.others(QUOTAS, key) {
             let mut quota = Quota::of(stored, self.level());

@@ -3,10 +3,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use sampan_api::{Key, Object, Operation, Write, kinds};
 use sampan_state::{
-    Command, Heartbeats, Persisted, Recovered, Replica, ReplicaError, Role, Settings, Store, decode_checkpoint,
-    encode_checkpoint,
+    Command, Heartbeats, Persisted, Recovered, Replica, ReplicaError, Role, Settings, Store, announce_state,
+    decode_checkpoint, encode_checkpoint,
     eraftpb::{ConfChangeV2, ConfState, Message, MessageType},
-    genesis, give_state, reset_to_single_member,
+    genesis, reset_to_single_member,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,7 @@ impl Member {
     /// Adds the state to a snapshot message.
     fn with_state(&self, mut message: Message) -> Message {
         if message.msg_type() == MessageType::MsgSnapshot {
-            give_state(&mut message, &self.replica.header());
+            announce_state(&mut message, &self.replica.header());
             message.mut_snapshot().data = self.state().into();
         }
         message

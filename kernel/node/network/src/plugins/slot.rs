@@ -220,7 +220,7 @@ pub fn start<P: Planner>(plugin: &mut P, me: &Identity, taken: &[P::Table]) -> R
     match tables.iter().find(|table| taken.contains(table)) {
         Some(table) => {
             let what = format!("it fills the table {table}, like the plugin of another slot");
-            Err(CallError::Rubbish(what))
+            Err(CallError::Invalid(what))
         }
         None => Ok(tables),
     }

@@ -4,12 +4,12 @@ use super::{AVAILABLE, ApiServiceSpec, RESOURCE, namespaces::DeletedNamespaces, 
 use crate::{
     api_server::ApiServer,
     conditions::{self, Condition},
-    replica::Changes,
     webhooks::WebhookError,
 };
 use bytes::Bytes;
 use futures::future::select_ok;
 use sampan_api::{ApiError, Key, Object, Selection};
+use sampan_replica::Changes;
 use sampan_state::Event;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc, time::Duration};

@@ -3,10 +3,10 @@ use super::{AVAILABLE, ApiServiceSpec, METRICS, RESOURCE, key_of};
 use crate::{
     conditions::Condition,
     features::{self, Feature},
-    leader_loop::LeaderLoop,
     new_object,
 };
 use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, kinds, plan::Deletion};
+use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};

@@ -4,13 +4,10 @@ use super::{
     jwt::{Jwt, TokenError},
     oidc::{Oidc, OidcConfig},
 };
-use crate::{
-    clock,
-    pki::{AUTHENTICATED, Authority, Identity},
-    replica::ReplicaHandle,
-};
+use crate::pki::{AUTHENTICATED, Authority, Identity};
 use rustls_pki_types::CertificateDer;
 use sampan_api::{ApiError, Reason};
+use sampan_replica::{ReplicaHandle, clock};
 use sampan_tls::Certificate;
 use std::{cell::RefCell, sync::Arc};
 

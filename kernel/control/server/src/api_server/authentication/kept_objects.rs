@@ -2,11 +2,8 @@
 //! `kubernetes.io/service-account-token`.
 use super::account_tokens::{AccountTokens, Claims, ISSUER};
 use crate::{
-    clock,
     features::{self, Feature},
-    leader_loop::LeaderLoop,
     pki::{Authority, FRONT_PROXY_CLIENT},
-    replica::ReplicaHandle,
     system_objects,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -15,6 +12,7 @@ use sampan_api::{
     plan::Deletion,
     service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
 };
+use sampan_replica::{ReplicaHandle, clock, leader_loop::LeaderLoop};
 use sampan_state::{Event, Snapshot};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

@@ -3,11 +3,11 @@ use super::{LEVELS, SCHEMAS};
 use crate::{
     conditions::Condition,
     features::{self, Feature},
-    leader_loop::LeaderLoop,
     new_object,
     pki::{AUTHENTICATED, MASTERS},
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Selection, Write};
+use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::time::Duration;

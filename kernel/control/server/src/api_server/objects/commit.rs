@@ -5,8 +5,9 @@ use super::{
     chain::Author,
     planned::PlanAdmission,
 };
-use crate::{pki::Identity, replica::MAX_KEY_BYTES};
+use crate::pki::Identity;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc, validate};
+use sampan_replica::MAX_KEY_BYTES;
 use sampan_state::{Committed, Snapshot, digest_of};
 use std::collections::{HashMap, HashSet};
 

@@ -1,11 +1,12 @@
 //! Completes a Node's taints and extended resources, and validates its pod ranges against those of the other nodes: if two
 //! overlap, a packet has two destinations.
-use crate::{clock, membership::pod_range, ranges};
+use crate::{membership::pod_range, ranges};
 use sampan_api::{
     ApiError, Cause, Object, Selection,
     dual_stack::{self, DualStackRange},
     time::Timestamp,
 };
+use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::Value;
 

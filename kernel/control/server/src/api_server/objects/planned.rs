@@ -13,11 +13,11 @@ use super::{
 };
 use crate::{
     api_server::{field_manager, merge::difference},
-    clock,
     custom::KindVersion,
     features::{self, Feature},
 };
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp, validate};
+use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{

@@ -4,7 +4,6 @@ mod validation;
 use super::chain::Request;
 use crate::{
     api_server::authorization,
-    clock,
     pki::{Identity, RequestError, SigningRequest},
     signing_requests::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, conditions, request_pem},
 };
@@ -14,6 +13,7 @@ use sampan_api::{
     time::Timestamp,
     validate,
 };
+use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::{Map, Value, json};
 

@@ -5,7 +5,6 @@ use crate::{
         authentication::{Claims, ISSUER},
         authorization::{self, Verb},
     },
-    clock,
     features::{self, Feature},
     pki::Identity,
     system_objects::DEFAULT_ACCOUNT,
@@ -18,6 +17,7 @@ use sampan_api::{
     time::Timestamp,
     validate,
 };
+use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -5,18 +5,23 @@ mod queue;
 pub use encoding::RecentJson;
 
 use super::{
-    super::ResponseStream, super::authorization, super::authorization::Verb, ApiServer, list_at_revision::Listing,
+    super::{
+        ResponseStream,
+        authorization::{self, Verb},
+    },
+    ApiServer,
+    list_at_revision::Listing,
     read::selected,
 };
 use crate::{
     custom::KindVersion,
     pki::{Identity, MASTERS},
-    replica::Changes,
 };
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
+use sampan_replica::Changes;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::MissedTickBehavior;
@@ -107,7 +112,7 @@ struct Watcher {
     events: Queue,
     /// The revision up to which the client has missed nothing.
     synced_revision: Revision,
-    replica: crate::replica::ReplicaHandle,
+    replica: sampan_replica::ReplicaHandle,
     serving: CancellationToken,
     recent: Arc<RecentJson>,
 }

@@ -1,15 +1,14 @@
 //! Compares a shadow with the active plugin: statistics of live decisions, and a simulated placement of all pods by each.
 //! Plugins that run on nodes are compared there.
 use super::{Plugins, found};
-use crate::policies::{
-    DifferingDecision, MAX_DIFFERING, Policies, Side,
-    replay::{self, Scenario, scenario_of},
-};
+use crate::plugin_supervisor::Policies;
 use sampan_api::{
     ApiError, Reason, Selection,
     plugin::{self, Mode, PluginSpec, World},
     rpc::{self, PlacedAnew, PluginDiff, PluginDiffSide},
 };
+use sampan_plugin_host::{DifferingDecision, MAX_DIFFERENCES, Side};
+use sampan_scheduling::replay::{self, Scenario, scenario_of};
 use sampan_state::Snapshot;
 
 impl Plugins {
@@ -28,8 +27,8 @@ impl Plugins {
         }
         let (active, digest) = active_of(&state, &candidate).unwrap_or_else(|| (BUILT_IN.to_owned(), String::new()));
         let most = match request.most as usize {
-            0 => MAX_DIFFERING,
-            most => most.min(MAX_DIFFERING),
+            0 => MAX_DIFFERENCES,
+            most => most.min(MAX_DIFFERENCES),
         };
         let report = self.api.policies.compared(&request.name, most).unwrap_or_default();
         // Statistics against another active plugin are outdated; they restart with the next decision.

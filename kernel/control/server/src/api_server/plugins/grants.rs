@@ -1,6 +1,5 @@
 //! The grants of a plugin that is loaded: what the component asks for, as far as an operator has agreed to it.
 use super::load::invalid;
-use crate::BUILTIN;
 use sampan_api::{
     ApiError, Object,
     plugin::{
@@ -8,6 +7,7 @@ use sampan_api::{
         access::{AccessRequest, all_grants},
     },
 };
+use sampan_plugin_host::BUILTIN;
 
 /// Returns the grants of the plugin that is replaced; the new one may have them without being asked for again. A plugin
 /// that was loaded before there were grants could do everything.

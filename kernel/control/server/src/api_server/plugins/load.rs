@@ -1,16 +1,14 @@
 //! Loads plugins: receives the bytes within a limit, tests them in a thread of its own, and stores them with a Plugin object
 //! on standby.
 use super::{Plugins, grants};
-use crate::{
-    features::{self, Feature},
-    policies::modes::active_condition,
-};
+use crate::features::{self, Feature};
 use bytes::{Bytes, BytesMut};
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Plan, Reason, Write, kinds,
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
     rpc, validate,
 };
+use sampan_plugin_host::modes::active_condition;
 use sampan_sandbox::{Description, Limits, LoadError};
 use serde_json::{Value, json};
 use tonic::Streaming;
@@ -320,7 +318,7 @@ impl Plugins {
             return Ok(Write::new(key.clone(), Operation::Create(object)).into());
         };
         let mut next = before.clone();
-        next.metadata.annotations.remove(crate::BUILTIN);
+        next.metadata.annotations.remove(sampan_plugin_host::BUILTIN);
         let stored: PluginSpec = before.field("spec")?;
         let spec = PluginSpec {
             mode: stored.mode,

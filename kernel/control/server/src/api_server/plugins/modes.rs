@@ -1,16 +1,16 @@
 //! Activates, shadows, rolls back and removes plugins. Each change is one plan for all affected plugins, and is retried on a
 //! conflict.
 use super::{Plugins, found};
-use crate::policies::{
-    modes::{self, SlotPlugin},
-    restart_controller,
-};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
     plugin::{self, Mode, PluginSpec, World},
     rpc,
     time::Timestamp,
+};
+use sampan_plugin_host::{
+    modes::{self, SlotPlugin},
+    restart_controller,
 };
 use sampan_state::Snapshot;
 

@@ -1,8 +1,9 @@
 //! Streams recordings of policies to clients.
 use super::Plugins;
-use crate::{api_server::ResponseStream, policies::Recorded};
+use crate::api_server::ResponseStream;
 use futures::{Stream, StreamExt, stream};
 use sampan_api::{ApiError, rpc::RecordRequest, rpc::RecordingPiece};
+use sampan_scheduling::Recorded;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 

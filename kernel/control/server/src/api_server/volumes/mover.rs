@@ -10,10 +10,7 @@
 //!
 //! Keeps the invariant V6 of `docs/storage.md`.
 use super::{explain, users};
-use crate::{
-    api_server::{ApiServer, node_clients::is_ready},
-    replica::leads,
-};
+use crate::api_server::{ApiServer, node_clients::is_ready};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use sampan_api::{
@@ -21,6 +18,7 @@ use sampan_api::{
     rpc::{self, volume_moves_client::VolumeMovesClient},
     storage::{self, MOVE_TO, NODE_LABEL, SECOND_COPY},
 };
+use sampan_replica::leads;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{collections::HashSet, convert::Infallible, sync::Arc, time::Duration};

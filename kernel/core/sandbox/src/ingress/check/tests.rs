@@ -83,6 +83,10 @@ fn certificate(host: HostName, name: &str) -> Entry {
     })
 }
 
+fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, before: &Routing) -> Result<(), String> {
+    super::check(ops, tables, bounds, before).map_err(|error| error.to_string())
+}
+
 /// Checks an entry beside a pool that its routes may name.
 fn verdict(entry: Entry) -> Result<(), String> {
     let ops = [Op::Set(pool("web", &[])), Op::Set(entry)];
@@ -228,14 +232,14 @@ fn amounts_are_bounded() {
 #[test]
 fn named_pools_must_exist() {
     let mut routing = Routing::default();
-    let said = |ops: &[Op], routing: &Routing| check(ops, ALL, &bounds(), routing);
+    let checked = |ops: &[Op], routing: &Routing| check(ops, ALL, &bounds(), routing);
     let first = [
         Op::Set(host(exact("a.example"), vec![prefix("/")])),
         Op::Set(pool("web", &[])),
     ];
-    assert_eq!(said(&first, &routing), Ok(()));
+    assert_eq!(checked(&first, &routing), Ok(()));
     assert_eq!(
-        said(&first[..1], &routing).unwrap_err(),
+        checked(&first[..1], &routing).unwrap_err(),
         "operation 0 of its plan (set routes of host a.example): there is no pool web"
     );
     let otherwise = Entry::Host(VirtualHost {
@@ -244,16 +248,16 @@ fn named_pools_must_exist() {
         otherwise: Some("none".to_owned()),
     });
     assert!(
-        said(&[Op::Set(otherwise)], &routing)
+        checked(&[Op::Set(otherwise)], &routing)
             .unwrap_err()
             .ends_with("there is no pool none")
     );
     routing.apply(&first);
     let remove = Op::Remove(EntryKey::Pool("web".to_owned()));
     assert_eq!(
-        said(std::slice::from_ref(&remove), &routing).unwrap_err(),
+        checked(std::slice::from_ref(&remove), &routing).unwrap_err(),
         "its plan removes the pool web, which the routes of host a.example name"
     );
     let both = [remove, Op::Remove(EntryKey::Host(exact("a.example")))];
-    assert_eq!(said(&both, &routing), Ok(()));
+    assert_eq!(checked(&both, &routing), Ok(()));
 }

@@ -107,6 +107,10 @@ fn rules(name: &str, set: Option<&str>, ports: Option<Vec<Ports>>) -> Entry {
     })
 }
 
+fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, before: &Datapath) -> Result<(), String> {
+    super::check(ops, tables, bounds, before).map_err(|error| error.to_string())
+}
+
 fn verdict(entries: Vec<Entry>) -> Result<(), String> {
     let ops: Vec<Op> = entries.into_iter().map(Op::Set).collect();
     check(&ops, ALL, &bounds(), &Datapath::default())
@@ -288,26 +292,26 @@ fn a_plan_is_taken_whole_or_not_at_all() {
         check(&ops, ALL, &bounds(), &datapath).unwrap();
     }
     datapath.apply(&first);
-    let said = |ops: &[Op]| check(ops, ALL, &bounds(), &datapath);
+    let checked = |ops: &[Op]| check(ops, ALL, &bounds(), &datapath);
     let remove_set = Op::Remove(EntryKey::Peers("set".to_owned()));
     let remove_rules = Op::Remove(EntryKey::Rules(pod("a")));
-    let words = said(std::slice::from_ref(&remove_set)).unwrap_err();
+    let words = checked(std::slice::from_ref(&remove_set)).unwrap_err();
     assert_eq!(
         words,
         "its plan removes the peer set set, which the rules of pod default/a name"
     );
-    said(&[remove_set.clone(), remove_rules.clone()]).unwrap();
-    said(&[remove_set.clone(), Op::Set(peers("set", &["10.0.0.0/8"]))]).unwrap();
-    let words = said(&[remove_rules.clone(), remove_rules]).unwrap_err();
+    checked(&[remove_set.clone(), remove_rules.clone()]).unwrap();
+    checked(&[remove_set.clone(), Op::Set(peers("set", &["10.0.0.0/8"]))]).unwrap();
+    let words = checked(&[remove_rules.clone(), remove_rules]).unwrap_err();
     assert_eq!(
         words,
         "operation 1 of its plan (remove rules of pod default/a): there is no such entry"
     );
     let elsewhere = Op::Remove(EntryKey::Route(range("10.244.2.0/24")));
-    assert!(said(&[elsewhere]).unwrap_err().contains("there is no such entry"));
+    assert!(checked(&[elsewhere]).unwrap_err().contains("there is no such entry"));
     let good = Op::Set(Entry::Frontend(at("10.96.0.1", Scope::Cluster)));
     let bad = Op::Set(Entry::Frontend(at("8.8.8.8", Scope::Cluster)));
-    let words = said(&[good.clone(), bad, good.clone()]).unwrap_err();
+    let words = checked(&[good.clone(), bad, good.clone()]).unwrap_err();
     assert!(
         words.starts_with("operation 1 of its plan (set frontend 8.8.8.8:80/tcp)"),
         "{words}"
@@ -316,7 +320,7 @@ fn a_plan_is_taken_whole_or_not_at_all() {
     assert!(words.contains("it does not fill the table frontends"), "{words}");
     let many = vec![remove_set; 200_001];
     assert_eq!(
-        said(&many).unwrap_err(),
+        checked(&many).unwrap_err(),
         "a plan of 200001 operations: 200000 are the limit"
     );
 }

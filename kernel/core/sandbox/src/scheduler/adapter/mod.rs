@@ -11,7 +11,7 @@ use super::{
     v0_1::types as former,
     v0_2::types::{self as wire, Changes},
 };
-use crate::{CallError, Description, Figures, instance::Instance};
+use crate::{CallError, Description, Figures, InvalidAnswer, error::invalid, instance::Instance};
 use convert::{amounts, effect, label, taint, usage};
 use std::collections::{HashMap, HashSet};
 
@@ -66,11 +66,11 @@ impl Adapter {
         self.kept.apply_changes(changes);
         let deltas = std::mem::take(&mut self.kept.pending);
         let policy = self.instance.world.sampan_scheduler_policy();
-        let told = self
+        let synced = self
             .instance
             .guarded
             .call(|store| policy.call_sync(store, base, next, &deltas))?;
-        told.map_err(|words| self.instance.guarded.refused_for_good(words))
+        synced.map_err(|words| self.instance.guarded.refused_permanently(words))
     }
 
     pub fn place(&mut self, pods: &[Pod], groups: &[PodGroup]) -> Result<Placement, CallError> {
@@ -79,21 +79,21 @@ impl Adapter {
         let call = |store: &mut _| policy.call_place(store, &classes, &waiting);
         let placed = self.instance.guarded.call(call)?;
         if let Err(what) = check(pods, &placed) {
-            return Err(self.instance.guarded.rubbish(what));
+            return Err(self.instance.guarded.invalid(what));
         }
         Ok(self.kept.answer(pods, groups, placed))
     }
 }
 
-fn check(pods: &[Pod], placed: &former::Placement) -> Result<(), String> {
+fn check(pods: &[Pod], placed: &former::Placement) -> Result<(), InvalidAnswer> {
     let (asked, answered) = (pods.len(), placed.nodes.len());
     if asked != answered {
-        return Err(format!("{answered} nodes for {asked} pods"));
+        return Err(invalid!("{answered} nodes for {asked} pods"));
     }
     let without = placed.nodes.iter().filter(|node| **node == 0).count();
     if placed.refusals.len() != without {
         let reasons = placed.refusals.len();
-        return Err(format!("{reasons} reasons for {without} pods without a node"));
+        return Err(invalid!("{reasons} reasons for {without} pods without a node"));
     }
     Ok(())
 }

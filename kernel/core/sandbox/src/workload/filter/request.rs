@@ -65,7 +65,7 @@ impl Filter {
         let mut abandoned = AbortOnDrop(Some(task.abort_handle()));
         let answer = match answered.await {
             Ok(Ok(response)) => Ok(response.map(|body| outward(body, &pace))),
-            Ok(Err(code)) => Err(Failed::Said(code.to_string())),
+            Ok(Err(code)) => Err(Failed::Reported(code.to_string())),
             // The instance ended without a response.
             Err(_) => Err(why(task).await),
         };

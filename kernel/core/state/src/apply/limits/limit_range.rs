@@ -1,5 +1,8 @@
 //! Applies LimitRanges: the defaults of new pods, and the bounds of containers, pods and claims.
-use super::amounts::{amount, containers, entries, items, millis, pod_amount, text};
+use super::{
+    LimitViolation,
+    amounts::{amount, containers, entries, items, millis, pod_amount, text},
+};
 use crate::merge::merge_patch;
 use sampan_api::Object;
 use serde_json::{Value, json};
@@ -8,7 +11,7 @@ use serde_json::{Value, json};
 ///
 /// # Errors
 /// The first bound that it breaks.
-pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object) -> Result<(), String> {
+pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object) -> Result<(), LimitViolation> {
     if ranges.is_empty() {
         return Ok(());
     }
@@ -27,7 +30,7 @@ pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object)
     };
     if is_pod && before.is_none() {
         for (name, item) in limits() {
-            add_defaults(&mut spec, item).map_err(|why| format!("{why} (LimitRange {name})"))?;
+            add_defaults(&mut spec, item).map_err(|why| LimitViolation(format!("{why} (LimitRange {name})")))?;
         }
         object.set_field("spec", &spec);
     }
@@ -42,7 +45,7 @@ pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object)
             Some("PersistentVolumeClaim") if !is_pod => check(item, |list, name| amount(&spec, list, name)),
             _ => Ok(()),
         };
-        checked.map_err(|why| format!("{why} (LimitRange {name})"))?;
+        checked.map_err(|why| LimitViolation(format!("{why} (LimitRange {name})")))?;
     }
     Ok(())
 }
@@ -51,7 +54,7 @@ fn resources(spec: &Value) -> impl Iterator<Item = &Value> {
     containers(spec).chain([spec]).map(|part| &part["resources"])
 }
 
-fn add_defaults(pod: &mut Value, item: &Value) -> Result<(), String> {
+fn add_defaults(pod: &mut Value, item: &Value) -> Result<(), LimitViolation> {
     for field in ["containers", "initContainers"] {
         for container in pod.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten() {
             for (list, defaults) in [("requests", "defaultRequest"), ("limits", "default")] {
@@ -61,9 +64,9 @@ fn add_defaults(pod: &mut Value, item: &Value) -> Result<(), String> {
                     }
                     if amount(container, "requests", name) > millis(default) {
                         let container = &container["name"];
-                        return Err(format!(
+                        return Err(LimitViolation(format!(
                             "container {container} requests more {name} than the default limit {default}: set a limit"
-                        ));
+                        )));
                     }
                     merge_patch(container, &json!({"resources": {list: {name: default}}}));
                 }
@@ -74,7 +77,7 @@ fn add_defaults(pod: &mut Value, item: &Value) -> Result<(), String> {
 }
 
 /// Checks the bounds of an item. `amount` returns an entry of the `requests` or `limits`.
-fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(), String> {
+fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(), LimitViolation> {
     let of = item["type"].as_str().unwrap_or_default();
     let upper = if of == "PersistentVolumeClaim" {
         "request"
@@ -95,10 +98,10 @@ fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(),
                 None if field == "max" && side != upper => continue,
                 None => "not specified".to_owned(),
             };
-            return Err(format!(
+            return Err(LimitViolation(format!(
                 "{word} {name} usage per {of} is {}, but {side} is {found}",
                 text(bound, quantity)
-            ));
+            )));
         }
     }
     for (name, quantity) in entries(&item["maxLimitRequestRatio"]) {
@@ -106,9 +109,9 @@ fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(),
         let ratio = millis(quantity).unwrap_or(0);
         if limit == 0 || i128::from(limit) * 1000 > i128::from(request) * i128::from(ratio) {
             let [ratio, limit, request] = [ratio, limit, request].map(|millis| text(millis, quantity));
-            return Err(format!(
+            return Err(LimitViolation(format!(
                 "{name} max limit to request ratio per {of} is {ratio}, but limit is {limit} and request is {request}"
-            ));
+            )));
         }
     }
     Ok(())

@@ -1,5 +1,8 @@
 //! The usage of one ResourceQuota.
-use super::amounts::{amount, containers, entries, items, millis, pod_amount, text};
+use super::{
+    LimitViolation,
+    amounts::{amount, containers, entries, items, millis, pod_amount, text},
+};
 use crate::view::holds_quota;
 use sampan_api::{Object, quota::Measure};
 use serde_json::{Map, Value, json};
@@ -55,7 +58,12 @@ impl Quota {
     ///
     /// # Errors
     /// If an amount rises and ends above its limit, or a new pod lacks an amount that the quota limits.
-    pub fn charge(&mut self, resource: &str, before: Option<&Object>, after: Option<&Object>) -> Result<bool, String> {
+    pub fn charge(
+        &mut self,
+        resource: &str,
+        before: Option<&Object>,
+        after: Option<&Object>,
+    ) -> Result<bool, LimitViolation> {
         let [old, new] =
             [before, after].map(|object| object.map(|object| self.usage(resource, object)).unwrap_or_default());
         if let (None, Some(created)) = (before, after) {
@@ -69,10 +77,10 @@ impl Quota {
             );
             if more > 0 && more > limit - used {
                 let [more, used, limit] = [more, used, limit].map(|amount| format!("{name}={}", text(amount, hard)));
-                return Err(format!(
+                return Err(LimitViolation(format!(
                     "exceeded quota: {}, requested: {more}, used: {used}, limited: {limit}",
                     self.name
-                ));
+                )));
             }
             self.used.insert(name.clone(), (used + more).max(0));
         }
@@ -80,7 +88,7 @@ impl Quota {
     }
 
     /// Checks that no container escapes a quota on CPU or memory by leaving the amount out.
-    fn check_specified(&self, limited: &str, pod: &Object) -> Result<(), String> {
+    fn check_specified(&self, limited: &str, pod: &Object) -> Result<(), LimitViolation> {
         let Some(Measure::Compute {
             list,
             name: name @ ("cpu" | "memory"),
@@ -94,11 +102,11 @@ impl Quota {
         if lacking.is_empty() {
             return Ok(());
         }
-        Err(format!(
+        Err(LimitViolation(format!(
             "failed quota: {}: must specify {limited} for: {}",
             self.name,
             lacking.join(",")
-        ))
+        )))
     }
 
     fn measures(&self) -> impl Iterator<Item = (&String, Measure<'_>)> {

@@ -207,15 +207,15 @@ fn the_tests_that_the_page_names_are_there() {
         ),
         (
             "queue",
-            include_str!("../../../../../../kernel/control/server/src/policies/scheduling/queue/tests.rs"),
+            include_str!("../../../../../../kernel/core/scheduling/src/queue/tests.rs"),
         ),
         (
             "mirror",
-            include_str!("../../../../../../kernel/control/server/src/policies/scheduling/mirror/tests.rs"),
+            include_str!("../../../../../../kernel/core/scheduling/src/mirror/tests.rs"),
         ),
         (
             "refusal",
-            include_str!("../../../../../../kernel/control/server/src/policies/scheduling/refusal.rs"),
+            include_str!("../../../../../../kernel/core/scheduling/src/refusal.rs"),
         ),
         (
             "admitting",

@@ -20,11 +20,12 @@ pub use plans::Author;
 pub use request::{Operation, Request};
 
 use super::{ApiServer, admission, signing_requests, subresources::Subresource};
-use crate::{api_server::computing, custom::KindVersion, policies::AdmissionSlots};
+use crate::{api_server::computing, custom::KindVersion};
 use configuration::Configuration;
 use futures::FutureExt;
 use review::Review;
 use sampan_api::{ApiError, Key, Object, validate};
+use sampan_plugin_host::AdmissionSlots;
 use sampan_state::{Snapshot, names};
 use std::sync::{
     LazyLock,

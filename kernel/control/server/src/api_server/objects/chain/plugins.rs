@@ -4,8 +4,8 @@ use super::{
     matching::is_resource,
     review::{self, Review},
 };
-use crate::policies::{AdmissionCall, AdmissionSlot};
 use sampan_api::{ApiError, Object, Reason};
+use sampan_plugin_host::{AdmissionCall, AdmissionSlot};
 use sampan_sandbox::admission as contract;
 
 impl From<Operation> for contract::Operation {

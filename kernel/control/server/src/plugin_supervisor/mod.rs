@@ -1,0 +1,308 @@
+//! Starts the plugins of this server: keeps the registry in line with the Plugin objects, and runs a loop for each slot of a
+//! scheduler or controller. Requests reach the running plugins through [`Policies`].
+#[cfg(test)]
+pub(crate) mod tests;
+
+use sampan_api::{
+    ApiError, Key,
+    plugin::{DEFAULT_SCHEDULER, RESOURCE, World},
+    rpc::{self, PluginFigures},
+};
+use sampan_plugin_host::{
+    AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, EventRecorder, LoadFailure,
+    PluginRegistry, PolicyHandler, PolicyLoop,
+};
+use sampan_replica::{Batch, ReplicaHandle};
+use sampan_sandbox::{PluginEngine, controller::LogLine};
+use sampan_scheduling::{QueryRouter, Recorded, SchedulingLoop, replay};
+use sampan_state::Snapshot;
+use std::{
+    collections::HashSet,
+    sync::Arc,
+    thread::JoinHandle,
+    time::{Duration, Instant},
+};
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+/// Delay before a plugin that could not be compiled is loaded again.
+const RELOAD_DELAY: Duration = Duration::from_secs(10);
+
+/// The running policies of this replica.
+pub struct Policies {
+    pub(crate) admission: Arc<AdmissionPlugins>,
+    pub(crate) conversion: Arc<ConversionPlugins>,
+    registry: Arc<PluginRegistry>,
+    queries: Arc<QueryRouter>,
+    stop: CancellationToken,
+    thread: parking_lot::Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Policies {
+    /// Starts the plugin registry, and a loop for each slot that has a plugin now or gets one later. Does not wait for plugins
+    /// to compile. Meanwhile the built-in scheduler serves the default scheduler name; controllers, and pods with other
+    /// scheduler names, wait.
+    pub fn start(
+        replica: &ReplicaHandle,
+        engine: &Arc<PluginEngine>,
+        events: &EventRecorder,
+        control_plane: Arc<dyn ControlPlane>,
+    ) -> Arc<Self> {
+        let (replica, leadership, engine) = (replica.clone(), replica.leadership(), engine.clone());
+        Arc::new(Self::start_with_leadership(
+            replica,
+            leadership,
+            engine,
+            events,
+            control_plane,
+        ))
+    }
+
+    fn start_with_leadership(
+        replica: ReplicaHandle,
+        leadership: watch::Receiver<Option<u64>>,
+        engine: Arc<PluginEngine>,
+        events: &EventRecorder,
+        control_plane: Arc<dyn ControlPlane>,
+    ) -> Self {
+        let stop = CancellationToken::new();
+        let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")));
+        let queries = Arc::new(QueryRouter::default());
+        let admission = Arc::new(AdmissionPlugins::new(
+            replica.clone(),
+            registry.clone(),
+            events.of("plugins"),
+        ));
+        let conversion = Arc::new(ConversionPlugins::new(
+            replica.clone(),
+            registry.clone(),
+            events.of("plugins"),
+        ));
+        let mut supervisor = PluginSupervisor {
+            admission: admission.clone(),
+            conversion: conversion.clone(),
+            control_plane,
+            queries: queries.clone(),
+            replica,
+            leadership,
+            registry: registry.clone(),
+            events: events.clone(),
+            stop: stop.clone(),
+            slots: HashSet::new(),
+            loops: Vec::new(),
+            term: None,
+            stale: true,
+            load_failures: Vec::new(),
+            reload_at: None,
+        };
+        let thread = spawn("plugins", move || supervisor.run());
+        Policies {
+            admission,
+            conversion,
+            registry,
+            queries,
+            stop,
+            thread: parking_lot::Mutex::new(thread),
+        }
+    }
+
+    /// Returns the statistics of a plugin that is loaded on this server.
+    pub fn figures(&self, name: &str) -> Option<PluginFigures> {
+        self.registry.figures(name)
+    }
+
+    /// Returns a controller's log lines with numbers above `after`; `None` if it is not loaded. The log begins when this server
+    /// loads the controller.
+    pub fn logs(&self, name: &str, after: u64) -> Option<Vec<LogLine>> {
+        let member = self.registry.member(name)?;
+        Some(member.loaded.log().after(after))
+    }
+
+    /// Explains where the active plugin of `scheduler` would place a pod now. The answer has at most `most` verdicts.
+    ///
+    /// # Errors
+    /// If no plugin is active there, or it cannot explain this pod.
+    pub async fn explain(&self, scheduler: &str, pod: Key, most: u32) -> Result<rpc::SchedulingExplanation, ApiError> {
+        self.queries.explain(scheduler, pod, most).await
+    }
+
+    /// Records the input and the answers of the active plugin of `scheduler`. The recording ends after `decisions` decisions
+    /// or, if that is 0, when the receiver is dropped. Works only on the leader.
+    ///
+    /// # Errors
+    /// If no plugin is active there, or it is already being recorded.
+    pub async fn record(
+        &self,
+        scheduler: &str,
+        cluster: &str,
+        decisions: u64,
+    ) -> Result<mpsc::UnboundedReceiver<Recorded>, ApiError> {
+        self.queries.record(scheduler, cluster.to_owned(), decisions).await
+    }
+
+    /// Returns the comparison of a shadow with the active plugin, with at most `most` decisions that differed.
+    pub fn compared(&self, name: &str, most: usize) -> Option<ComparisonReport> {
+        let member = self.registry.member(name)?;
+        let comparison = member.comparison.lock();
+        Some(comparison.report(most))
+    }
+
+    /// Places the pods of a scenario again, with a fresh instance of a plugin that is loaded here. Blocks.
+    ///
+    /// # Errors
+    /// If the plugin is not loaded, or fails.
+    pub fn simulate_placement(
+        &self,
+        name: &str,
+        scenario: &replay::Scenario,
+    ) -> Result<replay::SimulationResult, replay::SimulationError> {
+        let member = self.registry.member(name).ok_or(replay::SimulationError::NotLoaded)?;
+        Ok(replay::simulate_placement(scenario, member.loaded.scheduler()?)?)
+    }
+
+    /// Stops all loops and waits for them. Blocks for as long as a call of a plugin may take.
+    pub fn shutdown(&self) {
+        self.stop.cancel();
+        self.registry.close();
+        self.thread.lock().take().into_iter().for_each(join);
+    }
+}
+
+fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Option<JoinHandle<()>> {
+    let thread = std::thread::Builder::new()
+        .name(name.chars().take(15).collect())
+        .spawn(run);
+    thread
+        .map_err(|error| tracing::error!(name, %error, "a policy loop cannot start"))
+        .ok()
+}
+
+fn join(thread: JoinHandle<()>) {
+    if thread.join().is_err() {
+        tracing::error!("a policy loop panicked");
+    }
+}
+
+/// Keeps the plugin registry in line with the Plugin objects, and starts a loop for each slot.
+struct PluginSupervisor {
+    admission: Arc<AdmissionPlugins>,
+    conversion: Arc<ConversionPlugins>,
+    control_plane: Arc<dyn ControlPlane>,
+    queries: Arc<QueryRouter>,
+    replica: ReplicaHandle,
+    leadership: watch::Receiver<Option<u64>>,
+    registry: Arc<PluginRegistry>,
+    events: EventRecorder,
+    stop: CancellationToken,
+    /// The slots that have a loop, by world.
+    slots: HashSet<(World, String)>,
+    loops: Vec<JoinHandle<()>>,
+    /// The term for which the slot assignments were published.
+    term: Option<u64>,
+    /// True if the Plugin objects may have changed since the assignments were published.
+    stale: bool,
+    /// Plugins that cannot be loaded for a permanent reason. The leader rolls them back.
+    load_failures: Vec<LoadFailure>,
+    /// When to retry the plugins whose compilation ran out of memory or time.
+    reload_at: Option<Instant>,
+}
+
+impl PluginSupervisor {
+    fn run(&mut self) {
+        self.policy_loop("plugins").run(self);
+        self.loops.drain(..).for_each(join);
+    }
+
+    fn policy_loop(&self, name: &str) -> PolicyLoop {
+        PolicyLoop {
+            name: name.to_owned(),
+            replica: self.replica.clone(),
+            leadership: self.leadership.clone(),
+            stop: self.stop.clone(),
+        }
+    }
+
+    fn reconcile(&mut self) {
+        // Network plugins run on the nodes.
+        for world in [World::Scheduler, World::Controller] {
+            let mut slots = self.registry.wanted_slots(world);
+            if world == World::Scheduler {
+                slots.push(DEFAULT_SCHEDULER.to_owned());
+            }
+            for slot in slots {
+                if self.slots.insert((world, slot.clone())) {
+                    let thread = self.start_loop(world, &slot);
+                    self.loops.extend(thread);
+                }
+            }
+        }
+        let failures = self.registry.reconcile(self.term).into_iter();
+        self.admission.adopt(self.term);
+        self.conversion.adopt(self.term);
+        let (transient, permanent) = failures.partition::<Vec<_>, _>(|failure| failure.is_transient);
+        self.load_failures = permanent;
+        self.reload_at = (!transient.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
+    }
+
+    fn start_loop(&self, world: World, slot: &str) -> Option<JoinHandle<()>> {
+        let (policy_loop, replica, registry) = (self.policy_loop(slot), self.replica.clone(), self.registry.clone());
+        match world {
+            World::Scheduler => {
+                let mut scheduler =
+                    SchedulingLoop::new(slot, replica, registry, self.events.of(slot), self.queries.open(slot));
+                spawn(slot, move || policy_loop.run(&mut scheduler))
+            }
+            World::Controller => {
+                let events = self.events.of(&format!("{slot}-controller"));
+                let mut controller = ControllerLoop::new(slot, replica, registry, events, self.control_plane.clone());
+                spawn(slot, move || policy_loop.run(&mut controller))
+            }
+            World::Network
+            | World::Ingress
+            | World::Filter
+            | World::Ipam
+            | World::Storage
+            | World::Admission
+            | World::Conversion => None,
+        }
+    }
+}
+
+impl PolicyHandler for PluginSupervisor {
+    fn watched_resources(&self) -> impl Iterator<Item = &str> {
+        [RESOURCE].into_iter()
+    }
+
+    fn resync(&mut self, _: &Snapshot) {
+        self.stale = true;
+    }
+
+    fn handle_changes(&mut self, changes: &Batch) {
+        self.stale |= !changes.events.is_empty();
+    }
+
+    fn sync_plugins(&mut self, term: Option<u64>) {
+        self.stale |= self.reload_at.is_some_and(|reload_at| reload_at <= Instant::now());
+        if std::mem::replace(&mut self.term, term) != term || std::mem::take(&mut self.stale) {
+            self.stale = false;
+            self.reconcile();
+        }
+    }
+
+    fn due(&self) -> Option<Instant> {
+        (!self.load_failures.is_empty()).then(Instant::now)
+    }
+
+    fn decide(&mut self, term: u64) {
+        for failure in self.load_failures.drain(..) {
+            self.registry.roll_back(term, &failure.name, &failure.why);
+        }
+    }
+
+    async fn woken(&mut self) {
+        match self.reload_at {
+            Some(reload_at) => tokio::time::sleep_until(reload_at.into()).await,
+            None => std::future::pending().await,
+        }
+    }
+}

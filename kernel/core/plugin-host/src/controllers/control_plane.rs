@@ -1,0 +1,37 @@
+//! The interface through which controller loops reach the parts of the server that know kinds, schemas and admission.
+use sampan_api::{ApiError, Key, Object, Write};
+use sampan_state::Snapshot;
+use std::sync::Arc;
+use tokio::task::AbortHandle;
+
+/// Looks up an object that controllers can read although it is not stored, such as a sample of metrics.
+pub type Documents = Box<dyn Fn(&Key, &Snapshot) -> Option<Arc<Object>> + Send + Sync>;
+
+/// The writes as admission has changed them and, if it has dropped new pods from them, its refusal of those.
+pub type ReviewResult = Result<(Vec<Write>, Option<ApiError>), ApiError>;
+
+/// The server's part in a controller's reads and plans. `state` is always the snapshot that the plan was decided on.
+pub trait ControlPlane: Send + Sync {
+    /// Returns the documents as of now. They do not change later, so that a plugin and its shadow read the same.
+    fn documents(&self) -> Documents;
+
+    /// Validates the writes of a plan, and fills in their defaults.
+    ///
+    /// # Errors
+    /// The first write that is refused, and why.
+    fn complete(&self, writes: &mut Vec<Write>, state: &Snapshot) -> Result<(), ApiError>;
+
+    /// Returns whether these writes of a slot's controller must pass a review before they are committed.
+    fn needs_review(&self, slot: &str, writes: &[Write], state: &Snapshot) -> bool;
+
+    /// Starts a task that reviews the writes and then calls `done`; `None` if the server has stopped. With `drops_pods`, a
+    /// refused creation of a pod is dropped instead of failing the plan.
+    fn start_review(
+        &self,
+        slot: &str,
+        writes: Vec<Write>,
+        state: Snapshot,
+        drops_pods: bool,
+        done: Box<dyn FnOnce(ReviewResult) + Send>,
+    ) -> Option<AbortHandle>;
+}

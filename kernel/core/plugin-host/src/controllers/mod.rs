@@ -1,0 +1,343 @@
+//! The controller loops: they map changes to keys, call the plugin for each key, and commit its plans. One thread for
+//! each slot.
+//!
+//! A key is reconciled on a snapshot that has everything this controller has committed, so a plan never repeats earlier
+//! writes. Plans of different keys go into one Raft entry, and each succeeds or fails by itself.
+mod control_plane;
+mod reviews;
+mod selector_index;
+mod shadow;
+mod slot_controller;
+mod snapshot_index;
+mod snapshot_reader;
+mod status;
+mod supervision;
+mod throttle;
+mod verdict;
+mod watch_mapper;
+mod work_queue;
+
+pub use control_plane::{ControlPlane, Documents, ReviewResult};
+pub use status::restart_controller;
+
+use crate::{
+    events::EventRecorder,
+    policy_loop::PolicyHandler,
+    registry::{LoadedPlugin, PluginRegistry},
+    slot_instances::{Role, SlotInstances},
+};
+use reviews::Reviews;
+use sampan_api::{
+    Key, Plan, Reason,
+    plugin::{self, World},
+};
+use sampan_replica::{Batch, ReplicaHandle};
+use sampan_sandbox::{CallError, controller::ControllerPlan};
+use sampan_state::{Event, Snapshot};
+use slot_controller::{Declined, Instance, Settings};
+use snapshot_index::SnapshotIndexes;
+use snapshot_reader::RevisionReader;
+use status::{PluginConditions, Problem};
+use std::{slice, sync::Arc, time::Instant};
+use throttle::Throttle;
+use verdict::FailureLog;
+use work_queue::WorkQueue;
+
+/// Maximum number of keys whose plans are committed together.
+const MAX_BATCH: usize = 64;
+
+/// Number of failures in a row after which there is an event.
+const REPORT_AFTER_FAILURES: u32 = 5;
+
+/// The loop of one controller slot.
+pub struct ControllerLoop {
+    slot: String,
+    replica: ReplicaHandle,
+    events: EventRecorder,
+    instances: SlotInstances<Instance>,
+    indexes: Arc<SnapshotIndexes>,
+    control_plane: Arc<dyn ControlPlane>,
+    queue: WorkQueue,
+    /// True if the queue was filled with all keys and follows the changes from there.
+    is_complete: bool,
+    /// The term and the active plugin. The fields below are about this plugin.
+    adopted: Option<(u64, LoadedPlugin)>,
+    failures: FailureLog,
+    throttle: Throttle,
+    reviews: Reviews,
+    conditions: PluginConditions,
+    /// The shadow, and its failures.
+    shadow: (Option<LoadedPlugin>, FailureLog),
+}
+
+/// Returns the function that creates instances.
+fn instance_factory(replica: &ReplicaHandle) -> impl Fn(&LoadedPlugin) -> Result<Instance, CallError> {
+    move |member: &LoadedPlugin| Instance::make(member, &replica.snapshot(), replica.now_millis())
+}
+
+impl PolicyHandler for ControllerLoop {
+    fn watched_resources(&self) -> impl Iterator<Item = &str> {
+        let active = self.instances.active.iter();
+        let watched = active.flat_map(|running| running.instance.watch_mapper.resources());
+        watched.chain([plugin::RESOURCE])
+    }
+
+    fn resync(&mut self, state: &Snapshot) {
+        self.is_complete = false;
+        // Changes of the Plugin objects may have been missed.
+        for running in self.instances.all() {
+            let settings = Settings::of_plugin(&running.member.name, state);
+            running.instance.restrict(settings.access);
+        }
+        if let Some((_, member)) = &self.adopted {
+            self.throttle
+                .set_limits(Settings::of_plugin(&member.name, state).limits);
+        }
+    }
+
+    fn handle_changes(&mut self, changes: &Batch) {
+        let is_plugin = |event: &&Arc<Event>| *event.key.resource == *plugin::RESOURCE;
+        for event in changes.events.iter().filter(is_plugin) {
+            self.plugin_changed(event);
+        }
+        let (Some(running), true) = (&mut self.instances.active, self.is_complete) else {
+            return;
+        };
+        let (now, snapshot) = (Instant::now(), self.replica.snapshot());
+        for event in &changes.events {
+            if self.queue.release(&event.key) {
+                self.failures.forget(&event.key);
+            }
+            if self.instances.shadow.is_some() {
+                self.shadow.1.forget(&event.key);
+            }
+            for key in running.instance.watch_mapper.keys(event, &snapshot) {
+                self.queue.add(key, now);
+            }
+        }
+    }
+
+    fn sync_plugins(&mut self, term: Option<u64>) {
+        self.instances.apply_assignment(term, instance_factory(&self.replica));
+        let active = self.instances.active.as_mut();
+        let now = term.zip(active.as_ref().map(|running| running.member.clone()));
+        if self.adopted != now {
+            let state = self.replica.snapshot();
+            let limits = now
+                .as_ref()
+                .and_then(|(_, member)| Settings::of_plugin(&member.name, &state).limits);
+            // Without leadership no keys are kept: they would only become outdated.
+            self.queue = WorkQueue::default();
+            self.indexes = Arc::default();
+            self.failures = FailureLog::default();
+            self.throttle = Throttle::new(limits);
+            self.reviews.cancel_all();
+            self.conditions = PluginConditions::default();
+            // The object may have conditions that another leader has written.
+            self.conditions.check_soon();
+            self.is_complete = false;
+            self.adopted = now;
+        }
+        if let (Some(running), Some(_), false) = (active, &self.adopted, self.is_complete) {
+            let keys = running.instance.watch_mapper.all(&self.replica.snapshot());
+            self.queue.refill(keys, Instant::now());
+            self.is_complete = true;
+        }
+    }
+
+    fn due(&self) -> Option<Instant> {
+        if self.adopted.is_none() || !self.instances.may_decide() {
+            return None;
+        }
+        if self.failures.probe().is_some() || self.reviews.has_finished() {
+            return Some(Instant::now());
+        }
+        self.queue.next_due().into_iter().chain(self.conditions.due()).min()
+    }
+
+    fn decide(&mut self, term: u64) {
+        self.commit_reviewed(term);
+        let keys = match self.failures.probe() {
+            Some(probe) => vec![probe.clone()],
+            None => self.queue.take(MAX_BATCH, Instant::now()),
+        };
+        let state = self.replica.snapshot();
+        let reader = Arc::new(RevisionReader::new(
+            state.clone(),
+            self.indexes.clone(),
+            self.control_plane.documents(),
+        ));
+        let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
+        for key in keys.by_ref() {
+            if let Some(plan) = self.reconcile(&key, &reader, &state)
+                && !self.reviews.defers(&key)
+                && self.admit(&key, &plan)
+                && let Some(plan) = self.unless_reviewed(&key, plan, &state)
+            {
+                plans.push((key, plan));
+            }
+            // The plugin was replaced, or is suspected to fail on everything.
+            if self.adopted.is_none() || self.failures.probe().is_some() {
+                break;
+            }
+        }
+        let now = Instant::now();
+        keys.for_each(|key| self.queue.add(key, now));
+        self.commit(term, plans);
+        self.publish_conditions(term);
+        if self.queue.next_due().is_none() {
+            for running in self.instances.all() {
+                running.instance.stop_if_unused(&running.member, &state);
+            }
+        }
+    }
+
+    async fn woken(&mut self) {
+        tokio::select! {
+            () = self.instances.assignment_changed() => {}
+            () = self.reviews.finishing() => {}
+        }
+    }
+}
+
+impl ControllerLoop {
+    /// Creates the loop.
+    pub fn new(
+        slot: &str,
+        replica: ReplicaHandle,
+        registry: Arc<PluginRegistry>,
+        events: EventRecorder,
+        control_plane: Arc<dyn ControlPlane>,
+    ) -> Self {
+        ControllerLoop {
+            slot: slot.to_owned(),
+            replica,
+            events,
+            instances: SlotInstances::new(registry, World::Controller, slot),
+            indexes: Arc::default(),
+            control_plane,
+            queue: WorkQueue::default(),
+            is_complete: false,
+            adopted: None,
+            failures: FailureLog::default(),
+            throttle: Throttle::default(),
+            reviews: Reviews::default(),
+            conditions: PluginConditions::default(),
+            shadow: (None, FailureLog::default()),
+        }
+    }
+
+    /// Applies the settings of a changed Plugin object. If the active plugin was activated again, everything starts
+    /// over.
+    fn plugin_changed(&mut self, event: &Event) {
+        let (name, settings) = (&*event.key.name, Settings::of(&event.object));
+        for running in self.instances.all().filter(|running| running.member.name == name) {
+            running.instance.restrict(settings.access.clone());
+        }
+        if self.adopted.as_ref().is_some_and(|(_, member)| member.name == name) {
+            self.throttle.set_limits(settings.limits);
+            self.conditions.check_soon();
+            if self.conditions.are_cleared_by(event) {
+                self.adopted = None;
+            }
+        }
+    }
+
+    /// Calls the plugin for one key, and validates and completes its plan. `state` is what the reader shows.
+    fn reconcile(&mut self, key: &Key, reader: &Arc<RevisionReader>, state: &Snapshot) -> Option<ControllerPlan> {
+        let (now, keys) = (self.replica.now_millis(), slice::from_ref(key));
+        let started = Instant::now();
+        let answer = self.instances.ask_once(Role::Active, |running| {
+            let answer = running
+                .instance
+                .start(&running.member)?
+                .reconcile(keys, reader.clone(), now);
+            running.instance.finish_call(&running.member, answer, now)
+        });
+        let took = started.elapsed();
+        let plan = match answer? {
+            Ok(Ok(mut plan)) => {
+                // Compares before admission adds the defaults, since the shadow's plan has none.
+                self.compare_shadow(key, reader, now, (&plan, took));
+                if let Err(error) = self.control_plane.complete(&mut plan.writes, state) {
+                    self.plan_refused(key, error);
+                    return None;
+                }
+                Some(plan)
+            }
+            Ok(Err(Declined(reason))) => {
+                self.failed(key.clone(), &reason);
+                None
+            }
+            Err((member, error)) => {
+                self.plugin_failed(key, member, &error);
+                return None;
+            }
+        };
+        self.failures.succeeded(key, reader.contains(key));
+        self.conditions.remove(Problem::SetAside, key);
+        plan
+    }
+
+    /// Commits the plans together, each whole or not at all; then records their events and queues their wake-ups.
+    fn commit(&mut self, term: u64, plans: Vec<(Key, ControllerPlan)>) {
+        let (empty, full): (Vec<_>, Vec<_>) = plans.into_iter().partition(|(_, plan)| plan.writes.is_empty());
+        for (key, plan) in empty {
+            self.done(&key, plan);
+        }
+        let writes = full
+            .iter()
+            .map(|(_, plan)| Plan {
+                writes: plan.writes.clone(),
+            })
+            .collect();
+        let committed = self.replica.commit_blocking_in(term, writes);
+        let now = Instant::now();
+        match committed {
+            Ok(results) => {
+                for ((key, plan), result) in full.into_iter().zip(results) {
+                    self.throttle.settle(&plan.writes, result.is_ok(), now);
+                    match result {
+                        Ok(_) => self.done(&key, plan),
+                        // The plan was based on an outdated object: reconcile again.
+                        Err(error) if error.reason == Reason::Conflict => self.queue.add(key, now),
+                        Err(error) if error.reason == Reason::Forbidden => {
+                            self.commit_within_limits(term, key, plan, &error)
+                        }
+                        Err(error) => self.failed(key, &error.to_string()),
+                    }
+                }
+            }
+            Err(error) => {
+                tracing::debug!(slot = self.slot, %error, "plans could not be committed");
+                for (key, plan) in full {
+                    self.throttle.settle(&plan.writes, false, now);
+                    self.queue.failed(key, now);
+                }
+            }
+        }
+    }
+
+    fn done(&mut self, key: &Key, plan: ControllerPlan) {
+        self.queue.succeeded(key);
+        for event in &plan.events {
+            if event.warning {
+                self.events.warning(&event.about, &event.reason, &event.message);
+            } else {
+                self.events.normal(&event.about, &event.reason, &event.message);
+            }
+        }
+        let now = Instant::now();
+        for (key, after) in plan.wake_ups {
+            self.queue.add(key, now + after);
+        }
+    }
+
+    fn failed(&mut self, key: Key, message: &str) {
+        tracing::debug!(slot = self.slot, %key, message, "could not reconcile");
+        if self.queue.failures(&key) + 1 == REPORT_AFTER_FAILURES {
+            self.events.warning(&key, "ReconcileFailed", message);
+        }
+        self.queue.failed(key, Instant::now());
+    }
+}

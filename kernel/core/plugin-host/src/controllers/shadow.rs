@@ -1,0 +1,119 @@
+//! Calls the shadow of a slot for the same keys as the active plugin, and compares their plans.
+use super::{
+    ControllerLoop, instance_factory,
+    snapshot_reader::RevisionReader,
+    verdict::{FailureLog, Verdict},
+};
+use crate::{
+    registry::{
+        LoadedPlugin,
+        comparison::{DifferingDecision, Side},
+    },
+    slot_instances::Role,
+};
+use sampan_api::{Key, Operation, Write};
+use sampan_sandbox::{CallError, controller::ControllerPlan};
+use std::{
+    slice,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+impl ControllerLoop {
+    /// Calls the shadow for a key, and records where its plan differs from the plan that was made.
+    pub(super) fn compare_shadow(
+        &mut self,
+        key: &Key,
+        reader: &Arc<RevisionReader>,
+        now: u64,
+        made: (&ControllerPlan, Duration),
+    ) {
+        let Some(running) = &self.instances.shadow else { return };
+        if self.shadow.0.as_ref() != Some(&running.member) {
+            self.shadow = (Some(running.member.clone()), FailureLog::default());
+        }
+        // It would fail again, and a timeout would delay the active plugin.
+        if self.shadow.1.is_given_up(key) {
+            return;
+        }
+        let term = self.adopted.as_ref().map_or(0, |(term, _)| *term);
+        let active = self.instances.active.as_ref().map(|running| running.member.clone());
+        let (decided, took) = made;
+        let answer = self.instances.ask_once(Role::Shadow, |running| {
+            let started = Instant::now();
+            let answer = running
+                .instance
+                .start(&running.member)?
+                .reconcile(slice::from_ref(key), reader.clone(), now);
+            let mine = started.elapsed();
+            let plan = running.instance.finish_call(&running.member, answer, now)?;
+            let mut comparison = running.member.comparison.lock();
+            let comparison = comparison.against(active.as_ref(), term, now);
+            let side = |took| Side {
+                decisions: 1,
+                preemptions: 0,
+                took,
+            };
+            comparison.sides(side(took), side(mine));
+            let is_same = plan.as_ref().is_ok_and(|plan| plan.writes == decided.writes);
+            // Both plugins always have a plan, so the numbers only say whether the plans are the same.
+            if comparison.count(1, 1 + u32::from(!is_same)) {
+                comparison.remember(DifferingDecision {
+                    resource: key.resource.to_string(),
+                    namespace: key.namespace.to_string(),
+                    name: key.name.to_string(),
+                    active: summarize(&decided.writes),
+                    candidate: plan.map_or_else(|error| format!("it fails: {error}"), |plan| summarize(&plan.writes)),
+                    why: String::new(),
+                    at_ms: now,
+                });
+            }
+            Ok(())
+        });
+        match answer {
+            Some(Ok(())) => self.shadow.1.succeeded(key, reader.contains(key)),
+            Some(Err((member, error))) => self.shadow_failed(key, member, &error),
+            None => {}
+        }
+    }
+
+    /// Handles a failure of the shadow. It is given up only if it fails on everything.
+    fn shadow_failed(&mut self, key: &Key, member: LoadedPlugin, error: &CallError) {
+        tracing::warn!(plugin = member.name, %key, %error, "a shadow failed");
+        let make = instance_factory(&self.replica);
+        match self.shadow.1.failed(key) {
+            Verdict::Plugin => self.instances.exclude_plugin(Role::Shadow, member, error, make),
+            Verdict::Object | Verdict::Open => self.instances.restart(Role::Shadow, member, make),
+        }
+    }
+}
+
+/// Maximum number of writes in the description of a plan.
+const MAX_LISTED_WRITES: usize = 5;
+
+/// Describes a plan in one line.
+fn summarize(writes: &[Write]) -> String {
+    let one = |write: &Write| {
+        let verb = match &write.operation {
+            Operation::Create(_) => "create",
+            Operation::Replace(_) => "replace",
+            Operation::ReplaceStatus(_) | Operation::MergeStatus(_) => "status of",
+            Operation::Merge(_) => "change",
+            Operation::Delete(_) => "delete",
+            Operation::Bind(_) => "bind",
+        };
+        match &*write.key.name {
+            "" => format!("{verb} {}", write.key.resource),
+            _ => format!("{verb} {} {}", write.key.resource, write.key.path()),
+        }
+    };
+    let mut descriptions: Vec<String> = writes.iter().take(MAX_LISTED_WRITES).map(one).collect();
+    if writes.len() > MAX_LISTED_WRITES {
+        descriptions.push(format!("and {} more", writes.len() - MAX_LISTED_WRITES));
+    }
+    if descriptions.is_empty() {
+        "nothing".to_owned()
+    } else {
+        descriptions.join(", ")
+    }
+}

@@ -1,0 +1,206 @@
+//! An instance of a controller, and the settings of its Plugin object.
+use super::watch_mapper::WatchMapper;
+use crate::{BUILTIN, registry::LoadedPlugin};
+use sampan_api::{
+    Key, Object,
+    plugin::{self, PluginSpec, WriteLimits, access::Access},
+};
+use sampan_sandbox::{
+    CallError, Figures,
+    controller::{ControllerPlan, ControllerPlugin, LogLevel},
+};
+use sampan_state::Snapshot;
+
+/// An instance of a controller, and its watches.
+pub struct Instance {
+    /// `None` while the controller has no objects. It is a pure function, so a fresh instance decides the same.
+    plugin: Option<ControllerPlugin>,
+    access: Access,
+    /// The number of calls of the instances that were stopped.
+    former_calls: u64,
+    pub watch_mapper: WatchMapper,
+}
+
+/// Why a call gave no plan: the controller has refused the key, or has exceeded its grants.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Declined(pub String);
+
+/// Settings that apply without a new instance.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub access: Access,
+    /// `None` for a built-in controller: it writes as fast as its objects demand.
+    pub limits: Option<WriteLimits>,
+}
+
+impl Settings {
+    /// Reads the settings of a Plugin object. If it cannot be read, the plugin may do nothing.
+    pub fn of(object: &Object) -> Self {
+        let Ok(spec) = object.field::<PluginSpec>("spec") else {
+            return Settings::without_rights();
+        };
+        let is_builtin = object.metadata.annotations.get(BUILTIN) == Some(&spec.digest);
+        // A plugin from before there were grants keeps what it could do then, which was not to write roles.
+        let grants = if spec.grants.is_empty() && !is_builtin {
+            plugin::access::all_grants()
+        } else {
+            spec.grants
+        };
+        Settings {
+            access: Access::of(&grants),
+            limits: (!is_builtin).then(|| spec.limits.unwrap_or_default()),
+        }
+    }
+
+    /// Reads the settings of a plugin from the state. One that was removed may do nothing.
+    pub fn of_plugin(name: &str, state: &Snapshot) -> Self {
+        let object = state.get(&Key::new(plugin::RESOURCE, "", name));
+        object.map_or_else(Settings::without_rights, |object| Settings::of(&object))
+    }
+
+    fn without_rights() -> Self {
+        // An empty list would stand for everything, and a grant that cannot be read allows nothing.
+        Settings {
+            access: Access::of(&[String::new()]),
+            limits: Some(WriteLimits::default()),
+        }
+    }
+}
+
+impl Instance {
+    /// Creates an instance.
+    ///
+    /// # Errors
+    /// If it does not start, or does not say what it watches.
+    pub fn make(member: &LoadedPlugin, state: &Snapshot, now_ms: u64) -> Result<Self, CallError> {
+        let mut plugin = member.loaded.controller()?;
+        let access = Settings::of_plugin(&member.name, state).access;
+        plugin.restrict(access.clone());
+        let watch_mapper = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
+        let mut instance = Instance {
+            plugin: Some(plugin),
+            access,
+            former_calls: 0,
+            watch_mapper,
+        };
+        instance.pass_on_log(member, now_ms);
+        instance.stop_if_unused(member, state);
+        Ok(instance)
+    }
+
+    /// Returns the Wasm instance, and creates one if it was stopped.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub fn start(&mut self, member: &LoadedPlugin) -> Result<&mut ControllerPlugin, CallError> {
+        match &mut self.plugin {
+            Some(plugin) => Ok(plugin),
+            stopped => {
+                let mut plugin = member.loaded.controller()?;
+                plugin.restrict(self.access.clone());
+                Ok(stopped.insert(plugin))
+            }
+        }
+    }
+
+    /// Frees the Wasm instance and its memory if the controller has no objects.
+    pub fn stop_if_unused(&mut self, member: &LoadedPlugin, state: &Snapshot) {
+        if self.plugin.is_some() && !self.watch_mapper.has_objects(state) {
+            let figures = Figures {
+                memory_bytes: 0,
+                ..self.figures()
+            };
+            (self.plugin, self.former_calls) = (None, figures.calls);
+            member.record(figures);
+        }
+    }
+
+    /// Restricts what the controller may read and write from now on.
+    pub fn restrict(&mut self, access: Access) {
+        if let Some(plugin) = &mut self.plugin {
+            plugin.restrict(access.clone());
+        }
+        self.access = access;
+    }
+
+    fn figures(&self) -> Figures {
+        let mut figures = self.plugin.as_ref().map(ControllerPlugin::figures).unwrap_or_default();
+        figures.calls += self.former_calls;
+        figures
+    }
+
+    /// Records the figures and the log of a call, and returns the plan. The inner error is a refusal, after which the
+    /// controller can be called again.
+    ///
+    /// # Errors
+    /// If the call failed.
+    pub fn finish_call(
+        &mut self,
+        member: &LoadedPlugin,
+        answer: Result<ControllerPlan, CallError>,
+        now_ms: u64,
+    ) -> Result<Result<ControllerPlan, Declined>, CallError> {
+        member.record(self.figures());
+        self.pass_on_log(member, now_ms);
+        match answer {
+            Err(CallError::Refused(reason) | CallError::Forbidden(reason)) => Ok(Err(Declined(reason))),
+            other => other.map(Ok),
+        }
+    }
+
+    /// Passes what the controller has logged to its own log and to the server's.
+    fn pass_on_log(&mut self, member: &LoadedPlugin, now_ms: u64) {
+        let plugin = &member.name;
+        for (level, message) in self.plugin.iter_mut().flat_map(ControllerPlugin::take_log) {
+            if !member.loaded.log().push(now_ms, level, message.clone()) {
+                continue;
+            }
+            match level {
+                LogLevel::Debug => tracing::debug!(plugin, "{message}"),
+                LogLevel::Info => tracing::info!(plugin, "{message}"),
+                LogLevel::Warn => tracing::warn!(plugin, "{message}"),
+                LogLevel::Error => tracing::error!(plugin, "{message}"),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::plugin::access::AccessVerb;
+    use serde_json::json;
+
+    #[test]
+    fn built_in_controllers_have_no_limits_until_their_bytes_are_replaced() {
+        let of = |builtin: &str, spec: serde_json::Value| {
+            let mut object = Object::default().with_field("spec", &spec);
+            let annotations = &mut object.metadata.annotations;
+            annotations.insert(BUILTIN.to_owned(), builtin.to_owned());
+            Settings::of(&object)
+        };
+        let builtin = of("sha256:a", json!({"world": "controller", "digest": "sha256:a"}));
+        assert!(builtin.limits.is_none() && builtin.access.allows(AccessVerb::Write, "secrets"));
+        let old = of("", json!({"world": "controller", "digest": "sha256:a"})).access;
+        assert!(old.allows(AccessVerb::Write, "secrets") && !old.allows(AccessVerb::Write, sampan_api::rbac::ROLES));
+        let limits = json!({"creations": 7});
+        let spec = json!({"world": "controller", "digest": "sha256:b", "limits": limits, "grants": ["read:pods"]});
+        let replaced = of("sha256:a", spec);
+        let limits = replaced.limits.unwrap();
+        assert_eq!((limits.creations, limits.writes_per_object), (7, 1_000));
+        assert!(!replaced.access.allows(AccessVerb::Read, "secrets"));
+    }
+
+    /// The instance of such a plugin may still run, and a fresh one is created if it traps.
+    #[test]
+    fn a_plugin_that_was_removed_or_cannot_be_read_may_do_nothing() {
+        let unreadable = Object::default().with_field("spec", &json!({"limits": 7}));
+        for settings in [
+            Settings::of_plugin("gone", &Snapshot::default()),
+            Settings::of(&unreadable),
+        ] {
+            assert!(!settings.access.allows(AccessVerb::Read, "pods") && settings.limits.is_some());
+        }
+    }
+}

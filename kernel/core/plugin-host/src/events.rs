@@ -1,0 +1,235 @@
+//! Records what was done to objects and why, as Kubernetes Event objects. Callers never wait for the write.
+//!
+//! One thread writes all events. Those that arrive while it waits for the disk share the next sync.
+use sampan_api::{Key, Object, Operation, Plan, Write, kinds, time::Timestamp};
+use sampan_replica::ReplicaHandle;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    },
+    time::Duration,
+};
+
+/// Maximum number of events that wait to be written; more are dropped, since events must not delay other work.
+const QUEUE_CAPACITY: usize = 4096;
+
+/// Reasons and messages are cut at this length, which bounds the queue in bytes. Plugins and webhooks choose some of them.
+const MAX_TEXT_BYTES: usize = 4096;
+
+/// Maximum number of events in one Raft entry.
+const MAX_BATCH: usize = 128;
+
+/// Pause after a full batch, which limits the rate of events.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Maximum number of events remembered to detect repetitions.
+const MAX_REMEMBERED: usize = 8192;
+
+/// Records events of one component; clones are cheap.
+#[derive(Clone)]
+pub struct EventRecorder {
+    component: Arc<str>,
+    sender: SyncSender<PendingEvent>,
+    last_warnings: Arc<parking_lot::Mutex<HashMap<Key, u64>>>,
+}
+
+struct PendingEvent {
+    component: Arc<str>,
+    about: Key,
+    kind: &'static str,
+    reason: String,
+    message: String,
+}
+
+impl EventRecorder {
+    /// Starts the thread that writes events; it ends when the last recorder is dropped.
+    pub fn start(replica: ReplicaHandle, component: &str) -> Self {
+        let (sender, receiver) = sync_channel(QUEUE_CAPACITY);
+        let spawned = std::thread::Builder::new().name("events".to_owned()).spawn(move || {
+            Writer {
+                replica,
+                counts: HashMap::new(),
+            }
+            .run(&receiver)
+        });
+        if let Err(error) = spawned {
+            tracing::warn!(%error, "events cannot be written");
+        }
+        EventRecorder {
+            component: component.into(),
+            sender,
+            last_warnings: Arc::default(),
+        }
+    }
+
+    /// Returns a recorder for another component.
+    pub fn of(&self, component: &str) -> Self {
+        EventRecorder {
+            component: component.into(),
+            ..self.clone()
+        }
+    }
+
+    pub fn normal(&self, about: &Key, reason: &str, message: &str) {
+        self.record("Normal", about, reason, message);
+    }
+
+    pub fn warning(&self, about: &Key, reason: &str, message: &str) {
+        self.record("Warning", about, reason, message);
+    }
+
+    /// Records a warning unless the last one about this object was the same. Returns whether it was recorded.
+    pub fn warning_once(&self, about: &Key, reason: &str, message: &str) -> bool {
+        let mark = hash(&[&self.component, reason, message]);
+        let mut last_warnings = self.last_warnings.lock();
+        if last_warnings.len() >= MAX_REMEMBERED {
+            last_warnings.clear();
+        }
+        if last_warnings.insert(about.clone(), mark) == Some(mark) {
+            return false;
+        }
+        drop(last_warnings);
+        self.warning(about, reason, message);
+        true
+    }
+
+    fn record(&self, kind: &'static str, about: &Key, reason: &str, message: &str) {
+        let cut = |text: &str| text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned();
+        let pending = PendingEvent {
+            component: self.component.clone(),
+            about: about.clone(),
+            kind,
+            reason: cut(reason),
+            message: cut(message),
+        };
+        if let Err(TrySendError::Full(pending)) = self.sender.try_send(pending) {
+            tracing::debug!(about = %pending.about, pending.reason, "an event was dropped: too many wait");
+        }
+    }
+}
+
+struct Writer {
+    replica: ReplicaHandle,
+    counts: HashMap<String, u32>,
+}
+
+impl Writer {
+    fn run(mut self, queue: &Receiver<PendingEvent>) {
+        while let Ok(first) = queue.recv() {
+            let batch: Vec<PendingEvent> = std::iter::once(first)
+                .chain(queue.try_iter().take(MAX_BATCH - 1))
+                .collect();
+            if batch.len() == MAX_BATCH {
+                // A flood of events must not take the disk from other work: the queue drops the excess.
+                std::thread::sleep(BATCH_INTERVAL);
+            }
+            let plans = batch.iter().map(|pending| self.plan(pending)).collect();
+            if let Err(error) = self.replica.commit_blocking(plans) {
+                tracing::debug!(%error, "events could not be written");
+            }
+        }
+    }
+
+    fn plan(&mut self, pending: &PendingEvent) -> Plan {
+        let object = self.replica.snapshot().get(&pending.about);
+        let uid = object
+            .as_ref()
+            .map(|object| object.metadata.uid.clone())
+            .unwrap_or_default();
+        let namespace = match &*pending.about.namespace {
+            "" => sampan_api::DEFAULT_NAMESPACE,
+            namespace => namespace,
+        };
+        let mark = hash(&[
+            &pending.about.path(),
+            &uid,
+            &pending.reason,
+            &pending.message,
+            &pending.component,
+        ]);
+        let name = format!("{}.{mark:016x}", pending.about.name);
+        let key = Key::new("events", namespace, &name);
+        if self.counts.len() >= MAX_REMEMBERED {
+            self.counts.clear();
+        }
+        let known = self.replica.snapshot().get(&key);
+        // The count continues from the state, for events from before this process started or the counts were dropped.
+        // Events of the current batch are not in the state yet.
+        let so_far = known.as_ref().and_then(|event| event.field_value("count").as_u64());
+        let so_far = so_far.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
+        let count = self.counts.entry(name).or_default();
+        *count = so_far.max(*count).saturating_add(1);
+        let now = Timestamp::from_millis(self.replica.now_millis());
+        let operation = match known {
+            Some(_) => Operation::Merge(json!({"count": *count, "lastTimestamp": now})),
+            None => Operation::Create(self.event(&key, pending, &uid, now)),
+        };
+        Plan::from(Write::new(key, operation))
+    }
+
+    fn event(&self, key: &Key, pending: &PendingEvent, uid: &str, now: Timestamp) -> Object {
+        let kind = kinds::of_resource(&pending.about.resource);
+        let mut about = json!({"name": &*pending.about.name, "uid": uid});
+        if let Some(kind) = kind {
+            about["kind"] = kind.kind.into();
+            about["apiVersion"] = kind.api_version.into();
+        } else if let Some(custom) = self.replica.snapshot().get(&pending.about) {
+            about["kind"] = json!(custom.kind);
+            about["apiVersion"] = json!(custom.api_version);
+        }
+        if !pending.about.namespace.is_empty() {
+            about["namespace"] = Value::from(&*pending.about.namespace);
+        }
+        let mut event = Object {
+            api_version: "v1".to_owned(),
+            kind: "Event".to_owned(),
+            metadata: sampan_api::Meta {
+                name: key.name.to_string(),
+                namespace: key.namespace.to_string(),
+                ..Default::default()
+            },
+            ..Object::default()
+        };
+        event.set_field("involvedObject", &about);
+        event.set_field("reason", &pending.reason);
+        event.set_field("message", &pending.message);
+        event.set_field("type", pending.kind);
+        event.set_field("count", &1);
+        event.set_field("firstTimestamp", &now);
+        event.set_field("lastTimestamp", &now);
+        event.set_field("source", &json!({ "component": &*pending.component }));
+        event.set_field("reportingComponent", &*pending.component);
+        event
+    }
+}
+
+fn hash(parts: &[&str]) -> u64 {
+    let mut hasher = Sha256::new();
+    for part in parts {
+        hasher.update(part.len().to_le_bytes());
+        hasher.update(part);
+    }
+    let digest = hasher.finalize();
+    digest.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_message_is_cut_before_it_is_queued() {
+        let (sender, queue) = sync_channel(1);
+        let recorder = EventRecorder {
+            component: "test".into(),
+            sender,
+            last_warnings: Arc::default(),
+        };
+        recorder.warning(&Key::new("pods", "default", "a"), "Failed", &"€".repeat(1 << 20));
+        assert_eq!(queue.recv().unwrap().message, "€".repeat(MAX_TEXT_BYTES / 3));
+    }
+}

@@ -1,0 +1,30 @@
+//! The plugins of a server: slots, swaps, shadows and rollbacks, and the code that calls them.
+//!
+//! Plugins never run inside the state machine: the leader calls them on a snapshot and replicates their decisions.
+//! [`PluginRegistry`] loads plugins and assigns them to slots. A [`PolicyLoop`] drives the handler of one slot, such as a
+//! [`ControllerLoop`]. Admission and conversion plugins have no loop: requests call them.
+mod admission;
+mod controllers;
+mod conversion;
+mod events;
+mod on_request;
+mod policy_loop;
+mod registry;
+mod slot_instances;
+#[cfg(test)]
+mod tests;
+
+pub use admission::{AdmissionCall, AdmissionPlugins, AdmissionSlot, AdmissionSlots};
+pub use controllers::{ControlPlane, ControllerLoop, Documents, ReviewResult, restart_controller};
+pub use conversion::{ConversionError, ConversionPlugins};
+pub use events::EventRecorder;
+pub use policy_loop::{PolicyHandler, PolicyLoop};
+pub use registry::{
+    LoadFailure, LoadedPlugin, PluginRegistry,
+    comparison::{DifferingDecision, MAX_DIFFERENCES, Report as ComparisonReport, Side},
+    modes,
+};
+pub use slot_instances::{Role, SlotInstances};
+
+/// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
+pub const BUILTIN: &str = "sampan.dev/builtin";

@@ -1,0 +1,240 @@
+//! Plugins that have no loop: every server calls them while it serves requests, for several requests at once.
+use crate::{
+    events::EventRecorder,
+    registry::{
+        LoadedPlugin, PluginRegistry,
+        comparison::{DifferingDecision, Side},
+        modes::SlotPlugin,
+    },
+};
+use parking_lot::Mutex;
+use sampan_api::{
+    ApiError, Key,
+    plugin::{self, Mode, World},
+};
+use sampan_replica::ReplicaHandle;
+use sampan_sandbox::{CallError, Figures, Loaded};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+
+/// Number of requests that call the plugins of a world at once, and so the most instances of each.
+const MAX_CONCURRENT: usize = 8;
+
+/// The time for which a request waits for the plugins of a server that has just started.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The slots in the order of their names; `None` until the active plugins are loaded.
+pub type Slots<P> = Option<Arc<[Arc<Slot<P>>]>>;
+
+/// An instance of a plugin that requests call.
+pub trait RequestWorld: Sized {
+    const WORLD: World;
+
+    /// # Errors
+    /// If the instance does not start.
+    fn instantiate(loaded: &Loaded) -> Result<Self, CallError>;
+
+    fn figures(&self) -> Figures;
+}
+
+/// A plugin and its idle instances.
+pub struct Instances<P> {
+    member: LoadedPlugin,
+    idle: Mutex<Vec<P>>,
+}
+
+impl<P: RequestWorld> Instances<P> {
+    pub(super) fn loaded(&self) -> &Loaded {
+        &self.member.loaded
+    }
+
+    /// Calls an idle instance or a new one. An instance that fails is dropped.
+    pub(super) fn call<T>(&self, call: impl FnOnce(&mut P) -> Result<T, CallError>) -> Result<T, CallError> {
+        let idle = self.idle.lock().pop();
+        let mut instance = idle.map_or_else(|| P::instantiate(self.loaded()), Ok)?;
+        let answer = call(&mut instance);
+        self.member.record(instance.figures());
+        if answer.is_ok() {
+            self.idle.lock().push(instance);
+        }
+        answer
+    }
+}
+
+pub struct Slot<P> {
+    pub(super) slot: String,
+    pub(super) active: Option<Arc<Instances<P>>>,
+    pub(super) shadow: Option<Arc<Instances<P>>>,
+    has_last_good: bool,
+}
+
+impl<P> Slot<P> {
+    /// Returns the name of the active plugin.
+    pub fn name(&self) -> &str {
+        self.active.as_ref().map_or(&self.slot, |active| &active.member.name)
+    }
+}
+
+/// The plugins of one world.
+pub struct RequestPlugins<P> {
+    replica: ReplicaHandle,
+    leadership: watch::Receiver<Option<u64>>,
+    registry: Arc<PluginRegistry>,
+    events: EventRecorder,
+    slots: watch::Sender<Slots<P>>,
+    turns: Semaphore,
+}
+
+impl<P: RequestWorld> RequestPlugins<P> {
+    pub fn new(replica: ReplicaHandle, registry: Arc<PluginRegistry>, events: EventRecorder) -> Self {
+        let slots = registry.wanted_slots(P::WORLD).is_empty().then(Arc::default);
+        RequestPlugins {
+            leadership: replica.leadership(),
+            replica,
+            registry,
+            events,
+            slots: watch::Sender::new(slots),
+            turns: Semaphore::new(MAX_CONCURRENT),
+        }
+    }
+
+    /// Adopts the registry's assignments. A slot whose new plugin is not loaded keeps the one that it has.
+    pub fn adopt(&self, term: Option<u64>) {
+        let (before, state) = (self.slots(), self.replica.snapshot());
+        let (mut slots, mut deciding) = (Vec::new(), Vec::new());
+        for slot in self.registry.wanted_slots(P::WORLD) {
+            let assigned = self.registry.assignment(P::WORLD, &slot).borrow().clone();
+            let former = before
+                .iter()
+                .flat_map(|slots| slots.iter())
+                .find(|known| known.slot == slot);
+            let has_active = || {
+                SlotPlugin::all(&state, P::WORLD, &slot)
+                    .iter()
+                    .any(|plugin| plugin.spec.mode == Mode::Active)
+            };
+            if assigned.active.is_none() && has_active() {
+                if before.is_none() {
+                    return;
+                }
+                slots.extend(former.cloned());
+                continue;
+            }
+            let instances = |member: LoadedPlugin, kept: Option<&Arc<Instances<P>>>| {
+                kept.filter(|kept| kept.member == member).cloned().unwrap_or_else(|| {
+                    member.comparison.lock().begin();
+                    Arc::new(Instances {
+                        member,
+                        idle: Mutex::default(),
+                    })
+                })
+            };
+            let name = assigned.active.as_ref().map(|active| active.name.clone());
+            deciding.extend(name.zip(assigned.generation));
+            slots.push(Arc::new(Slot {
+                active: assigned
+                    .active
+                    .map(|member| instances(member, former.and_then(|former| former.active.as_ref()))),
+                shadow: assigned
+                    .shadow
+                    .map(|member| instances(member, former.and_then(|former| former.shadow.as_ref()))),
+                has_last_good: assigned.last_good.is_some(),
+                slot,
+            }));
+        }
+        self.slots.send_replace(Some(slots.into()));
+        if let Some(term) = term {
+            deciding
+                .iter()
+                .for_each(|(name, generation)| self.registry.decides(term, name, *generation));
+        }
+    }
+
+    pub fn slots(&self) -> Slots<P> {
+        self.slots.borrow().clone()
+    }
+
+    /// Waits until the plugins are loaded.
+    ///
+    /// # Errors
+    /// `Unavailable` if that takes too long.
+    pub async fn loaded(&self) -> Result<Arc<[Arc<Slot<P>>]>, ApiError> {
+        if self.slots.borrow().is_none() {
+            let mut slots = self.slots.subscribe();
+            // The result is read below.
+            let _ = tokio::time::timeout(LOAD_TIMEOUT, slots.wait_for(Option::is_some)).await;
+        }
+        let message = || format!("this server has not loaded its {} plugins yet: try again", P::WORLD);
+        self.slots().ok_or_else(|| ApiError::unavailable(message()))
+    }
+
+    /// Waits for the right to call plugins.
+    pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.turns.acquire().await.ok()
+    }
+
+    /// Returns the answer of a slot's active plugin, which `ask` gets, or `None` if there is none. The leader also asks the
+    /// shadow, and keeps what `describe` makes of two answers that differ. Blocks.
+    ///
+    /// # Errors
+    /// If the active plugin fails.
+    pub(super) fn answer<T: PartialEq>(
+        &self,
+        slot: &Slot<P>,
+        ask: impl Fn(Option<&Instances<P>>) -> Result<T, CallError>,
+        describe: impl FnOnce(&Result<T, CallError>, &Result<T, CallError>) -> DifferingDecision,
+    ) -> Result<T, CallError> {
+        let timed = |plugin: Option<&Instances<P>>| {
+            let started = Instant::now();
+            let answer = ask(plugin);
+            let side = Side {
+                decisions: 1,
+                preemptions: 0,
+                took: started.elapsed(),
+            };
+            (answer, side)
+        };
+        let (answer, side) = timed(slot.active.as_deref());
+        if let (Err(error), Some(active)) = (&answer, &slot.active) {
+            // Without a last good plugin the failing one stays active: a user who can make it fail must not be able to switch
+            // it off.
+            self.failed(&active.member, error, slot.has_last_good);
+        }
+        if let Some((shadow, term)) = slot
+            .shadow
+            .as_deref()
+            .and_then(|shadow| Some((shadow, (*self.leadership.borrow())?)))
+        {
+            let (other, its_side) = timed(Some(shadow));
+            if let Err(error) = &other {
+                self.failed(&shadow.member, error, true);
+            }
+            let (mut comparison, at_ms) = (shadow.member.comparison.lock(), self.replica.now_millis());
+            let comparison = comparison.against(slot.active.as_ref().map(|active| &active.member), term, at_ms);
+            comparison.sides(side, its_side);
+            // The numbers only say whether the answers are the same.
+            if comparison.count(1, 1 + u32::from(answer.as_ref().ok() != other.as_ref().ok())) {
+                comparison.remember(DifferingDecision {
+                    at_ms,
+                    ..describe(&answer, &other)
+                });
+            }
+        }
+        answer
+    }
+
+    fn failed(&self, member: &LoadedPlugin, error: &CallError, may_roll_back: bool) {
+        let Some(term) = self.leadership.borrow().filter(|_| may_roll_back) else {
+            return self.events.warning(
+                &Key::new(plugin::RESOURCE, "", &member.name),
+                "PluginFailed",
+                &error.to_string(),
+            );
+        };
+        let (registry, member, error) = (self.registry.clone(), member.clone(), error.clone());
+        tokio::task::spawn_blocking(move || drop(registry.failed(Some(term), &member, &error)));
+    }
+}

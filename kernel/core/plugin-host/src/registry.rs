@@ -1,0 +1,320 @@
+//! The plugin registry: loads the plugins that servers run, assigns them to slots, and rolls them back when they fail.
+//!
+//! Plugin objects say which plugins to run. One thread compiles and tests new ones, apart from the loops that decide,
+//! and then publishes each slot's assignment; a loop adopts a new assignment between two decisions. Loops report
+//! failures to the registry, whose circuit breaker decides whether to restart a plugin or to roll back to the last good
+//! one. The leader writes a rollback to the state.
+//!
+//! Keeps the invariant P6 of `docs/plugins.md`.
+pub mod comparison;
+mod failures;
+pub mod modes;
+mod status;
+
+pub use failures::FailureAction;
+
+use crate::events::EventRecorder;
+use bytes::Bytes;
+use comparison::Comparison;
+use parking_lot::Mutex;
+use sampan_api::{
+    ApiError, Key, Object, Plan, Selection,
+    plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, World},
+    rpc::PluginFigures,
+};
+use sampan_replica::ReplicaHandle;
+use sampan_sandbox::{CircuitBreaker, Figures, Limits, Loaded, PluginEngine};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Instant,
+};
+use tokio::sync::watch;
+
+/// A loaded plugin and its figures.
+#[derive(Clone)]
+pub struct LoadedPlugin {
+    pub name: String,
+    pub digest: String,
+    pub loaded: Arc<Loaded>,
+    figures: Arc<Mutex<Figures>>,
+    /// How its decisions compare with the active plugin's while it is a shadow.
+    pub comparison: Arc<Mutex<Comparison>>,
+}
+
+/// Compares name, component and configuration.
+impl PartialEq for LoadedPlugin {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name && Arc::ptr_eq(&self.loaded, &other.loaded)
+    }
+}
+
+/// The plugins of a slot, by mode.
+#[derive(Clone, Default, PartialEq)]
+pub struct SlotAssignment {
+    pub active: Option<LoadedPlugin>,
+    pub shadow: Option<LoadedPlugin>,
+    pub last_good: Option<LoadedPlugin>,
+    /// The generation of the active plugin's object.
+    pub generation: Option<i64>,
+    /// The term in which the assignment was read from the state.
+    pub term: Option<u64>,
+}
+
+/// A plugin that cannot be loaded.
+pub struct LoadFailure {
+    pub name: String,
+    pub why: String,
+    /// The cause is temporary, so the plugin is not rolled back.
+    pub is_transient: bool,
+}
+
+/// All plugins of this replica.
+pub struct PluginRegistry {
+    replica: ReplicaHandle,
+    engine: Arc<PluginEngine>,
+    events: EventRecorder,
+    /// Assignments by world and slot.
+    slots: Mutex<HashMap<(World, String), watch::Sender<SlotAssignment>>>,
+    /// Loaded plugins by name; a new digest or configuration replaces the old one.
+    loaded: Mutex<HashMap<String, (PluginSpec, LoadedPlugin)>>,
+    breakers: Mutex<HashMap<(String, String), CircuitBreaker>>,
+}
+
+/// Returns the modes of a slot's plugins by name.
+fn modes_in_slot<'a>(world: World, slot: &str, specs: &'a [(Arc<Object>, PluginSpec)]) -> BTreeMap<&'a str, Mode> {
+    let of_slot = specs
+        .iter()
+        .filter(|(_, spec)| spec.world == world && spec.slot == slot);
+    of_slot
+        .map(|(object, spec)| (object.metadata.name.as_str(), spec.mode))
+        .collect()
+}
+
+impl LoadedPlugin {
+    /// Stores an instance's latest figures.
+    pub fn record(&self, figures: Figures) {
+        *self.figures.lock() = figures;
+    }
+}
+
+impl PluginRegistry {
+    pub fn new(replica: ReplicaHandle, engine: Arc<PluginEngine>, events: EventRecorder) -> Self {
+        PluginRegistry {
+            replica,
+            engine,
+            events,
+            slots: Mutex::default(),
+            loaded: Mutex::default(),
+            breakers: Mutex::default(),
+        }
+    }
+
+    /// Returns a receiver with the assignment of a slot, now and whenever it changes.
+    pub fn assignment(&self, world: World, slot: &str) -> watch::Receiver<SlotAssignment> {
+        self.slots
+            .lock()
+            .entry((world, slot.to_owned()))
+            .or_insert_with(|| watch::channel(SlotAssignment::default()).0)
+            .subscribe()
+    }
+
+    /// Returns the slots that plugins of a world fill, according to the state.
+    pub fn wanted_slots(&self, world: World) -> Vec<String> {
+        let specs = self.specs().into_iter().filter(|(_, spec)| spec.world == world);
+        let mut slots: Vec<String> = specs.map(|(_, spec)| spec.slot).collect();
+        slots.sort();
+        slots.dedup();
+        slots
+    }
+
+    /// Returns the plugins that servers run, according to the state.
+    fn specs(&self) -> Vec<(Arc<Object>, PluginSpec)> {
+        let snapshot = self.replica.snapshot();
+        let plugins = Selection::of(plugin::RESOURCE);
+        let objects = snapshot.list(&plugins).map(|(_, object)| object);
+        objects
+            .filter_map(|object| object.field("spec").ok().map(|spec| (object, spec)))
+            .filter(|(_, spec): &(_, PluginSpec)| !spec.world.runs_on_nodes())
+            .collect()
+    }
+
+    /// Updates all assignments to the Plugin objects. Compiles new plugins, which may take long. Returns the plugins
+    /// that cannot be loaded.
+    pub fn reconcile(&self, term: Option<u64>) -> Vec<LoadFailure> {
+        let mut specs = self.specs();
+        self.loaded
+            .lock()
+            .retain(|name, _| specs.iter().any(|(object, _)| object.metadata.name == *name));
+        // In a new term no plugin may decide that an earlier term has rolled back, however long the others take to
+        // load. But pods that name a new scheduler wait until it is loaded; those of the default scheduler are placed
+        // from the start.
+        let slots: Vec<(World, String)> = self.slots.lock().keys().cloned().collect();
+        for (world, slot) in &slots {
+            let before = self.assignment(*world, slot).borrow().clone();
+            if before.term != term && (before != SlotAssignment::default() || slot == DEFAULT_SCHEDULER) {
+                self.publish(*world, slot, &specs, term);
+            }
+        }
+        // Active plugins first, and schedulers before controllers: these have work waiting.
+        specs.sort_by_key(|(_, spec)| (spec.mode != Mode::Active, spec.world != World::Scheduler));
+        let mut failures = Vec::new();
+        for (object, spec) in specs.iter().filter(|(_, spec)| spec.mode != Mode::Standby) {
+            failures.extend(self.load(object, spec).err());
+            self.publish(spec.world, &spec.slot, &specs, term);
+        }
+        slots
+            .iter()
+            .for_each(|(world, slot)| self.publish(*world, slot, &specs, term));
+        // Standby plugins are compiled last, so that they can be activated without a delay.
+        for (object, spec) in specs.iter().filter(|(_, spec)| spec.mode == Mode::Standby) {
+            failures.extend(self.load(object, spec).err());
+        }
+        if term.is_some() && !self.engine.is_closed() {
+            for waits in failures.iter().filter(|failure: &&LoadFailure| failure.is_transient) {
+                let key = Key::new(plugin::RESOURCE, "", &waits.name);
+                self.events.warning(&key, "PluginNotCompiled", &waits.why);
+            }
+        }
+        failures
+    }
+
+    /// Publishes the assignment of a slot, from the plugins that are loaded.
+    ///
+    /// Nothing is published if the slot's modes have changed since `specs` was read, which is long ago if plugins were
+    /// compiled in between: a plugin that was rolled back meanwhile would return. The change leads to another
+    /// [`PluginRegistry::reconcile`].
+    fn publish(&self, world: World, slot: &str, specs: &[(Arc<Object>, PluginSpec)], term: Option<u64>) {
+        if modes_in_slot(world, slot, specs) != modes_in_slot(world, slot, &self.specs()) {
+            return;
+        }
+        let in_mode = |mode: Mode| {
+            let fills = |spec: &PluginSpec| spec.world == world && spec.slot == slot && spec.mode == mode;
+            let mut of_slot = specs.iter().filter(|(_, spec)| fills(spec));
+            of_slot.find_map(|(object, spec)| {
+                let member = self.loaded(&object.metadata.name, spec)?;
+                Some((member, object.metadata.generation))
+            })
+        };
+        let (active, generation) = in_mode(Mode::Active).unzip();
+        let assignment = SlotAssignment {
+            active,
+            shadow: in_mode(Mode::Shadow).map(|(member, _)| member),
+            last_good: in_mode(Mode::LastGood).map(|(member, _)| member),
+            generation,
+            term,
+        };
+        let mut slots = self.slots.lock();
+        let sender = slots
+            .entry((world, slot.to_owned()))
+            .or_insert_with(|| watch::channel(SlotAssignment::default()).0);
+        sender.send_if_modified(|current| {
+            let changed = *current != assignment;
+            *current = assignment;
+            changed
+        });
+    }
+
+    /// Returns a plugin if it is loaded with this digest, configuration and world.
+    fn loaded(&self, name: &str, spec: &PluginSpec) -> Option<LoadedPlugin> {
+        let same = |old: &PluginSpec| old.digest == spec.digest && old.config == spec.config && old.world == spec.world;
+        let loaded = self.loaded.lock();
+        let (_, member) = loaded.get(name).filter(|(old, _)| same(old))?;
+        Some(member.clone())
+    }
+
+    fn load(&self, object: &Object, spec: &PluginSpec) -> Result<(), LoadFailure> {
+        let name = &object.metadata.name;
+        if self.loaded(name, spec).is_some() || self.engine.is_closed() {
+            return Ok(());
+        }
+        let failure = |why: String, is_transient: bool| {
+            tracing::warn!(plugin = name, digest = spec.digest, why, "a plugin cannot be loaded");
+            LoadFailure {
+                name: name.clone(),
+                why,
+                is_transient,
+            }
+        };
+        let built_in = self.engine.precompiled().wasm(&spec.digest).map(Bytes::from_static);
+        let bytes = built_in.or_else(|| self.replica.snapshot().blob(&spec.digest));
+        let bytes =
+            bytes.ok_or_else(|| failure(format!("its component ({}) is not in the state", spec.digest), false))?;
+        let started = Instant::now();
+        let loaded = self
+            .engine
+            .load(spec.world, &bytes, &spec.config, Limits::for_world(spec.world));
+        let loaded = match loaded {
+            Err(_) if self.engine.is_closed() => return Ok(()),
+            loaded => loaded.map_err(|error| failure(error.to_string(), error.passes()))?,
+        };
+        tracing::info!(plugin = name, digest = spec.digest, elapsed = ?started.elapsed(), "loaded a plugin");
+        let member = LoadedPlugin {
+            name: name.clone(),
+            digest: spec.digest.clone(),
+            loaded: Arc::new(loaded),
+            figures: Arc::default(),
+            comparison: Arc::default(),
+        };
+        self.loaded.lock().insert(name.clone(), (spec.clone(), member));
+        Ok(())
+    }
+
+    fn commit(&self, term: u64, plan: Plan) -> Result<(), ApiError> {
+        let results = self.replica.commit_blocking_in(term, vec![plan])?;
+        results.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    /// Returns a plugin that is loaded here.
+    pub fn member(&self, name: &str) -> Option<LoadedPlugin> {
+        let loaded = self.loaded.lock();
+        loaded.get(name).map(|(_, member)| member.clone())
+    }
+
+    /// Stops compiling and loading plugins.
+    pub fn close(&self) {
+        self.engine.close();
+    }
+
+    /// Returns the figures of a plugin that is loaded here.
+    pub fn figures(&self, name: &str) -> Option<PluginFigures> {
+        let loaded = self.loaded.lock();
+        let (_, member) = loaded.get(name)?;
+        let figures = *member.figures.lock();
+        let tally = member.comparison.lock().tally();
+        Some(PluginFigures {
+            calls: figures.calls,
+            traps: figures.traps,
+            memory_bytes: figures.memory_bytes,
+            p50_micros: figures.p50_micros,
+            p99_micros: figures.p99_micros,
+            compared: tally.all(),
+            differed: tally.differed(),
+            ..PluginFigures::default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{install, open};
+
+    #[test]
+    fn a_plugin_that_is_rolled_back_while_others_are_compiled_does_not_return() {
+        let dir = tempfile::tempdir().unwrap();
+        let replica = open(dir.path());
+        let term = *replica.leadership().borrow();
+        install(&replica, "spread", World::Scheduler, DEFAULT_SCHEDULER);
+        let engine = PluginEngine::new(None).unwrap();
+        let registry = PluginRegistry::new(replica.clone(), engine, EventRecorder::start(replica, "test"));
+        registry.reconcile(term);
+        let assignment = registry.assignment(World::Scheduler, DEFAULT_SCHEDULER);
+        assert!(assignment.borrow().active.is_some());
+        let outdated = registry.specs();
+        registry.roll_back(term.unwrap(), "spread", "it trapped");
+        registry.reconcile(term);
+        registry.publish(World::Scheduler, DEFAULT_SCHEDULER, &outdated, term);
+        assert!(assignment.borrow().active.is_none());
+    }
+}

@@ -1,0 +1,274 @@
+//! The plugin instances of a slot: the active one, the shadow, and the one that takes over after a failure.
+//!
+//! Creating an instance and sending it the state of a large cluster takes a while, in which nothing is decided. So
+//! instances are kept while they can be of use: the shadow's when the shadow becomes active, and the previous active
+//! one for as long as its plugin is the last good one.
+//!
+//! Keeps the invariant P7 of `docs/plugins.md`.
+use crate::registry::{FailureAction, LoadedPlugin, PluginRegistry, SlotAssignment};
+use sampan_api::plugin::World;
+use sampan_sandbox::CallError;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// An instance of a plugin.
+pub struct SlotInstance<P> {
+    pub member: LoadedPlugin,
+    pub instance: P,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Role {
+    /// Its decisions are committed.
+    Active,
+    /// Receives the same calls; its decisions are only compared.
+    Shadow,
+}
+
+/// The instances of a slot.
+pub struct SlotInstances<P> {
+    pub active: Option<SlotInstance<P>>,
+    pub shadow: Option<SlotInstance<P>>,
+    /// The previous active instance, which takes over again if the active one fails.
+    previous: Option<SlotInstance<P>>,
+    registry: Arc<PluginRegistry>,
+    assignment: watch::Receiver<SlotAssignment>,
+    term: Option<u64>,
+    /// Plugins that failed too often while the assignment still names them.
+    excluded: Vec<LoadedPlugin>,
+}
+
+impl<P> SlotInstances<P> {
+    /// Creates an empty set of instances for a slot.
+    pub fn new(registry: Arc<PluginRegistry>, world: World, slot: &str) -> Self {
+        SlotInstances {
+            active: None,
+            shadow: None,
+            previous: None,
+            assignment: registry.assignment(world, slot),
+            registry,
+            term: None,
+            excluded: Vec::new(),
+        }
+    }
+
+    /// Waits until the assignment changes. The change stays unread for [`SlotInstances::apply_assignment`], which tries
+    /// excluded plugins again after one, and reports which plugin decides.
+    pub async fn assignment_changed(&mut self) {
+        // The sender belongs to the registry, which is kept here, so this does not fail.
+        let _ = self.assignment.changed().await;
+        self.assignment.mark_changed();
+    }
+
+    /// Returns whether the slot has a last good plugin.
+    pub fn has_last_good(&self) -> bool {
+        self.assignment.borrow().last_good.is_some()
+    }
+
+    /// Adopts the current assignment. Instances of plugins that it still names stay; others are created with `make`.
+    pub fn apply_assignment(&mut self, term: Option<u64>, mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>) {
+        let assignment = self.assignment.borrow_and_update();
+        let is_changed = assignment.has_changed() || self.term != term;
+        let SlotAssignment {
+            active,
+            shadow,
+            last_good,
+            ..
+        } = SlotAssignment::clone(&assignment);
+        drop(assignment);
+        self.term = term;
+        if is_changed {
+            self.excluded.clear();
+        }
+        let mut left = None;
+        for (role, wanted) in [(Role::Active, active), (Role::Shadow, shadow)] {
+            let current = self.at(role).as_ref().map(|running| &running.member);
+            let excluded = wanted.as_ref().is_some_and(|wanted| self.excluded.contains(wanted));
+            if current != wanted.as_ref() && !excluded {
+                if let (Role::Shadow, Some(wanted)) = (role, &wanted) {
+                    wanted.comparison.lock().begin();
+                }
+                let before = self.at_mut(role).take();
+                if matches!(role, Role::Active) {
+                    left = before;
+                }
+                let running = wanted.and_then(|member| self.instance_of(member, &mut make));
+                *self.at_mut(role) = running;
+            }
+        }
+        self.previous = left
+            .or_else(|| self.previous.take())
+            .filter(|running| last_good.as_ref() == Some(&running.member));
+        if is_changed {
+            self.report_active();
+        }
+    }
+
+    /// Reports that the active plugin of the assignment decides from now on, if it does.
+    fn report_active(&self) {
+        let SlotAssignment {
+            active,
+            generation,
+            term,
+            ..
+        } = self.assignment.borrow().clone();
+        let decides = self.active.as_ref().map(|running| &running.member);
+        if let (Some(term), Some(generation), Some(member)) = (term, generation, decides)
+            && self.may_decide()
+            && active.as_ref() == Some(member)
+        {
+            self.registry.decides(term, &member.name, generation);
+        }
+    }
+
+    /// Drops all instances.
+    pub fn clear(&mut self) {
+        (self.active, self.shadow, self.previous) = (None, None, None);
+    }
+
+    /// Returns whether the instances are those that the state of this term assigns: in a new term the assignment must
+    /// be published first.
+    pub fn may_decide(&self) -> bool {
+        self.term.is_some() && self.assignment.borrow().term == self.term
+    }
+
+    /// Calls the instance of a role and, if it fails, its successors. `None` if there is none left.
+    pub fn ask<R>(
+        &mut self,
+        role: Role,
+        mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
+        mut ask: impl FnMut(&mut SlotInstance<P>) -> Result<R, CallError>,
+    ) -> Option<R> {
+        loop {
+            let mut running = self.at_mut(role).take()?;
+            match ask(&mut running) {
+                Ok(answer) => {
+                    *self.at_mut(role) = Some(running);
+                    return Some(answer);
+                }
+                Err(error) => self.replace_failed(role, running.member, &error, &mut make),
+            }
+        }
+    }
+
+    /// Counts decisions of the active plugin that it should not have made as one failure, and replaces the instance,
+    /// whose view of the cluster may be wrong.
+    pub fn reject_decisions(
+        &mut self,
+        count: usize,
+        error: &CallError,
+        mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
+    ) {
+        let Some(running) = self.active.take() else { return };
+        if let Some(term) = self.term {
+            self.registry.count_refused_bindings(term, &running.member.name, count);
+        }
+        self.replace_failed(Role::Active, running.member, error, &mut make);
+    }
+
+    /// Fills a role after a failure: with a fresh instance of the same plugin, or with its successor.
+    fn replace_failed(
+        &mut self,
+        role: Role,
+        member: LoadedPlugin,
+        error: &CallError,
+        make: &mut impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
+    ) {
+        let next = self.after(member, error);
+        let running = next.and_then(|member| self.instance_of(member, make));
+        *self.at_mut(role) = running;
+    }
+
+    /// Calls the instance of a role once. If it fails, it is dropped, and the caller decides how to continue.
+    pub fn ask_once<R>(
+        &mut self,
+        role: Role,
+        ask: impl FnOnce(&mut SlotInstance<P>) -> Result<R, CallError>,
+    ) -> Option<Result<R, (LoadedPlugin, CallError)>> {
+        let mut running = self.at_mut(role).take()?;
+        match ask(&mut running) {
+            Ok(answer) => {
+                *self.at_mut(role) = Some(running);
+                Some(Ok(answer))
+            }
+            Err(error) => Some(Err((running.member, error))),
+        }
+    }
+
+    /// Creates a fresh instance of a plugin that failed, or of its successor if that fails, too.
+    pub fn restart(
+        &mut self,
+        role: Role,
+        member: LoadedPlugin,
+        mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
+    ) {
+        let running = self.instance_of(member, &mut make);
+        *self.at_mut(role) = running;
+    }
+
+    /// Excludes a plugin from the slot. The last good one takes over, if there is one.
+    pub fn exclude_plugin(
+        &mut self,
+        role: Role,
+        member: LoadedPlugin,
+        error: &CallError,
+        mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
+    ) {
+        let next = self.registry.give_up(self.term, &member, error);
+        self.excluded.push(member);
+        let running = next.and_then(|member| self.instance_of(member, &mut make));
+        *self.at_mut(role) = running;
+    }
+
+    /// Returns all instances, including the previous active one.
+    pub fn all(&mut self) -> impl Iterator<Item = &mut SlotInstance<P>> {
+        let assigned = self.active.iter_mut().chain(&mut self.shadow);
+        assigned.chain(&mut self.previous)
+    }
+
+    fn at(&self, role: Role) -> &Option<SlotInstance<P>> {
+        match role {
+            Role::Active => &self.active,
+            Role::Shadow => &self.shadow,
+        }
+    }
+
+    fn at_mut(&mut self, role: Role) -> &mut Option<SlotInstance<P>> {
+        match role {
+            Role::Active => &mut self.active,
+            Role::Shadow => &mut self.shadow,
+        }
+    }
+
+    /// Returns an instance of a plugin, kept or new, or of its successor if none can be created.
+    fn instance_of(
+        &mut self,
+        member: LoadedPlugin,
+        make: &mut impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
+    ) -> Option<SlotInstance<P>> {
+        let mut next = Some(member);
+        while let Some(member) = next {
+            let is_it = |running: &mut SlotInstance<P>| running.member == member;
+            let known = self.previous.take_if(is_it).or_else(|| self.shadow.take_if(is_it));
+            if known.is_some() {
+                return known;
+            }
+            match make(&member) {
+                Ok(instance) => return Some(SlotInstance { member, instance }),
+                Err(error) => next = self.after(member, &error),
+            }
+        }
+        None
+    }
+
+    /// Returns the successor of a plugin that failed: the plugin itself, until the circuit breaker opens.
+    fn after(&mut self, member: LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
+        match self.registry.failed(self.term, &member, error) {
+            FailureAction::TryAgain => Some(member),
+            FailureAction::RolledBack(next) => {
+                self.excluded.push(member);
+                next
+            }
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Checkpoints on disk: files named by the log index they include, written to a temporary file and renamed.
+use crate::{OpenError, dir_sync, io_error};
+use bytes::Bytes;
+use sampan_state::{CheckpointError, Decoder, Header, Store, encode_checkpoint};
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, BufWriter, Read, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+    thread::{Builder, JoinHandle},
+};
+
+/// Number of checkpoints to keep: the newest, and the one before in case it is damaged.
+const CHECKPOINTS_KEPT: usize = 2;
+
+/// File extensions: of checkpoints, and of those being written or received.
+const CHECKPOINT: &str = "checkpoint";
+pub const WRITTEN: &str = "tmp";
+const RECEIVED: &str = "received";
+
+/// Size of reads and buffered writes.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Bytes written between two syncs: one sync of the whole file would delay that of the log.
+const BYTES_PER_SYNC: usize = 8 << 20;
+
+/// Why a checkpoint cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+}
+
+/// Result of writing a checkpoint.
+#[derive(Clone, Copy, Debug)]
+pub struct Written {
+    /// Index of the oldest checkpoint kept. The log must reach back to it, or that checkpoint would be useless.
+    pub oldest: u64,
+    pub bytes: u64,
+}
+
+/// Reads the newest checkpoint in an existing directory, if there is one, and its size in bytes.
+///
+/// # Errors
+/// If it cannot be read. An older one is not used instead, since the log may no longer reach back to it.
+pub fn newest(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
+    clean(dir).map_err(io_error(dir))?;
+    // An earlier process may have ended between the rename of a checkpoint and its sync. The log goes on from here, so a power
+    // failure must not undo the rename.
+    dir_sync::sync_dir(dir).map_err(io_error(dir))?;
+    let Some(path) = files(dir, CHECKPOINT).map_err(io_error(dir))?.pop() else {
+        return Ok(None);
+    };
+    match read(&path) {
+        Ok(read) => Ok(Some(read)),
+        Err(ReadError::Io(error)) => Err(io_error(&path)(error)),
+        Err(ReadError::Checkpoint(CheckpointError::Newer)) => Err(OpenError::Version {
+            path,
+            what: super::NEWER.to_owned(),
+        }),
+        Err(ReadError::Checkpoint(reason)) => Err(OpenError::Checkpoint { path, reason }),
+    }
+}
+
+/// Reads a checkpoint and returns its size, without holding the encoded file in memory.
+///
+/// # Errors
+/// If it cannot be read, is incomplete, or was changed.
+pub fn read(path: &Path) -> Result<(Store, Header, u64), ReadError> {
+    let mut file = File::open(path)?;
+    let mut decoder = Decoder::default();
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut bytes = 0;
+    loop {
+        match file.read(&mut chunk) {
+            Ok(0) => break,
+            Ok(length) => {
+                bytes += length as u64;
+                decoder.push(&chunk[..length])?;
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let (store, header) = decoder.finish()?;
+    Ok((store, header, bytes))
+}
+
+/// Writes a checkpoint and removes those that are no longer needed.
+///
+/// # Errors
+/// If it cannot be written; existing checkpoints stay.
+pub fn write(dir: &Path, header: &Header, store: &Store) -> io::Result<Written> {
+    let bytes = save(&path_of(dir, header.index), header, store)?;
+    prune(dir, bytes)
+}
+
+/// Writes a checkpoint atomically to a file of any name, and returns its size.
+///
+/// # Errors
+/// If it cannot be written; an existing file stays.
+pub fn save(path: &Path, header: &Header, store: &Store) -> io::Result<u64> {
+    let aside = path.with_extension(WRITTEN);
+    let written = write_file(&aside, encode_checkpoint(header, store).map(Ok::<_, io::Error>));
+    let saved = written.and_then(|bytes| dir_sync::rename(&aside, path).map(|()| bytes));
+    saved.inspect_err(|_| drop(std::fs::remove_file(&aside)))
+}
+
+/// A received file, removed on drop unless it becomes a checkpoint.
+pub struct TempFile {
+    path: PathBuf,
+    bytes: u64,
+}
+
+impl Drop for TempFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.path);
+    }
+}
+
+/// Decodes a checkpoint from a stream while writing it to a temporary file, so it is on disk when it has been read.
+///
+/// # Errors
+/// If it is incomplete, was changed, or the disk is full; the file is removed then.
+pub fn receive(dir: &Path, chunks: impl Iterator<Item = Bytes>) -> Result<(Store, Header, TempFile), ReadError> {
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    let number = COUNT.fetch_add(1, Ordering::Relaxed);
+    let mut aside = TempFile {
+        path: dir.join(format!("{number:016x}.{RECEIVED}")),
+        bytes: 0,
+    };
+    let mut decoder = Decoder::default();
+    let chunks = chunks.map(|chunk| {
+        decoder.push(&chunk)?;
+        Ok::<_, ReadError>(chunk)
+    });
+    aside.bytes = write_file(&aside.path, chunks)?;
+    let (store, header) = decoder.finish()?;
+    Ok((store, header, aside))
+}
+
+/// Makes a received file the newest checkpoint.
+///
+/// # Errors
+/// If the directory cannot be written. This may be tried again.
+pub fn adopt(dir: &Path, aside: &mut TempFile, index: u64) -> io::Result<Written> {
+    // An earlier attempt may have renamed the file, which then must not be removed on drop.
+    if !aside.path.as_os_str().is_empty() {
+        dir_sync::rename(&aside.path, &path_of(dir, index))?;
+        aside.path.clear();
+    }
+    prune(dir, aside.bytes)
+}
+
+/// Writes and syncs a new file, and returns its size.
+fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
+    path: &Path,
+    chunks: impl Iterator<Item = Result<P, E>>,
+) -> Result<u64, E> {
+    let mut options = OpenOptions::new();
+    let file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let mut writer = BufWriter::with_capacity(CHUNK_BYTES, file);
+    let (mut bytes, mut unsynced) = (0, 0);
+    for chunk in chunks {
+        let chunk = chunk?;
+        let chunk = chunk.as_ref();
+        writer.write_all(chunk)?;
+        bytes += chunk.len() as u64;
+        unsynced += chunk.len();
+        if unsynced > BYTES_PER_SYNC {
+            writer.get_ref().sync_data()?;
+            unsynced = 0;
+        }
+    }
+    writer
+        .into_inner()
+        .map_err(io::IntoInnerError::into_error)?
+        .sync_all()?;
+    Ok(bytes)
+}
+
+/// Returns the path of a checkpoint by its index.
+fn path_of(dir: &Path, index: u64) -> PathBuf {
+    dir.join(format!("{index:016x}.{CHECKPOINT}"))
+}
+
+/// Removes old checkpoints after one of this size was written.
+fn prune(dir: &Path, bytes: u64) -> io::Result<Written> {
+    let mut kept = files(dir, CHECKPOINT)?;
+    let old = kept.len().saturating_sub(CHECKPOINTS_KEPT);
+    for old in kept.drain(..old) {
+        match std::fs::remove_file(old) {
+            // Another writer may have removed it at the same time.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    let number = |path: &PathBuf| u64::from_str_radix(path.file_stem()?.to_str()?, 16).ok();
+    Ok(Written {
+        oldest: kept.first().and_then(number).unwrap_or_default(),
+        bytes,
+    })
+}
+
+/// Removes files that an earlier process was writing or receiving.
+fn clean(dir: &Path) -> io::Result<()> {
+    let left = files(dir, WRITTEN)?.into_iter().chain(files(dir, RECEIVED)?);
+    left.into_iter().try_for_each(std::fs::remove_file)
+}
+
+/// Returns the files with an extension, sorted by name: checkpoints, oldest first.
+fn files(dir: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|its| its == extension) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Writes checkpoints in a background thread, one at a time. Dropping it waits for the thread.
+#[derive(Default)]
+pub struct Background {
+    running: Option<JoinHandle<io::Result<Written>>>,
+}
+
+impl Background {
+    pub fn is_busy(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Starts the thread.
+    ///
+    /// # Errors
+    /// If the thread cannot be created.
+    pub fn start(&mut self, dir: &Path, header: Header, store: Store) -> io::Result<()> {
+        let dir = dir.to_owned();
+        let write = move || write(&dir, &header, &store);
+        self.running = Some(Builder::new().name("checkpoint".to_owned()).spawn(write)?);
+        Ok(())
+    }
+
+    /// Returns the result of the thread once it has ended.
+    pub fn finished(&mut self) -> Option<io::Result<Written>> {
+        let thread = self.running.take_if(|thread| thread.is_finished())?;
+        Some(
+            thread
+                .join()
+                .unwrap_or_else(|_| Err(io::Error::other("the thread panicked"))),
+        )
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        if let Some(thread) = self.running.take() {
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Heartbeats while the disk is slow.
+//!
+//! The replica's thread writes the log itself, because handing each write to another thread takes longer. So during a slow
+//! write it neither sends nor answers heartbeats, and the other members would take this one for dead. Meanwhile a second
+//! thread sends the leader's heartbeats, and the tasks that receive messages answer those of the leader.
+use super::SendMessage;
+use crate::leader::LEADER_TIMEOUT;
+use parking_lot::Mutex;
+use sampan_state::{Heartbeats, eraftpb::Message};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{Builder, JoinHandle, sleep},
+    time::{Duration, Instant},
+};
+
+/// A write is slow after this time.
+const SLOW: Duration = Duration::from_millis(50);
+
+/// Interval of the leader's heartbeats, as Raft sends them.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// After this time the disk counts as broken and heartbeats end, so that another member leads.
+const MAX_WRITE_DURATION: Duration = LEADER_TIMEOUT;
+
+/// The write under way, and the heartbeats of the member meanwhile.
+pub struct SlowDisk {
+    send_message: Arc<SendMessage>,
+    write: Mutex<Option<(Instant, Heartbeats)>>,
+    /// This member leads others.
+    leads: AtomicBool,
+}
+
+impl SlowDisk {
+    pub fn new(send_message: Arc<SendMessage>) -> Self {
+        SlowDisk {
+            send_message,
+            write: Mutex::new(None),
+            leads: AtomicBool::new(false),
+        }
+    }
+
+    /// Runs a write. The heartbeats must be valid until it ends.
+    pub fn during<T>(&self, heartbeats: Heartbeats, write: impl FnOnce() -> T) -> T {
+        if heartbeats.is_empty() {
+            return write();
+        }
+        let began = Instant::now();
+        *self.write.lock() = Some((began, heartbeats));
+        let written = write();
+        *self.write.lock() = None;
+        let took = began.elapsed();
+        if took > MAX_WRITE_DURATION {
+            tracing::warn!(?took, "the disk is too slow for a server: another one may lead now");
+        }
+        written
+    }
+
+    /// Answers the heartbeats among received messages if the replica's thread cannot.
+    pub fn answer(&self, received: &[Message]) {
+        self.send(|heartbeats| {
+            received
+                .iter()
+                .filter_map(|message| heartbeats.answer(message))
+                .collect()
+        });
+    }
+
+    /// Sends messages if a write is slow. Holding the lock keeps the write from ending meanwhile: the heartbeats are valid only
+    /// until it ends.
+    fn send(&self, messages: impl FnOnce(&Heartbeats) -> Vec<Message>) {
+        let write = self.write.lock();
+        if let Some((began, heartbeats)) = &*write
+            && (SLOW..MAX_WRITE_DURATION).contains(&began.elapsed())
+        {
+            messages(heartbeats).into_iter().for_each(&**self.send_message);
+        }
+    }
+}
+
+/// The thread that sends the leader's heartbeats. It runs only while this member leads others.
+#[derive(Default)]
+pub struct HeartbeatThread(Option<JoinHandle<()>>);
+
+impl HeartbeatThread {
+    /// Starts the thread, or lets it end. Called before the driver writes.
+    pub fn keep(&mut self, disk: &Arc<SlowDisk>, leads: bool) {
+        disk.leads.store(leads, Ordering::Relaxed);
+        if !leads || self.0.as_ref().is_some_and(|thread| !thread.is_finished()) {
+            return;
+        }
+        let disk = Arc::downgrade(disk);
+        let run = move || {
+            while let Some(disk) = disk.upgrade()
+                && disk.leads.load(Ordering::Relaxed)
+            {
+                disk.send(|heartbeats| heartbeats.messages().collect());
+                drop(disk);
+                sleep(HEARTBEAT_INTERVAL);
+            }
+        };
+        match Builder::new().name("heartbeats".to_owned()).spawn(run) {
+            Ok(thread) => self.0 = Some(thread),
+            Err(error) => tracing::debug!(%error, "cannot start the thread for heartbeats"),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Runs a function of the state on the leader after each relevant change, and commits the plans that it returns.
+use crate::{ReplicaHandle, leads};
+use sampan_api::{ApiError, Plan, Reason};
+use sampan_state::{Event, Snapshot};
+use std::{convert::Infallible, time::Duration};
+use tokio_util::sync::CancellationToken;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Longest delay before a plan that was forbidden is tried again.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// Plans in one entry of the log.
+const MAX_BATCH: usize = 500;
+
+/// A loop that the leader runs.
+pub struct LeaderLoop<P = fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> {
+    /// Name for the log.
+    pub name: &'static str,
+    /// The resources whose changes `is_relevant` is asked about.
+    pub resources: &'static [&'static str],
+    pub is_relevant: fn(&Event) -> bool,
+    /// Time after a change in which further changes are gathered.
+    pub debounce: Duration,
+    /// Returns the plans that bring a state in order; none if it is.
+    pub plans: P,
+}
+
+/// Runs a task in each term in which this member leads, until the server closes. After an error it starts again.
+pub async fn while_leading<F: Future<Output = Result<Infallible, ApiError>>>(
+    name: &str,
+    replica: &ReplicaHandle,
+    closing: &CancellationToken,
+    lead: impl Fn(u64) -> F,
+) {
+    let mut leadership = replica.leadership();
+    let terms = async {
+        while let Some(term) = leads(&mut leadership).await {
+            let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
+            tokio::select! {
+                () = lost => {}
+                Err(error) = lead(term) => {
+                    tracing::debug!(name, %error, "a loop of the leader failed, and starts again");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    };
+    closing.run_until_cancelled(terms).await;
+}
+
+impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
+    /// Runs whenever this member leads, until the server closes.
+    pub async fn run(self, replica: ReplicaHandle, closing: CancellationToken) {
+        while_leading(self.name, &replica, &closing, |term| self.lead(&replica, term)).await;
+    }
+
+    async fn lead(&self, replica: &ReplicaHandle, term: u64) -> Result<Infallible, ApiError> {
+        let resources = self.resources.iter().map(ToString::to_string).collect();
+        let mut changes = replica.watch_only(replica.snapshot().revision(), resources)?;
+        let mut delay = RETRY_DELAY;
+        loop {
+            let plans = (self.plans)(&replica.snapshot())?;
+            let mut results = Vec::new();
+            for batch in plans.chunks(MAX_BATCH) {
+                results.extend(replica.commit_in(term, batch.to_vec()).await?);
+            }
+            drop(plans);
+            let mut is_forbidden = false;
+            for error in results.into_iter().filter_map(Result::err) {
+                if error.reason != Reason::Forbidden {
+                    return Err(error);
+                }
+                tracing::debug!(name = self.name, %error, "a plan of the leader is forbidden");
+                is_forbidden = true;
+            }
+            let changed = async {
+                while let Some(batch) = changes.next().await {
+                    if batch.events.iter().any(|event| (self.is_relevant)(event)) {
+                        return Ok(());
+                    }
+                }
+                Err(ApiError::unavailable("changes of the state were missed"))
+            };
+            if is_forbidden {
+                // A quota may forbid a plan for ever, and each attempt is an entry of the log.
+                if let Ok(result) = tokio::time::timeout(delay, changed).await {
+                    result?;
+                } else {
+                    delay = MAX_RETRY_DELAY.min(delay * 2);
+                }
+            } else {
+                delay = RETRY_DELAY;
+                changed.await?;
+            }
+            tokio::time::sleep(self.debounce).await;
+        }
+    }
+}

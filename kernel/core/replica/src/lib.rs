@@ -1,0 +1,396 @@
+//! The replica: one thread that owns the state machine and the log on disk, and handles for its callers.
+//!
+//! `driver` is that thread, `write_ahead_log` and `checkpoints` are its files, and `peers` carries its messages to other
+//! servers. Callers write through `commits` and read through `changes`.
+mod changes;
+mod checkpoints;
+pub mod clock;
+mod commits;
+mod deliveries;
+mod dir_sync;
+mod driver;
+mod leader;
+pub mod leader_loop;
+mod listeners;
+mod lock;
+pub mod peers;
+mod published;
+mod snapshot_chunks;
+mod snapshot_file;
+#[cfg(test)]
+mod tests;
+mod timing;
+mod write_ahead_log;
+
+pub use changes::Changes;
+pub use checkpoints::{WRITTEN as UNFINISHED, save as save_checkpoint, write as write_checkpoint};
+pub use driver::SendMessage;
+pub use lock::Lock;
+pub use published::Batch;
+pub use snapshot_chunks::stream as state_chunks;
+pub use snapshot_file::{SnapshotFileError, read_snapshot_file};
+pub use timing::{MAX_CLOCK_SKEW_MS, StateClock};
+
+use bytes::Bytes;
+use deliveries::{Deliveries, Delivery};
+use driver::{Driver, request::Request, slow_disk::SlowDisk};
+use published::{Published, Publisher};
+use sampan_api::{ApiError, Key, Reason, Revision};
+use sampan_state::{
+    Committed, Header, Progress, Snapshot, Store, announce_state,
+    eraftpb::{ConfChangeV2, Message},
+};
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Weak, mpsc},
+    time::Duration,
+};
+use tokio::sync::{mpsc as mpsc_async, oneshot, watch};
+
+/// The results of a list of plans, in order.
+pub type Results = Vec<Result<Committed, ApiError>>;
+
+/// Default quota of the state, in bytes.
+pub const DEFAULT_QUOTA: u64 = 8 << 30;
+
+/// The directory of checkpoints in the replica's directory.
+const CHECKPOINTS: &str = "snap";
+
+/// Requests queued for the driver; callers of a full queue wait.
+const QUEUE_CAPACITY: usize = 4096;
+
+/// Size limit of an idempotency key, since keys are remembered.
+pub const MAX_KEY_BYTES: usize = 256;
+
+/// Error for a file with an unknown, newer format.
+const NEWER: &str = "it was written by a newer build of sampan: install that, or a later one, on this machine";
+
+/// Configuration of a replica.
+#[derive(Clone, Debug)]
+pub struct ReplicaConfig {
+    /// Directory of the log and the checkpoints; created if missing.
+    pub dir: PathBuf,
+    /// Unique id of the cluster; only used when the directory is empty.
+    pub cluster: String,
+    pub member: u64,
+    /// Join an existing group, whose leader sends the state, instead of starting one.
+    pub joins: bool,
+    /// Start a new group of this one member with its state, because the others are lost.
+    pub alone: bool,
+    /// Quota of the state.
+    pub quota_bytes: u64,
+}
+
+impl ReplicaConfig {
+    /// Returns the configuration of a cluster's first member, with the default quota.
+    pub fn first_member(dir: &Path, cluster: &str) -> Self {
+        ReplicaConfig {
+            dir: dir.to_owned(),
+            cluster: cluster.to_owned(),
+            member: 1,
+            joins: false,
+            alone: false,
+            quota_bytes: DEFAULT_QUOTA,
+        }
+    }
+}
+
+/// Why a replica cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: std::io::Error },
+    #[error("{} is in use by process {pid}: stop it first, or choose another --data-dir", path.display())]
+    Locked { path: PathBuf, pid: String },
+    #[error(
+        "the log is damaged in its middle, at byte {offset} of {}: what follows would be lost. Restore a snapshot, or, to \
+         accept the loss, move this file and those after it away", path.display()
+    )]
+    Corrupt { path: PathBuf, offset: u64 },
+    #[error("{}: {reason}. Move it away to start from the checkpoint before it", path.display())]
+    Checkpoint {
+        path: PathBuf,
+        reason: sampan_state::CheckpointError,
+    },
+    #[error("{}: there is a log, and no checkpoint that it continues. Restore {}/snap", path.display(), path.display())]
+    NoCheckpoint { path: PathBuf },
+    #[error("{}: the log begins after the newest checkpoint: entries up to {missing} are missing", path.display())]
+    Gap { path: PathBuf, missing: u64 },
+    #[error("{} has no state to start a new cluster from: restore a snapshot (`sampan snapshot restore`)", .0.display())]
+    NothingLeft(PathBuf),
+    #[error("this server is already the only member: start it without --force-new-cluster")]
+    AloneAlready,
+    #[error("{}: {what}", path.display())]
+    Version { path: PathBuf, what: String },
+    #[error(transparent)]
+    Replica(#[from] sampan_state::ReplicaError),
+}
+
+/// Adds the path to an I/O error.
+fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> OpenError {
+    let path = path.to_owned();
+    |source| OpenError::Io { path, source }
+}
+
+/// Returns whether a replica's directory has a checkpoint, without reading or changing it.
+pub fn holds_state(dir: &Path) -> bool {
+    let checkpoint = |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|end| end == "checkpoint");
+    dir.join(CHECKPOINTS)
+        .read_dir()
+        .is_ok_and(|entries| entries.flatten().any(checkpoint))
+}
+
+/// Waits until this member leads, and returns the term. None once the replica is closed.
+pub async fn leads(leadership: &mut watch::Receiver<Option<u64>>) -> Option<u64> {
+    leadership.wait_for(Option::is_some).await.ok().and_then(|term| *term)
+}
+
+/// Status of a replica.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaStatus {
+    pub member: u64,
+    pub leader: u64,
+    pub term: u64,
+    pub applied: u64,
+    pub voters: Vec<u64>,
+    pub learners: Vec<u64>,
+    /// Size on disk of the log and of the newest checkpoint.
+    pub log_bytes: u64,
+    pub checkpoint_bytes: u64,
+    /// Approximate size of objects and blobs, and its quota.
+    pub state_bytes: u64,
+    pub quota_bytes: u64,
+    /// Index of the last entry in the log here.
+    pub last_index: u64,
+    /// Progress of the members' logs; empty unless this member leads.
+    pub progress: Vec<Progress>,
+    /// The other members that have answered this one as their leader within a second, and have room on disk.
+    pub serving: Vec<u64>,
+    /// Why entries cannot be stored, such as a full disk.
+    pub stuck: Option<String>,
+}
+
+impl ReplicaStatus {
+    /// Returns the best member to transfer leadership to, as the leader knows: the most up-to-date of the other active
+    /// voters.
+    pub fn transfer_target(&self) -> Option<u64> {
+        let others = self.progress.iter().filter(|progress| {
+            progress.member != self.member && progress.active && self.voters.contains(&progress.member)
+        });
+        others
+            .max_by_key(|progress| progress.matched)
+            .map(|progress| progress.member)
+    }
+}
+
+/// A handle of the replica. Clones are cheap and share the same replica.
+#[derive(Clone)]
+pub struct ReplicaHandle {
+    requests: mpsc::SyncSender<Request>,
+    published: Arc<Published>,
+    deliveries: Arc<Deliveries>,
+    pub clock: Arc<StateClock>,
+    /// Weak, because it sends through connections that have a handle themselves.
+    slow_disk: Weak<SlowDisk>,
+    /// The directory of checkpoints.
+    snapshots: Arc<Path>,
+}
+
+impl ReplicaHandle {
+    /// Opens a replica without peers, as [`ReplicaHandle::open_in_group`] does.
+    ///
+    /// # Errors
+    /// As [`ReplicaHandle::open_in_group`].
+    pub fn open(config: &ReplicaConfig) -> Result<Self, OpenError> {
+        Self::open_in_group(config, Box::new(drop))
+    }
+
+    /// Opens the replica in a directory, or creates one there, and starts its thread. `send_message` sends its messages to
+    /// the other members.
+    ///
+    /// # Errors
+    /// If another process has locked the directory, or its files are damaged.
+    pub fn open_in_group(config: &ReplicaConfig, send_message: SendMessage) -> Result<Self, OpenError> {
+        let (requests, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
+        let driver = Driver::open(config, send_message)?;
+        let publisher = Publisher::new(driver.snapshot(), driver.status(), driver.leads());
+        let (published, clock) = (publisher.published.clone(), driver.timing.clone());
+        let (deliveries, slow_disk) = (driver.deliveries.clone(), Arc::downgrade(&driver.slow_disk));
+        std::thread::Builder::new()
+            .name("replica".to_owned())
+            .spawn(move || {
+                // A server cannot work without its replica, so the process ends and its supervisor restarts it.
+                let run = std::panic::AssertUnwindSafe(|| driver.run(&receiver, publisher));
+                if std::panic::catch_unwind(run).is_err() {
+                    tracing::error!("the replica has panicked: aborting the process");
+                    std::process::abort();
+                }
+            })
+            .map_err(io_error(&config.dir))?;
+        Ok(ReplicaHandle {
+            requests,
+            published,
+            deliveries,
+            clock,
+            slow_disk,
+            snapshots: config.dir.join(CHECKPOINTS).into(),
+        })
+    }
+
+    fn send(&self, request: Request) -> Result<(), ApiError> {
+        self.requests.send(request).map_err(|_| closed())
+    }
+
+    async fn send_and_wait<T>(
+        &self,
+        make: impl FnOnce(oneshot::Sender<Result<T, ApiError>>) -> Request,
+    ) -> Result<T, ApiError> {
+        let (sender, receiver) = oneshot::channel();
+        self.enqueue(make(sender)).await?;
+        receiver.await.unwrap_or_else(|_| Err(closed()))
+    }
+
+    async fn enqueue(&self, mut request: Request) -> Result<(), ApiError> {
+        // The queue is full only briefly: the driver takes all requests at once.
+        while let Err(error) = self.requests.try_send(request) {
+            match error {
+                mpsc::TrySendError::Full(again) => request = again,
+                mpsc::TrySendError::Disconnected(_) => return Err(closed()),
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the state at one revision, and the header of a checkpoint of it. Snapshots are cheap, and holding one blocks
+    /// nobody. After a [`ReplicaHandle::barrier`] it includes everything acknowledged before.
+    ///
+    /// # Errors
+    /// `Unavailable` when the replica is closed.
+    pub async fn state(&self) -> Result<(Header, Store), ApiError> {
+        self.send_and_wait(|reply| Request::State { reply }).await
+    }
+
+    /// Passes on messages of other members.
+    ///
+    /// # Errors
+    /// `Unavailable` when the replica is closed.
+    pub async fn step(&self, messages: Vec<Message>) -> Result<(), ApiError> {
+        if let Some(slow_disk) = self.slow_disk.upgrade() {
+            slow_disk.answer(&messages);
+        }
+        self.enqueue(Request::Step(messages)).await
+    }
+
+    /// Receives a state that another member sends in chunks, with its message. It is read and on disk when this returns; the
+    /// replica takes it if it is newer than its own.
+    ///
+    /// # Errors
+    /// If it is incomplete or damaged, or the disk is full.
+    pub async fn step_state(
+        &self,
+        mut message: Message,
+        mut chunks: mpsc_async::Receiver<Bytes>,
+    ) -> Result<(), ApiError> {
+        let dir = self.snapshots.clone();
+        let read = move || checkpoints::receive(&dir, std::iter::from_fn(|| chunks.blocking_recv()));
+        let read = tokio::task::spawn_blocking(read).await.map_err(|_| closed())?;
+        let (store, header, file) =
+            read.map_err(|error| ApiError::unavailable(format!("the state could not be received: {error}")))?;
+        announce_state(&mut message, &header);
+        self.enqueue(Request::StepState(Box::new((message, header, store, file))))
+            .await
+    }
+
+    /// Reports that a message to a member was lost. Never blocks.
+    pub fn unreachable(&self, member: u64) {
+        self.deliveries.report(Delivery::Lost(member));
+    }
+
+    /// Reports whether a member has received the state sent to it. Never blocks.
+    pub fn state_sent(&self, member: u64, arrived: bool) {
+        self.deliveries.report(Delivery::State { to: member, arrived });
+    }
+
+    /// Changes the members by one step, if this member leads.
+    ///
+    /// # Errors
+    /// `Unavailable` if it does not lead, or another change is in progress.
+    pub async fn change_members(&self, change: ConfChangeV2) -> Result<(), ApiError> {
+        let done = self.send_and_wait(|reply| Request::Members { change, reply }).await?;
+        done.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    /// Transfers leadership to a member; without effect if that is not ready.
+    pub fn transfer_leadership(&self, member: u64) {
+        let _ = self.requests.try_send(Request::TransferLeadership(member));
+    }
+
+    /// Returns the latest state applied here.
+    pub fn snapshot(&self) -> Snapshot {
+        self.published.snapshot.read().clone()
+    }
+
+    pub fn status(&self) -> ReplicaStatus {
+        self.published.status.read().clone()
+    }
+
+    /// Returns the current time of the state, in milliseconds since the Unix epoch.
+    pub fn now_millis(&self) -> u64 {
+        self.clock.now()
+    }
+
+    /// Watches the term in which this member leads, if it does. Once it is set, the latest snapshot includes everything
+    /// committed before the term. The channel closes with the replica.
+    pub fn leadership(&self) -> watch::Receiver<Option<u64>> {
+        self.published.leadership.clone()
+    }
+
+    /// Watches all changes after a revision.
+    ///
+    /// # Errors
+    /// `Expired` if some of them are no longer kept, `Unavailable` if the replica is closed.
+    pub fn watch(&self, after: Revision) -> Result<Changes, ApiError> {
+        self.watch_only(after, vec![listeners::EVERY.to_owned()])
+    }
+
+    /// Watches the changes of these resources after a revision. Changes of others do not wake the reader.
+    ///
+    /// # Errors
+    /// As [`ReplicaHandle::watch`].
+    pub fn watch_only(&self, after: Revision, resources: Vec<String>) -> Result<Changes, ApiError> {
+        self.changes(after, resources, None)
+    }
+
+    /// Watches one object. Only its changes wake the reader, which may then get others of the same resource, too.
+    ///
+    /// # Errors
+    /// As [`ReplicaHandle::watch`].
+    pub fn watch_object(&self, after: Revision, key: Key) -> Result<Changes, ApiError> {
+        self.changes(after, vec![key.resource.to_string()], Some(key))
+    }
+
+    fn changes(&self, after: Revision, resources: Vec<String>, only: Option<Key>) -> Result<Changes, ApiError> {
+        if self.published.is_closed() {
+            return Err(closed());
+        }
+        self.snapshot().since(after)?;
+        Ok(Changes::new(self.published.clone(), after, resources, only))
+    }
+
+    /// Ends the thread after the requests queued before; later ones fail with `Unavailable`.
+    pub async fn shutdown(&self) {
+        let (sender, receiver) = oneshot::channel();
+        if self.requests.send(Request::Shutdown { reply: sender }).is_ok() {
+            let _: Result<(), _> = receiver.await;
+        }
+    }
+}
+
+fn cannot_catch_up(why: &str) -> String {
+    format!("this server is behind the others and cannot catch up: {why}. Ask another server")
+}
+
+fn closed() -> ApiError {
+    ApiError::new(Reason::Unavailable, "the control plane is shutting down")
+}

@@ -1,0 +1,204 @@
+//! Tests of three replicas in one process: slow disks do not end the leader's term, and full ones allow deletions.
+use super::{config, create, key};
+use crate::{ReplicaConfig, ReplicaHandle, write_ahead_log::faults};
+use bytes::Bytes;
+use sampan_api::{Operation, Plan, Write};
+use sampan_state::{
+    encode_checkpoint,
+    eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Message, MessageType},
+};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+use tokio::{sync::mpsc, time::sleep};
+
+const MEMBERS: [u64; 3] = [1, 2, 3];
+
+/// Milliseconds that a slow sync takes: longer than any election timeout.
+const SLOW: &str = "1200";
+
+/// Sends the state to a member, as the connections between servers do.
+async fn send_state(from: ReplicaHandle, to: ReplicaHandle, message: Message) {
+    let member = message.to;
+    let sent = async {
+        let (header, store) = from.state().await?;
+        let state: Vec<u8> = encode_checkpoint(&header, &store).flatten().collect();
+        let (chunks, receiver) = mpsc::channel(1);
+        let send = async move { chunks.send(Bytes::from(state)).await };
+        let (_, stepped) = tokio::join!(send, to.step_state(message, receiver));
+        stepped
+    };
+    from.state_sent(member, sent.await.is_ok());
+}
+
+/// Starts a group of three.
+async fn start(dir: &Path) -> Vec<ReplicaHandle> {
+    let (sender, mut messages) = mpsc::unbounded_channel::<Message>();
+    let open = |member: u64| {
+        let config = ReplicaConfig {
+            dir: dir.join(member.to_string()),
+            member,
+            joins: member > 1,
+            ..config(dir)
+        };
+        let sender = sender.clone();
+        let send = move |message| drop(sender.send(message));
+        ReplicaHandle::open_in_group(&config, Box::new(send)).unwrap()
+    };
+    let replicas: Vec<ReplicaHandle> = MEMBERS.into_iter().map(open).collect();
+    let members = replicas.clone();
+    tokio::spawn(async move {
+        while let Some(message) = messages.recv().await {
+            let member = |id: u64| members[usize::try_from(id).unwrap() - 1].clone();
+            let (from, to) = (member(message.from), member(message.to));
+            if message.msg_type() == MessageType::MsgSnapshot {
+                tokio::spawn(send_state(from, to, message));
+            } else {
+                let _ = to.step(vec![message]).await;
+            }
+        }
+    });
+    for member in &MEMBERS[1..] {
+        let change = ConfChangeV2 {
+            changes: vec![ConfChangeSingle {
+                change_type: ConfChangeType::AddNode.into(),
+                node_id: *member,
+            }],
+            ..ConfChangeV2::default()
+        };
+        while replicas[0].change_members(change.clone()).await.is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+    replicas
+}
+
+/// Waits until all members follow one leader, and returns it with its term.
+async fn leader(replicas: &[ReplicaHandle]) -> (u64, u64) {
+    let begun = Instant::now();
+    loop {
+        let known: Vec<_> = replicas.iter().map(ReplicaHandle::status).collect();
+        let first = (known[0].leader, known[0].term);
+        if first.0 != 0 && known.iter().all(|status| (status.leader, status.term) == first) {
+            return first;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "no common leader: {known:?}");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Returns whether the leader stays the same through a write that is slow there, or on its followers.
+async fn stays(dir: &Path, replicas: &[ReplicaHandle], on_leader: bool, name: &str) -> bool {
+    let before = leader(replicas).await;
+    let slow = MEMBERS.iter().filter(|member| (**member == before.0) == on_leader);
+    let slow = slow.map(|member| dir.join(member.to_string()).join("log").join(faults::SLOW_SYNC));
+    let slow: Vec<PathBuf> = slow.collect();
+    slow.iter().for_each(|fault| fs::write(fault, SLOW).unwrap());
+    let only_one_sync = async {
+        sleep(Duration::from_millis(200)).await;
+        slow.iter().for_each(|fault| fs::remove_file(fault).unwrap());
+    };
+    let leads = &replicas[usize::try_from(before.0).unwrap() - 1];
+    let (written, ()) = tokio::join!(leads.commit_one(create(name, 1)), only_one_sync);
+    written.is_ok() && leader(replicas).await == before
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_slow_disk_ends_no_term() {
+    let dir = tempfile::tempdir().unwrap();
+    let replicas = start(dir.path()).await;
+    for (what, on_leader) in [("leader", true), ("followers", false)] {
+        let mut kept = false;
+        // Other tests may take the processors for longer than an election timeout.
+        for attempt in 0..4 {
+            kept = kept || stays(dir.path(), &replicas, on_leader, &format!("{what}-{attempt}")).await;
+        }
+        assert!(
+            kept,
+            "while the disk of the {what} was slow, another member was elected"
+        );
+    }
+    for replica in &replicas {
+        replica.shutdown().await;
+    }
+}
+
+/// Hands leadership to a member with a slow disk. Returns whether it still leads once its first entry is written.
+async fn keeps_leadership(dir: &Path, replicas: &[ReplicaHandle]) -> bool {
+    let (old, _) = leader(replicas).await;
+    let new = old % 3 + 1;
+    let slow = dir.join(new.to_string()).join("log").join(faults::SLOW_SYNC);
+    fs::write(&slow, SLOW).unwrap();
+    let old = &replicas[usize::try_from(old).unwrap() - 1];
+    old.transfer_leadership(new);
+    let begun = Instant::now();
+    // The old leader hears from the new one while that one writes.
+    let elected = loop {
+        let status = old.status();
+        if status.leader == new || begun.elapsed() > Duration::from_secs(10) {
+            break (new, status.term);
+        }
+        sleep(Duration::from_millis(1)).await;
+    };
+    fs::remove_file(&slow).unwrap();
+    leader(replicas).await == elected
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_first_write_of_a_new_leader_may_be_slow() {
+    let dir = tempfile::tempdir().unwrap();
+    let replicas = start(dir.path()).await;
+    let mut kept = false;
+    for _ in 0..4 {
+        kept = kept || keeps_leadership(dir.path(), &replicas).await;
+    }
+    assert!(
+        kept,
+        "while a new leader wrote its first entry, another member was elected"
+    );
+    for replica in &replicas {
+        replica.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_majority_with_full_disks_keeps_its_reserve_for_deletions() {
+    let dir = tempfile::tempdir().unwrap();
+    let replicas = start(dir.path()).await;
+    let of = |member: u64| &replicas[usize::try_from(member).unwrap() - 1];
+    let (first, _) = leader(&replicas).await;
+    of(first).commit_one(create("a", 1)).await.unwrap();
+    // A member that received the state would not notice its full disk.
+    for replica in &replicas {
+        replica.barrier().await.unwrap();
+    }
+    let full = [first % 3 + 1, (first + 1) % 3 + 1];
+    let fault = |member: u64| dir.path().join(member.to_string()).join("log").join(faults::FULL);
+    full.iter().for_each(|member| fs::write(fault(*member), "").unwrap());
+    let mut refused = 0;
+    for number in 0.. {
+        assert!(number < 1000, "no write is refused");
+        let (leads, term) = leader(&replicas).await;
+        let written = of(leads).commit_in(term, vec![create(&format!("n{number}"), 100_000)]);
+        let written = tokio::time::timeout(Duration::from_secs(30), written).await;
+        let written = written.expect("the followers have no room for an entry of the leader");
+        refused += usize::from(written.is_err_and(|error| error.message.contains("free space")));
+        if refused == 30 {
+            break;
+        }
+    }
+    let delete = Plan::from(Write::new(key("a"), Operation::Delete(Default::default())));
+    // A member with a full disk does not repeat a request that takes long.
+    let begun = Instant::now();
+    while of(first).snapshot().get(&key("a")).is_some() {
+        let deleted = of(full[0]).commit_one(delete.clone()).await;
+        assert!(begun.elapsed() < Duration::from_secs(30), "{deleted:?}");
+    }
+    full.iter().for_each(|member| fs::remove_file(fault(*member)).unwrap());
+    of(first).commit_one(create("after", 100_000)).await.unwrap();
+    for replica in &replicas {
+        replica.shutdown().await;
+    }
+}

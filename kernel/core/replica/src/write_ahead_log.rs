@@ -1,0 +1,334 @@
+//! The log on disk: segments of records. Each batch is one record, and each record one `fdatasync`.
+//!
+//! A record is only begun when the one before is on disk. So a record with a wrong checksum is a torn tail if nothing valid
+//! follows it, and damage otherwise.
+//!
+//! Keeps the invariant S4 of `docs/state.md`.
+#[cfg(test)]
+pub mod faults;
+mod file;
+mod record;
+#[cfg(test)]
+mod tests;
+
+pub use file::is_full;
+
+use crate::{OpenError, io_error};
+use prost::Message;
+use record::{FRAME, HEADER, MAGIC, aligned};
+use sampan_state::Persisted;
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+/// A segment larger than this is closed.
+const MAX_SEGMENT_BYTES: u64 = 16 << 20;
+
+/// Zeros behind the last record that ordinary writes leave unused. They are in the segment's file, because space that was
+/// freed for the log would go to the process that has filled the disk.
+pub const RESERVE_BYTES: u64 = 2 << 20;
+
+/// A batch larger than this is split into one record for each entry.
+const SPLIT_BYTES: u64 = 32 << 20;
+
+struct Segment {
+    path: PathBuf,
+    number: u64,
+    /// The index of its last entry.
+    last_index: u64,
+    /// The end of its last record, and the position of the next one.
+    bytes: u64,
+}
+
+impl Segment {
+    fn empty(dir: &Path, number: u64) -> Self {
+        Segment {
+            path: dir.join(format!("{number:016x}.log")),
+            number,
+            last_index: 0,
+            bytes: HEADER,
+        }
+    }
+}
+
+/// The log in a directory.
+pub struct Segments {
+    dir: PathBuf,
+    file: File,
+    /// End of the zeros written ahead.
+    zeroed: u64,
+    /// Number of the next record.
+    next: u64,
+    /// A write or a sync has failed. The content on disk is unknown then, and another sync might wrongly succeed.
+    failed: bool,
+    /// A record found no room on a file system that can lack it even for reserved space. Part of it may be behind the last
+    /// record, so the next attempt must go to the same place.
+    unfinished: bool,
+    /// Entries of a large batch that are on disk while the rest has no room.
+    written: usize,
+    current: Segment,
+    /// Closed segments, oldest first.
+    ended: Vec<Segment>,
+}
+
+impl Segments {
+    /// Opens the log in an existing directory, and calls `each` for every record, oldest first.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is damaged before its end.
+    pub fn open(dir: &Path, mut each: impl FnMut(Persisted)) -> Result<Self, OpenError> {
+        let numbers = numbers(dir).map_err(io_error(dir))?;
+        let mut ended: Vec<Segment> = Vec::new();
+        // The first record defines where the numbers begin.
+        let mut next = None;
+        let mut last = (Segment::empty(dir, 1), MAGIC.to_vec());
+        for number in &numbers {
+            let is_last = Some(number) == numbers.last();
+            let read = read(dir, *number, is_last, &mut next, &mut each)?;
+            if is_last {
+                last = read;
+            } else {
+                ended.push(read.0);
+            }
+        }
+        let (current, content) = last;
+        // Nothing may build on the last records before they are certainly on disk. A torn tail is cut off for good; it was
+        // never acknowledged.
+        let (file, zeroed) = file::rewrite(&current.path, &content, RESERVE_BYTES).map_err(io_error(&current.path))?;
+        Ok(Segments {
+            dir: dir.to_owned(),
+            file,
+            zeroed,
+            next: next.unwrap_or(1),
+            failed: false,
+            unfinished: false,
+            written: 0,
+            current,
+            ended,
+        })
+    }
+
+    /// Ensures that a record of this size can be written without allocating more disk space.
+    ///
+    /// # Errors
+    /// If the disk is full ([`is_full`]), nothing has changed. After any other error the log must not be used.
+    pub fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        if self.failed {
+            return Err(io::Error::other("a write or a sync failed before"));
+        }
+        if self.is_reserved(bytes) {
+            return Ok(());
+        }
+        let size = size_of_record(bytes);
+        match self.grow(size) {
+            // Without room for a new segment, this one goes on.
+            Err(error) if is_full(&error) && self.current.bytes + size <= self.zeroed => Ok(()),
+            grown => self.note_failure(grown),
+        }
+    }
+
+    /// Returns whether [`Segments::reserve`] has nothing to write.
+    pub fn is_reserved(&self, bytes: u64) -> bool {
+        !self.is_complete() && self.current.bytes + size_of_record(bytes) <= self.zeroed
+    }
+
+    /// Returns whether the next record belongs into a new segment.
+    fn is_complete(&self) -> bool {
+        self.current.bytes > MAX_SEGMENT_BYTES && !self.unfinished
+    }
+
+    /// Makes room for a record in this segment, or begins a new one.
+    fn grow(&mut self, size: u64) -> io::Result<()> {
+        #[cfg(test)]
+        faults::grow(&self.dir)?;
+        if !self.is_complete() {
+            self.zeroed = file::extend(&self.file, self.zeroed, self.current.bytes + size)?;
+            return Ok(());
+        }
+        let segment = Segment::empty(&self.dir, self.current.number + 1);
+        let created = file::create(&segment.path, MAGIC, size.max(RESERVE_BYTES))?;
+        // Zeros that stay only waste space.
+        let _ = self.file.set_len(self.current.bytes);
+        (self.file, self.zeroed) = created;
+        self.ended.push(std::mem::replace(&mut self.current, segment));
+        Ok(())
+    }
+
+    /// Records a failure, after which the log accepts no writes. A full disk does not count as a failure.
+    fn note_failure(&mut self, done: io::Result<()>) -> io::Result<()> {
+        done.map_err(|error| {
+            if is_full(&error) {
+                return error;
+            }
+            self.failed = true;
+            io::Error::other(format!("{}: {error}", self.current.path.display()))
+        })
+    }
+
+    /// Writes a record and waits until it is on disk. A very large batch becomes several records.
+    ///
+    /// # Errors
+    /// If the disk is full ([`is_full`]), nothing else may be written before the same record. After any other error the log
+    /// must not be used: the content on disk is unknown.
+    pub fn append(&mut self, record: &Persisted) -> io::Result<()> {
+        if record.entries.len() < 2 || record.encoded_len() as u64 <= SPLIT_BYTES {
+            return self.append_one(record);
+        }
+        // After a full disk the batch resumes at the entry that failed. A shorter record written over an unfinished one would
+        // leave the tail of that one on disk, which looks like damage.
+        for entry in record.entries.iter().skip(self.written) {
+            // A record must not mark entries as committed that come after it.
+            let mut hard_state = record.hard_state.clone();
+            if let Some(state) = &mut hard_state {
+                state.commit = state.commit.min(entry.index);
+            }
+            self.append_one(&Persisted {
+                entries: vec![entry.clone()],
+                hard_state,
+            })?;
+            self.written += 1;
+        }
+        if let Some(state) = &record.hard_state
+            && record.entries.last().is_some_and(|last| last.index < state.commit)
+        {
+            self.append_one(&Persisted {
+                entries: Vec::new(),
+                hard_state: Some(state.clone()),
+            })?;
+        }
+        self.written = 0;
+        Ok(())
+    }
+
+    fn append_one(&mut self, record: &Persisted) -> io::Result<()> {
+        self.reserve(record.encoded_len() as u64)?;
+        let bytes = record::encode(self.next, record)?;
+        self.unfinished = true;
+        let written = self.write(&bytes);
+        self.note_failure(written)?;
+        self.unfinished = false;
+        self.next += 1;
+        self.current.bytes += bytes.len() as u64;
+        if let Some(entry) = record.entries.last() {
+            self.current.last_index = self.current.last_index.max(entry.index);
+        }
+        Ok(())
+    }
+
+    /// Writes behind the last record, and syncs it.
+    fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, self.current.bytes)?;
+        #[cfg(test)]
+        faults::sync(&self.dir, bytes.len())?;
+        self.file.sync_data()
+    }
+
+    /// Removes segments whose entries are all in a checkpoint.
+    pub fn forget(&mut self, checkpoint_index: u64) {
+        while self
+            .ended
+            .first()
+            .is_some_and(|segment| segment.last_index <= checkpoint_index)
+        {
+            let segment = self.ended.remove(0);
+            if let Err(error) = std::fs::remove_file(&segment.path) {
+                tracing::warn!(path = %segment.path.display(), %error, "an old segment of the log cannot be removed");
+            }
+        }
+    }
+
+    /// Returns the size of all segments.
+    pub fn bytes(&self) -> u64 {
+        self.ended
+            .iter()
+            .chain([&self.current])
+            .map(|segment| segment.bytes)
+            .sum()
+    }
+}
+
+/// Returns the space that a record with a payload of this size needs, with the zeros that end the log.
+fn size_of_record(payload: u64) -> u64 {
+    aligned(FRAME + payload) + 8
+}
+
+/// Returns the numbers of the segments in a directory, in order. Removes files that an earlier process has not completed.
+fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == file::UNFINISHED) {
+            std::fs::remove_file(&path)?;
+        }
+        let name = path.file_name().and_then(|name| name.to_str());
+        let number = name.and_then(|name| name.strip_suffix(".log"));
+        numbers.extend(number.and_then(|number| u64::from_str_radix(number, 16).ok()));
+    }
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+/// Reads a segment, and returns it with its content up to the end of the last record.
+fn read(
+    dir: &Path,
+    number: u64,
+    last: bool,
+    next: &mut Option<u64>,
+    each: &mut impl FnMut(Persisted),
+) -> Result<(Segment, Vec<u8>), OpenError> {
+    let mut segment = Segment::empty(dir, number);
+    let mut bytes = std::fs::read(&segment.path).map_err(io_error(&segment.path))?;
+    if bytes.len() < MAGIC.len() && last {
+        // It was created, but never written to.
+        return Ok((segment, MAGIC.to_vec()));
+    }
+    if !bytes.starts_with(MAGIC) {
+        return Err(unknown_format(segment.path, &bytes));
+    }
+    while let Some((found, record, end)) = record::decode_at(&bytes, segment.bytes) {
+        if next.is_some_and(|next| next != found) {
+            return Err(OpenError::Corrupt {
+                path: segment.path,
+                offset: segment.bytes,
+            });
+        }
+        if let Some(entry) = record.entries.last() {
+            segment.last_index = segment.last_index.max(entry.index);
+        }
+        each(record);
+        (*next, segment.bytes) = (Some(found + 1), end);
+    }
+    let end = usize::try_from(segment.bytes).unwrap_or(usize::MAX);
+    let rest = bytes.get(end..).unwrap_or_default();
+    let torn = rest.iter().any(|byte| *byte != 0);
+    if torn && (!last || record::follows(&bytes, segment.bytes, next.unwrap_or(0))) {
+        return Err(OpenError::Corrupt {
+            path: segment.path,
+            offset: segment.bytes,
+        });
+    }
+    if torn {
+        tracing::warn!(path = %segment.path.display(), offset = end, "a torn record at the end of the log was cut");
+    }
+    bytes.resize(end, 0);
+    Ok((segment, bytes))
+}
+
+/// Returns the error of a file that does not begin with the magic.
+fn unknown_format(path: PathBuf, bytes: &[u8]) -> OpenError {
+    let newer = bytes
+        .get(..MAGIC.len())
+        .is_some_and(|magic| magic.starts_with(b"SAMPLOG") && magic > &MAGIC[..]);
+    let what = if newer {
+        super::NEWER
+    } else {
+        "it is not a log of this version of sampan"
+    };
+    OpenError::Version {
+        path,
+        what: what.to_owned(),
+    }
+}

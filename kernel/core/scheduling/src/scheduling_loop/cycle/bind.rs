@@ -1,0 +1,250 @@
+//! Commits decisions: bindings and preemptions as plans of one Raft entry, and handles the result of each.
+//!
+//! Keeps the invariant P12 of `docs/plugins.md`.
+use super::{PlacementRequest, PlacementResponse, failure_bisector::Unit};
+use crate::{mirror::Mirror, pod_spec::pod_state, refusal, scheduling_loop::SchedulingLoop};
+use sampan_api::{ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding};
+use sampan_sandbox::scheduler::Unplaced;
+use serde_json::json;
+use std::time::Instant;
+
+/// The purpose of a plan.
+#[derive(Debug)]
+enum Step {
+    /// Binds pods, each to its node. The pods of a group are one plan: all of them are bound, or none.
+    Bind(Vec<(u32, String)>),
+    /// Makes room for a pod on a node by deleting other pods.
+    Preempt(u32, String, Vec<u32>),
+    /// Writes a status; the result does not matter.
+    Report,
+}
+
+impl SchedulingLoop {
+    pub(super) fn commit_placement(&mut self, question: &PlacementRequest, answer: PlacementResponse, term: u64) {
+        let (mut steps, mut plans, mut mistakes) = (Vec::new(), Vec::new(), Vec::new());
+        let now = Instant::now();
+        let (mut first, mut unplaced) = (0, answer.placement.unplaced.iter().peekable());
+        for unit in &question.call.units {
+            let nodes = answer.placement.nodes.get(first..first + unit.pods.len());
+            first += unit.pods.len();
+            let Some(nodes) = nodes else {
+                // The plugin has not answered for these yet.
+                unit.pods.iter().for_each(|id| self.queue.again(*id));
+                continue;
+            };
+            let places = places(&self.mirror, unit, nodes);
+            let phase_write = self.group_phase_write(unit, !places.is_empty());
+            if !places.is_empty() {
+                let (mut writes, is_reserved) = self.reserve_volumes(&places);
+                if is_reserved {
+                    let mut plan = self.binding(&places, &answer.policy);
+                    plan.writes.append(&mut writes);
+                    plan.writes.extend(phase_write);
+                    plans.push(plan);
+                    steps.push(Step::Bind(places));
+                } else {
+                    places.iter().for_each(|(id, _)| self.queue.back_off(*id, now));
+                }
+                // Pods of a group that share a new claim follow the first one to its node at the next attempt.
+                if !writes.is_empty() {
+                    plans.push(Plan::from(writes));
+                    steps.push(Step::Report);
+                }
+            } else if let Some(write) = phase_write {
+                plans.push(Plan::from(write));
+                steps.push(Step::Report);
+            }
+            while let Some(one) = unplaced.next_if(|one| (one.pod as usize) < first) {
+                let Some(pod) = question.pods.get(one.pod as usize) else {
+                    continue;
+                };
+                for (plan, step) in self.unplaced(pod.id, one, &answer, now) {
+                    plans.push(plan);
+                    steps.push(step);
+                }
+            }
+        }
+        match self.replica.commit_blocking_in(term, plans) {
+            Ok(results) => {
+                for (step, result) in steps.into_iter().zip(results) {
+                    mistakes.extend(self.settle(step, result.map(|committed| committed.revision)));
+                }
+            }
+            Err(error) => self.put_all_back(&steps, &error),
+        }
+        self.mirror
+            .mark_uncertain(&answer.uncertain_pods, answer.with_nominations);
+        self.reject(&mistakes);
+        let cluster_events = self.mirror.take_cluster_events();
+        self.queue.wake(cluster_events);
+    }
+
+    fn binding(&self, places: &[(u32, String)], policy: &str) -> Plan {
+        let write = |(id, node): &(u32, String)| {
+            let binding = Binding {
+                node: node.clone(),
+                policy: policy.to_owned(),
+            };
+            let pod = self.mirror.pods.get(*id)?;
+            Some(Write::new(pod.key.clone(), Operation::Bind(binding)))
+        };
+        Plan {
+            writes: places.iter().filter_map(write).collect(),
+        }
+    }
+
+    /// Handles a pod that was not placed: parks it, writes the reason to its status, and preempts other pods if the
+    /// plugin decided so.
+    fn unplaced(
+        &mut self,
+        id: u32,
+        decision: &Unplaced,
+        answer: &PlacementResponse,
+        now: Instant,
+    ) -> Vec<(Plan, Step)> {
+        let Some(why) = answer.placement.refusals.get(decision.refusal as usize) else {
+            return Vec::new();
+        };
+        let node = self
+            .mirror
+            .nodes
+            .get(decision.nominated)
+            .map(|node| node.name.to_string());
+        let preemption = refusal::Preemption {
+            node: node.clone(),
+            victims: decision.victims.len(),
+            never: self.mirror.pods.get(id).is_some_and(|pod| !pod.info.may_preempt),
+        };
+        let message = self.refusal_message(why, &preemption, &answer.policy) + &self.volume_note(id);
+        self.queue.park(id, self.wake_events(why, &answer.policy), now);
+        let mut steps = self.end_nominations(id, node.as_deref());
+        let plan = match (node, decision.victims.is_empty()) {
+            (Some(node), false) => self
+                .preemption(id, &node, &decision.victims, &message)
+                .map(|plan| (plan, Step::Preempt(id, node, decision.victims.clone()))),
+            (node, _) => {
+                let changed = self
+                    .mirror
+                    .pods
+                    .get(id)
+                    .is_some_and(|pod| pod.nominated.as_deref() != node.as_deref());
+                if changed {
+                    self.mirror.nominate(id, node.as_deref(), 0);
+                }
+                self.unschedulable(id, node.as_deref(), changed, &message)
+                    .map(|plan| (plan, Step::Report))
+            }
+        };
+        steps.extend(plan);
+        steps
+    }
+
+    /// Returns the plan that writes why a pod waits; `None` if it was reported already and nothing else changed.
+    pub(super) fn unschedulable(&self, id: u32, node: Option<&str>, changed: bool, message: &str) -> Option<Plan> {
+        let pod = self.mirror.pods.get(id)?;
+        let new = self.events.warning_once(&pod.key, "FailedScheduling", message);
+        if !new && !changed {
+            return None;
+        }
+        let mut status = self.waiting_status(id, message)?;
+        if changed {
+            status["nominatedNodeName"] = json!(node);
+        }
+        let write = Operation::MergeStatus(json!({ "status": status }));
+        Some(Plan::from(Write::new(pod.key.clone(), write)))
+    }
+
+    /// Returns the status of a pod with the condition `PodScheduled` set to `False`.
+    pub(super) fn waiting_status(&self, id: u32, message: &str) -> Option<serde_json::Value> {
+        let pod = self.mirror.pods.get(id)?;
+        let status = self.replica.snapshot().get(&pod.key)?.field_value("status");
+        let others = status["conditions"].as_array().cloned().unwrap_or_default();
+        let mut conditions: Vec<_> = others.into_iter().filter(|c| c["type"] != "PodScheduled").collect();
+        conditions
+            .push(json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}));
+        Some(json!({ "phase": status["phase"].as_str().unwrap_or("Pending"), "conditions": conditions }))
+    }
+
+    /// Handles the result of one plan. Returns the plugin's mistake if that is why it was refused.
+    fn settle(&mut self, step: Step, result: Result<Revision, ApiError>) -> Option<String> {
+        match (step, result) {
+            (Step::Bind(places), Ok(at)) => {
+                let start = pod_state::seconds(self.replica.now_millis());
+                for (id, node) in places {
+                    self.queue.placed(id);
+                    if let Some(pod) = self.mirror.pods.get(id) {
+                        let path = pod.key.path();
+                        let message = format!("Successfully assigned {path} to {node}");
+                        self.events.normal(&pod.key, "Scheduled", &message);
+                    }
+                    self.mirror.bound(id, &node, start, at);
+                }
+            }
+            (Step::Bind(places), Err(error)) => {
+                let mistake = self.mistake(&places, &error);
+                for (id, node) in places {
+                    self.refused(id, &node, &error);
+                }
+                return mistake;
+            }
+            (Step::Preempt(id, node, victims), Ok(at)) => self.preempted(id, &node, &victims, at),
+            (Step::Preempt(id, node, _), Err(error)) => self.refused(id, &node, &error),
+            (Step::Report, _) => {}
+        }
+        None
+    }
+
+    /// Handles a decision that the state machine refused.
+    fn refused(&mut self, id: u32, node: &str, error: &ApiError) {
+        let Some(pod) = self.mirror.pods.get(id) else { return };
+        tracing::debug!(pod = %pod.key, node, %error, "the state machine refused a decision");
+        // A deleted pod leaves the queue with its deletion event.
+        if error.reason != Reason::NotFound {
+            self.events.warning_once(&pod.key, "FailedScheduling", &error.message);
+        }
+        self.queue.back_off(id, Instant::now());
+    }
+
+    /// Puts all pods back into the queue: nothing was committed.
+    fn put_all_back(&mut self, steps: &[Step], error: &ApiError) {
+        tracing::warn!(%error, steps = steps.len(), "decisions could not be committed");
+        for step in steps {
+            match step {
+                Step::Bind(places) => {
+                    for (id, _) in places {
+                        self.queue.back_off(*id, Instant::now());
+                    }
+                }
+                Step::Preempt(id, ..) => self.queue.back_off(*id, Instant::now()),
+                Step::Report => {}
+            }
+        }
+    }
+
+    /// Ends the nominations that the plugin's answer ends: those of pods with a lower priority on that node.
+    fn end_nominations(&mut self, id: u32, node: Option<&str>) -> Vec<(Plan, Step)> {
+        let Some(node) = node else { return Vec::new() };
+        let Some(priority) = self.mirror.pods.get(id).map(|pod| pod.info.priority) else {
+            return Vec::new();
+        };
+        let awaited: Vec<u32> = self.mirror.pods.nominated_for(node).collect();
+        let mut steps = Vec::new();
+        for other in awaited.into_iter().filter(|other| *other != id) {
+            let Some(pod) = self.mirror.pods.get(other).filter(|pod| pod.info.priority < priority) else {
+                continue;
+            };
+            let none = Operation::MergeStatus(json!({"status": {"nominatedNodeName": null}}));
+            steps.push((Plan::from(Write::new(pod.key.clone(), none)), Step::Report));
+            self.mirror.nominate(other, None, 0);
+            self.queue.again(other);
+        }
+        steps
+    }
+}
+
+/// Returns the pods of a unit that were placed, with the names of their nodes.
+fn places(mirror: &Mirror, unit: &Unit, nodes: &[u32]) -> Vec<(u32, String)> {
+    let placed = unit.pods.iter().zip(nodes);
+    let named = placed.filter_map(|(id, node)| Some((*id, mirror.nodes.get(*node)?.name.to_string())));
+    named.collect()
+}

@@ -1,0 +1,52 @@
+//! Checks a placement: its nodes must exist, and its victims must be allowed.
+//!
+//! Keeps the invariant P11 of `docs/plugins.md`.
+use crate::{
+    mirror::{Mirror, pods::Place},
+    placement_error::PlacementError,
+};
+use sampan_sandbox::scheduler::{Placement, Pod, Unplaced};
+
+/// Returns an error if a placement names a node that does not exist, or a victim that is not allowed.
+pub fn names(mirror: &Mirror, pods: &[Pod], placement: &Placement) -> Result<(), PlacementError> {
+    for node in placement.nodes.iter().filter(|node| **node != 0) {
+        known(mirror, *node)?;
+    }
+    for unplaced in placement.unplaced.iter().filter(|one| one.nominated != 0) {
+        known(mirror, unplaced.nominated)?;
+        let pod = pods.get(unplaced.pod as usize).ok_or(PlacementError::UnknownPod)?;
+        victims(mirror, pod, unplaced)?;
+    }
+    Ok(())
+}
+
+fn known(mirror: &Mirror, node: u32) -> Result<(), PlacementError> {
+    match mirror.nodes.get(node) {
+        Some(_) => Ok(()),
+        None => Err(PlacementError::UnknownNode(node)),
+    }
+}
+
+/// Checks that victims are bound to the nominated node, and have a lower priority than the pod that preempts them.
+fn victims(mirror: &Mirror, pod: &Pod, unplaced: &Unplaced) -> Result<(), PlacementError> {
+    let Some(info) = mirror.pods.get(pod.id).map(|pod| &pod.info) else {
+        return Ok(());
+    };
+    if !info.may_preempt && !unplaced.victims.is_empty() {
+        return Err(PlacementError::MustNotPreempt(pod.id));
+    }
+    let node = mirror.nodes.get(unplaced.nominated).map(|node| &node.name);
+    for id in &unplaced.victims {
+        let there = mirror.pods.get(*id).filter(|victim| match &victim.place {
+            Place::Bound { node: on, .. } => Some(on) == node,
+            Place::Waiting => false,
+        });
+        let Some(victim) = there else {
+            return Err(PlacementError::VictimElsewhere(*id));
+        };
+        if victim.info.priority >= info.priority {
+            return Err(PlacementError::VictimNotLower(*id));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! Preemption: one plan deletes the victims gracefully, and nominates the pod that they make room for.
+use super::BUILT_IN;
+use crate::{
+    fallback,
+    mirror::{ClusterEvents, pods::PodEntry},
+    refusal,
+    scheduling_loop::SchedulingLoop,
+};
+use sampan_api::{Object, Operation, Plan, Revision, Write, plan::Deletion};
+use sampan_sandbox::scheduler::Refusal;
+use serde::Deserialize;
+use serde_json::json;
+
+impl SchedulingLoop {
+    /// Returns the plan that deletes the victims and nominates the pod.
+    pub(super) fn preemption(&self, id: u32, node: &str, victims: &[u32], message: &str) -> Option<Plan> {
+        let pod = self.mirror.pods.get(id)?;
+        let mut status = self.waiting_status(id, message)?;
+        status["nominatedNodeName"] = node.into();
+        let nominated = Operation::MergeStatus(json!({ "status": status }));
+        let mut writes = vec![Write::new(pod.key.clone(), nominated)];
+        let state = self.replica.snapshot();
+        for victim in victims.iter().filter_map(|id| self.mirror.pods.get(*id)) {
+            // A victim that is already deleted has made room, too; another pod of the same name is not a victim.
+            let Some(now) = state.get(&victim.key).filter(|now| *now.metadata.uid == *victim.uid) else {
+                continue;
+            };
+            writes.extend(end(victim, &now, &self.slot));
+        }
+        Some(Plan { writes })
+    }
+
+    /// Records a preemption that was committed.
+    pub(super) fn preempted(&mut self, id: u32, node: &str, victims: &[u32], at: Revision) {
+        let Some(pod) = self.mirror.pods.get(id) else { return };
+        let message = format!("Preempted by pod {} on node {node}", pod.uid);
+        for victim in victims.iter().filter_map(|id| self.mirror.pods.get(*id)) {
+            self.events.normal(&victim.key, "Preempted", &message);
+        }
+        self.mirror.nominate(id, Some(node), at);
+    }
+
+    /// Returns the message for a pod that was not placed.
+    pub(super) fn refusal_message(&self, why: &Refusal, preemption: &refusal::Preemption, policy: &str) -> String {
+        if policy == BUILT_IN && fallback::is_beyond(why) {
+            fallback::BEYOND.to_owned()
+        } else {
+            refusal::text(why, preemption, &self.mirror.symbols)
+        }
+    }
+
+    /// Returns the events that a pod waits for that was refused for these reasons.
+    pub(super) fn wake_events(&self, refusal: &Refusal, policy: &str) -> ClusterEvents {
+        if policy == BUILT_IN && fallback::is_beyond(refusal) {
+            ClusterEvents::POLICY_CHANGED
+        } else {
+            refusal::wake_events(refusal)
+        }
+    }
+}
+
+/// Returns the writes that delete a victim: a condition with the reason, and a graceful deletion. Both fail if the pod
+/// has changed.
+fn end(victim: &PodEntry, now: &Object, scheduler: &str) -> Vec<Write> {
+    let deletion = Deletion {
+        uid: victim.uid.to_string(),
+        ..Deletion::default()
+    };
+    let deleted = Write::new(victim.key.clone(), Operation::Delete(deletion));
+    // A pod without a grace period and finalizers is removed by the plan itself, and needs no condition.
+    let has_no_grace = now.field::<Grace>("spec").is_ok_and(|grace| grace.seconds == Some(0));
+    if has_no_grace && now.metadata.finalizers.is_empty() {
+        return vec![deleted];
+    }
+    let status = now.field_value("status");
+    let others = status["conditions"].as_array().cloned().unwrap_or_default();
+    let mut conditions: Vec<_> = others.into_iter().filter(|c| c["type"] != "DisruptionTarget").collect();
+    let message = format!("{scheduler}: preempting to accommodate a higher priority pod");
+    conditions.push(
+        json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
+        "message": message}),
+    );
+    let marked = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
+    vec![
+        Write::new(victim.key.clone(), marked).expecting(now.metadata.resource_version),
+        deleted,
+    ]
+}
+
+/// The grace period in a pod's spec.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Grace {
+    #[serde(rename = "terminationGracePeriodSeconds")]
+    seconds: Option<u32>,
+}

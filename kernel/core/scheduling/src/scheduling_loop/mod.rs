@@ -1,0 +1,246 @@
+//! The scheduling loop: takes waiting pods from a queue, calls the plugin, and commits bindings and preemptions.
+//!
+//! The plugin decides where a pod goes and which pods are preempted for it; everything else is done here, in one thread
+//! for each scheduler name. The loop never stalls on a plugin: one that traps, exceeds its time or gives an invalid
+//! answer is replaced between two calls, by a fresh instance, by the last good plugin, or by the built-in scheduler. If
+//! a single pod makes a plugin fail, that pod is put aside (`cycle/failure_bisector`).
+//!
+//! Modules: `cycle` (a call, its answer, and committing it), `instance` (a plugin instance that is kept up to date),
+//! `explain` and `recorder` (the answers to queries), `volumes` (the nodes that a pod's claims allow).
+//!
+//! Keeps the invariant P3 of `docs/plugins.md`.
+mod cycle;
+mod explain;
+mod instance;
+mod recorder;
+mod volumes;
+
+use crate::{
+    mirror::{Mirror, POD_GROUPS, WATCHED_RESOURCES, pods::Place},
+    pod_spec::PodState,
+    queries::PolicyQuery,
+    queue::Queue,
+};
+use cycle::{failure_bisector::FailureBisector, make};
+use instance::Instance;
+use recorder::Recorder;
+use sampan_api::{Key, Object, Revision, Selection, plugin::World};
+use sampan_plugin_host::{EventRecorder, LoadedPlugin, PluginRegistry, PolicyHandler, Role, SlotInstances};
+use sampan_replica::{Batch, ReplicaHandle};
+use sampan_state::{Event, EventKind, Snapshot};
+use std::{sync::Arc, time::Instant};
+use tokio::sync::mpsc;
+
+/// Number of pods in one call, and so of bindings in one Raft entry. Pod groups may exceed it.
+const BATCH: usize = 256;
+
+/// The loop of one scheduler name.
+pub struct SchedulingLoop {
+    slot: String,
+    replica: ReplicaHandle,
+    events: EventRecorder,
+    instances: SlotInstances<Instance>,
+    mirror: Mirror,
+    queue: Queue,
+    claimants: volumes::Claimants,
+    bisector: FailureBisector,
+    /// The plugin that decided last.
+    decides: Option<LoadedPlugin>,
+    questions: mpsc::Receiver<PolicyQuery>,
+    asked: Vec<PolicyQuery>,
+    recorder: Option<Recorder>,
+    /// The term in which the plugins were last synced.
+    term: Option<u64>,
+}
+
+impl PolicyHandler for SchedulingLoop {
+    fn watched_resources(&self) -> impl Iterator<Item = &str> {
+        WATCHED_RESOURCES.into_iter().chain(volumes::RESOURCES)
+    }
+
+    fn resync(&mut self, snapshot: &Snapshot) {
+        (self.mirror, self.queue, self.bisector, self.claimants) = Default::default();
+        // The instances know the ids of the old mirror.
+        self.instances.clear();
+        if let Some(mut recorder) = self.recorder.take() {
+            recorder.end("the scheduler has read the whole state again");
+        }
+        for resource in WATCHED_RESOURCES {
+            for (key, object) in snapshot.list(&Selection::of(resource)) {
+                self.object(&key, &object, false, object.metadata.resource_version);
+            }
+        }
+        self.mirror.symbols.settle();
+    }
+
+    fn needs_resync(&self) -> bool {
+        self.mirror.symbols.need_resync()
+    }
+
+    fn handle_changes(&mut self, changes: &Batch) {
+        for event in &changes.events {
+            let Event {
+                kind,
+                key,
+                object,
+                revision,
+                ..
+            } = &**event;
+            self.claimants.changed(key, object);
+            self.object(key, object, *kind == EventKind::Deleted, *revision);
+        }
+        for (key, pod) in self.claimants.take_stale() {
+            self.pod(&key, &pod, false, pod.metadata.resource_version);
+        }
+        let cluster_events = self.mirror.take_cluster_events();
+        self.queue.wake(cluster_events);
+    }
+
+    fn sync_plugins(&mut self, term: Option<u64>) {
+        self.mirror.sweep();
+        self.distribute_changes();
+        let mirror = &self.mirror;
+        self.instances.apply_assignment(term, make(mirror));
+        for role in [Role::Active, Role::Shadow] {
+            self.instances
+                .ask(role, make(mirror), |running| running.instance.sync(mirror));
+        }
+        self.keep_recording(term);
+        if self.term != term {
+            self.term = term;
+            self.queue.reset_group_timeouts();
+        }
+        self.mirror.recycle_ids();
+        let decides = self.instances.active.as_ref().map(|running| running.member.clone());
+        if decides != self.decides {
+            self.decides = decides;
+            self.retry_all();
+        }
+        self.answer_asked();
+    }
+
+    fn due(&self) -> Option<Instant> {
+        let due = if self.bisector.is_empty() {
+            self.queue.next_due()
+        } else {
+            Some(Instant::now())
+        };
+        due.filter(|_| self.instances.may_decide())
+    }
+
+    fn decide(&mut self, term: u64) {
+        self.time_out_groups(term);
+        if let Some(call) = self.next_call() {
+            self.schedule(call, term);
+        }
+    }
+
+    async fn woken(&mut self) {
+        tokio::select! {
+            () = self.instances.assignment_changed() => {}
+            Some(ask) = self.questions.recv() => self.asked.push(ask),
+        }
+    }
+}
+
+impl SchedulingLoop {
+    /// Creates the loop.
+    pub fn new(
+        slot: &str,
+        replica: ReplicaHandle,
+        registry: Arc<PluginRegistry>,
+        events: EventRecorder,
+        questions: mpsc::Receiver<PolicyQuery>,
+    ) -> Self {
+        SchedulingLoop {
+            slot: slot.to_owned(),
+            replica,
+            events,
+            instances: SlotInstances::new(registry, World::Scheduler, slot),
+            mirror: Mirror::default(),
+            queue: Queue::default(),
+            claimants: volumes::Claimants::default(),
+            bisector: FailureBisector::default(),
+            decides: None,
+            questions,
+            asked: Vec::new(),
+            recorder: None,
+            term: None,
+        }
+    }
+
+    /// Processes an object as of a revision, at which it was deleted if `gone`.
+    fn object(&mut self, key: &Key, object: &Object, gone: bool, at: Revision) {
+        match &*key.resource {
+            "pods" => self.pod(key, object, gone, at),
+            POD_GROUPS => {
+                if self.mirror.groups.put(key, (!gone).then_some(object)) {
+                    self.queue.recount(&key.namespace, &key.name);
+                }
+            }
+            resource if volumes::RESOURCES.contains(&resource) => {}
+            _ => self.mirror.object(key, object, gone),
+        }
+    }
+
+    fn pod(&mut self, key: &Key, object: &Object, gone: bool, at: Revision) {
+        let facts = PodState::of(object);
+        let known = self.mirror.pods.number(key);
+        let another = |id: &u32| {
+            let pod = self.mirror.pods.get(*id);
+            pod.is_some_and(|pod| *pod.uid != *object.metadata.uid)
+        };
+        let ended = gone || facts.finished || (facts.node.is_empty() && facts.deleting);
+        if let Some(id) = known
+            && (ended || another(&id))
+        {
+            self.forget(id);
+        }
+        let waits = facts.node.is_empty();
+        let has_claims = self.claimants.track(key, (waits && !ended).then_some(object));
+        if ended {
+            return;
+        }
+        let info = if has_claims {
+            volumes::read(&mut self.mirror, object, &self.replica.snapshot())
+        } else {
+            self.mirror.read(object)
+        };
+        if waits && (info.gated || *info.scheduler != *self.slot) {
+            if let Some(id) = self.mirror.pods.number(key) {
+                self.forget(id);
+            }
+            return;
+        }
+        match self.mirror.pod(key, object, &info, &facts, at) {
+            Some(id) if waits => self.queue.put(id, &info),
+            Some(id) => self.queue.remove(id),
+            None => {}
+        }
+    }
+
+    fn forget(&mut self, id: u32) {
+        self.queue.remove(id);
+        let place = self.mirror.pods.get(id).map(|pod| pod.place.clone());
+        self.mirror.remove(id);
+        if let Some(Place::Bound { node, .. }) = place {
+            // Pods that are nominated for this node need not wait for the end of their back-off.
+            let pods = &self.mirror.pods;
+            pods.nominated_for(&node)
+                .for_each(|awaited| self.queue.skip_backoff(awaited));
+        }
+    }
+
+    /// Adds the changes to those that are pending for each instance and the recorder.
+    fn distribute_changes(&mut self) {
+        let dirty = self.mirror.take_dirty();
+        if !dirty.is_empty() {
+            for running in self.instances.all() {
+                running.instance.add_pending(&dirty);
+            }
+            if let Some(recorder) = &mut self.recorder {
+                recorder.add_pending(&dirty);
+            }
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! The nodes that a pod's claims allow, and the writes that reserve its volumes on one of them.
+use crate::pod_spec::PodState;
+use sampan_api::{
+    Key, LabelSelector, Object, Operation, Revision, Selection, Write,
+    storage::{self, ClassRoom, PodClaim, Topology},
+};
+use sampan_state::Snapshot;
+use serde_json::{Value, json};
+
+/// Annotation of a ReadWriteOncePod claim: the uid of the last pod that was scheduled with it.
+const LAST_POD: &str = "storage.sampan.dev/last-pod";
+
+/// The most nodes that the node affinity of a pod can name.
+const MAX_NODES: usize = 2048;
+
+/// Why no node can have the volumes of a pod.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    #[error("persistentvolumeclaim \"{0}\" {1}")]
+    Claim(String, ClaimError),
+    #[error("node(s) did not have enough free storage: {0}")]
+    NoRoom(String),
+    #[error("node(s) didn't find available persistent volumes to bind: create a PersistentVolume that fits")]
+    NoVolume,
+    #[error("node(s) didn't match PersistentVolume's node affinity: see `sampan get pv -o wide`")]
+    NodeAffinity,
+}
+
+/// Why a pod cannot use a claim now.
+#[derive(Debug, thiserror::Error)]
+pub enum ClaimError {
+    #[error("is not created yet")]
+    NotCreated,
+    #[error("not found")]
+    NotFound,
+    #[error("is being deleted")]
+    Deleting,
+    #[error("was not created for this pod: delete it, or rename the pod's volume")]
+    OtherOwner,
+    #[error("is ReadWriteOncePod, and the pod {0} uses it")]
+    InUse(String),
+    #[error("has lost its volume")]
+    Lost,
+    #[error("is moving to the node {0}")]
+    Moving(String),
+    #[error("is not bound: pod has unbound immediate PersistentVolumeClaims; see `sampan describe pvc`")]
+    Unbound,
+}
+
+/// The claims of one pod.
+pub struct VolumeDemand {
+    claims: Vec<ClaimDemand>,
+}
+
+struct ClaimDemand {
+    key: Key,
+    uid: String,
+    revision: Revision,
+    /// The pod's uid, if no other pod may use the claim.
+    only_pod: Option<String>,
+    /// True if the pod's node decides where the volume is.
+    selects_node: bool,
+    /// The nodes that have its volume or can create one.
+    nodes: Option<Topology>,
+    /// The class and the size of its new volume.
+    needs_room: Option<(String, u64)>,
+    /// The free volumes that fit, the smallest first.
+    free: Vec<(Key, Revision, Topology)>,
+}
+
+impl VolumeDemand {
+    /// An error says which claim the pod waits for.
+    pub fn of(pod: &Object, state: &Snapshot) -> Result<Self, VolumeError> {
+        let demand = |claim: &PodClaim| {
+            ClaimDemand::of(claim, pod, state).map_err(|why| VolumeError::Claim(claim.key.name.to_string(), why))
+        };
+        let claims = PodClaim::of(pod).iter().map(demand).collect::<Result<_, _>>()?;
+        Ok(VolumeDemand { claims })
+    }
+
+    /// Returns the nodes that can have all volumes; `None` stands for every node. It is an error if there is none.
+    pub fn nodes(&self, state: &Snapshot) -> Result<Option<Vec<String>>, VolumeError> {
+        let is_anywhere = |claim: &ClaimDemand| claim.nodes.as_ref().is_some_and(Topology::has_all_nodes);
+        let is_anywhere = self.claims.iter().all(is_anywhere);
+        let lack = |node: &Object| self.claims.iter().find_map(|claim| claim.lack_of_room(node));
+        let all = Selection::of("nodes");
+        let needs_room = self.claims.iter().any(|claim| claim.needs_room.is_some());
+        if is_anywhere && !(needs_room && state.list(&all).any(|(_, node)| lack(&node).is_some())) {
+            return Ok(None);
+        }
+        let nodes: Vec<_> = match self.claims.iter().find_map(|claim| claim.nodes.as_ref()?.node.as_ref()) {
+            Some(only) => state.get(&Key::new("nodes", "", only)).into_iter().collect(),
+            None => state.list(&all).map(|(_, node)| node).collect(),
+        };
+        let fitting = nodes.iter().filter(|node| self.reserve(node, &[]).is_some());
+        let fitting = fitting.take(if is_anywhere { MAX_NODES } else { usize::MAX });
+        let names: Vec<String> = fitting.map(|node| node.metadata.name.clone()).collect();
+        if !names.is_empty() {
+            Ok(Some(names))
+        } else if let Some(why) = nodes.iter().find_map(|node| lack(node)) {
+            Err(VolumeError::NoRoom(why))
+        } else if self.claims.iter().any(|claim| claim.selects_node) {
+            Err(VolumeError::NoVolume)
+        } else {
+            Err(VolumeError::NodeAffinity)
+        }
+    }
+
+    /// Returns the writes that reserve the volumes on a node, after the `earlier` ones of the same plan. `None` if the node
+    /// cannot have them.
+    pub fn reserve(&self, node: &Object, earlier: &[Write]) -> Option<Vec<Write>> {
+        let mut writes: Vec<Write> = Vec::new();
+        for claim in &self.claims {
+            let written = |key: &Key| earlier.iter().chain(&writes).find(|write| write.key == *key);
+            let own = claim.write(&node.metadata.name);
+            match written(&claim.key) {
+                Some(known) if Some(known) == own.as_ref() => continue,
+                Some(_) => return None,
+                None => {}
+            }
+            let free = claim
+                .free
+                .iter()
+                .find(|(key, _, nodes)| nodes.contains(node) && written(key).is_none());
+            if let Some((key, revision, _)) = free {
+                let reference = json!({"namespace": &*claim.key.namespace, "name": &*claim.key.name, "uid": claim.uid});
+                let patch = json!({"spec": {"claimRef": reference}});
+                writes.push(Write::new(key.clone(), Operation::Merge(patch)).expecting(*revision));
+            } else if !claim.nodes.as_ref()?.contains(node) || claim.lack_of_room(node).is_some() {
+                return None;
+            }
+            writes.extend(own);
+        }
+        Some(writes)
+    }
+}
+
+impl ClaimDemand {
+    fn of(named: &PodClaim, pod: &Object, state: &Snapshot) -> Result<Self, ClaimError> {
+        let claim = state.get(&named.key).ok_or(if named.ephemeral {
+            ClaimError::NotCreated
+        } else {
+            ClaimError::NotFound
+        })?;
+        if claim.metadata.deletion_timestamp.is_some() {
+            return Err(ClaimError::Deleting);
+        }
+        if !named.admits(&claim, &pod.metadata.uid) {
+            return Err(ClaimError::OtherOwner);
+        }
+        let spec = claim.field_value("spec");
+        let is_exclusive = storage::access_modes(&spec) == ["ReadWriteOncePod"];
+        if is_exclusive && let Some(user) = other_user(&named.key, pod, state) {
+            return Err(ClaimError::InUse(user.name.to_string()));
+        }
+        let mut demand = ClaimDemand {
+            key: named.key.clone(),
+            uid: claim.metadata.uid.clone(),
+            revision: claim.metadata.resource_version,
+            only_pod: is_exclusive.then(|| pod.metadata.uid.clone()),
+            selects_node: false,
+            nodes: None,
+            needs_room: None,
+            free: Vec::new(),
+        };
+        let get = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
+        if claim.field_value("status")["phase"] == "Bound" {
+            let volume = get(storage::VOLUMES, "volumeName").ok_or(ClaimError::Lost)?;
+            if let Some(target) = storage::move_target(&volume) {
+                return Err(ClaimError::Moving(target.into()));
+            }
+            demand.nodes = Some(Topology::of_volume(&volume));
+            return Ok(demand);
+        }
+        let is_open = ["volumeName", "dataSource", "dataSourceRef"]
+            .iter()
+            .all(|field| spec[field].is_null() || spec[field] == "");
+        let class = get(storage::CLASSES, "storageClassName");
+        let class = class
+            .filter(|class| is_open && class.field_value("volumeBindingMode") == "WaitForFirstConsumer")
+            .ok_or(ClaimError::Unbound)?;
+        if let Some(node) = claim.metadata.annotations.get(storage::SELECTED_NODE) {
+            demand.nodes = Some(Topology::of_node(node));
+            return Ok(demand);
+        }
+        let selector = LabelSelector::of(&claim).filter(|_| spec["selector"] != json!({}));
+        let provisions = class.field_value("provisioner") != storage::NO_PROVISIONER && selector.is_none();
+        demand.selects_node = true;
+        demand.nodes = provisions.then(|| Topology::of_class(&class));
+        let bytes = storage::bytes(&spec["resources"]["requests"]).filter(|_| provisions);
+        demand.needs_room = bytes.map(|bytes| (class.metadata.name.clone(), bytes));
+        demand.free = free_volumes(&named.key, &spec, selector.as_ref(), state).ok_or(ClaimError::Unbound)?;
+        Ok(demand)
+    }
+
+    /// Returns why a node within the class's topology cannot create the volume, by its last report.
+    fn lack_of_room(&self, node: &Object) -> Option<String> {
+        let (class, bytes) = self.needs_room.as_ref()?;
+        let room = ClassRoom::of(node, class).filter(|room| room.bytes < *bytes)?;
+        let why = room.why.unwrap_or_else(|| format!("at most {}Mi", room.bytes >> 20));
+        let is_allowed = self.nodes.as_ref()?.contains(node);
+        is_allowed.then(|| format!("the class {class} on {}: {why}", node.metadata.name))
+    }
+
+    /// Returns the write to the claim for a pod on this node, if it needs one.
+    fn write(&self, node: &str) -> Option<Write> {
+        let mut annotations = serde_json::Map::new();
+        annotations.extend(
+            self.selects_node
+                .then(|| (storage::SELECTED_NODE.to_owned(), node.into())),
+        );
+        annotations.extend(self.only_pod.as_deref().map(|uid| (LAST_POD.to_owned(), uid.into())));
+        (!annotations.is_empty()).then(|| {
+            let patch = json!({"metadata": {"annotations": annotations}});
+            Write::new(self.key.clone(), Operation::Merge(patch)).expecting(self.revision)
+        })
+    }
+}
+
+fn other_user(claim: &Key, pod: &Object, state: &Snapshot) -> Option<Key> {
+    let pods = Selection {
+        namespace: claim.namespace.to_string(),
+        ..Selection::of("pods")
+    };
+    let runs = |facts: PodState| !facts.node.is_empty() && !facts.finished;
+    let uses =
+        |other: &Object| PodClaim::of(other).iter().any(|named| named.key == *claim) && runs(PodState::of(other));
+    state
+        .list(&pods)
+        .find(|(_, other)| other.metadata.uid != pod.metadata.uid && uses(other))
+        .map(|(key, _)| key)
+}
+
+/// Returns the free volumes that fit a claim's spec, the smallest first. `None` if a volume is reserved for the claim, which
+/// the controller binds without a pod.
+fn free_volumes(
+    claim: &Key,
+    wanted: &Value,
+    selector: Option<&LabelSelector>,
+    state: &Snapshot,
+) -> Option<Vec<(Key, Revision, Topology)>> {
+    let (request, modes) = (
+        storage::bytes(&wanted["resources"]["requests"]),
+        storage::access_modes(wanted),
+    );
+    let mut found = Vec::new();
+    for (key, volume) in state.list(&Selection::of(storage::VOLUMES)) {
+        // Most volumes are bound, and their spec is not parsed.
+        let is_bound = volume.field_value("status")["phase"] == "Bound";
+        if is_bound || volume.metadata.deletion_timestamp.is_some() {
+            continue;
+        }
+        let spec = volume.field_value("spec");
+        let (capacity, reference) = (storage::bytes(&spec["capacity"]), &spec["claimRef"]);
+        if capacity < request {
+            continue;
+        }
+        if reference["name"] == *claim.name
+            && reference["namespace"] == *claim.namespace
+            && reference["uid"].as_str().is_none_or(str::is_empty)
+        {
+            return None;
+        }
+        if reference.is_null()
+            && spec["storageClassName"] == wanted["storageClassName"]
+            && spec["volumeAttributesClassName"] == wanted["volumeAttributesClassName"]
+            && modes.iter().all(|mode| storage::access_modes(&spec).contains(mode))
+            && selector.is_none_or(|selector| selector.matches(&volume.metadata.labels))
+        {
+            found.push((
+                capacity,
+                (key, volume.metadata.resource_version, Topology::of_volume(&volume)),
+            ));
+        }
+    }
+    found.sort_by_key(|(capacity, _)| *capacity);
+    Some(found.into_iter().map(|(_, volume)| volume).collect())
+}

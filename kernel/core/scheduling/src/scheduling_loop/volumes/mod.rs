@@ -1,0 +1,153 @@
+//! Volume topology for every scheduler plugin: the nodes that a pod's claims allow become part of its node affinity.
+//!
+//! The plan that binds a pod also reserves its volumes, at the revisions that were read. So two pods never take the same
+//! free volume, send a new claim to two nodes, or share a ReadWriteOncePod claim.
+mod demand;
+
+use super::SchedulingLoop;
+use crate::{
+    mirror::Mirror,
+    pod_spec::{LimitExceeded, PodInfo},
+};
+use demand::{VolumeDemand, VolumeError};
+use sampan_api::{
+    Key, Object, Write,
+    storage::{self, PodClaim},
+};
+use sampan_sandbox::scheduler::MAX_LABELS;
+use sampan_state::{Snapshot, merge_patch};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+pub const RESOURCES: [&str; 3] = [storage::CLAIMS, storage::VOLUMES, storage::CLASSES];
+
+/// The waiting pods that have claims.
+#[derive(Debug, Default)]
+pub struct Claimants {
+    pods: HashMap<Key, (Arc<Object>, Vec<PodClaim>)>,
+    /// The claims that have changed, or that a changed pod uses.
+    stale_claims: BTreeSet<Key>,
+    /// True after a change that may concern any claim.
+    all_stale: bool,
+}
+
+impl Claimants {
+    /// Notes a waiting pod, or that it waits no longer. Returns whether it waits and has claims.
+    pub fn track(&mut self, key: &Key, waiting: Option<&Object>) -> bool {
+        let claims = waiting.map(PodClaim::of).unwrap_or_default();
+        let has_claims = !claims.is_empty();
+        if let Some(pod) = waiting.filter(|_| has_claims) {
+            self.pods.insert(key.clone(), (Arc::new(pod.clone()), claims));
+        } else if !self.pods.is_empty() {
+            self.pods.remove(key);
+        }
+        has_claims
+    }
+
+    pub fn changed(&mut self, key: &Key, object: &Object) {
+        if self.pods.is_empty() {
+            return;
+        }
+        match &*key.resource {
+            storage::CLAIMS => self.stale_claims.extend([key.clone()]),
+            "pods" => self
+                .stale_claims
+                .extend(PodClaim::of(object).into_iter().map(|claim| claim.key)),
+            "nodes" | storage::VOLUMES | storage::CLASSES => self.all_stale = true,
+            _ => {}
+        }
+    }
+
+    /// Returns the pods that must be read again, in the order of their last changes.
+    pub fn take_stale(&mut self) -> Vec<(Key, Arc<Object>)> {
+        let (all, stale) = (
+            std::mem::take(&mut self.all_stale),
+            std::mem::take(&mut self.stale_claims),
+        );
+        let pods = self
+            .pods
+            .iter()
+            .filter(|(_, (_, claims))| all || claims.iter().any(|claim| stale.contains(&claim.key)));
+        let mut pods: Vec<_> = pods.map(|(key, (pod, _))| (key.clone(), pod.clone())).collect();
+        pods.sort_by_key(|(_, pod)| pod.metadata.resource_version);
+        pods
+    }
+}
+
+/// As [`Mirror::read`], for a pod with claims. It is refused while no node can have its volumes.
+pub fn read(mirror: &mut Mirror, pod: &Object, state: &Snapshot) -> Arc<PodInfo> {
+    match allowed_nodes(pod, state) {
+        Ok(None) => mirror.read(pod),
+        Ok(Some(nodes)) => mirror.read(&restricted(pod, &nodes)),
+        Err(why) => Arc::new(PodInfo {
+            refused: Some(LimitExceeded(why.to_string())),
+            ..PodInfo::clone(&mirror.read(pod))
+        }),
+    }
+}
+
+fn allowed_nodes(pod: &Object, state: &Snapshot) -> Result<Option<Vec<String>>, VolumeError> {
+    VolumeDemand::of(pod, state)?.nodes(state)
+}
+
+/// Returns a pod whose required node affinity allows no other nodes than these.
+fn restricted(pod: &Object, nodes: &[String]) -> Object {
+    const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+    let mut spec = pod.field_value("spec");
+    let own = spec["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"].as_array();
+    let mut terms = Vec::new();
+    for term in own.map_or(&[Value::Null][..], Vec::as_slice) {
+        // An empty term matches no node.
+        for names in nodes.chunks(MAX_LABELS).filter(|_| *term != json!({})) {
+            let mut fields = term["matchFields"].as_array().cloned().unwrap_or_default();
+            fields.push(json!({"key": "metadata.name", "operator": "In", "values": names}));
+            terms.push(json!({"matchExpressions": term["matchExpressions"], "matchFields": fields}));
+        }
+    }
+    merge_patch(
+        &mut spec,
+        &json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}}),
+    );
+    pod.clone().with_field("spec", &spec)
+}
+
+impl SchedulingLoop {
+    fn claimant(&self, id: u32) -> Option<&Object> {
+        let (pod, _) = self.claimants.pods.get(&self.mirror.pods.get(id)?.key)?;
+        Some(pod)
+    }
+
+    /// Returns the writes that reserve the volumes of pods on their nodes, and whether all pods have theirs.
+    pub(super) fn reserve_volumes(&self, places: &[(u32, String)]) -> (Vec<Write>, bool) {
+        let mut writes = Vec::new();
+        let mut pods = places.iter().filter_map(|(id, node)| Some((self.claimant(*id)?, node)));
+        let is_reserved = pods.all(|(pod, node)| {
+            let state = self.replica.snapshot();
+            let found = VolumeDemand::of(pod, &state)
+                .ok()
+                .zip(state.get(&Key::new("nodes", "", node)));
+            let more = found.and_then(|(demand, node)| demand.reserve(&node, &writes));
+            more.map(|more| writes.extend(more)).is_some()
+        });
+        (writes, is_reserved)
+    }
+
+    /// Returns what a pod's volumes add to the reasons why it waits.
+    pub(super) fn volume_note(&self, id: u32) -> String {
+        const SHOWN: usize = 5;
+        let Some(Ok(Some(nodes))) = self
+            .claimant(id)
+            .map(|pod| allowed_nodes(pod, &self.replica.snapshot()))
+        else {
+            return String::new();
+        };
+        let more = if nodes.len() > SHOWN { ", …" } else { "" };
+        format!(
+            " Its volumes allow only the node(s) {}{more}.",
+            nodes[..nodes.len().min(SHOWN)].join(", ")
+        )
+    }
+}
