@@ -91,9 +91,10 @@ const X86_64_V3: [&str; 12] = [
 ];
 
 /// The files from which plugins outside of this repository are built.
-const SDK: [&str; 7] = [
+const SDK: [&str; 8] = [
     "plugins/Cargo.lock",
     "plugins/Cargo.toml",
+    "plugins/libraries/pod-model",
     "plugins/sdk/Cargo.toml",
     "plugins/sdk/src",
     "plugins/worlds",

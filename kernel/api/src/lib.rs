@@ -35,6 +35,7 @@ pub use kinds::KindInfo;
 pub use meta::{Meta, OwnerReference};
 pub use object::Object;
 pub use plan::{Operation, Plan, Write};
+pub use pod_model;
 pub use selector::{FieldSelector, LabelSelector, Selection};
 
 /// The cluster's revision. Each committed plan that changes something increases it by one. It starts at 0.

@@ -42,5 +42,6 @@ pub mod testing;
 pub mod time;
 
 pub use config::check_keys;
+pub use pod_model;
 pub use serde_json;
 pub use serde_json::Value;

@@ -9,7 +9,7 @@ use crate::{
 };
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::{Reason, rpc};
+use sampan_api::{Reason, pod_model::is_finished, rpc};
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:
@@ -125,7 +125,7 @@ impl DrainArgs {
             let owner = list(&pod.value, "/metadata/ownerReferences")
                 .iter()
                 .find(|owner| owner["controller"] == true);
-            let finished = matches!(pod.text("/status/phase"), "Succeeded" | "Failed");
+            let finished = is_finished(pod.text("/status/phase"));
             if !pod.at("/metadata/annotations/kubernetes.io~1config.mirror").is_null() {
                 continue;
             }

@@ -4,7 +4,10 @@ use crate::{
     doc::{Doc, entries, list, plain, text, texts},
     print::{Moment, age, columns::roles},
 };
-use sampan_api::quantity::{self, Resources};
+use sampan_api::{
+    pod_model::is_finished,
+    quantity::{self, Resources, format_bytes, format_millis},
+};
 use serde_json::Value;
 
 pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
@@ -67,7 +70,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
 }
 
 fn finished(pod: &Doc) -> bool {
-    matches!(pod.text("/status/phase"), "Succeeded" | "Failed")
+    is_finished(pod.text("/status/phase"))
 }
 
 fn system(node: &Value, page: &mut Page) {
@@ -91,15 +94,12 @@ fn system(node: &Value, page: &mut Page) {
 fn resources(pod: &Doc) -> (Resources, Resources) {
     let spec = serde_json::from_value(pod.at("/spec").clone()).unwrap_or_default();
     let requests = quantity::pod_requests(&spec).unwrap_or_default();
-    let limits = spec.containers.iter().map(|container| {
-        let limits = container.resources.as_ref().and_then(|r| r.limits.as_ref());
-        let limits = limits
-            .into_iter()
-            .flatten()
-            .map(|(name, amount)| (name.as_str(), amount.0.as_str()));
-        Resources::from_quantities(limits).unwrap_or_default()
-    });
-    (requests, limits.fold(Resources::default(), Resources::plus))
+    let limits = Resources {
+        milli_cpu: quantity::pod_limit(&spec, "cpu", quantity::millis).unwrap_or(0),
+        memory: quantity::pod_limit(&spec, "memory", quantity::units).unwrap_or(0),
+        ..Resources::default()
+    };
+    (requests, limits)
 }
 
 fn pods(pods: &[&Doc], node: &Value, now: Moment, page: &mut Page) {
@@ -108,8 +108,8 @@ fn pods(pods: &[&Doc], node: &Value, now: Moment, page: &mut Page) {
         .collect::<Vec<_>>();
     let all = Resources::from_quantities(allocatable.iter().map(|(n, a)| (n.as_str(), a.as_str()))).unwrap_or_default();
     let share = |part: u64, whole: u64| (part * 100).checked_div(whole).unwrap_or(0);
-    let cpu = |milli: u64| format!("{} ({}%)", millis(milli), share(milli, all.milli_cpu));
-    let memory = |bytes: u64| format!("{} ({}%)", binary(bytes), share(bytes, all.memory));
+    let cpu = |milli: u64| format!("{} ({}%)", format_millis(milli), share(milli, all.milli_cpu));
+    let memory = |bytes: u64| format!("{} ({}%)", format_bytes(bytes), share(bytes, all.memory));
     page.line(0, format_args!("Non-terminated Pods:\t({} in total)", pods.len()));
     let mut sum = (Resources::default(), Resources::default());
     let rows: Vec<Vec<String>> = pods
@@ -148,40 +148,4 @@ fn pods(pods: &[&Doc], node: &Value, now: Moment, page: &mut Page) {
         vec!["memory".to_owned(), memory(requests.memory), memory(limits.memory)],
     ];
     page.table(1, &["Resource", "Requests", "Limits"], rows);
-}
-
-/// Formats millicores: `250m`, `2`.
-fn millis(milli: u64) -> String {
-    if milli.is_multiple_of(1000) {
-        (milli / 1000).to_string()
-    } else {
-        format!("{milli}m")
-    }
-}
-
-/// Formats bytes in the largest unit that divides them: `64Mi`.
-fn binary(bytes: u64) -> String {
-    let units = [("Gi", 30), ("Mi", 20), ("Ki", 10)];
-    let fits = units
-        .iter()
-        .find(|(_, shift)| bytes > 0 && bytes.is_multiple_of(1 << shift));
-    fits.map_or_else(
-        || bytes.to_string(),
-        |(unit, shift)| format!("{}{unit}", bytes >> shift),
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn amounts() {
-        assert_eq!(
-            (super::millis(250), super::millis(2000)),
-            ("250m".to_owned(), "2".to_owned())
-        );
-        assert_eq!(
-            (super::binary(64 << 20), super::binary(1000), super::binary(0)),
-            ("64Mi".into(), "1000".into(), "0".into())
-        );
-    }
 }

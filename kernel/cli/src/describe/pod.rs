@@ -4,12 +4,10 @@ use super::{
     template::{containers, tolerations, volumes},
 };
 use crate::{
-    doc::{Doc, at, entries, list, text},
-    print::{
-        Moment, age,
-        columns::{or_else, or_none},
-    },
+    doc::{Doc, list, text},
+    print::{Moment, age, columns::or_else},
 };
+use sampan_api::pod_model::qos::QosClass;
 use serde_json::Value;
 
 pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {
@@ -118,24 +116,5 @@ fn quality(pod: &Value) -> String {
     if !reported.is_empty() {
         return reported.to_owned();
     }
-    let all = || {
-        list(pod, "/spec/containers")
-            .iter()
-            .chain(list(pod, "/spec/initContainers"))
-    };
-    let has = |container: &Value, list: &str| entries(container, &format!("/resources/{list}")).next().is_some();
-    if !all().any(|container| has(container, "requests") || has(container, "limits")) {
-        return "BestEffort".to_owned();
-    }
-    let guaranteed = |container: &Value| {
-        let (limits, requests) = (at(container, "/resources/limits"), at(container, "/resources/requests"));
-        let limited = !limits["cpu"].is_null() && !limits["memory"].is_null();
-        let same = |name: &str| requests[name].is_null() || requests[name] == limits[name];
-        limited && same("cpu") && same("memory")
-    };
-    or_none(if all().all(guaranteed) {
-        "Guaranteed"
-    } else {
-        "Burstable"
-    })
+    QosClass::of_json(&pod["spec"]).as_str().to_owned()
 }

@@ -1,6 +1,6 @@
 //! Reads and sets one of the conditions in an object's status.
 use crate::clock;
-use sampan_api::{Key, Object, Operation, Write, time::Timestamp};
+use sampan_api::{Key, Object, Operation, Write, pod_model::conditions, time::Timestamp};
 use serde_json::{Value, json};
 
 pub struct Condition {
@@ -12,14 +12,14 @@ pub struct Condition {
 
 /// Returns the conditions of an object.
 pub fn all(object: &Object) -> Vec<Value> {
-    let status = object.field_value("status");
-    status["conditions"].as_array().cloned().unwrap_or_default()
+    conditions::all(&object.field_value("status")).to_vec()
 }
 
 /// Returns an object's condition of a type, or null.
 pub fn find(object: &Object, kind: &str) -> Value {
-    let found = all(object).into_iter().find(|known| known["type"] == kind);
-    found.unwrap_or_default()
+    conditions::find(&object.field_value("status"), kind)
+        .cloned()
+        .unwrap_or_default()
 }
 
 impl Condition {
@@ -37,18 +37,9 @@ impl Condition {
 
     /// Returns the write that gives an object this condition and keeps its others; none if it has it.
     pub fn write(&self, key: &Key, object: &Object) -> Option<Write> {
-        let (mut conditions, mut next) = (all(object), self.to_value());
-        match conditions.iter_mut().find(|known| known["type"] == self.kind) {
-            Some(known) => {
-                if known["status"] == self.status() {
-                    next["lastTransitionTime"] = known["lastTransitionTime"].clone();
-                }
-                if *known == next {
-                    return None;
-                }
-                *known = next;
-            }
-            None => conditions.push(next),
+        let mut conditions = all(object);
+        if !conditions::set(&mut conditions, self.to_value()) {
+            return None;
         }
         let patch = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
         Some(Write::new(key.clone(), patch).expecting(object.metadata.resource_version))

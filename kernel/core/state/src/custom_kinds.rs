@@ -5,6 +5,7 @@ use imbl::OrdMap;
 use sampan_api::{
     Key, Object,
     definition::{self, Definition, Names},
+    pod_model::conditions::is_true,
 };
 use serde_json::Value;
 use std::{
@@ -52,12 +53,6 @@ impl CustomKind {
     pub fn compiled<T: Any + Send + Sync>(&self, compile: impl FnOnce() -> T) -> Option<&T> {
         self.compiled.get_or_init(|| Box::new(compile())).downcast_ref()
     }
-}
-
-/// Returns whether a status has a condition that is `True`.
-pub(crate) fn is_true(status: &Value, name: &str) -> bool {
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["type"] == name && condition["status"] == "True")
 }
 
 /// All definitions, established or not, by group and then by name.

@@ -1,5 +1,5 @@
 //! Resource amounts of pods and nodes: the four standard resources, and extended resources by name.
-use sampan_api::quantity::Resources;
+use sampan_api::{pod_model::resources::Amount, quantity::Resources};
 use std::collections::BTreeMap;
 
 /// Amounts of all resources.
@@ -48,6 +48,16 @@ impl ResourceList {
         let free = |name: &str| free.others.get(name).copied().unwrap_or_default();
         let mut asked = self.others.iter().map(|(name, asked)| (&**name, *asked, free(name)));
         asked.find(|(_, asked, free)| asked > free)
+    }
+}
+
+impl Amount for ResourceList {
+    fn plus(self, other: &Self) -> Self {
+        ResourceList::plus(self, other)
+    }
+
+    fn at_least(self, other: &Self) -> Self {
+        self.max(other)
     }
 }
 

@@ -3,7 +3,16 @@ mod amounts;
 
 use crate::resource_list::ResourceList;
 use amounts::{Amounts, Text};
-use sampan_api::{Object, quantity::Resources};
+use sampan_api::{
+    Object,
+    pod_model::{
+        self, conditions,
+        containers::{Role, with_roles},
+        resources::Peak,
+        tolerations,
+    },
+    quantity::Resources,
+};
 use serde::{Deserialize, de::IgnoredAny};
 use std::borrow::Cow;
 
@@ -56,15 +65,10 @@ pub struct Toleration {
 }
 
 impl Toleration {
-    /// Follows Kubernetes: an absent key matches all keys if the operator is `Exists`, an absent effect matches all
-    /// effects.
     pub fn tolerates(&self, taint: &Taint) -> bool {
-        let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let exists = self.operator.as_deref() == Some("Exists");
-        let (key, effect) = (text(&self.key), text(&self.effect));
-        (effect.is_empty() || effect == taint.effect)
-            && (if key.is_empty() { exists } else { key == taint.key })
-            && (exists || text(&self.value) == text(&taint.value))
+        let fields = [&self.key, &self.operator, &self.value, &self.effect].map(Option::as_deref);
+        let value = taint.value.as_deref().unwrap_or_default();
+        tolerations::Toleration::parse(fields).is_some_and(|own| own.tolerates(&taint.key, value, &taint.effect))
     }
 }
 
@@ -140,10 +144,9 @@ pub fn is_finished(pod: &Object) -> bool {
     struct Status {
         phase: Option<String>,
     }
-    matches!(
-        field::<Status>(pod, "status").phase.as_deref(),
-        Some("Succeeded" | "Failed")
-    )
+    field::<Status>(pod, "status")
+        .phase
+        .is_some_and(|phase| pod_model::is_finished(&phase))
 }
 
 /// The condition that the leader gives a pod that is still there after its grace period.
@@ -155,11 +158,7 @@ pub const OVERDUE_LEVEL: u32 = 10;
 /// Returns whether a pod counts towards quotas at a feature level. One on a lost node never ends, and would keep its
 /// replacement out.
 pub fn holds_quota(pod: &Object, level: u64) -> bool {
-    let is_overdue = || {
-        let status = pod.field_value("status");
-        let mut conditions = status["conditions"].as_array().into_iter().flatten();
-        conditions.any(|condition| condition["type"] == OVERDUE)
-    };
+    let is_overdue = || conditions::find(&pod.field_value("status"), OVERDUE).is_some();
     !is_finished(pod)
         && (pod.metadata.deletion_timestamp.is_none() || level < u64::from(OVERDUE_LEVEL) || !is_overdue())
 }
@@ -212,32 +211,20 @@ struct Demands<'a> {
 }
 
 impl PodSpec<'_> {
-    /// Returns the requests, and those that builds below [`SIDECARS_LEVEL`] compute. The first are the same as those of
-    /// `api::quantity::pod_requests`; a test compares the two.
+    /// Returns the requests, and those that builds below [`SIDECARS_LEVEL`] compute: these count no sidecar beside an init
+    /// container, and add each sidecar to the highest amount before it.
     fn requests(&self, unreadable: &mut Option<String>) -> Result<(ResourceList, ResourceList), String> {
-        let mut sum = ResourceList::default();
-        for container in self.containers.iter().flatten() {
-            sum = sum.plus(&container.requests(unreadable)?);
-        }
-        let mut before = sum.clone();
-        let (mut sidecars, mut at_start) = (ResourceList::default(), ResourceList::default());
-        for container in self.init_containers.iter().flatten() {
-            let sidecar = container
-                .restart_policy
-                .as_ref()
-                .is_some_and(|policy| policy.0 == "Always");
+        let (main, init) = (self.containers.iter().flatten(), self.init_containers.iter().flatten());
+        let (mut peak, mut before) = (Peak::default(), ResourceList::default());
+        for (role, container) in with_roles(main, init, |init| init.restart_policy.as_ref().map(|text| &*text.0)) {
             let requests = container.requests(unreadable)?;
-            let with_sidecars = sidecars.clone().plus(&requests);
-            at_start = at_start.max(&with_sidecars);
-            if sidecar {
-                sidecars = with_sidecars;
-                sum = sum.plus(&requests);
-                before = before.plus(&requests);
-            } else {
-                before = before.max(&requests);
-            }
+            peak.add(role, &requests);
+            before = match role {
+                Role::Main | Role::Sidecar => before.plus(&requests),
+                Role::Init => before.max(&requests),
+            };
         }
-        sum = sum.max(&at_start);
+        let mut sum = peak.total();
         if let Some(overhead) = &self.overhead {
             let overhead = overhead.resources(unreadable)?;
             sum = sum.plus(&overhead);

@@ -1,6 +1,6 @@
 //! Reads a pod's requests, and decides if its load counts yet.
-use crate::{items, quantity, text};
-use sampan_sdk::{controller::Object, time};
+use crate::{quantity, text};
+use sampan_sdk::{controller::Object, pod_model::containers, time};
 
 /// For this time after its start, a pod's processor time counts only while the pod is ready.
 const CPU_INITIALIZATION_MS: u64 = 300_000;
@@ -23,10 +23,7 @@ pub fn is_starting(pod: &Object, since_ms: u64) -> bool {
 
 /// Returns the request of one container, or of all containers and sidecars, in thousandths.
 pub fn request(pod: &Object, resource: &str, only: Option<&str>) -> Result<f64, String> {
-    let sidecars = items(&pod.spec()["initContainers"])
-        .iter()
-        .filter(|init| init["restartPolicy"] == "Always");
-    let containers = items(&pod.spec()["containers"]).iter().chain(sidecars);
+    let containers = containers::long_running(pod.spec());
     let counted = containers.filter(|container| only.is_none_or(|name| container["name"] == name));
     let requests = counted.map(|container| {
         quantity::parse(&container["resources"]["requests"][resource]).ok_or_else(|| {

@@ -1,24 +1,15 @@
 //! Reads and writes quantities such as `250m` and `64Mi`, in thousandths of their unit.
-use sampan_sdk::Value;
+use sampan_sdk::{
+    Value,
+    pod_model::quantity::{format_millis, wide_millis},
+};
 
-/// Parses a quantity in the canonical form in which the servers store it.
 pub fn parse(quantity: &Value) -> Option<f64> {
-    let text = quantity.as_str()?;
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let suffix = &text[number.len()..];
-    let power = |suffixes: &[&str]| suffixes.iter().position(|known| *known == suffix).map(|at| at as i32);
-    let factor = match power(&["m", "", "k", "M", "G", "T", "P", "E"]) {
-        Some(power) => 1000_f64.powi(power),
-        None => 1000.0 * 1024_f64.powi(power(&["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"])?),
-    };
-    Some((number.parse::<f64>().ok()? * factor).round())
+    Some(wide_millis(quantity.as_str()?).ok()? as f64)
 }
 
 pub fn format(thousandths: f64) -> String {
-    match thousandths as i64 {
-        whole if whole % 1000 == 0 => (whole / 1000).to_string(),
-        part => format!("{part}m"),
-    }
+    format_millis(thousandths as i64)
 }
 
 /// Formats an amount of memory, rounded down to kibibytes.

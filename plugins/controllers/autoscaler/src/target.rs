@@ -108,9 +108,7 @@ impl<'a> Target<'a> {
         let mut pods = self
             .snapshot
             .list(&query.matching_labels(&selector["matchLabels"]).only(POD));
-        pods.retain(|pod| {
-            pod.matches(selector) && !pod.is_deleting() && !matches!(pod.phase(), "Failed" | "Succeeded")
-        });
+        pods.retain(|pod| pod.matches(selector) && !pod.is_deleting() && !pod.is_finished());
         pods
     }
 }

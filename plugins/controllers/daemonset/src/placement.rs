@@ -1,6 +1,6 @@
 //! The nodes that are eligible for the pods of a DaemonSet, and the fields that tie a pod to one of them.
-use sampan_sdk::{Value, controller::Object, serde_json::json};
-use workload::{items, ownership::has_labels, pods::tolerates, template};
+use sampan_sdk::{Value, controller::Object, pod_model::tolerations::tolerates, serde_json::json};
+use workload::{items, ownership::has_labels, template};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 

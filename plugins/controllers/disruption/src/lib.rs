@@ -5,6 +5,7 @@
 use sampan_sdk::{
     Value,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    pod_model::conditions,
     serde_json::json,
     time,
 };
@@ -60,7 +61,7 @@ fn pods_of(budget: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
             .matching_labels(&budget.spec()["selector"]["matchLabels"])
             .only(POD),
     );
-    pods.retain(|pod| selects(budget, pod) && !matches!(pod.phase(), "Succeeded" | "Failed"));
+    pods.retain(|pod| selects(budget, pod) && !pod.is_finished());
     pods
 }
 
@@ -185,12 +186,7 @@ fn status(plan: &mut Plan, budget: &Object, count: &Count, now_ms: u64) {
         "observedGeneration": budget.generation(),
         "lastTransitionTime": since.unwrap_or_else(|| json!(time::format(now_ms))),
     });
-    let others = budget.status()["conditions"].as_array().cloned().unwrap_or_default();
-    let mut conditions: Vec<Value> = others
-        .into_iter()
-        .filter(|other| other["type"] != "DisruptionAllowed")
-        .collect();
-    conditions.push(condition);
+    let conditions = conditions::with_last(budget.status(), condition);
     let before = plan.writes.len();
     plan.patch_status(
         budget,

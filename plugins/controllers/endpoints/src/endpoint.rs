@@ -1,6 +1,7 @@
 //! Converts pods to endpoints of a Service.
 use sampan_sdk::{
     controller::Object,
+    pod_model::containers,
     serde_json::{Map, Value, json},
 };
 use std::net::IpAddr;
@@ -13,7 +14,7 @@ pub struct Endpoint {
 
 /// Returns whether a pod is an endpoint: it has an address, and has not ended.
 pub fn belongs(pod: &Object) -> bool {
-    !pod_addresses(pod).is_empty() && !matches!(pod.phase(), "Succeeded" | "Failed")
+    !pod_addresses(pod).is_empty() && !pod.is_finished()
 }
 
 impl Endpoint {
@@ -119,9 +120,7 @@ fn port_of(port: &Value, pod: &Object) -> Option<Value> {
 
 /// Returns the number of a named port of the pod's containers or sidecars.
 fn named(pod: &Object, name: &str, protocol: &str) -> Option<u64> {
-    let all = |field: &str| pod.spec()[field].as_array().into_iter().flatten();
-    let sidecars = all("initContainers").filter(|container| container["restartPolicy"] == "Always");
-    let containers = all("containers").chain(sidecars);
+    let containers = containers::long_running(pod.spec());
     let mut ports = containers.flat_map(|container| container["ports"].as_array().into_iter().flatten());
     let found = ports.find(|port| port["name"] == name && port["protocol"].as_str().unwrap_or("TCP") == protocol);
     found?["containerPort"].as_u64()

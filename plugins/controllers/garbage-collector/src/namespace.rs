@@ -3,6 +3,7 @@ use super::{NAMESPACE_FINALIZER, contents, delete_all};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Snapshot},
+    pod_model::conditions,
     serde_json::json,
     time,
 };
@@ -70,17 +71,11 @@ fn conditions(namespace: &Object, left: &[Object], now_ms: u64) -> Vec<Value> {
         ("NamespaceContentRemaining", content),
         ("NamespaceFinalizersRemaining", waiting),
     ];
-    let mut all = namespace.status()["conditions"].as_array().cloned().unwrap_or_default();
+    let (mut all, now) = (conditions::all(namespace.status()).to_vec(), time::format(now_ms));
     for (kind, (status, reason, message)) in own {
-        let same = namespace.condition(kind).filter(|known| known["status"] == status);
-        let since = same.and_then(|known| known["lastTransitionTime"].as_str());
-        let since = since.map_or_else(|| time::format(now_ms), str::to_owned);
         let condition =
-            json!({"type": kind, "status": status, "reason": reason, "message": message, "lastTransitionTime": since});
-        match all.iter().position(|known| known["type"] == kind) {
-            Some(at) => all[at] = condition,
-            None => all.push(condition),
-        }
+            json!({"type": kind, "status": status, "reason": reason, "message": message, "lastTransitionTime": now});
+        conditions::set(&mut all, condition);
     }
     all
 }

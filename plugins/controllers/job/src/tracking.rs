@@ -126,7 +126,7 @@ pub fn orphans(job: &Key, uid: Option<&str>, snapshot: &dyn Snapshot) -> Vec<Obj
 pub fn has_ended(pod: &Object) -> bool {
     // A pod that is deleted before it has a node keeps its phase.
     let has_node = pod.spec()["nodeName"].as_str().is_some_and(|node| !node.is_empty());
-    matches!(pod.phase(), "Succeeded" | "Failed") || (pod.is_deleting() && !has_node)
+    pod.is_finished() || (pod.is_deleting() && !has_node)
 }
 
 /// Returns when a pod ended, in milliseconds of Unix time: with its last container, or else when it became unready, was

@@ -6,11 +6,11 @@ mod zones;
 use sampan_sdk::{
     Value, check_keys,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    pod_model::{conditions, tolerations::tolerates},
     serde_json::json,
     time,
 };
 use taints::{has_unready_taint, is_about_readiness};
-use workload::pods::tolerates;
 use zones::RateLimits;
 
 /// The taint by which an operator states that an unready node is switched off.
@@ -160,7 +160,7 @@ fn emit_readiness_event(plan: &mut Plan, node: &Object, taints: &[Value]) {
 /// Returns the pods of a node that have not ended.
 fn pods_on(node: &Key, snapshot: &dyn Snapshot) -> Vec<Object> {
     let mut pods = snapshot.list(&Query::on_node(&node.name).only(POD));
-    pods.retain(|pod| !matches!(pod.phase(), "Succeeded" | "Failed"));
+    pods.retain(|pod| !pod.is_finished());
     pods
 }
 
@@ -171,12 +171,7 @@ fn force_delete(plan: &mut Plan, pod: &Object, why: &str, now_ms: u64) {
         "type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",
         "message": format!("PodGC: {why}"), "lastTransitionTime": time::format(now_ms),
     });
-    let known = pod.status()["conditions"].as_array().cloned().unwrap_or_default();
-    let mut conditions: Vec<Value> = known
-        .into_iter()
-        .filter(|known| known["type"] != reason["type"])
-        .collect();
-    conditions.push(reason);
+    let conditions = conditions::with_last(pod.status(), reason);
     plan.patch_status(
         pod,
         json!({"phase": "Failed", "reason": "NodeLost", "conditions": conditions}),

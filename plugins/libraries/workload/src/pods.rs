@@ -1,6 +1,5 @@
 //! The states of pods: live, ready, available and ended.
 use sampan_sdk::{
-    Value,
     controller::{Object, Plan},
     time,
 };
@@ -13,11 +12,7 @@ const MIN_AGE_MS: u64 = 10_000;
 
 /// Returns whether a pod has neither ended nor is being deleted.
 pub fn is_live(pod: &Object) -> bool {
-    !pod.is_deleting() && !is_finished(pod)
-}
-
-pub fn is_finished(pod: &Object) -> bool {
-    matches!(pod.phase(), "Succeeded" | "Failed")
+    !pod.is_deleting() && !pod.is_finished()
 }
 
 /// Returns since when a pod has been ready, in milliseconds of Unix time; `None` if it is not ready.
@@ -34,7 +29,7 @@ pub fn is_ready(pod: &Object) -> bool {
 
 /// Returns whether an ended pod is due to be replaced. If it will be later, its owner is requeued for then.
 pub fn is_due_for_replacement(pod: &Object, owner: &Object, now_ms: u64, plan: &mut Plan) -> bool {
-    if pod.is_deleting() || !is_finished(pod) {
+    if pod.is_deleting() || !pod.is_finished() {
         return false;
     }
     let wait_ms = (pod.created_ms() + MIN_AGE_MS).saturating_sub(now_ms);
@@ -73,18 +68,4 @@ impl Availability<'_> {
             plan.requeue_after(&self.owner.key, wait_ms);
         }
     }
-}
-
-/// Returns whether a toleration matches a taint.
-pub fn tolerates(toleration: &Value, taint: &Value) -> bool {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let exists = toleration["operator"] == "Exists";
-    let (key, effect) = (text(&toleration["key"]), text(&toleration["effect"]));
-    (effect.is_empty() || taint["effect"] == effect.as_str())
-        && (if key.is_empty() {
-            exists
-        } else {
-            taint["key"] == key.as_str()
-        })
-        && (exists || text(&toleration["value"]) == text(&taint["value"]))
 }

@@ -7,7 +7,7 @@ mod scale_down;
 use crate::{
     MAX_BATCH, items, nonzero,
     ownership::{Dependents, has_labels},
-    pods::{Availability, POD, is_finished, is_live, is_ready},
+    pods::{Availability, POD, is_live, is_ready},
     template,
 };
 use sampan_sdk::{
@@ -42,7 +42,10 @@ pub fn reconcile(set: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
             plan.requeue_after(&set.key, 0);
         }
     }
-    let ending = pods.iter().filter(|pod| pod.is_deleting() && !is_finished(pod)).count();
+    let ending = pods
+        .iter()
+        .filter(|pod| pod.is_deleting() && !pod.is_finished())
+        .count();
     status(&mut plan, set, &live, ending, now_ms);
     plan
 }

@@ -137,15 +137,17 @@ impl Object {
     }
 
     pub fn condition(&self, kind: &str) -> Option<&Value> {
-        self.status()["conditions"]
-            .as_array()?
-            .iter()
-            .find(|condition| condition["type"] == kind)
+        pod_model::conditions::find(self.status(), kind)
     }
 
     /// Returns the phase of a pod; `Pending` if it has none yet.
     pub fn phase(&self) -> &str {
         self.status()["phase"].as_str().unwrap_or("Pending")
+    }
+
+    /// Returns whether a pod has succeeded or failed.
+    pub fn is_finished(&self) -> bool {
+        pod_model::is_finished(self.phase())
     }
 
     /// Returns whether a label selector (`matchLabels`, `matchExpressions`) matches the object. An empty one matches

@@ -261,7 +261,7 @@ impl EndpointConditions {
 impl Pod {
     /// Returns whether the pod has addresses of its own: it does not use the host network, and has not ended.
     pub fn is_networked(&self) -> bool {
-        !self.spec.host_network && !matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
+        !self.spec.host_network && !pod_model::is_finished(&self.status.phase)
     }
 
     pub fn addresses(&self) -> Vec<Address> {
@@ -275,7 +275,7 @@ impl Pod {
             .spec
             .init_containers
             .iter()
-            .filter(|container| container.restart_policy == "Always");
+            .filter(|container| pod_model::containers::is_sidecar(Some(&container.restart_policy)));
         let ports = self
             .spec
             .containers

@@ -50,9 +50,8 @@ pub fn node_affinity(selector: &[Label], required: Option<&[NodeTerm]>, node: &N
 
 /// Returns whether a toleration matches a taint.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    toleration.key.is_none_or(|key| key == taint.key)
-        && toleration.value.is_none_or(|value| value == taint.value)
-        && toleration.effect.is_none_or(|effect| effect == taint.effect)
+    let Toleration { key, value, effect } = *toleration;
+    pod_model::tolerations::Toleration { key, value, effect }.tolerates(taint.key, taint.value, taint.effect)
 }
 
 fn tolerated(tolerations: &[Toleration], taint: &Taint) -> bool {

@@ -1,8 +1,8 @@
-//! Sizes as the servers store them: in canonical form, which is a whole number and a suffix.
+//! Reads the sizes of volumes and claims.
+use sampan_sdk::pod_model::quantity::units;
 use serde_json::Value;
 
-const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
-const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
+pub use sampan_sdk::pod_model::quantity::format_bytes as format;
 
 /// Returns the bytes of a quantity, rounded up; 0 if it is none.
 pub fn parse(quantity: &Value) -> u64 {
@@ -10,31 +10,7 @@ pub fn parse(quantity: &Value) -> u64 {
 }
 
 fn bytes(text: &str) -> Option<u64> {
-    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit());
-    let number: u128 = text.strip_suffix(suffix)?.parse().ok()?;
-    let position = |suffixes: &[&str]| {
-        (0_i32..)
-            .zip(suffixes)
-            .find(|(_, one)| **one == suffix)
-            .map(|(at, _)| at)
-    };
-    let (base, exponent): (u128, i32) = match (position(&BINARY), position(&DECIMAL)) {
-        (Some(at), _) => (1024, at),
-        (_, Some(at)) => (1000, at - 3),
-        _ => (10, suffix.strip_prefix(['e', 'E'])?.parse().ok()?),
-    };
-    let factor = base.checked_pow(exponent.unsigned_abs())?;
-    let bytes = if exponent < 0 {
-        number.div_ceil(factor)
-    } else {
-        number.checked_mul(factor)?
-    };
-    bytes.try_into().ok()
-}
-
-pub fn format(bytes: u64) -> String {
-    let power = bytes.trailing_zeros() as usize / 10;
-    format!("{}{}", bytes >> (10 * power), BINARY[power])
+    units(text).ok()?.try_into().ok()
 }
 
 #[cfg(test)]

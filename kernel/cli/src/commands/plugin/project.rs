@@ -108,7 +108,17 @@ fn check_name(name: &str) -> Result<()> {
         "invalid plugin name \"{name}\": must be at most 63 lower-case letters, digits and '-', starting with a letter"
     );
     // Crates of the SDK, and names that a library cannot have.
-    if ["sampan-sdk", "serde", "serde-json", "test", "std", "core", "alloc"].contains(&name)
+    if [
+        "sampan-sdk",
+        "pod-model",
+        "serde",
+        "serde-json",
+        "test",
+        "std",
+        "core",
+        "alloc",
+    ]
+    .contains(&name)
         || name.starts_with("world-")
     {
         bail!("\"{name}\" is a reserved name: choose another");
@@ -253,6 +263,7 @@ mod tests {
                 !members.contains("\"binpack\"") && !members.contains("[profile"),
                 "{members}"
             );
+            assert!(members.contains("    \"libraries/pod-model\","), "{members}");
             assert!(text("vendor/wit/scheduler/0.2/world.wit").contains("sampan:scheduler@0.2.0"));
             assert!(text("rust-toolchain.toml").contains("channel = \"1."));
             for (path, text) in files.iter().filter(|(path, _)| !path.starts_with("vendor")) {

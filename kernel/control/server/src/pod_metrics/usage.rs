@@ -2,7 +2,7 @@
 use super::{ReadError, Reading, TIMEOUT};
 use crate::api_server::ApiServer;
 use parking_lot::Mutex;
-use sampan_api::{Object, rpc};
+use sampan_api::{Object, pod_model::containers, rpc};
 use std::{collections::HashMap, sync::Arc};
 use tokio::sync::OnceCell;
 
@@ -68,11 +68,7 @@ impl UsageCache {
 /// Returns the name of a pod's node, and those of its containers and sidecars.
 fn placement(pod: &Object) -> (String, Vec<String>) {
     let spec = pod.field_value("spec");
-    let list = |field: &str| spec[field].as_array().into_iter().flatten();
-    let sidecars = list("initContainers").filter(|init| init["restartPolicy"] == "Always");
-    let names = list("containers")
-        .chain(sidecars)
-        .filter_map(|container| container["name"].as_str());
+    let names = containers::long_running(&spec).filter_map(|container| container["name"].as_str());
     (
         spec["nodeName"].as_str().unwrap_or_default().to_owned(),
         names.map(str::to_owned).collect(),

@@ -7,7 +7,7 @@ use crate::{
     priority::{self, Class, PREEMPTS},
     snapshot::Snapshot,
 };
-use sampan_api::{ApiError, Cause, Key, Object, Reason};
+use sampan_api::{ApiError, Cause, Key, Object, Reason, pod_model::conditions};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
 
@@ -156,13 +156,11 @@ fn with(pod: &Object, more: serde_json::Map<String, Value>) -> Option<Box<RawVal
 /// Returns the status of a pod with scheduling gates.
 fn gated(status: Value, now: &str) -> Value {
     let mut status = if status.is_object() { status } else { json!({}) };
-    let others = status["conditions"].as_array().cloned().unwrap_or_default();
-    let mut conditions: Vec<Value> = others.into_iter().filter(|c| c["type"] != "PodScheduled").collect();
-    conditions.push(json!({
+    let gated = json!({
         "type": "PodScheduled", "status": "False", "reason": "SchedulingGated", "lastTransitionTime": now,
         "message": "Scheduling is blocked due to non-empty scheduling gates",
-    }));
-    status["conditions"] = conditions.into();
+    });
+    status["conditions"] = conditions::with_last(&status, gated).into();
     if status["phase"].is_null() {
         status["phase"] = "Pending".into();
     }

@@ -11,6 +11,7 @@ use crate::{
 use sampan_api::{
     ApiError, Key, Object, Reason,
     plan::{Binding, POLICY_ANNOTATION},
+    pod_model::conditions,
 };
 use serde_json::{Value, json, value::RawValue};
 use std::sync::Arc;
@@ -203,10 +204,8 @@ fn with_node(pod: &Object, node: &str, level: u64) -> Option<Box<RawValue>> {
 /// Returns the status of a pod that was just bound.
 fn scheduled(status: Value, now: &str) -> Value {
     let mut status = if status.is_object() { status } else { json!({}) };
-    let others = status["conditions"].as_array().cloned().unwrap_or_default();
-    let mut conditions: Vec<Value> = others.into_iter().filter(|c| c["type"] != "PodScheduled").collect();
-    conditions.push(json!({"type": "PodScheduled", "status": "True", "lastTransitionTime": now}));
-    status["conditions"] = conditions.into();
+    let scheduled = json!({"type": "PodScheduled", "status": "True", "lastTransitionTime": now});
+    status["conditions"] = conditions::with_last(&status, scheduled).into();
     if status["phase"].is_null() {
         status["phase"] = "Pending".into();
     }

@@ -1,10 +1,11 @@
 //! CustomResourceDefinitions and their objects. A definition gets its names and conditions in the write that stores it, so its
 //! kind is served from that revision on. No object outlives its definition.
 use super::Draft;
-use crate::custom_kinds::{CustomKind, is_true};
+use crate::custom_kinds::CustomKind;
 use sampan_api::{
     ApiError, Key, Object, Reason,
     definition::{self, Definition, FINALIZER, Names},
+    pod_model::conditions::is_true,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 use super::ConfigError;
 use crate::reconcile::qos_class;
 use k8s_openapi::api::core::v1::{self as core, Pod};
-use sampan_api::quantity;
+use sampan_api::{pod_model::qos::QosClass, quantity};
 
 /// Resources of a container. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,10 +43,10 @@ pub fn limits(pod: &Pod, container: &core::Container, node_memory: u64) -> Resul
     let requested_milli_cpu = read("cpu", &requests)?.or(milli_cpu).unwrap_or(0);
     let requested_memory = read("memory", &requests)?.or(memory).unwrap_or(0);
     let oom_score_adj = match qos_class(pod) {
-        "Guaranteed" => -997,
-        "BestEffort" => 1000,
+        QosClass::Guaranteed => -997,
+        QosClass::BestEffort => 1000,
         // Containers with larger requests are killed later.
-        _ => {
+        QosClass::Burstable => {
             let share = (1000 * u128::from(requested_memory) / u128::from(node_memory.max(1))).min(1000);
             (1000 - i32::try_from(share).unwrap_or(1000)).clamp(3, 999)
         }

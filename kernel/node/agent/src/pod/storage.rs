@@ -2,7 +2,7 @@
 //! containers, and the files of the pod that they can write. The messages are the kubelet's.
 use crate::reconcile::{is_on_disk, storage_limit};
 use k8s_openapi::{
-    api::core::v1::{Container, Pod, PodSpec},
+    api::core::v1::{Container, Pod},
     apimachinery::pkg::api::resource::Quantity,
 };
 use rustix::{
@@ -28,7 +28,7 @@ pub struct PodDirs {
 /// Returns which limit the pod exceeds, if it does. Blocks.
 pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
     let spec = pod.spec.as_ref()?;
-    let limit = pod_limit(spec);
+    let limit = quantity::pod_limit(spec, "ephemeral-storage", quantity::units);
     let mut total = 0;
     for volume in spec.volumes.iter().flatten() {
         let Some(source) = volume.empty_dir.as_ref().filter(|source| is_on_disk(source)) else {
@@ -66,7 +66,7 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
     if total > limit {
         return Some(format!(
             "Pod ephemeral local storage usage exceeds the total limit of containers {}.",
-            binary(limit)
+            quantity::format_bytes(limit)
         ));
     }
     used.into_iter().find_map(|(container, used)| {
@@ -87,27 +87,6 @@ fn bytes(quantity: &Quantity) -> Option<u64> {
 
 fn exceeds(used: u64, limit: &Quantity) -> bool {
     bytes(limit).is_some_and(|limit| used > limit)
-}
-
-/// Formats bytes in the largest binary unit that they are a multiple of.
-fn binary(bytes: u64) -> String {
-    let units = [("Gi", 30), ("Mi", 20), ("Ki", 10)];
-    let unit = units.into_iter().find(|(_, shift)| bytes.trailing_zeros() >= *shift);
-    unit.map_or_else(
-        || bytes.to_string(),
-        |(unit, shift)| format!("{}{unit}", bytes >> shift),
-    )
-}
-
-/// Returns the limit of the whole pod in bytes: that of all containers that run at once, or of an init container if
-/// that is higher.
-fn pod_limit(spec: &PodSpec) -> Option<u64> {
-    let limit = |container: &Container| storage_limit(container).and_then(bytes);
-    let is_sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
-    let (sidecars, init): (Vec<_>, Vec<_>) = spec.init_containers.iter().flatten().partition(is_sidecar);
-    let beside: Vec<u64> = sidecars.into_iter().chain(&spec.containers).filter_map(limit).collect();
-    let beside = (!beside.is_empty()).then(|| beside.iter().sum::<u64>());
-    init.into_iter().filter_map(limit).chain(beside).max()
 }
 
 /// What the files below a directory take of its file system.

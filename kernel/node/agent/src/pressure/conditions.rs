@@ -5,7 +5,10 @@ use super::{
 };
 use crate::reconcile::{Millis, WallTime, qos_class};
 use k8s_openapi::api::core::v1::{Pod, Toleration};
-use sampan_api::time::Timestamp;
+use sampan_api::{
+    pod_model::{qos::QosClass, tolerations},
+    time::Timestamp,
+};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug)]
@@ -107,15 +110,14 @@ impl Conditions {
     /// # Errors
     /// The condition that the pod waits for.
     pub(crate) fn admit(&self, pod: &Pod) -> Result<(), String> {
-        let tolerates = |toleration: &Toleration| {
-            matches!(
-                toleration.key.as_deref(),
-                None | Some("" | "node.kubernetes.io/memory-pressure")
-            ) && matches!(toleration.effect.as_deref(), None | Some("" | "NoSchedule"))
+        let tolerates = |one: &Toleration| {
+            let fields = [&one.key, &one.operator, &one.value, &one.effect].map(Option::as_deref);
+            let toleration = tolerations::Toleration::parse(fields);
+            toleration.is_some_and(|one| one.tolerates("node.kubernetes.io/memory-pressure", "", "NoSchedule"))
         };
         let bears_low_memory = || {
             let mut tolerations = pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten());
-            qos_class(pod) != "BestEffort" || tolerations.any(tolerates)
+            qos_class(pod) != QosClass::BestEffort || tolerations.any(tolerates)
         };
         let mut holding = self
             .0

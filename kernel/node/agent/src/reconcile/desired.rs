@@ -4,6 +4,7 @@ use k8s_openapi::{
     api::core::v1::{self as core, Pod},
     apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
 };
+use sampan_api::pod_model::{containers::is_sidecar, is_finished};
 use std::sync::Arc;
 
 /// Desired state of a pod.
@@ -132,7 +133,7 @@ impl Desired {
     pub fn is_kept_by_finalizers(&self) -> bool {
         let status = self.pod.status.as_ref();
         let phase = status.and_then(|status| status.phase.as_deref());
-        self.deletion == Deletion::Graceful(0) && matches!(phase, Some("Succeeded" | "Failed"))
+        self.deletion == Deletion::Graceful(0) && phase.is_some_and(is_finished)
     }
 
     /// Reads the desired state from a pod.
@@ -144,7 +145,7 @@ impl Desired {
             _ => Restart::Always,
         };
         let init = spec.init_containers.iter().flatten().map(|container| {
-            let sidecar = container.restart_policy.as_deref() == Some("Always");
+            let sidecar = is_sidecar(container.restart_policy.as_deref());
             ContainerSpec::new(container, if sidecar { Role::Sidecar } else { Role::Init })
         });
         let ephemeral = crate::pod::ephemeral::containers(&spec);

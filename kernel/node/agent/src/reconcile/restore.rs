@@ -6,6 +6,7 @@ use super::{
     resize::{Resize, Size},
 };
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time};
+use sampan_api::pod_model::is_finished;
 
 /// A container that the pod's shim knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +67,7 @@ pub fn restore(
     actual.sandbox = if shim_lives { Sandbox::Ready } else { Sandbox::Lost };
     adopt(desired, &mut actual, survivors, now);
     let phase = status.phase.as_deref();
-    let has_finished = matches!(phase, Some("Succeeded" | "Failed"));
+    let has_finished = phase.is_some_and(is_finished);
     if !shim_lives {
         let had_run = actual.containers.iter().any(|container| container.ran);
         apply_report::end_all(

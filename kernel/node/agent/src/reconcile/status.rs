@@ -2,13 +2,11 @@
 use super::{
     Actual, Container, ContainerSpec, Desired, Millis, Role, Sandbox, State, StopCause, Terminated, Waiting, resize,
 };
-use k8s_openapi::{
-    api::core::v1 as core,
-    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
-    jiff::Timestamp,
+use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use sampan_api::{
+    pod_model::{is_finished, qos::QosClass},
+    quantity,
 };
-use sampan_api::quantity;
-use std::collections::BTreeMap;
 
 /// Longest termination messages of all containers of a pod, in bytes. Each container has an equal share.
 const MAX_POD_MESSAGES: usize = 12 << 10;
@@ -54,7 +52,7 @@ pub fn status(desired: &Desired, actual: &mut Actual, facts: &NodeFacts, now: Mi
         pod_ip: actual.ips.first().cloned(),
         pod_ips: (!actual.ips.is_empty()).then(|| actual.ips.iter().map(|ip| core::PodIP { ip: ip.clone() }).collect()),
         start_time: actual.start_time.map(|at| time(actual.wall.of(at))),
-        qos_class: Some(qos_class(&desired.pod).to_owned()),
+        qos_class: Some(qos_class(&desired.pod).as_str().to_owned()),
         observed_generation: desired.pod.metadata.generation,
         ..core::PodStatus::default()
     }
@@ -192,7 +190,7 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
 }
 
 fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) -> Vec<core::PodCondition> {
-    let finished = matches!(phase, "Succeeded" | "Failed");
+    let finished = is_finished(phase);
     let unready: Vec<&str> = names(desired, actual, |spec, c| {
         matches!(spec.role, Role::Sidecar | Role::Main) && !c.ready
     });
@@ -353,35 +351,8 @@ fn unmet_readiness_gate(desired: &Desired) -> Option<&str> {
         .find(|name| !open(name))
 }
 
-/// Returns the pod's QoS class: `Guaranteed` if the requests of every container equal its limits, `BestEffort` if there
-/// are neither, else `Burstable`. As in Kubernetes, zero counts as not set, quantities are compared by value, and a
-/// missing request equals the limit.
-pub fn qos_class(pod: &core::Pod) -> &'static str {
-    let Some(spec) = &pod.spec else { return "BestEffort" };
-    let (mut asks, mut guaranteed) = (false, true);
-    for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
-        let resources = container.resources.clone().unwrap_or_default();
-        for name in ["cpu", "memory"] {
-            let worth = |list: &Option<BTreeMap<String, Quantity>>| {
-                let text = &list.as_ref()?.get(name)?.0;
-                // Memory is not counted in thousandths like CPU, since the number could overflow.
-                let read = if name == "cpu" {
-                    quantity::millis
-                } else {
-                    quantity::units
-                };
-                read(text).ok().filter(|worth| *worth != 0)
-            };
-            let (limit, request) = (worth(&resources.limits), worth(&resources.requests));
-            asks |= limit.is_some() || request.is_some();
-            guaranteed &= limit.is_some() && request.is_none_or(|request| Some(request) == limit);
-        }
-    }
-    match (asks, guaranteed) {
-        (false, _) => "BestEffort",
-        (true, true) => "Guaranteed",
-        (true, false) => "Burstable",
-    }
+pub fn qos_class(pod: &core::Pod) -> QosClass {
+    pod.spec.as_ref().map_or(QosClass::BestEffort, quantity::qos_class)
 }
 
 #[cfg(test)]
@@ -392,7 +363,7 @@ mod tests {
     fn of(resources: &[Value]) -> &'static str {
         let container = |resources: &Value| json!({"name": "c", "resources": resources});
         let containers: Vec<_> = resources.iter().map(container).collect();
-        qos_class(&serde_json::from_value(json!({"spec": {"containers": containers}})).unwrap())
+        qos_class(&serde_json::from_value(json!({"spec": {"containers": containers}})).unwrap()).as_str()
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::pods::{POD, is_live, ready_since};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
+    pod_model::containers::{self, Role},
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -105,8 +106,7 @@ fn restarts(set: &Object, snapshot: &dyn Snapshot) -> BTreeMap<Key, (i64, i64)> 
     };
     let of = |pod: Object| {
         let is_sidecar = |name: &Value| {
-            let mut containers = pod.spec()["initContainers"].as_array().into_iter().flatten();
-            containers.any(|container| container["name"] == *name && container["restartPolicy"] == "Always")
+            containers::of_json(pod.spec()).any(|(role, container)| role == Role::Sidecar && container["name"] == *name)
         };
         let containers = most(&pod.status()["containerStatuses"], &|_| true).unwrap_or(0);
         let sidecars = most(&pod.status()["initContainerStatuses"], &is_sidecar).unwrap_or(0);

@@ -1,6 +1,7 @@
 //! The checks of the state machine on bindings, and those of the scheduling loop on victims, for simulations.
 use super::cluster::{ClusterModel, NodeUsage};
 use crate::policies::scheduling::mirror::nodes;
+use sampan_api::pod_model::tolerations::Toleration;
 use sampan_sandbox::scheduler::{Amount, Effect, Node, Pod, PodClass, Taint, Unplaced};
 
 /// Checks a binding as the state machine does: the node exists, the pod tolerates its taints, and there is room. The
@@ -65,9 +66,8 @@ fn taints(world: &ClusterModel, node: &Node) -> impl Iterator<Item = Taint> {
 
 fn tolerates(class: &PodClass, taint: &Taint) -> bool {
     class.tolerations.iter().any(|one| {
-        one.key.is_none_or(|key| key == taint.key)
-            && one.value.is_none_or(|value| value == taint.value)
-            && one.effect.is_none_or(|effect| effect == taint.effect)
+        let (key, value, effect) = (one.key, one.value, one.effect);
+        Toleration { key, value, effect }.tolerates(taint.key, taint.value, taint.effect)
     })
 }
 

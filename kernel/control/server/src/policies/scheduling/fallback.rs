@@ -1,9 +1,9 @@
 //! The built-in scheduler, for when no plugin is active: it checks the rules between a pod and a node, and takes the
 //! least loaded node.
 //!
-//! The plugins' rules are implemented a second time on purpose: the kernel and the plugins share no code but the
-//! contract, so that neither can break the other, and this must work when every plugin is broken. A test compares the
-//! two. Pods with other rules (pod affinity, spreading, host ports, groups) wait for a plugin.
+//! The plugins' rules are implemented a second time on purpose, without `pod-model`: this must work when every plugin is
+//! broken, so it shares none of their code. A test compares the two. Pods with other rules (pod affinity, spreading, host
+//! ports, groups) wait for a plugin.
 #[cfg(test)]
 mod tests;
 

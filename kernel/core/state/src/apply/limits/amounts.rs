@@ -1,5 +1,8 @@
 //! Requests and limits in thousandths of their unit.
-use sampan_api::quantity;
+use sampan_api::{
+    pod_model::{self, resources::Peak},
+    quantity,
+};
 use serde_json::Value;
 
 /// Reads a quantity; `None` if there is none. One that is too large to be read exceeds every limit.
@@ -43,17 +46,9 @@ pub fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
 
 /// Returns the highest sum over the containers of a pod's spec that run at the same time, plus its overhead.
 pub fn pod_amount(pod: &Value, list: &str, name: &str) -> i64 {
-    let of = |container: &Value| amount(container, list, name).unwrap_or(0);
-    let (mut sidecars, mut at_start) = (0_i64, 0_i64);
-    for container in items(&pod["initContainers"]) {
-        let with_sidecars = sidecars.saturating_add(of(container));
-        at_start = at_start.max(with_sidecars);
-        if container["restartPolicy"] == "Always" {
-            sidecars = with_sidecars;
-        }
+    let mut peak = Peak::default();
+    for (role, container) in pod_model::containers::of_json(pod) {
+        peak.add(role, &amount(container, list, name).unwrap_or(0));
     }
-    let running = items(&pod["containers"]).map(of).fold(sidecars, i64::saturating_add);
-    running
-        .max(at_start)
-        .saturating_add(millis(&pod["overhead"][name]).unwrap_or(0))
+    peak.total().saturating_add(millis(&pod["overhead"][name]).unwrap_or(0))
 }

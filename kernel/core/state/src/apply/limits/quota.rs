@@ -1,7 +1,7 @@
 //! The usage of one ResourceQuota.
 use super::amounts::{amount, containers, entries, items, millis, pod_amount, text};
 use crate::view::holds_quota;
-use sampan_api::{Object, quota::Measure};
+use sampan_api::{Object, pod_model::qos::QosClass, quota::Measure};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -149,13 +149,16 @@ fn meets(pod: &Value, requirement: &Value) -> bool {
 }
 
 fn is_in_scope(pod: &Value, scope: &Value) -> bool {
-    let has =
-        |list: &str| containers(pod).any(|one| amount(one, list, "cpu").max(amount(one, list, "memory")) > Some(0));
+    let class = || {
+        QosClass::of(containers(pod), |one, list, name| {
+            amount(one, list, name).map(i128::from)
+        })
+    };
     match scope.as_str().unwrap_or_default() {
         "Terminating" => !pod["activeDeadlineSeconds"].is_null(),
         "NotTerminating" => pod["activeDeadlineSeconds"].is_null(),
-        "BestEffort" => !has("requests") && !has("limits"),
-        "NotBestEffort" => has("requests") || has("limits"),
+        "BestEffort" => class() == QosClass::BestEffort,
+        "NotBestEffort" => class() != QosClass::BestEffort,
         "PriorityClass" => pod["priorityClassName"].as_str().is_some_and(|name| !name.is_empty()),
         "CrossNamespacePodAffinity" => {
             let lists = entries(&pod["affinity"]["podAffinity"]).chain(entries(&pod["affinity"]["podAntiAffinity"]));

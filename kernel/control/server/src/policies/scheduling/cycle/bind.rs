@@ -3,7 +3,7 @@
 //! Keeps the invariant P12 of `docs/plugins.md`.
 use super::{PlacementRequest, PlacementResponse, failure_bisector::Unit};
 use crate::policies::scheduling::{SchedulingLoop, mirror::Mirror, pod_spec::pod_state, refusal};
-use sampan_api::{ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding};
+use sampan_api::{ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding, pod_model::conditions};
 use sampan_sandbox::scheduler::Unplaced;
 use serde_json::json;
 use std::time::Instant;
@@ -158,10 +158,8 @@ impl SchedulingLoop {
     pub(super) fn waiting_status(&self, id: u32, message: &str) -> Option<serde_json::Value> {
         let pod = self.mirror.pods.get(id)?;
         let status = self.replica.snapshot().get(&pod.key)?.field_value("status");
-        let others = status["conditions"].as_array().cloned().unwrap_or_default();
-        let mut conditions: Vec<_> = others.into_iter().filter(|c| c["type"] != "PodScheduled").collect();
-        conditions
-            .push(json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}));
+        let waiting = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message});
+        let conditions = conditions::with_last(&status, waiting);
         Some(json!({ "phase": status["phase"].as_str().unwrap_or("Pending"), "conditions": conditions }))
     }
 

@@ -1,7 +1,7 @@
 //! The status of pod groups: the phase of their PodGroup, and timeouts.
 use super::failure_bisector::Unit;
 use crate::policies::scheduling::{POD_GROUPS, SchedulingLoop, pod_spec::Group};
-use sampan_api::{Key, Operation, Plan, Write, time::Timestamp};
+use sampan_api::{Key, Operation, Plan, Write, pod_model::conditions, time::Timestamp};
 use serde_json::{Value, json};
 use std::time::Instant;
 
@@ -80,8 +80,7 @@ impl SchedulingLoop {
 
     fn previous_message(&self, pod: &Key) -> Option<String> {
         let status = self.replica.snapshot().get(pod)?.field_value("status");
-        let mut conditions = status["conditions"].as_array()?.iter();
-        let scheduled = conditions.find(|condition| condition["type"] == "PodScheduled")?;
+        let scheduled = conditions::find(&status, "PodScheduled")?;
         scheduled["message"].as_str().map(str::to_owned)
     }
 
@@ -112,10 +111,7 @@ impl SchedulingLoop {
         }
         if let Some(mut condition) = phase.condition() {
             condition["lastTransitionTime"] = json!(now);
-            let others = status["conditions"].as_array().cloned().unwrap_or_default();
-            let mut conditions: Vec<Value> = others.into_iter().filter(|c| c["type"] != "Scheduled").collect();
-            conditions.push(condition);
-            next["conditions"] = json!(conditions);
+            next["conditions"] = conditions::with_last(&status, condition).into();
         }
         Some(Write::new(key, Operation::MergeStatus(json!({ "status": next }))))
     }

@@ -6,7 +6,7 @@ use crate::policies::scheduling::{
     mirror::{ClusterEvents, pods::PodEntry},
     refusal,
 };
-use sampan_api::{Object, Operation, Plan, Revision, Write, plan::Deletion};
+use sampan_api::{Object, Operation, Plan, Revision, Write, plan::Deletion, pod_model::conditions};
 use sampan_sandbox::scheduler::Refusal;
 use serde::Deserialize;
 use serde_json::json;
@@ -72,14 +72,10 @@ fn end(victim: &PodEntry, now: &Object, scheduler: &str) -> Vec<Write> {
     if has_no_grace && now.metadata.finalizers.is_empty() {
         return vec![deleted];
     }
-    let status = now.field_value("status");
-    let others = status["conditions"].as_array().cloned().unwrap_or_default();
-    let mut conditions: Vec<_> = others.into_iter().filter(|c| c["type"] != "DisruptionTarget").collect();
     let message = format!("{scheduler}: preempting to accommodate a higher priority pod");
-    conditions.push(
-        json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
-        "message": message}),
-    );
+    let target =
+        json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler", "message": message});
+    let conditions = conditions::with_last(&now.field_value("status"), target);
     let marked = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
     vec![
         Write::new(victim.key.clone(), marked).expecting(now.metadata.resource_version),

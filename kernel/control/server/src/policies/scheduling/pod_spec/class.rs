@@ -5,6 +5,10 @@ use k8s_openapi::api::core::v1::{
     Affinity, NodeSelectorTerm, PodSpec, PreferredSchedulingTerm, Toleration, TopologySpreadConstraint,
     WeightedPodAffinityTerm,
 };
+use sampan_api::{
+    pod_model::{containers::Role, tolerations},
+    quantity::containers,
+};
 use sampan_sandbox::scheduler::{self as wire, MAX_LABELS, MAX_SPREAD, MAX_TERMS};
 use std::collections::BTreeMap;
 
@@ -140,15 +144,15 @@ fn tolerations(spec: &PodSpec, symbols: &mut Symbols) -> Result<Vec<wire::Tolera
     let all = spec.tolerations.as_deref().unwrap_or_default();
     check("tolerations", all.len(), MAX_LABELS)?;
     let one = |one: &Toleration| {
-        let exists = one.operator.as_deref() == Some("Exists");
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        wire::Toleration {
-            key: given(&one.key).map(|key| symbols.number(&key)),
-            value: (!exists).then(|| symbols.number(one.value.as_deref().unwrap_or_default())),
-            effect: given(&one.effect).map(|text| effect(&text)),
-        }
+        let fields = [&one.key, &one.operator, &one.value, &one.effect].map(Option::as_deref);
+        let one = tolerations::Toleration::parse(fields)?;
+        Some(wire::Toleration {
+            key: one.key.map(|key| symbols.number(key)),
+            value: one.value.map(|value| symbols.number(value)),
+            effect: one.effect.map(effect),
+        })
     };
-    Ok(all.iter().map(one).collect())
+    Ok(all.iter().filter_map(one).collect())
 }
 
 /// Reads pod affinity and anti-affinity into a class.
@@ -226,10 +230,8 @@ fn spread(given: &TopologySpreadConstraint, symbols: &mut Symbols) -> Result<wir
 }
 
 fn ports(spec: &PodSpec, symbols: &mut Symbols) -> Result<Vec<wire::HostPort>, LimitExceeded> {
-    let sidecars = spec.init_containers.iter().flatten();
-    let sidecars = sidecars.filter(|container| container.restart_policy.as_deref() == Some("Always"));
-    let containers = spec.containers.iter().chain(sidecars);
-    let ports = containers.flat_map(|container| container.ports.iter().flatten());
+    let running = containers(spec).filter(|(role, _)| *role != Role::Init);
+    let ports = running.flat_map(|(_, container)| container.ports.iter().flatten());
     let mut all = Vec::new();
     for port in ports {
         let number = port.host_port.and_then(|number| u32::try_from(number).ok());

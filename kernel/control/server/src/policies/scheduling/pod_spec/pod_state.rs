@@ -1,5 +1,5 @@
 //! The state of a pod that changes during its life: node, phase and deletion.
-use sampan_api::{Object, time::Timestamp};
+use sampan_api::{Object, pod_model::is_finished, time::Timestamp};
 use serde::Deserialize;
 use std::borrow::Cow;
 
@@ -40,7 +40,7 @@ impl PodState {
         let start = status.start_time.or(meta.creation_timestamp);
         PodState {
             node: node(object),
-            finished: matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")),
+            finished: status.phase.as_deref().is_some_and(is_finished),
             deleting: meta.deletion_timestamp.is_some(),
             start: start.map_or(0, |time| seconds(time.as_millis())),
             nominated: status

@@ -1,11 +1,14 @@
 //! Resource requests of pods and resources of nodes, by Kubernetes' rules: init containers, sidecars, overhead,
 //! extended resources.
 use crate::policies::scheduling::mirror::symbols::Symbols;
-use k8s_openapi::{
-    api::core::v1::{Container, PodSpec},
-    apimachinery::pkg::api::resource::Quantity,
+use k8s_openapi::{api::core::v1::PodSpec, apimachinery::pkg::api::resource::Quantity};
+use sampan_api::{
+    pod_model::{
+        containers::Role,
+        resources::{self, Peak},
+    },
+    quantity::{ParseQuantityError, container_requests, containers, entries, millis, units},
 };
-use sampan_api::quantity::{ParseQuantityError, millis, units};
 use sampan_sandbox::scheduler::{Amount, PodClass, Resources};
 use std::collections::BTreeMap;
 
@@ -56,26 +59,22 @@ impl Amounts {
     /// # Errors
     /// If a value is not a quantity.
     pub fn of(map: BTreeMap<String, Quantity>) -> Result<Self, ParseQuantityError> {
+        Amounts::parse(entries(Some(&map)))
+    }
+
+    fn parse<'a>(quantities: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Self, ParseQuantityError> {
         let mut amounts = Amounts::default();
         let bounded = |value: i64| u64::try_from(value).unwrap_or_default().min(MAX_AMOUNT);
-        for (name, Quantity(text)) in map {
-            match name.as_str() {
-                "cpu" => amounts.resources.milli_cpu = bounded(millis(&text)?),
-                "memory" => amounts.resources.memory = bounded(units(&text)?),
-                "ephemeral-storage" => amounts.resources.ephemeral_storage = bounded(units(&text)?),
-                "pods" => amounts.pods = u32::try_from(units(&text)?).unwrap_or(u32::MAX),
-                _ => drop(amounts.others.insert(name, bounded(units(&text)?))),
+        for (name, text) in quantities {
+            match name {
+                "cpu" => amounts.resources.milli_cpu = bounded(millis(text)?),
+                "memory" => amounts.resources.memory = bounded(units(text)?),
+                "ephemeral-storage" => amounts.resources.ephemeral_storage = bounded(units(text)?),
+                "pods" => amounts.pods = u32::try_from(units(text)?).unwrap_or(u32::MAX),
+                _ => drop(amounts.others.insert(name.to_owned(), bounded(units(text)?))),
             }
         }
         Ok(amounts)
-    }
-
-    /// Returns a container's requests; a limit without a request counts as the request.
-    fn asked(container: &Container) -> Result<Self, ParseQuantityError> {
-        let resources = container.resources.as_ref();
-        let mut both = resources.and_then(|r| r.limits.clone()).unwrap_or_default();
-        both.extend(resources.and_then(|r| r.requests.clone()).unwrap_or_default());
-        Amounts::of(both)
     }
 
     pub fn extended(&self, symbols: &mut Symbols) -> Vec<Amount> {
@@ -103,42 +102,34 @@ impl Amounts {
     }
 }
 
+impl resources::Amount for Amounts {
+    fn plus(self, other: &Self) -> Self {
+        self.with(other, u64::saturating_add)
+    }
+
+    fn at_least(self, other: &Self) -> Self {
+        self.with(other, u64::max)
+    }
+}
+
 /// Returns a pod's requests, and the CPU and memory that scores use.
 ///
 /// # Errors
 /// If a value is not a quantity.
 pub fn of_pod(spec: &PodSpec) -> Result<(Amounts, u64, u64), ParseQuantityError> {
-    let plus = |a: u64, b: u64| a.saturating_add(b);
-    let mut sum = Amounts::default();
-    for container in &spec.containers {
-        sum = sum.with(&Amounts::asked(container)?, plus);
-    }
-    // Sidecars run beside the containers after them; other init containers run one at a time.
-    let (mut sidecars, mut most) = (Amounts::default(), Amounts::default());
-    for container in spec.init_containers.iter().flatten() {
-        let asked = Amounts::asked(container)?;
-        if container.restart_policy.as_deref() == Some("Always") {
-            sum = sum.with(&asked, plus);
-            sidecars = sidecars.with(&asked, plus);
-            most = most.with(&sidecars, u64::max);
-        } else {
-            most = most.with(&sidecars.clone().with(&asked, plus), u64::max);
+    let (mut peak, mut assumed_cpu, mut assumed_memory) = (Peak::default(), 0, 0);
+    for (role, container) in containers(spec) {
+        let requests = container_requests(container);
+        if role == Role::Main {
+            assumed_cpu += SCORED_CPU * u64::from(!requests.contains_key("cpu"));
+            assumed_memory += SCORED_MEMORY * u64::from(!requests.contains_key("memory"));
         }
+        peak.add(role, &Amounts::parse(requests)?);
     }
-    sum = sum.with(&most, u64::max);
-    let said = |amount: u64, silent: u64, usual: u64| amount.saturating_add(silent * usual).min(MAX_AMOUNT);
-    let asks = |container: &&Container, name: &str| {
-        let resources = container.resources.as_ref();
-        let given = |map: Option<&BTreeMap<String, Quantity>>| map.is_some_and(|map| map.contains_key(name));
-        given(resources.and_then(|r| r.requests.as_ref())) || given(resources.and_then(|r| r.limits.as_ref()))
-    };
-    let silent = |name: &str| spec.containers.iter().filter(|c| !asks(c, name)).count() as u64;
-    let (no_cpu, no_memory) = (silent("cpu"), silent("memory"));
-    if let Some(overhead) = &spec.overhead {
-        sum = sum.with(&Amounts::of(overhead.clone())?, plus);
-    }
-    let cpu = said(sum.resources.milli_cpu, no_cpu, SCORED_CPU);
-    let memory = said(sum.resources.memory, no_memory, SCORED_MEMORY);
+    let overhead = Amounts::parse(entries(spec.overhead.as_ref()))?;
+    let sum = peak.total().with(&overhead, u64::saturating_add);
+    let cpu = sum.resources.milli_cpu.saturating_add(assumed_cpu).min(MAX_AMOUNT);
+    let memory = sum.resources.memory.saturating_add(assumed_memory).min(MAX_AMOUNT);
     Ok((sum, cpu, memory))
 }
 

@@ -1,0 +1,69 @@
+//! Reads and sets the conditions of a status.
+//!
+//! ```
+//! use pod_model::conditions;
+//! use serde_json::json;
+//!
+//! let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+//! assert!(conditions::is_true(&status, "Ready"));
+//! assert_eq!(conditions::find(&status, "PodScheduled"), None);
+//! ```
+use serde_json::Value;
+
+pub fn all(status: &Value) -> &[Value] {
+    status["conditions"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns the first condition of a type.
+pub fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
+    all(status).iter().find(|condition| condition["type"] == kind)
+}
+
+/// Returns whether any condition of a type is `True`.
+pub fn is_true(status: &Value, kind: &str) -> bool {
+    let mut conditions = all(status).iter();
+    conditions.any(|condition| condition["type"] == kind && condition["status"] == "True")
+}
+
+/// Returns the conditions of other types, followed by `condition`.
+///
+/// ```
+/// use serde_json::json;
+///
+/// let status = json!({"conditions": [{"type": "PodScheduled", "status": "False"}, {"type": "Ready"}]});
+/// let scheduled = json!({"type": "PodScheduled", "status": "True"});
+/// let all = pod_model::conditions::with_last(&status, scheduled.clone());
+/// assert_eq!(all, [json!({"type": "Ready"}), scheduled]);
+/// ```
+pub fn with_last(status: &Value, condition: Value) -> Vec<Value> {
+    let others = all(status).iter().filter(|other| other["type"] != condition["type"]);
+    let mut conditions: Vec<Value> = others.cloned().collect();
+    conditions.push(condition);
+    conditions
+}
+
+/// Replaces the condition of the same type in its place, or appends one, and returns whether the list has changed. A
+/// condition keeps its `lastTransitionTime` while it keeps its `status`.
+///
+/// ```
+/// use pod_model::conditions::set;
+/// use serde_json::json;
+///
+/// let ready = |status, time| json!({"type": "Ready", "status": status, "lastTransitionTime": time});
+/// let mut all = vec![ready("True", "2026-03-01T12:00:00Z")];
+/// assert!(!set(&mut all, ready("True", "2026-03-01T13:00:00Z")));
+/// assert!(set(&mut all, ready("False", "2026-03-01T14:00:00Z")));
+/// assert_eq!(all, [ready("False", "2026-03-01T14:00:00Z")]);
+/// ```
+pub fn set(conditions: &mut Vec<Value>, mut condition: Value) -> bool {
+    let Some(known) = conditions.iter_mut().find(|known| known["type"] == condition["type"]) else {
+        conditions.push(condition);
+        return true;
+    };
+    if known["status"] == condition["status"] && known["lastTransitionTime"].is_string() {
+        condition["lastTransitionTime"] = known["lastTransitionTime"].clone();
+    }
+    let has_changed = *known != condition;
+    *known = condition;
+    has_changed
+}

@@ -1,0 +1,20 @@
+//! The meaning of a pod's fields, as Kubernetes defines it. The kernel and the plugins both use this library, so they agree.
+//!
+//! The functions take plain inputs, since callers hold pods as JSON, as typed structs or as symbols. They read no clock and
+//! do no I/O. The replicated state calls them while it applies the log: a change of a result needs a feature level there.
+pub mod conditions;
+pub mod containers;
+pub mod qos;
+pub mod quantity;
+pub mod resources;
+pub mod tolerations;
+
+/// Returns whether a pod in this phase has ended for good.
+///
+/// ```
+/// assert!(pod_model::is_finished("Failed"));
+/// assert!(!pod_model::is_finished("Unknown"));
+/// ```
+pub fn is_finished(phase: &str) -> bool {
+    matches!(phase, "Succeeded" | "Failed")
+}
