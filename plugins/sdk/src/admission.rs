@@ -24,6 +24,10 @@
 //! }
 //!
 //! sampan_sdk::export_admission!(Redundant);
+//!
+//! let single = sampan_sdk::serde_json::json!({"spec": {"replicas": 1}});
+//! let verdict = Redundant.validate(&Request::creating("deployments.apps", single));
+//! assert_eq!(verdict, Verdict::deny("use two replicas or more"));
 //! ```
 pub use crate::{
     document::Document,
@@ -41,6 +45,31 @@ use bindings::sampan::admission::types as contract;
 use std::collections::BTreeMap;
 
 /// A policy that reviews writes. Its answers must depend on the request and the configuration alone.
+///
+/// ```
+/// use sampan_sdk::{admission::*, serde_json::json};
+///
+/// /// Gives new pods a team.
+/// #[derive(Default)]
+/// struct Team;
+///
+/// impl Admission for Team {
+///     fn describe() -> Description {
+///         description("team", "1.0.0", "Each pod has a team.")
+///     }
+///     fn rules(&self) -> Vec<Rule> {
+///         vec![mutated_creations(&["pods"])]
+///     }
+///     fn mutate(&self, request: &mut Request) -> Result<(), String> {
+///         set_default(&mut request.object, &["metadata", "labels", "team"], request.namespace.as_str());
+///         Ok(())
+///     }
+/// }
+///
+/// let mut request = Request::creating("pods", json!({"metadata": {"name": "web"}}));
+/// Team.mutate(&mut request).unwrap();
+/// assert_eq!(request.object["metadata"]["labels"]["team"], "default");
+/// ```
 pub trait Admission: Default + 'static {
     fn describe() -> Description;
 
@@ -71,6 +100,12 @@ pub trait Admission: Default + 'static {
 }
 
 /// Returns a rule that validates the creations and updates of resources, such as `pods` or `deployments.apps`.
+///
+/// ```
+/// use sampan_sdk::admission::{Operation, writes};
+///
+/// assert_eq!(writes(&["pods"]).operations, [Operation::Create, Operation::Update]);
+/// ```
 pub fn writes(resources: &[&str]) -> Rule {
     Rule {
         operations: vec![Operation::Create, Operation::Update],
@@ -80,6 +115,11 @@ pub fn writes(resources: &[&str]) -> Rule {
 }
 
 /// Returns a rule that mutates and validates the new objects of resources.
+///
+/// ```
+/// let rule = sampan_sdk::admission::mutated_creations(&["pods"]);
+/// assert!(rule.mutates && rule.operations.len() == 1);
+/// ```
 pub fn mutated_creations(resources: &[&str]) -> Rule {
     Rule {
         operations: vec![Operation::Create],
@@ -89,6 +129,15 @@ pub fn mutated_creations(resources: &[&str]) -> Rule {
 }
 
 /// Sets the field at a path if it is missing, and creates the objects above it.
+///
+/// ```
+/// use sampan_sdk::{admission::{Document, set_default}, serde_json::json};
+///
+/// let mut object = Document::from(json!({"spec": {"replicas": 3}}));
+/// set_default(&mut object, &["spec", "replicas"], 1);
+/// set_default(&mut object, &["spec", "strategy", "type"], "Recreate");
+/// assert_eq!(object["spec"], json!({"replicas": 3, "strategy": {"type": "Recreate"}}));
+/// ```
 pub fn set_default(object: &mut Document, path: &[&str], default: impl Into<Value>) {
     if !object.at(path).is_null() {
         return;
@@ -104,6 +153,14 @@ pub fn set_default(object: &mut Document, path: &[&str], default: impl Into<Valu
 }
 
 /// A request, as `wit/admission` describes it.
+///
+/// ```
+/// use sampan_sdk::{admission::Request, serde_json::json};
+///
+/// let request = Request::creating("pods", json!({"metadata": {"name": "web"}}));
+/// assert_eq!((request.namespace.as_str(), request.name.as_str()), ("default", "web"));
+/// assert!(request.old_object.is_null());
+/// ```
 #[derive(Clone, Debug)]
 pub struct Request {
     pub operation: Operation,
@@ -158,6 +215,15 @@ impl From<contract::Request> for Request {
     }
 }
 
+/// The answer to a request.
+///
+/// ```
+/// use sampan_sdk::admission::Verdict;
+///
+/// assert_eq!(Verdict::allow().denial, None);
+/// assert_eq!(Verdict::warn("the tag is latest").denial, None);
+/// assert_eq!(Verdict::deny("no host paths").denial.as_deref(), Some("no host paths"));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// The reason why the request is refused.
@@ -196,6 +262,7 @@ pub fn mutated(policy: &impl Admission, request: contract::Request) -> Result<Op
 }
 
 /// Exports an [`Admission`] as the plugin of this crate.
+/// See the example of [`admission`](crate::admission).
 #[macro_export]
 macro_rules! export_admission {
     ($policy:ty) => {

@@ -1,4 +1,42 @@
 //! The controller world: reconciles a key against a snapshot and returns a plan.
+//!
+//! ```
+//! use sampan_sdk::{controller::*, serde_json::json};
+//!
+//! /// Gives each namespace a ConfigMap.
+//! #[derive(Default)]
+//! struct Settings;
+//!
+//! impl Controller for Settings {
+//!     fn describe() -> Description {
+//!         description("settings", "1.0.0", "Each namespace has settings.")
+//!     }
+//!     fn watches() -> Vec<Watch> {
+//!         vec![Watch::For("namespaces")]
+//!     }
+//!     fn access() -> Option<Access> {
+//!         Some(Access { reads: &["configmaps"], writes: &["configmaps"] })
+//!     }
+//!     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
+//!         let mut plan = Plan::default();
+//!         let is_live = snapshot.get(key).is_some_and(|namespace| !namespace.is_deleting());
+//!         if is_live && snapshot.get(&Key::new("configmaps", &key.name, "settings")).is_none() {
+//!             let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}});
+//!             plan.create("configmaps", &key.name, map);
+//!         }
+//!         Ok(plan)
+//!     }
+//! }
+//!
+//! sampan_sdk::export_controller!(Settings);
+//!
+//! let mut snapshot = FakeSnapshot::from_json(&json!([{"kind": "Namespace", "metadata": {"name": "shop"}}]));
+//! let key = Key::new("namespaces", "", "shop");
+//! let plan = Settings.reconcile(&key, &snapshot, 0).unwrap();
+//! assert_eq!(plan.writes.len(), 1);
+//! snapshot.apply(&plan);
+//! assert_eq!(Settings.reconcile(&key, &snapshot, 0), Ok(Plan::default()));
+//! ```
 mod declaration;
 mod guest;
 mod label_selector;
@@ -108,6 +146,7 @@ pub trait Controller: Default + 'static {
 }
 
 /// Exports a [`Controller`] as the plugin of this crate.
+/// See the example of [`controller`](crate::controller).
 #[macro_export]
 macro_rules! export_controller {
     ($policy:ty) => {

@@ -23,6 +23,12 @@
 //! }
 //!
 //! sampan_sdk::export_conversion!(Widgets);
+//!
+//! use sampan_sdk::{conversion::converted, serde_json::json};
+//! let old = json!({"apiVersion": "example.com/v1", "spec": {"size": 3}});
+//! let new = converted(&Widgets, old.clone(), "example.com/v2").unwrap();
+//! assert_eq!(new["spec"], json!({"replicas": 3}));
+//! assert_eq!(converted(&Widgets, new, "example.com/v1"), Ok(old));
 //! ```
 pub use crate::scheduler::{Description, description};
 
@@ -66,6 +72,14 @@ pub fn converted(policy: &impl Conversion, mut object: Value, api_version: &str)
 }
 
 /// Removes the field at a path such as `spec.size`, and the maps above it that this leaves empty. Returns its value.
+///
+/// ```
+/// use sampan_sdk::{conversion::take, serde_json::json};
+///
+/// let mut widget = json!({"kind": "Widget", "spec": {"size": 3}});
+/// assert_eq!(take(&mut widget, "spec.size"), Some(json!(3)));
+/// assert_eq!(widget, json!({"kind": "Widget"}));
+/// ```
 pub fn take(object: &mut Value, path: &str) -> Option<Value> {
     let fields = object.as_object_mut()?;
     let Some((name, rest)) = path.split_once('.') else {
@@ -80,6 +94,15 @@ pub fn take(object: &mut Value, path: &str) -> Option<Value> {
 }
 
 /// Sets the field at a path such as `spec.size`, and creates the maps above it.
+///
+/// ```
+/// use sampan_sdk::{conversion::put, serde_json::json};
+///
+/// let mut widget = json!({});
+/// put(&mut widget, "spec.replicas", json!(3)).unwrap();
+/// assert_eq!(widget, json!({"spec": {"replicas": 3}}));
+/// assert!(put(&mut widget, "spec.replicas.min", json!(1)).is_err());
+/// ```
 ///
 /// # Errors
 /// If a value above it is not a map.
@@ -96,6 +119,7 @@ pub fn put(object: &mut Value, path: &str, value: Value) -> Result<(), String> {
 }
 
 /// Exports a [`Conversion`] as the plugin of this crate.
+/// See the example of [`conversion`](crate::conversion).
 #[macro_export]
 macro_rules! export_conversion {
     ($policy:ty) => {

@@ -33,6 +33,14 @@ impl Document {
     }
 
     /// Returns the field at a path of keys, or null if there is none.
+    ///
+    /// ```
+    /// use sampan_sdk::{admission::Document, serde_json::json};
+    ///
+    /// let object = Document::from(json!({"spec": {"replicas": 3}}));
+    /// assert_eq!(object.at(&["spec", "replicas"]), 3);
+    /// assert!(object.at(&["status", "replicas"]).is_null());
+    /// ```
     pub fn at(&self, path: &[&str]) -> Value {
         match self.value.get() {
             Some(value) => path.iter().fold(value, |value, key| &value[key]).clone(),

@@ -2,6 +2,49 @@
 //!
 //! [`Ingress`] works like [`Network`](crate::network::Network), with the same rule: `desired` depends only on the key
 //! and the view, and `touched` returns every key whose result may have changed.
+//!
+//! ```
+//! use sampan_sdk::{Value, ingress::*, serde_json::json, testing::Routing};
+//! use std::collections::BTreeSet;
+//!
+//! /// Serves each host with the TLS Secret of its first Ingress.
+//! #[derive(Default)]
+//! struct Certificates;
+//!
+//! impl Ingress for Certificates {
+//!     type Key = String;
+//!
+//!     fn describe() -> Description {
+//!         description("certificates", "1.0.0", "The certificates of hosts.")
+//!     }
+//!     fn watches() -> &'static [&'static str] {
+//!         &["ingresses.networking.k8s.io"]
+//!     }
+//!     fn tables() -> &'static [Table] {
+//!         &[Table::Certificates]
+//!     }
+//!     fn touched(&self, change: &Change<'_>, _: &View, hosts: &mut BTreeSet<String>) {
+//!         if let Change::Ingress(pair) = change {
+//!             hosts.extend(pair.both().flat_map(|ingress| ingress.hosts()).map(str::to_owned));
+//!         }
+//!     }
+//!     fn desired(&self, host: &String, view: &View) -> Vec<Entry> {
+//!         let secrets = view.ingresses_for_host(host).filter_map(|(key, ingress)| {
+//!             let (_, name) = ingress.tls().find(|(own, _)| own == host)?;
+//!             Some(Secret { namespace: key.namespace.clone(), name: name.to_owned() })
+//!         });
+//!         let entry = |secret| Entry::Certificate(Certificate { host: HostName::Exact(host.clone()), secret });
+//!         secrets.take(1).map(entry).collect()
+//!     }
+//! }
+//!
+//! sampan_sdk::export_ingress!(Certificates);
+//!
+//! let mut routing = Routing::<Certificates>::new("a", &Value::Null);
+//! routing.apply(&[json!({"kind": "Ingress", "metadata": {"namespace": "shop", "name": "web"},
+//!     "spec": {"tls": [{"hosts": ["shop.example.com"], "secretName": "web-tls"}]}})]);
+//! assert!(matches!(&routing.entries()[..], [Entry::Certificate(one)] if one.secret.name == "web-tls"));
+//! ```
 pub use crate::network::{
     Address, Change, Delta, Description, Identity, Key, NamespacedName, Object, Pair, Range, View, address,
     description, range,
@@ -58,6 +101,7 @@ pub trait Ingress: Default + 'static {
 }
 
 /// Exports an [`Ingress`] as the plugin of this crate.
+/// See the example of [`ingress`](crate::ingress).
 #[macro_export]
 macro_rules! export_ingress {
     ($policy:ty) => {

@@ -21,6 +21,9 @@
 //! }
 //!
 //! sampan_sdk::export_ipam!(Lowest);
+//!
+//! let mut node = sampan_sdk::testing::Addresses::<Lowest>::new(24, &sampan_sdk::Value::Null);
+//! assert_eq!(node.claim("web", &[]).unwrap(), "10.42.0.2");
 //! ```
 pub use crate::scheduler::{Description, description};
 
@@ -58,18 +61,53 @@ pub trait Ipam: Default + 'static {
 }
 
 /// Returns the value of a pod's annotation.
+///
+/// ```
+/// let pod = sampan_sdk::ipam::Pod {
+///     annotations: vec![("example.com/ip".into(), "10.42.0.9".into())],
+/// #   labels: Vec::new(), namespace: "shop".into(), name: "web".into(), uid: "u1".into(),
+///     // …
+/// };
+/// assert_eq!(sampan_sdk::ipam::annotation(&pod, "example.com/ip"), Some("10.42.0.9"));
+/// ```
 pub fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     let found = pod.annotations.iter().find(|(known, _)| known == name);
     found.map(|(_, value)| value.as_str())
 }
 
 /// Returns the value of a pod's label.
+///
+/// ```
+/// let pod = sampan_sdk::ipam::Pod {
+///     labels: vec![("app".into(), "web".into())],
+/// #   annotations: Vec::new(), namespace: "shop".into(), name: "web".into(), uid: "u1".into(),
+///     // …
+/// };
+/// assert_eq!(sampan_sdk::ipam::label(&pod, "app"), Some("web"));
+/// ```
 pub fn label<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     let found = pod.labels.iter().find(|(known, _)| known == name);
     found.map(|(_, value)| value.as_str())
 }
 
 /// The address range of a node's pods, and the pod of each address.
+///
+/// ```
+/// # use sampan_sdk::{Value, ipam::*, testing::Addresses};
+/// # #[derive(Default)]
+/// # struct InOrder;
+/// # impl Ipam for InOrder {
+/// #     fn describe() -> Description { description("in-order", "1.0.0", "") }
+/// fn claim(&self, _pod: &Pod, range: &Range) -> Result<std::net::Ipv4Addr, String> {
+///     range.free().next().ok_or_else(|| format!("{range} is full"))
+/// }
+/// # }
+///
+/// let mut node = Addresses::<InOrder>::new(29, &Value::Null);
+/// assert_eq!(node.claim("a", &[]).unwrap(), "10.42.0.2");
+/// node.release("a");
+/// assert_eq!(node.claim("b", &[]).unwrap(), "10.42.0.3");
+/// ```
 #[derive(Debug, Default)]
 pub struct Range {
     node: String,
@@ -211,6 +249,7 @@ impl<P: Ipam> Allocator<P> {
 }
 
 /// Exports an [`Ipam`] as the plugin of this crate.
+/// See the example of [`ipam`](crate::ipam).
 #[macro_export]
 macro_rules! export_ipam {
     ($policy:ty) => {

@@ -21,6 +21,9 @@
 //! }
 //!
 //! sampan_sdk::export_scheduler!(First);
+//!
+//! use sampan_sdk::testing::{cluster, node, pod};
+//! assert_eq!(cluster::<First>([node("a"), node("b")]).place(&pod()).unwrap(), "a");
 //! ```
 pub mod admission;
 mod config;

@@ -4,6 +4,48 @@
 //! affects, and the entries of a key. The SDK parses each object once, stores all objects in a [`View`], and computes
 //! the operations. So a change costs only what its keys cost. The SDK relies on one rule: `desired` depends only on the
 //! key and the view, and `touched` returns every key whose result may have changed.
+//!
+//! ```
+//! use sampan_sdk::{Value, network::*, testing::{Datapath, network_node}};
+//! use std::collections::BTreeSet;
+//!
+//! /// Routes the pod ranges of each other node directly to it.
+//! #[derive(Default)]
+//! struct Direct;
+//!
+//! impl Network for Direct {
+//!     type Key = NamespacedName;
+//!
+//!     fn describe() -> Description {
+//!         description("direct", "1.0.0", "Direct routes between all nodes.")
+//!     }
+//!     fn watches() -> &'static [&'static str] {
+//!         &["nodes"]
+//!     }
+//!     fn tables() -> &'static [Table] {
+//!         &[Table::Routes]
+//!     }
+//!     fn touched(&self, change: &Change<'_>, _: &View, keys: &mut BTreeSet<NamespacedName>) {
+//!         if let Change::Node(node) = change {
+//!             keys.insert(node.name.clone());
+//!         }
+//!     }
+//!     fn desired(&self, key: &NamespacedName, view: &View) -> Vec<Entry> {
+//!         let Some(node) = view.nodes.get(key).filter(|_| key.name != view.node) else { return Vec::new() };
+//!         let Some(&underlay) = node.internal_addresses().first() else { return Vec::new() };
+//!         let route = |range| Entry::Route(Route { range, peer: key.name.clone(), via: key.name.clone(), underlay });
+//!         node.pod_ranges().into_iter().map(route).collect()
+//!     }
+//! }
+//!
+//! sampan_sdk::export_network!(Direct);
+//!
+//! let mut datapath = Datapath::<Direct>::new("a", &Value::Null);
+//! datapath.apply(&[network_node("a", "10.244.1.0/24", "192.0.2.1"), network_node("b", "10.244.2.0/24", "192.0.2.2")]);
+//! assert_eq!(datapath.entries().len(), 1);
+//! assert_eq!(datapath.delete("Node", "", "b"), [Op::Remove(EntryKey::Route(range("10.244.2.0/24").unwrap()))]);
+//! datapath.assert_matches_fresh_instance();
+//! ```
 mod endpoints;
 mod ingresses;
 mod objects;
@@ -81,6 +123,7 @@ pub trait Network: Default + 'static {
 }
 
 /// Exports a [`Network`] as the plugin of this crate.
+/// See the example of [`network`](crate::network).
 #[macro_export]
 macro_rules! export_network {
     ($policy:ty) => {

@@ -1,5 +1,29 @@
 //! The planner that all plugins on nodes share: it stores the objects that the plugin received and the entries that it
 //! returned, and computes the operations between them.
+//!
+//! ```
+//! use sampan_sdk::{network::*, testing::network_node};
+//! # use std::collections::BTreeSet;
+//! # #[derive(Default)]
+//! # struct Mine;
+//! # impl Network for Mine {
+//! #     type Key = ();
+//! #     fn describe() -> Description { description("mine", "1.0.0", "") }
+//! #     fn watches() -> &'static [&'static str] { &["nodes", "endpointslices.discovery.k8s.io"] }
+//! #     fn tables() -> &'static [Table] { &[] }
+//! #     fn touched(&self, _: &Change<'_>, _: &View, _: &mut BTreeSet<()>) {}
+//! #     fn desired(&self, _: &(), _: &View) -> Vec<Entry> { Vec::new() }
+//! # }
+//!
+//! let mut planner = Planner::<Mine>::default();
+//! planner.start(Identity { node: "a".into(), pod_ranges: Vec::new(), service_ranges: Vec::new() });
+//! let key = Key { resource: "nodes".into(), namespace: String::new(), name: "b".into() };
+//! let json = network_node("b", "10.244.2.0/24", "192.0.2.2").to_string();
+//! planner.plan(vec![Delta::Changed(Object { key: key.clone(), json })]);
+//! assert!(planner.view().is_within_nodes(address("10.244.2.7").unwrap()));
+//! planner.plan(vec![Delta::Gone(key)]);
+//! assert!(planner.view().nodes.is_empty());
+//! ```
 use crate::{
     Value,
     network::{Change, Delta, Identity, View},

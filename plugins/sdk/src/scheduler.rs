@@ -7,6 +7,29 @@
 //!
 //! [`Policy`] is the contract itself, for policies that look at more than one node (`plugins/schedulers/scheduler`). [`cluster`],
 //! [`mirror`], [`select`] and [`batch`] are the parts that both use.
+//!
+//! ```
+//! use sampan_sdk::{scheduler::*, testing::{self, node, pod}};
+//!
+//! /// Prefers the node that is least used.
+//! #[derive(Default)]
+//! struct Spread;
+//!
+//! impl Scheduler for Spread {
+//!     fn describe() -> Description {
+//!         description("spread", "1.0.0", "The node that is least used.")
+//!     }
+//!     fn score(&self, pod: &Pod<'_>, node: &Node<'_>) -> i64 {
+//!         -scores::used_share(pod, node)
+//!     }
+//! }
+//!
+//! sampan_sdk::export_scheduler!(Spread);
+//!
+//! let mut cluster = testing::cluster::<Spread>([node("a"), node("b")]);
+//! cluster.place_all(&pod(), 4);
+//! assert_eq!((cluster.pods_on("a"), cluster.pods_on("b")), (2, 2));
+//! ```
 pub mod batch;
 pub mod cluster;
 mod engine;
@@ -40,6 +63,11 @@ pub use bindings::{exports::sampan::lifecycle::lifecycle::Description, sampan::s
 use types::{Changes, Explanation, Placement, PodGroup};
 
 /// Creates the description of a policy.
+///
+/// ```
+/// let described = sampan_sdk::scheduler::description("spread", env!("CARGO_PKG_VERSION"), "The node that is least used.");
+/// assert_eq!(described.name, "spread");
+/// ```
 pub fn description(name: &str, version: &str, summary: &str) -> Description {
     Description {
         name: name.into(),
@@ -105,6 +133,24 @@ pub trait Scheduler: Default + 'static {
 }
 
 /// The contract itself; see `wit/scheduler/0.2/world.wit`.
+///
+/// ```
+/// use sampan_sdk::scheduler::*;
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Scheduler for Mine {
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+/// #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
+/// # }
+///
+/// // `Engine` makes a policy of the scheduler `Mine`.
+/// sampan_sdk::export_policy!(Engine<Mine>);
+///
+/// let mut policy = Engine::<Mine>::default();
+/// policy.configure("{}").unwrap();
+/// assert_eq!(policy.sync(0, 5, no_changes()), Ok(()));
+/// assert!(policy.sync(4, 6, no_changes()).is_err());
+/// ```
 pub trait Policy: Default + 'static {
     fn describe() -> Description;
 
@@ -128,6 +174,7 @@ pub trait Policy: Default + 'static {
 }
 
 /// Exports a [`Scheduler`] as the plugin of this crate.
+/// See the example of [`scheduler`](crate::scheduler).
 #[macro_export]
 macro_rules! export_scheduler {
     ($policy:ty) => {
@@ -136,6 +183,7 @@ macro_rules! export_scheduler {
 }
 
 /// Exports a [`Policy`] as the plugin of this crate.
+/// See the example of [`Policy`].
 #[macro_export]
 macro_rules! export_policy {
     ($policy:ty) => {

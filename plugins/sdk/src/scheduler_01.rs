@@ -3,6 +3,28 @@
 //! A [`Scheduler`] has `filter` and `score`, which evaluate one pod and one node. The SDK adds a mirror of the nodes
 //! and an index of their scores. It calls `filter` and `score` again only if something has changed, so their results
 //! may depend only on the pod's class (its requests, selector and tolerations) and on the state of that node.
+//!
+//! ```
+//! use sampan_sdk::scheduler_01::{Description, Node, Pod, Scheduler, description, filters, testing};
+//!
+//! /// Prefers the node that is most used.
+//! #[derive(Default)]
+//! struct Pack;
+//!
+//! impl Scheduler for Pack {
+//!     fn describe() -> Description {
+//!         description("pack", "1.0.0", "The node that is most used.")
+//!     }
+//!     fn score(&self, pod: &Pod, node: &Node) -> i64 {
+//!         filters::used_share(pod, node)
+//!     }
+//! }
+//!
+//! sampan_sdk::export_scheduler_01!(Pack);
+//!
+//! let mut cluster = testing::Cluster::<Pack>::new(vec![testing::node(1, 4000, 1 << 30), testing::node(2, 1000, 1 << 30)]);
+//! assert_eq!(cluster.place(&[testing::pod(600, 0), testing::pod(600, 0)]), [Some(2), Some(1)]);
+//! ```
 pub mod filters;
 mod mirror;
 pub mod testing;
@@ -107,6 +129,7 @@ pub trait Scheduler: Default + 'static {
 }
 
 /// Exports a [`Scheduler`] as the plugin of this crate.
+/// See the example of [`scheduler_01`](crate::scheduler_01).
 #[macro_export]
 macro_rules! export_scheduler_01 {
     ($policy:ty) => {

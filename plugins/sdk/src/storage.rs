@@ -2,6 +2,32 @@
 //!
 //! A [`Driver`] receives a [`Request`] with a volume and facts about the node, and returns layouts and plans. The node
 //! creates, mounts, copies and deletes. [`crate::testing::storage::conformance`] tests a driver against the contract.
+//!
+//! ```
+//! use sampan_sdk::{storage::*, testing::storage::{conformance, request}};
+//!
+//! /// Keeps each volume in a directory.
+//! #[derive(Default)]
+//! struct Directories;
+//!
+//! impl Driver for Directories {
+//!     fn describe() -> Description {
+//!         description("directories", "1.0.0", "A directory for each volume.")
+//!     }
+//!     fn create(&self, request: &Request) -> Result<Layout, String> {
+//!         check_request(&request.volume, &[])?;
+//!         Ok(Layout { backing: Backing::Directory, bytes: request.volume.bytes })
+//!     }
+//!     fn expand(&self, request: &Request, _current: &Layout) -> Result<u64, String> {
+//!         Ok(request.volume.bytes)
+//!     }
+//! }
+//!
+//! sampan_sdk::export_storage!(Directories);
+//!
+//! assert_eq!(Directories.create(&request(MIB, &[])).unwrap().bytes, MIB);
+//! conformance::<Directories>(&[]);
+//! ```
 mod export;
 mod requests;
 
@@ -131,6 +157,14 @@ pub trait Driver: Default + 'static {
 }
 
 /// Returns a message if a file system fails, has turned read-only, or has less than 1 % of its space left.
+///
+/// ```
+/// use sampan_sdk::storage::{Probe, usual_problem};
+///
+/// let probe = |free_bytes| Probe { failure: None, read_only: false, total_bytes: 1000, free_bytes };
+/// assert_eq!(usual_problem(&probe(10)), None);
+/// assert!(usual_problem(&probe(9)).unwrap().contains("full"));
+/// ```
 pub fn usual_problem(probe: &Probe) -> Option<String> {
     if let Some(failure) = &probe.failure {
         Some(format!(

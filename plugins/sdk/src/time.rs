@@ -1,6 +1,14 @@
 //! Converts between Unix time and Kubernetes' timestamps. Plugins have no clock; the kernel passes the time to them.
 //!
 //! Dates are computed with the algorithms of Howard Hinnant, <https://howardhinnant.github.io/date_algorithms.html>.
+//!
+//! ```
+//! use sampan_sdk::time;
+//!
+//! let noon = time::parse("2026-03-01T12:00:00Z").unwrap();
+//! assert_eq!(time::format(noon + 90_000), "2026-03-01T12:01:30Z");
+//! assert_eq!(time::parse("yesterday"), None);
+//! ```
 
 const DAY_MS: u64 = 86_400_000;
 

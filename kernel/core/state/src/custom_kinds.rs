@@ -7,7 +7,6 @@ use sampan_api::{
     definition::{self, Definition, Names},
     pod_model::conditions::is_true,
 };
-use serde_json::Value;
 use std::{
     any::Any,
     sync::{Arc, OnceLock},

@@ -12,6 +12,14 @@ pub struct Access {
 
 /// A filter of watched objects. A change of an object triggers the controller only if the object matches, or matched
 /// before the change. Of several filters for a resource one must match.
+///
+/// ```
+/// use sampan_sdk::controller::Predicate;
+///
+/// let mirrored = Predicate::labels("configmaps", "example.com/mirror");
+/// let failed = Predicate::fields("pods", "status.phase=Failed");
+/// assert_eq!((mirrored.field_selector, failed.label_selector), ("", ""));
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Predicate {
     pub resource: &'static str,

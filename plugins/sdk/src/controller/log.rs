@@ -1,4 +1,11 @@
 //! Lines for the server's log, which `sampan plugin logs` also prints. Native tests write them to stderr.
+//!
+//! ```
+//! use sampan_sdk::controller::{Key, log};
+//!
+//! let key = Key::new("pods", "shop", "web");
+//! log::info(format_args!("{} has no owner", key.name));
+//! ```
 use std::fmt::Display;
 
 pub fn debug(message: impl Display) {

@@ -3,6 +3,12 @@ use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
 /// The key of an object.
+///
+/// ```
+/// use sampan_sdk::{controller::Key, serde_json::json};
+///
+/// assert_eq!(Key::from_json(&json!({"resource": "nodes", "name": "a"})), Key::new("nodes", "", "a"));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The plural with its group: `pods`, `deployments.apps`.
@@ -33,6 +39,20 @@ impl Key {
 }
 
 /// An object of the snapshot: Kubernetes' JSON, with accessors for the fields that controllers read most.
+///
+/// ```
+/// use sampan_sdk::{controller::{Key, Object}, serde_json::json};
+///
+/// let pod = Object::new(Key::new("pods", "shop", "web"), 7, json!({
+///     "metadata": {"labels": {"app": "web"}, "ownerReferences": [{"uid": "u1", "controller": true}]},
+///     "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
+/// }));
+/// assert_eq!((pod.name(), pod.controller()), ("web", Some("u1")));
+/// assert_eq!(pod.spec_number("/priority", 0), 0);
+/// assert!(pod.has_condition("Ready", "True") && !pod.is_finished());
+/// assert!(pod.matches(&json!({"matchLabels": {"app": "web"}})));
+/// assert!(!pod.matches(&json!({})));
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Object {
     pub key: Key,

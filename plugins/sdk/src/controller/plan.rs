@@ -32,6 +32,22 @@ pub struct Event {
 }
 
 /// Writes that commit together, and the events and requeues that go with them.
+///
+/// ```
+/// use sampan_sdk::{controller::{Operation, Plan}, serde_json::json, testing::object};
+///
+/// let web = object("deployments.apps", "web", json!({"replicas": 2}));
+/// let mut plan = Plan::default();
+/// plan.patch(&web, json!({"spec": {"replicas": 2}}));
+/// assert!(plan.writes.is_empty(), "the patch changes nothing");
+///
+/// plan.patch(&web, json!({"spec": {"replicas": 3}}));
+/// plan.normal(&web, "Scaled", "Scaled to 3".to_owned());
+/// plan.requeue_after(&web.key, 60_000);
+/// assert_eq!(plan.writes[0].operation, Operation::Patch(json!({"spec": {"replicas": 3}})));
+/// assert_eq!(plan.writes[0].expect, web.revision);
+/// assert_eq!(plan.to_json()["events"], json!(["Scaled: Scaled to 3"]));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     pub writes: Vec<Write>,

@@ -3,6 +3,18 @@ use super::{Key, LabelRequirement, Object, Operation, Plan, label_selector, plan
 use serde_json::{Value, json};
 
 /// A filter for objects. An object must match every field that is set.
+///
+/// ```
+/// use sampan_sdk::{controller::{FakeSnapshot, Query, Snapshot}, serde_json::json};
+///
+/// let pod = |app, node| json!({
+///     "kind": "Pod", "metadata": {"namespace": "shop", "name": app, "labels": {"app": app}}, "spec": {"nodeName": node},
+/// });
+/// let snapshot = FakeSnapshot::from_json(&json!([pod("web", "a"), pod("db", "b")]));
+/// assert_eq!(snapshot.count(&Query::in_namespace("pods", "shop")), 2);
+/// assert_eq!(snapshot.count(&Query::all("pods").matching_selector("app in (web,api)").unwrap()), 1);
+/// assert_eq!(snapshot.list(&Query::on_node("b").only(&["metadata.name"]))[0].json, json!({"metadata": {"name": "db"}}));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Query {
     /// `*` matches every resource.
@@ -93,6 +105,14 @@ impl Query {
 }
 
 /// Reads objects at one revision.
+///
+/// ```
+/// use sampan_sdk::{controller::{FakeSnapshot, Key, Query, Snapshot}, serde_json::json, testing::object};
+///
+/// let snapshot: &dyn Snapshot = &FakeSnapshot::new(vec![object("pods", "web", json!({}))]);
+/// assert!(snapshot.get(&Key::new("pods", "default", "web")).is_some());
+/// assert!(snapshot.list(&Query::all("services")).is_empty());
+/// ```
 pub trait Snapshot {
     fn get(&self, key: &Key) -> Option<Object>;
     fn list(&self, query: &Query) -> Vec<Object>;
@@ -100,6 +120,15 @@ pub trait Snapshot {
 }
 
 /// A snapshot in memory, for tests. Plans can be applied to it.
+///
+/// ```
+/// use sampan_sdk::{controller::{FakeSnapshot, Plan, Query, Snapshot}, serde_json::json};
+///
+/// let (mut snapshot, mut plan) = (FakeSnapshot::default(), Plan::default());
+/// plan.create("pods", "shop", json!({"metadata": {"generateName": "web-"}}));
+/// snapshot.apply(&plan);
+/// assert_eq!(snapshot.list(&Query::all("pods"))[0].name(), "web-00001");
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct FakeSnapshot {
     objects: Vec<Object>,

@@ -49,6 +49,35 @@ pub struct Chosen {
 }
 
 /// The usable endpoints of a Service port, without duplicate addresses.
+///
+/// ```
+/// use sampan_sdk::{network::*, serde_json::json};
+/// # use std::collections::BTreeSet;
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Network for Mine {
+/// #     type Key = ();
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+/// #     fn watches() -> &'static [&'static str] { &["nodes", "endpointslices.discovery.k8s.io"] }
+/// #     fn tables() -> &'static [Table] { &[] }
+/// #     fn touched(&self, _: &Change<'_>, _: &View, _: &mut BTreeSet<()>) {}
+/// #     fn desired(&self, _: &(), _: &View) -> Vec<Entry> { Vec::new() }
+/// # }
+///
+/// let slice = json!({"metadata": {"labels": {"kubernetes.io/service-name": "web"}}, "ports": [{"port": 8080}], "endpoints": [
+///     {"addresses": ["10.244.2.7"], "nodeName": "b"},
+///     {"addresses": ["10.244.2.8"], "nodeName": "b", "conditions": {"ready": false}},
+/// ]});
+/// # let mut planner = Planner::<Mine>::default();
+/// # let key = Key { resource: "endpointslices.discovery.k8s.io".into(), namespace: "shop".into(), name: "web-1".into() };
+/// # planner.plan(vec![Delta::Changed(Object { key, json: slice.to_string() })]);
+/// # let view = planner.view();
+/// // `view` is that of another node, and has the slice.
+/// let endpoints = Endpoints::of(view, &NamespacedName::new("shop", "web"), &ServicePort::default(), Family::V4);
+/// let chosen: Vec<_> = endpoints.chosen(TrafficPolicy::Cluster).map(|one| (one.address, one.port)).collect();
+/// assert_eq!(chosen, [(address("10.244.2.7").unwrap(), 8080)]);
+/// assert_eq!(endpoints.chosen(TrafficPolicy::Local).count(), 0);
+/// ```
 pub struct Endpoints(BTreeMap<(Address, u16), (State, bool, bool)>);
 
 impl Endpoints {

@@ -25,6 +25,16 @@ objects! {
     IngressClassSpec { controller: String, }
 }
 
+/// The hosts, Secrets and Services that an Ingress refers to.
+///
+/// ```
+/// use sampan_sdk::{network::Ingress, serde_json::{from_value, json}};
+///
+/// let paths = json!([{"path": "/", "backend": {"service": {"name": "web"}}}]);
+/// let rule = json!({"host": "shop.example.com", "http": {"paths": paths}});
+/// let ingress: Ingress = from_value(json!({"spec": {"rules": [rule]}})).unwrap();
+/// assert_eq!((ingress.hosts(), ingress.services()), (["shop.example.com"].into(), ["web"].into()));
+/// ```
 impl Ingress {
     /// Returns the hosts of its rules and TLS entries. The empty string stands for every host.
     pub fn hosts(&self) -> BTreeSet<&str> {

@@ -160,6 +160,15 @@ fn addresses<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<Address> {
     found
 }
 
+/// Addresses and ranges. Invalid ones are skipped.
+///
+/// ```
+/// use sampan_sdk::{network::{Node, range}, serde_json::{from_value, json}};
+///
+/// let node: Node = from_value(json!({"spec": {"podCIDR": "10.244.1.0/24"}})).unwrap();
+/// assert_eq!(node.pod_ranges(), [range("10.244.1.0/24").unwrap()]);
+/// assert!(node.internal_addresses().is_empty());
+/// ```
 impl Node {
     pub fn pod_ranges(&self) -> Vec<Range> {
         let all = std::iter::once(&self.spec.pod_cidr).chain(&self.spec.pod_cidrs);
@@ -191,6 +200,15 @@ impl Node {
     }
 }
 
+/// Addresses and session affinity.
+///
+/// ```
+/// use sampan_sdk::{network::Service, serde_json::{from_value, json}};
+///
+/// let service: Service = from_value(json!({"spec": {"clusterIP": "None", "sessionAffinity": "ClientIP"}})).unwrap();
+/// assert!(service.cluster_addresses().is_empty());
+/// assert_eq!(service.affinity_seconds(), 10_800);
+/// ```
 impl Service {
     /// Returns its cluster IPs. A headless Service has none, nor has one of the type `ExternalName`.
     pub fn cluster_addresses(&self) -> Vec<Address> {
@@ -242,6 +260,14 @@ impl EndpointSlice {
     }
 }
 
+/// The conditions with their defaults.
+///
+/// ```
+/// use sampan_sdk::{network::EndpointConditions, serde_json::{from_value, json}};
+///
+/// let conditions: EndpointConditions = from_value(json!({"ready": false})).unwrap();
+/// assert!(!conditions.is_serving() && !conditions.is_terminating());
+/// ```
 impl EndpointConditions {
     /// Returns whether the endpoint is ready; an unknown state counts as ready.
     pub fn is_ready(&self) -> bool {
@@ -258,6 +284,16 @@ impl EndpointConditions {
     }
 }
 
+/// Addresses and ports.
+///
+/// ```
+/// use sampan_sdk::{network::{Pod, Protocol}, serde_json::{from_value, json}};
+///
+/// let web = json!({"ports": [{"name": "http", "containerPort": 8080}]});
+/// let pod: Pod = from_value(json!({"spec": {"containers": [web]}})).unwrap();
+/// assert_eq!(pod.ports_named("http", Protocol::Tcp).collect::<Vec<_>>(), [8080]);
+/// assert!(pod.is_networked() && pod.addresses().is_empty());
+/// ```
 impl Pod {
     /// Returns whether the pod has addresses of its own: it does not use the host network, and has not ended.
     pub fn is_networked(&self) -> bool {
@@ -288,6 +324,15 @@ impl Pod {
     }
 }
 
+/// Matches labels.
+///
+/// ```
+/// use sampan_sdk::{network::{Labels, Selector}, serde_json::{from_value, json}};
+///
+/// let selector: Selector = from_value(json!({"matchLabels": {"app": "web"}})).unwrap();
+/// assert!(selector.matches(&Labels::from([("app".into(), "web".into())])));
+/// assert!(!selector.matches(&Labels::new()));
+/// ```
 impl Selector {
     pub fn matches(&self, labels: &Labels) -> bool {
         self.match_labels

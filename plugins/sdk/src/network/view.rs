@@ -8,6 +8,10 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A namespace (empty for cluster-scoped objects) and a name.
+///
+/// ```
+/// assert_eq!(sampan_sdk::network::NamespacedName::new("shop", "web").to_string(), "shop/web");
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NamespacedName {
     pub namespace: String,
@@ -30,6 +34,13 @@ impl std::fmt::Display for NamespacedName {
 }
 
 /// An object before and after a change. Both are absent only if the object could never be parsed.
+///
+/// ```
+/// use sampan_sdk::network::{NamespacedName, Pair, Service};
+///
+/// let created = Pair { name: &NamespacedName::new("shop", "web"), before: None, after: Some(&Service::default()) };
+/// assert_eq!(created.both().count(), 1);
+/// ```
 pub struct Pair<'a, T> {
     pub name: &'a NamespacedName,
     pub before: Option<&'a T>,
@@ -58,6 +69,15 @@ pub enum Change<'a> {
 }
 
 /// All objects that a plugin received.
+///
+/// ```
+/// use sampan_sdk::network::{NamespacedName, Pod, View};
+///
+/// let mut view = View::default();
+/// view.pods.insert(NamespacedName::new("shop", "web"), Pod::default());
+/// view.pods.insert(NamespacedName::new("lab", "web"), Pod::default());
+/// assert_eq!(view.pods_in_namespace("shop").count(), 1);
+/// ```
 #[derive(Debug, Default)]
 pub struct View {
     /// The name of the node that the plugin runs on.

@@ -1,4 +1,38 @@
 //! Places the pods of a call one after the other, and assembles the answer.
+//!
+//! ```
+//! use sampan_sdk::scheduler::{batch::{self, SchedulePod, ScheduleResult}, cluster::Cluster, names::Names, no_changes, types::*};
+//! use sampan_sdk::testing::{node, placing::Kernel, pod};
+//!
+//! /// Takes the first node that has room.
+//! struct FirstFit(Cluster<()>);
+//!
+//! impl SchedulePod for FirstFit {
+//!     type Counts = ();
+//!
+//!     fn cluster(&mut self) -> &mut Cluster<()> {
+//!         &mut self.0
+//!     }
+//!     fn choose(&mut self, pod: &Pod, _nominated: u32, _may_preempt: bool) -> ScheduleResult {
+//!         let mirror = &self.0.mirror;
+//!         let class = mirror.class(pod.class);
+//!         let found = mirror.nodes().find(|node| class.is_some_and(|class| node.room.fits(&class.demand)));
+//!         found.map(|node| node.id).ok_or_else(|| batch::refusal(mirror.node_count(), Vec::new()).into())
+//!     }
+//!     fn has_enough(&self) -> bool {
+//!         false
+//!     }
+//! }
+//!
+//! # let mut kernel = Kernel::default();
+//! # let (a, web) = (kernel.put_node(&node("a")), kernel.class(&pod().milli_cpu(3000)));
+//! # let changes = Changes { nodes: vec![kernel.nodes[&a].clone()], classes: vec![kernel.classes[&web].clone()], ..no_changes() };
+//! # let mut policy = FirstFit(Cluster::new(Names::all(), ()));
+//! # policy.0.apply(changes).unwrap();
+//! // The node `a` has room for one pod of the class `web`.
+//! let pods = [1, 2].map(|id| Pod { id, class: web, pinned: 0 });
+//! assert_eq!(batch::place(&mut policy, &pods, &[]).nodes, [a, 0]);
+//! ```
 use super::{
     cluster::{Cluster, EventHandler, PODS},
     hashing::Map,

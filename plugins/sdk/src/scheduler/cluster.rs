@@ -1,5 +1,22 @@
 //! The mirror together with state that is derived from it. All changes go through [`Cluster`], which keeps both
 //! consistent.
+//!
+//! ```
+//! use sampan_sdk::scheduler::{cluster::Cluster, names::Names, no_changes, types::Changes};
+//! use sampan_sdk::testing::{node, placing::Kernel, pod};
+//!
+//! let mut kernel = Kernel::default();
+//! let (a, web) = (kernel.put_node(&node("a")), kernel.class(&pod().milli_cpu(250)));
+//! let changes = Changes { nodes: vec![kernel.nodes[&a].clone()], classes: vec![kernel.classes[&web].clone()], ..no_changes() };
+//!
+//! // `()` is the `EventHandler` without derived state.
+//! let mut cluster = Cluster::new(Names::all(), ());
+//! cluster.apply(changes).unwrap();
+//! cluster.bind(1, a, web, 0);
+//! assert_eq!(cluster.mirror.node(a).unwrap().room.requested.milli_cpu, 250);
+//! cluster.release(1);
+//! assert!(cluster.mirror.pod(1).is_none());
+//! ```
 use super::{
     mirror::{Class, Mirror, Node},
     names::Names,

@@ -2,6 +2,26 @@
 //!
 //! There is no filter for pinned pods: pinning is a property of the pod, not of its class, so the engine checks it
 //! first.
+//!
+//! ```
+//! use sampan_sdk::{scheduler::*, testing::{self, node, pod}};
+//! # #[derive(Default)]
+//! # struct Mine;
+//! # impl Scheduler for Mine {
+//! #     fn describe() -> Description { description("mine", "1.0.0", "") }
+//! #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
+//!
+//! fn filter(&self, pod: &Pod<'_>, node: &Node<'_>) -> Result<(), Rule> {
+//!     filters::kubernetes(pod, node)?;
+//!     filters::no_pod_matches(node, Rule::AntiAffinity, |other| pod.shares_owner_with(other))
+//! }
+//! # }
+//!
+//! let mut cluster = testing::cluster::<Mine>([node("a"), node("b").cordoned()]);
+//! assert_eq!(cluster.place(&pod().owner("web")).unwrap(), "a");
+//! let refusal = cluster.place(&pod().owner("web")).unwrap_err();
+//! assert!(refusal.contains("1 cordoned") && refusal.contains("1 anti-affinity"), "{refusal}");
+//! ```
 use super::{Node, Pod, Rule, select};
 
 /// Checks all rules in Kubernetes' order: cordon, readiness, taints, node selector and affinity, host ports, resources.

@@ -1,4 +1,10 @@
 //! A fast hash for small numbers. It need not resist collision attacks: the kernel chooses the numbers, not users.
+//!
+//! ```
+//! let mut pods_by_node = sampan_sdk::scheduler::hashing::Map::<u32, u32>::default();
+//! *pods_by_node.entry(7).or_default() += 1;
+//! assert_eq!(pods_by_node[&7], 1);
+//! ```
 use std::{
     collections::HashMap,
     hash::{BuildHasherDefault, Hasher},

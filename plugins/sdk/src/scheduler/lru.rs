@@ -1,4 +1,13 @@
 //! Limits the memory of all indexes together: the least recently used ones are evicted.
+//!
+//! ```
+//! use sampan_sdk::scheduler::lru::to_evict;
+//!
+//! // The time of the last use, and the size.
+//! let indexes = [Some((9, 1_000_000)), None, Some((4, 1_000_000))];
+//! assert!(to_evict(indexes.into_iter(), 1000, 5000).is_empty());
+//! assert_eq!(to_evict(indexes.into_iter(), 500_000, 5000), [2]);
+//! ```
 
 /// The maximum number of entries in all indexes, at about 24 bytes each. If it is exceeded, the least recently used
 /// indexes are evicted.

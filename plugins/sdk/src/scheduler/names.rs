@@ -1,5 +1,16 @@
 //! The texts of symbols. Most symbols are only compared, so a policy normally needs few of the texts: those that its
 //! config and Kubernetes' rules refer to, and those that are numbers.
+//!
+//! ```
+//! use sampan_sdk::scheduler::names::{Names, UNKNOWN};
+//!
+//! let mut names = Names::watching(["zone"].into_iter());
+//! for (symbol, text) in [(1, "zone"), (2, "rack"), (3, "42")] {
+//!     names.define(symbol, text);
+//! }
+//! assert_eq!((names.symbol("zone"), names.symbol("rack")), (1, UNKNOWN));
+//! assert_eq!(names.number(3), Some(42));
+//! ```
 use crate::scheduler::hashing::Map;
 use std::collections::HashMap;
 

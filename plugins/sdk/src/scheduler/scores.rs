@@ -1,4 +1,22 @@
 //! Building blocks of scores. They use integers, so results are the same natively and in WebAssembly.
+//!
+//! ```
+//! use sampan_sdk::{scheduler::*, testing::{self, node, pod}};
+//! # #[derive(Default)]
+//! # struct Mine;
+//! # impl Scheduler for Mine {
+//! #     fn describe() -> Description { description("mine", "1.0.0", "") }
+//!
+//! fn score(&self, pod: &Pod<'_>, node: &Node<'_>) -> i64 {
+//!     let preference = scores::preferred_nodes(pod, node) - scores::untolerated_preferences(pod, node);
+//!     preference * scores::WHOLE + scores::used_share(pod, node)
+//! }
+//! # }
+//!
+//! let mut cluster = testing::cluster::<Mine>([node("a").taint("old", "", "PreferNoSchedule"), node("b")]);
+//! assert_eq!(cluster.place(&pod()).unwrap(), "b");
+//! assert_eq!(scores::share(100, 400, 1000), 500_000);
+//! ```
 use super::{Node, Pod, select};
 
 /// The value of [`used_share`] for a fully used node. It is large enough for one small pod on a large node to make a

@@ -1,4 +1,16 @@
 //! Evaluates selectors, node terms and taints by their symbols.
+//!
+//! ```
+//! use sampan_sdk::scheduler::{names::Names, select, types::*};
+//!
+//! let (zone, a) = (1, 2);
+//! let labels = [Label { key: zone, value: a }];
+//! let in_a = Requirement { key: zone, operator: Operator::IsIn, values: vec![a] };
+//! assert!(select::selects(&[in_a], &labels, &Names::default()));
+//!
+//! let any_zone = Toleration { key: Some(zone), value: None, effect: None };
+//! assert!(select::tolerates(&any_zone, &Taint { key: zone, value: a, effect: Effect::NoSchedule }));
+//! ```
 use crate::scheduler::types::{
     Effect, HostPort, Label, NodeTerm, Operator, PreferredNode, Requirement, Rule, Taint, Toleration,
 };

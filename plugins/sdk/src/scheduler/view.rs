@@ -7,6 +7,22 @@ use super::{
 };
 
 /// A pod, with the properties that it shares with its class.
+///
+/// ```
+/// use sampan_sdk::{scheduler::*, testing::{self, node, pod}};
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Scheduler for Mine {
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+///
+/// fn score(&self, pod: &Pod<'_>, node: &Node<'_>) -> i64 {
+///     i64::from(pod.label("disk") == node.label("disk"))
+/// }
+/// # }
+///
+/// let mut cluster = testing::cluster::<Mine>([node("a"), node("b").label("disk", "ssd")]);
+/// assert_eq!(cluster.place(&pod().label("disk", "ssd")).unwrap(), "b");
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Pod<'a> {
     pub(super) class: &'a Class,
@@ -55,6 +71,23 @@ impl<'a> Pod<'a> {
 }
 
 /// A node in its current state, or as if the nominated pods were running there.
+///
+/// ```
+/// use sampan_sdk::{scheduler::*, testing::{self, node, pod}};
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Scheduler for Mine {
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+///
+/// fn score(&self, _pod: &Pod<'_>, node: &Node<'_>) -> i64 {
+///     node.free().milli_cpu as i64
+/// }
+/// # }
+///
+/// let mut cluster = testing::cluster::<Mine>([node("a").milli_cpu(2000), node("b").milli_cpu(3000)]);
+/// assert_eq!(cluster.place(&pod().milli_cpu(1500)).unwrap(), "b");
+/// assert_eq!(cluster.place(&pod()).unwrap(), "a");
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'a> {
     pub(super) node: &'a mirror::Node,

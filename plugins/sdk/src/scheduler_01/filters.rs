@@ -1,4 +1,13 @@
 //! Kubernetes' required rules, as single filters and all together.
+//!
+//! ```
+//! use sampan_sdk::scheduler_01::{Effect, Reason, filters, testing};
+//!
+//! let mut node = testing::node(1, 1000, 1 << 30);
+//! assert_eq!(filters::default(&testing::pod(2000, 0), &node), Err(Reason::Cpu));
+//! node.taints.push(testing::taint(7, Effect::NoSchedule));
+//! assert_eq!(filters::default(&testing::pod(100, 0), &node), Err(Reason::Tainted));
+//! ```
 use crate::scheduler::scores::share;
 
 pub use crate::scheduler::scores::WHOLE;

@@ -1,4 +1,17 @@
 //! A small cluster for native tests of policies for version 0.1.
+//!
+//! ```
+//! use sampan_sdk::scheduler_01::{*, testing::{Cluster, node, pod}};
+//! # #[derive(Default)]
+//! # struct Mine;
+//! # impl Scheduler for Mine {
+//! #     fn describe() -> Description { description("mine", "1.0.0", "") }
+//! #     fn score(&self, _: &Pod, _: &Node) -> i64 { 0 }
+//! # }
+//!
+//! let mut cluster = Cluster::<Mine>::new(vec![node(1, 1000, 1 << 30)]);
+//! assert_eq!(cluster.place(&[pod(600, 0), pod(600, 0)]), [Some(1), None]);
+//! ```
 use super::{Delta, Effect, Engine, Node, Outcome, Pod, Resources, Scheduler, Taint};
 
 /// Creates a ready node with this CPU (in thousandths), this memory (in bytes) and 110 pod places.

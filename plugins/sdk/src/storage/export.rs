@@ -1,6 +1,7 @@
 //! The macro that makes a driver a component.
 
 /// Exports a [`Driver`](crate::storage::Driver) as the plugin of this crate.
+/// See the example of [`storage`](crate::storage).
 #[macro_export]
 macro_rules! export_storage {
     ($driver:ty) => {

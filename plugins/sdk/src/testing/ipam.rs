@@ -4,6 +4,22 @@ use serde_json::Value;
 use std::net::Ipv4Addr;
 
 /// A node whose pod range starts at 10.42.0.0.
+///
+/// ```
+/// # use sampan_sdk::{Value, ipam::*, testing::Addresses};
+/// # #[derive(Default)]
+/// # struct InOrder;
+/// # impl Ipam for InOrder {
+/// #     fn describe() -> Description { description("in-order", "1.0.0", "") }
+/// #     fn claim(&self, _: &Pod, range: &Range) -> Result<std::net::Ipv4Addr, String> { range.free().next().ok_or("full".into()) }
+/// # }
+/// // A range of four addresses has one for a pod.
+/// let mut node = Addresses::<InOrder>::new(30, &Value::Null);
+/// node.keep("old", "10.42.0.2");
+/// assert!(node.claim("new", &[]).is_err());
+/// node.release("old");
+/// assert_eq!(node.claim("new", &[]).unwrap(), "10.42.0.2");
+/// ```
 pub struct Addresses<P: Ipam> {
     allocator: Allocator<P>,
 }

@@ -21,6 +21,27 @@ pub type Draw = Rng;
 
 /// Runs every case of a folder. A case is a folder with a `case.json` (`key`, `nowMs`, `objects`, `config`) and the
 /// expected `plan.json`. With `UPDATE_GOLDEN=1` in the environment the plans are written instead.
+///
+/// ```
+/// # use sampan_sdk::{controller::*, serde_json::json};
+/// # #[derive(Default)]
+/// # struct Idle;
+/// # impl Controller for Idle {
+/// #     fn describe() -> Description { description("idle", "1.0.0", "") }
+/// #     fn watches() -> Vec<Watch> { vec![Watch::For("pods")] }
+/// #     fn reconcile(&self, _: &Key, _: &dyn Snapshot, _: u64) -> Result<Plan, String> { Ok(Plan::default()) }
+/// # }
+/// # let cases = std::env::temp_dir().join(format!("sampan-golden-{}", std::process::id()));
+/// let folder = cases.join("missing-pod");
+/// std::fs::create_dir_all(&folder)?;
+/// let case = json!({"key": {"resource": "pods", "namespace": "shop", "name": "web"}, "objects": []});
+/// std::fs::write(folder.join("case.json"), case.to_string())?;
+/// std::fs::write(folder.join("plan.json"), r#"{"writes": [], "events": [], "wakeUps": []}"#)?;
+///
+/// sampan_sdk::testing::golden::<Idle>(&cases.to_string_lossy());
+/// # std::fs::remove_dir_all(cases)?;
+/// # Ok::<(), std::io::Error>(())
+/// ```
 pub fn golden<C: Controller>(folder: &str) {
     let mut cases: Vec<_> = std::fs::read_dir(folder)
         .unwrap_or_else(|error| panic!("no golden cases in {folder}: {error}"))
@@ -120,6 +141,11 @@ fn read(path: &Path) -> Value {
 }
 
 /// Creates a minimal object, for tests in code.
+///
+/// ```
+/// let job = sampan_sdk::testing::object("jobs.batch", "backup", sampan_sdk::serde_json::json!({"parallelism": 2}));
+/// assert_eq!((job.uid(), job.spec_number("/parallelism", 1)), ("uid-backup", 2));
+/// ```
 pub fn object(resource: &str, name: &str, spec: Value) -> Object {
     Object::new(
         Key::new(resource, "default", name),

@@ -14,6 +14,26 @@ pub type Datapath<N> = FakeNode<OfNetwork<N>>;
 pub type Routing<I> = FakeNode<OfIngress<I>>;
 
 /// A node that runs a plugin.
+///
+/// ```
+/// use sampan_sdk::{Value, network::*, testing::{Datapath, network_node}};
+/// # use std::collections::BTreeSet;
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Network for Mine {
+/// #     type Key = ();
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+/// #     fn watches() -> &'static [&'static str] { &["nodes", "endpointslices.discovery.k8s.io"] }
+/// #     fn tables() -> &'static [Table] { &[] }
+/// #     fn touched(&self, _: &Change<'_>, _: &View, _: &mut BTreeSet<()>) {}
+/// #     fn desired(&self, _: &(), _: &View) -> Vec<Entry> { Vec::new() }
+/// # }
+///
+/// // `Mine` fills no table.
+/// let mut node = Datapath::<Mine>::new("a", &Value::Null);
+/// assert_eq!(node.apply(&[network_node("b", "10.244.2.0/24", "192.0.2.2")]), []);
+/// node.assert_matches_fresh_instance();
+/// ```
 pub struct FakeNode<P: Policy> {
     planner: Planner<P>,
     me: Identity,
@@ -157,6 +177,13 @@ pub fn network_node(name: &str, pods: &str, address: &str) -> Value {
 }
 
 /// A pseudo-random number generator, for tests with random objects. The same seed gives the same numbers.
+///
+/// ```
+/// use sampan_sdk::testing::Rng;
+///
+/// let draws = |mut rng: Rng| (rng.below(100), rng.one(&["TCP", "UDP"]), rng.chance(50));
+/// assert_eq!(draws(Rng::new(7)), draws(Rng::new(7)));
+/// ```
 pub struct Rng(u64);
 
 impl Rng {

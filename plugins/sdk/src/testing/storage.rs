@@ -7,6 +7,15 @@
 //! | idempotency | a call that is repeated has the same answer |
 //! | crashes | a new instance between any two calls changes no answer |
 //! | concurrency | the calls of several volumes, interleaved and on several threads, have the answers that they have alone |
+//!
+//! ```
+//! use sampan_sdk::testing::storage::{node, request};
+//!
+//! // The example of `sampan_sdk::storage` runs the suite. A driver's own test varies the request.
+//! let mut request = request(1 << 30, &[("fsType", "xfs")]);
+//! assert_eq!(request.node, node());
+//! request.node.can_mount = false;
+//! ```
 mod lifecycle;
 
 use crate::storage::{AccessMode, Backing, Driver, MIB, Node, Request, Volume};

@@ -4,6 +4,14 @@
 const SHAPE: u32 = 1 << 31;
 
 /// The numbers of changed nodes, oldest first.
+///
+/// ```
+/// let mut journal = sampan_sdk::scheduler::mirror::Journal::default();
+/// journal.touch(1, false, 2);
+/// let seen = journal.end();
+/// journal.touch(2, true, 2);
+/// assert_eq!(journal.since(seen).unwrap().map(|touched| touched.node).collect::<Vec<_>>(), [2]);
+/// ```
 #[derive(Debug, Default)]
 pub struct Journal {
     entries: Vec<u32>,

@@ -1,4 +1,19 @@
 //! A mirror of the cluster, as far as the kernel sends it: nodes, classes, pods, namespaces, budgets.
+//!
+//! ```
+//! use sampan_sdk::scheduler::{mirror::{Class, Mirror, Node}, names::Names};
+//! use sampan_sdk::testing::{node, placing::Kernel, pod};
+//!
+//! let mut kernel = Kernel::default();
+//! let (a, web) = (kernel.put_node(&node("a")), kernel.class(&pod().milli_cpu(3000)));
+//! let mut mirror = Mirror::new(Names::all());
+//! mirror.put_node(Node::new(kernel.nodes[&a].clone()));
+//! mirror.put_class(Class::new(kernel.classes[&web].clone()));
+//! mirror.add_pod(1, a, web, 0);
+//!
+//! let (room, demand) = (&mirror.node(a).unwrap().room, &mirror.class_of(1).unwrap().demand);
+//! assert!(!room.fits(demand) && room.could_ever_fit(demand));
+//! ```
 mod class;
 mod journal;
 mod node;

@@ -3,6 +3,21 @@ use super::{Kernel, Native, NodeShape, PodShape, Subject, check, run::in_words};
 use crate::scheduler::{Engine, Policy, Scheduler, types::PodGroup};
 
 /// A cluster whose pods are placed by a policy.
+///
+/// ```
+/// use sampan_sdk::{scheduler::*, testing::{self, node, pod}};
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Scheduler for Mine {
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+/// #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
+/// # }
+///
+/// let mut cluster = testing::cluster::<Mine>([node("a").pods(2)]);
+/// assert!(cluster.place_group(&pod(), 3, 3).iter().all(Result::is_err));
+/// assert!(cluster.place_all(&pod(), 2).iter().all(Result::is_ok));
+/// assert_eq!(cluster.place(&pod()).unwrap_err(), "0/1 nodes are available: 1 pods");
+/// ```
 pub struct Cluster<P> {
     subject: Native<P>,
     kernel: Kernel,

@@ -23,6 +23,18 @@ pub struct Finding {
 /// Applies random changes to a cluster. After each round these must agree: the policy that received every change, a
 /// fresh one that received the whole state at once, and the result of `explain` for a pod before it is placed.
 ///
+/// ```
+/// use sampan_sdk::{scheduler::*, testing::placing::{Native, fuzz}};
+/// # #[derive(Default)]
+/// # struct Mine;
+/// # impl Scheduler for Mine {
+/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
+/// #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
+/// # }
+///
+/// assert_eq!(fuzz(1, || Native::<Engine<Mine>>::new("{}")), Ok(()));
+/// ```
+///
 /// # Errors
 /// Returns the first problem, or the error of the policy.
 pub fn fuzz<S: Subject>(seed: u64, mut make: impl FnMut() -> Result<S, String>) -> Result<(), Finding> {

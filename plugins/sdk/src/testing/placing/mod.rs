@@ -4,6 +4,21 @@
 //! [`cluster`] is for tests of single cases. A [`Trace`] has nodes and pods that come and go, from a seed or a file;
 //! [`run`] runs a policy on it and returns a report. [`fuzz`] finds answers that depend on the order in which the
 //! policy received changes.
+//!
+//! ```
+//! use sampan_sdk::{scheduler::*, testing::placing::{Native, Trace, run}};
+//! # #[derive(Default)]
+//! # struct Mine;
+//! # impl Scheduler for Mine {
+//! #     fn describe() -> Description { description("mine", "1.0.0", "") }
+//! #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
+//! # }
+//!
+//! // `Mine` is a `Scheduler`.
+//! let mut subject = Native::<Engine<Mine>>::new("{}").unwrap();
+//! let report = run(&Trace::generate(1, 10, 50), &mut subject).unwrap();
+//! assert!(report.placed > 0 && report.problems.is_empty());
+//! ```
 mod check;
 mod cluster;
 mod fuzz;
