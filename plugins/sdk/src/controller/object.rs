@@ -3,6 +3,12 @@ use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
 /// The key of an object.
+///
+/// ```
+/// use sampan_sdk::{controller::Key, serde_json::json};
+///
+/// assert_eq!(Key::from_json(&json!({"resource": "nodes", "name": "a"})), Key::new("nodes", "", "a"));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The plural with its group: `pods`, `deployments.apps`.
@@ -33,6 +39,20 @@ impl Key {
 }
 
 /// An object of the snapshot: Kubernetes' JSON, with accessors for the fields that controllers read most.
+///
+/// ```
+/// use sampan_sdk::{controller::{Key, Object}, serde_json::json};
+///
+/// let pod = Object::new(Key::new("pods", "shop", "web"), 7, json!({
+///     "metadata": {"labels": {"app": "web"}, "ownerReferences": [{"uid": "u1", "controller": true}]},
+///     "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
+/// }));
+/// assert_eq!((pod.name(), pod.controller()), ("web", Some("u1")));
+/// assert_eq!(pod.spec_number("/priority", 0), 0);
+/// assert!(pod.has_condition("Ready", "True") && !pod.is_finished());
+/// assert!(pod.matches(&json!({"matchLabels": {"app": "web"}})));
+/// assert!(!pod.matches(&json!({})));
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Object {
     pub key: Key,
@@ -137,15 +157,17 @@ impl Object {
     }
 
     pub fn condition(&self, kind: &str) -> Option<&Value> {
-        self.status()["conditions"]
-            .as_array()?
-            .iter()
-            .find(|condition| condition["type"] == kind)
+        pod_model::conditions::find(self.status(), kind)
     }
 
     /// Returns the phase of a pod; `Pending` if it has none yet.
     pub fn phase(&self) -> &str {
         self.status()["phase"].as_str().unwrap_or("Pending")
+    }
+
+    /// Returns whether a pod has succeeded or failed.
+    pub fn is_finished(&self) -> bool {
+        pod_model::is_finished(self.phase())
     }
 
     /// Returns whether a label selector (`matchLabels`, `matchExpressions`) matches the object. An empty one matches

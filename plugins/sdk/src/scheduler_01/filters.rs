@@ -1,4 +1,13 @@
 //! Kubernetes' required rules, as single filters and all together.
+//!
+//! ```
+//! use sampan_sdk::scheduler_01::{Effect, Reason, filters, testing};
+//!
+//! let mut node = testing::node(1, 1000, 1 << 30);
+//! assert_eq!(filters::default(&testing::pod(2000, 0), &node), Err(Reason::Cpu));
+//! node.taints.push(testing::taint(7, Effect::NoSchedule));
+//! assert_eq!(filters::default(&testing::pod(100, 0), &node), Err(Reason::Tainted));
+//! ```
 use crate::scheduler::scores::share;
 
 pub use crate::scheduler::scores::WHOLE;
@@ -60,9 +69,8 @@ pub fn tolerates_all(tolerations: &[Toleration], taints: &[Taint]) -> bool {
 
 /// Returns whether a toleration matches a taint.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    toleration.key.is_none_or(|key| key == taint.key)
-        && toleration.value.is_none_or(|value| value == taint.value)
-        && toleration.effect.is_none_or(|effect| effect == taint.effect)
+    let Toleration { key, value, effect } = *toleration;
+    pod_model::tolerations::Toleration { key, value, effect }.tolerates(taint.key, taint.value, taint.effect)
 }
 
 /// Returns the number of `PreferNoSchedule` taints that the pod does not tolerate.
