@@ -30,11 +30,17 @@ pub async fn bootstrap(
     tokens: &AccountTokens,
 ) -> Result<(), ApiError> {
     let precompiled = config.compiler.precompiled();
-    let digests = builtins::digests(&config.builtin_plugins, precompiled);
-    // See `builtins::components`.
     let is_new = replica.snapshot().revision() == 0;
+    let level = if is_new {
+        config.build.level
+    } else {
+        features::in_force(&replica.snapshot())
+    };
+    let plugins = builtins::stored_at(level, &config.builtin_plugins);
+    let digests = builtins::digests(&plugins, precompiled);
+    // See `builtins::components`.
     if !is_new || digests.iter().any(|digest| precompiled.wasm(digest).is_none()) {
-        builtins::upload(replica, &config.builtin_plugins, &digests).await?;
+        builtins::upload(replica, &plugins, &digests).await?;
     }
     let state = replica.snapshot();
     let mut plans = Vec::new();
@@ -71,7 +77,7 @@ pub async fn bootstrap(
     } else {
         plans.extend(system_classes(&state, features::in_force(&state))?);
     }
-    plans.extend(builtins::plans(&state, &config.builtin_plugins, &digests)?);
+    plans.extend(builtins::plans(&state, &plugins, &digests)?);
     for result in replica.commit(plans).await? {
         match result {
             // Another server has created it.

@@ -5,9 +5,8 @@ mod configuration;
 
 use crate::{
     features::{self, Build, Feature},
-    membership::changed,
     peers,
-    policies::EventRecorder,
+    policies::{DefaultPlugin, EventRecorder},
     replica::{ReplicaHandle, leads},
 };
 use bytes::Bytes;
@@ -26,6 +25,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
 pub const BUILTIN: &str = "sampan.dev/builtin";
+
+/// The built-in plugins whose slots are never empty: without an active Plugin object, the binary's component decides.
+const DEFAULTS: &[&str] = &[];
 
 /// A plugin built into the binary.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +59,7 @@ impl BuiltinPlugin {
             "statefulset" | "daemonset" | "cronjob" | "replication-controller" => {
                 (World::Controller, name, Mode::Active)
             }
+            _ if DEFAULTS.contains(&name) => (World::Controller, name, Mode::Active),
             _ => return None,
         };
         Some(BuiltinPlugin {
@@ -67,6 +70,21 @@ impl BuiltinPlugin {
             mode,
         })
     }
+}
+
+/// Returns the default plugins of the slots that are never empty.
+pub fn defaults(builtins: &[BuiltinPlugin]) -> Vec<DefaultPlugin> {
+    let defaults = builtins.iter().filter(|builtin| DEFAULTS.contains(&builtin.name));
+    defaults
+        .map(|builtin| DefaultPlugin::new(builtin.name, builtin.world, builtin.slot, builtin.bytes))
+        .collect()
+}
+
+/// Returns the plugins that have a Plugin object at a feature level.
+pub fn stored_at(level: u32, builtins: &[BuiltinPlugin]) -> Vec<BuiltinPlugin> {
+    let is_stored =
+        |builtin: &&BuiltinPlugin| level >= Feature::DefaultPlugins.level() || !DEFAULTS.contains(&builtin.name);
+    builtins.iter().filter(is_stored).copied().collect()
 }
 
 /// Returns the digests of the plugins, in order.
@@ -144,7 +162,8 @@ pub async fn keep(
         while let Some(term) = leads(&mut leadership).await {
             let state = replica.snapshot();
             let renewed = if all_are(&build, &state) {
-                renew(&replica, &builtins, term, &engine, &events).await
+                let stored = stored_at(features::in_force(&state), &builtins);
+                renew(&replica, &stored, term, &engine, &events).await
             } else {
                 Ok(())
             };
@@ -154,7 +173,7 @@ pub async fn keep(
                 continue;
             }
             tokio::select! {
-                () = changed(&replica, state) => {}
+                () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }
         }

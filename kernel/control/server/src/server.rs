@@ -157,9 +157,10 @@ impl Server {
         let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
+        let defaults = builtins::defaults(&config.builtin_plugins);
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
-            policies: Arc::new(Policies::start(replica.clone(), engine.clone(), &events)),
+            policies: Arc::new(Policies::start(replica.clone(), engine.clone(), defaults, &events)),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes: NodeClients::new(credentials.clone()),

@@ -120,6 +120,9 @@ pub enum Feature {
     /// A bound in bytes for the stored results of commands, and the removal of unused blobs. A server of level 10 remembers more
     /// results, and removes a blob that a plugin names, so its state would diverge.
     Retention,
+    /// Plugin objects of the built-in plugins whose slots are never empty. A server of level 10 has their policies in native code,
+    /// and would run them twice.
+    DefaultPlugins,
 }
 
 impl Feature {
@@ -172,6 +175,7 @@ impl Feature {
             Feature::Defaults => 7,
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
+            Feature::DefaultPlugins => 11,
         }
     }
 }

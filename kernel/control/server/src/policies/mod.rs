@@ -20,7 +20,7 @@ pub(crate) use admission::{AdmissionCall, AdmissionSlot, AdmissionSlots};
 pub use comparison::{DifferingDecision, MAX_DIFFERENCES as MAX_DIFFERING, Report as ComparisonReport, Side};
 pub use controllers::restart_controller;
 pub use events::EventRecorder;
-pub use registry::modes;
+pub use registry::{DefaultPlugin, modes};
 pub use scheduling::Recorded;
 
 use crate::{
@@ -71,9 +71,14 @@ impl Policies {
     /// Starts the plugin registry, and a loop for each slot that has a plugin now or gets one later. Does not wait for plugins
     /// to compile. Meanwhile the built-in scheduler serves the default scheduler name; controllers, and pods with other
     /// scheduler names, wait.
-    pub fn start(replica: ReplicaHandle, engine: Arc<PluginEngine>, events: &EventRecorder) -> Self {
+    pub fn start(
+        replica: ReplicaHandle,
+        engine: Arc<PluginEngine>,
+        defaults: Vec<DefaultPlugin>,
+        events: &EventRecorder,
+    ) -> Self {
         let leadership = replica.leadership();
-        Self::start_with_leadership(replica, leadership, engine, events, Some(Reviewer::default()))
+        Self::start_with_leadership(replica, leadership, engine, defaults, events, Some(Reviewer::default()))
     }
 
     /// Sets the server whose admission chain reviews the plans of controllers. Those plans wait until this is called.
@@ -87,11 +92,13 @@ impl Policies {
         replica: ReplicaHandle,
         leadership: watch::Receiver<Option<u64>>,
         engine: Arc<PluginEngine>,
+        defaults: Vec<DefaultPlugin>,
         events: &EventRecorder,
         reviewer: Option<Reviewer>,
     ) -> Self {
         let stop = CancellationToken::new();
-        let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")));
+        let registry =
+            Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")).with_defaults(defaults));
         let queries = Arc::new(QueryRouter::default());
         let samples = Arc::new(SampleStore::default());
         let admission = Arc::new(AdmissionPlugins::new(
@@ -270,10 +277,13 @@ impl PluginSupervisor {
                 }
             }
         }
-        let failures = self.registry.reconcile(self.term).into_iter();
+        let mut failures = self.registry.reconcile_defaults(self.term);
+        failures.extend(self.registry.reconcile(self.term));
         self.admission.adopt(self.term);
         self.conversion.adopt(self.term);
-        let (transient, permanent) = failures.partition::<Vec<_>, _>(|failure| failure.is_transient);
+        let (transient, permanent) = failures
+            .into_iter()
+            .partition::<Vec<_>, _>(|failure| failure.is_transient);
         self.load_failures = permanent;
         self.reload_at = (!transient.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
     }

@@ -6,10 +6,12 @@
 //! one. The leader writes a rollback to the state.
 //!
 //! Keeps the invariant P6 of `docs/plugins.md`.
+mod defaults;
 mod failures;
 pub mod modes;
 mod status;
 
+pub use defaults::DefaultPlugin;
 pub use failures::FailureAction;
 
 use super::{comparison::Comparison, events::EventRecorder};
@@ -35,6 +37,8 @@ pub struct LoadedPlugin {
     pub name: String,
     pub digest: String,
     pub loaded: Arc<Loaded>,
+    /// True for a [`DefaultPlugin`], which has no Plugin object.
+    pub is_default: bool,
     figures: Arc<Mutex<Figures>>,
     /// How its decisions compare with the active plugin's while it is a shadow.
     pub comparison: Arc<Mutex<Comparison>>,
@@ -72,6 +76,7 @@ pub struct PluginRegistry {
     replica: ReplicaHandle,
     engine: Arc<PluginEngine>,
     events: EventRecorder,
+    defaults: Vec<DefaultPlugin>,
     /// Assignments by world and slot.
     slots: Mutex<HashMap<(World, String), watch::Sender<SlotAssignment>>>,
     /// Loaded plugins by name; a new digest or configuration replaces the old one.
@@ -102,6 +107,7 @@ impl PluginRegistry {
             replica,
             engine,
             events,
+            defaults: Vec::new(),
             slots: Mutex::default(),
             loaded: Mutex::default(),
             breakers: Mutex::default(),
@@ -117,10 +123,11 @@ impl PluginRegistry {
             .subscribe()
     }
 
-    /// Returns the slots that plugins of a world fill, according to the state.
+    /// Returns the slots that plugins of a world fill, according to the state, and those with a default plugin.
     pub fn wanted_slots(&self, world: World) -> Vec<String> {
         let specs = self.specs().into_iter().filter(|(_, spec)| spec.world == world);
         let mut slots: Vec<String> = specs.map(|(_, spec)| spec.slot).collect();
+        slots.extend(self.default_slots(world).map(str::to_owned));
         slots.sort();
         slots.dedup();
         slots
@@ -196,7 +203,7 @@ impl PluginRegistry {
         };
         let (active, generation) = in_mode(Mode::Active).unzip();
         let assignment = SlotAssignment {
-            active,
+            active: active.or_else(|| self.default_of(world, slot, specs.iter().map(|(_, spec)| spec))),
             shadow: in_mode(Mode::Shadow).map(|(member, _)| member),
             last_good: in_mode(Mode::LastGood).map(|(member, _)| member),
             generation,
@@ -251,6 +258,7 @@ impl PluginRegistry {
             name: name.clone(),
             digest: spec.digest.clone(),
             loaded: Arc::new(loaded),
+            is_default: false,
             figures: Arc::default(),
             comparison: Arc::default(),
         };

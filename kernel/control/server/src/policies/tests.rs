@@ -99,7 +99,7 @@ fn policies_decide_only_where_and_while_their_member_leads() {
     let (lead, leadership) = watch::channel(None);
     let events = EventRecorder::start(replica.clone(), "test");
     let engine = PluginEngine::new(None).unwrap();
-    let policies = Policies::start_with_leadership(replica.clone(), leadership, engine, &events, None);
+    let policies = Policies::start_with_leadership(replica.clone(), leadership, engine, Vec::new(), &events, None);
 
     // A follower loads the plugins and follows the state, but decides nothing.
     let loaded = || policies.figures("spread").is_some() && policies.figures("replicaset").is_some();
@@ -188,6 +188,7 @@ fn endpoints_follow_pods_once_all_understand_them() {
         replica.clone(),
         leadership,
         PluginEngine::new(None).unwrap(),
+        Vec::new(),
         &events,
         None,
     );
@@ -236,6 +237,7 @@ fn a_policy_explains_what_it_would_say() {
         replica.clone(),
         leadership,
         PluginEngine::new(None).unwrap(),
+        Vec::new(),
         &events,
         None,
     );

@@ -91,12 +91,11 @@ impl PolicyHandler for ControllerLoop {
         self.is_complete = false;
         // Changes of the Plugin objects may have been missed.
         for running in self.instances.all() {
-            let settings = Settings::of_plugin(&running.member.name, state);
+            let settings = Settings::of_member(&running.member, state);
             running.instance.restrict(settings.access);
         }
         if let Some((_, member)) = &self.adopted {
-            self.throttle
-                .set_limits(Settings::of_plugin(&member.name, state).limits);
+            self.throttle.set_limits(Settings::of_member(member, state).limits);
         }
     }
 
@@ -130,7 +129,7 @@ impl PolicyHandler for ControllerLoop {
             let state = self.replica.snapshot();
             let limits = now
                 .as_ref()
-                .and_then(|(_, member)| Settings::of_plugin(&member.name, &state).limits);
+                .and_then(|(_, member)| Settings::of_member(member, &state).limits);
             // Without leadership no keys are kept: they would only become outdated.
             self.queue = WorkQueue::default();
             self.indexes = Arc::default();
@@ -237,10 +236,11 @@ impl ControllerLoop {
     /// over.
     fn plugin_changed(&mut self, event: &Event) {
         let (name, settings) = (&*event.key.name, Settings::of(&event.object));
-        for running in self.instances.all().filter(|running| running.member.name == name) {
+        let is_changed = |member: &LoadedPlugin| member.name == name && !member.is_default;
+        for running in self.instances.all().filter(|running| is_changed(&running.member)) {
             running.instance.restrict(settings.access.clone());
         }
-        if self.adopted.as_ref().is_some_and(|(_, member)| member.name == name) {
+        if self.adopted.as_ref().is_some_and(|(_, member)| is_changed(member)) {
             self.throttle.set_limits(settings.limits);
             self.conditions.check_soon();
             if self.conditions.are_cleared_by(event) {

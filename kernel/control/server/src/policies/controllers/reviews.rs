@@ -111,7 +111,7 @@ impl ControllerLoop {
         let is_builtin = self
             .adopted
             .as_ref()
-            .is_some_and(|(_, member)| Settings::of_plugin(&member.name, state).limits.is_none());
+            .is_some_and(|(_, member)| Settings::of_member(member, state).limits.is_none());
         let (finished, state, own_key) = (self.reviews.finished.clone(), state.clone(), key.clone());
         let task = runtime.spawn(async move {
             let (author, mut writes) = (Author::controller(&who), plan.writes.clone());

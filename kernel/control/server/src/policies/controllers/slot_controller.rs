@@ -48,8 +48,19 @@ impl Settings {
         }
     }
 
+    /// Returns the settings of a loaded plugin. A default plugin has those of a built-in one.
+    pub fn of_member(member: &LoadedPlugin, state: &Snapshot) -> Self {
+        if member.is_default {
+            return Settings {
+                access: Access::default(),
+                limits: None,
+            };
+        }
+        Settings::of_plugin(&member.name, state)
+    }
+
     /// Reads the settings of a plugin from the state. One that was removed may do nothing.
-    pub fn of_plugin(name: &str, state: &Snapshot) -> Self {
+    fn of_plugin(name: &str, state: &Snapshot) -> Self {
         let object = state.get(&Key::new(plugin::RESOURCE, "", name));
         object.map_or_else(Settings::without_rights, |object| Settings::of(&object))
     }
@@ -70,7 +81,7 @@ impl Instance {
     /// If it does not start, or does not say what it watches.
     pub fn make(member: &LoadedPlugin, state: &Snapshot, now_ms: u64) -> Result<Self, CallError> {
         let mut plugin = member.loaded.controller()?;
-        let access = Settings::of_plugin(&member.name, state).access;
+        let access = Settings::of_member(member, state).access;
         plugin.restrict(access.clone());
         let watch_mapper = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
         let mut instance = Instance {

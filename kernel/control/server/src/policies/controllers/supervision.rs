@@ -65,7 +65,7 @@ impl ControllerLoop {
     pub(super) fn commit_within_limits(&mut self, term: u64, key: Key, mut plan: ControllerPlan, error: &ApiError) {
         let (state, now_ms) = (self.replica.snapshot(), self.replica.now_millis());
         let active = self.adopted.as_ref();
-        let builtin = active.filter(|(_, member)| Settings::of_plugin(&member.name, &state).limits.is_none());
+        let builtin = active.filter(|(_, member)| Settings::of_member(member, &state).limits.is_none());
         let refusal = builtin.and_then(|_| sampan_state::remove_excess_creations(&state, &mut plan.writes, now_ms));
         let Some(refusal) = refusal else {
             return self.failed(key, &error.to_string());

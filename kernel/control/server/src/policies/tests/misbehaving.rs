@@ -29,7 +29,8 @@ impl Fixture {
         commit(&replica, plugin.with_field("spec", &spec));
         let events = EventRecorder::start(replica.clone(), "test");
         let engine = PluginEngine::new(None).unwrap();
-        let policies = Policies::start_with_leadership(replica.clone(), replica.leadership(), engine, &events, None);
+        let policies =
+            Policies::start_with_leadership(replica.clone(), replica.leadership(), engine, Vec::new(), &events, None);
         Fixture {
             replica,
             policies,
