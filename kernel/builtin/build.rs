@@ -51,6 +51,7 @@ const PLUGINS: &[&str] = &[
     "volume-memory",
     "volume-image",
     "volume-shared",
+    "restart-on-change",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.

@@ -1,13 +1,14 @@
-//! Rolls out a workload with the annotation `sampan.dev/restart-on-change` when one of its ConfigMaps or Secrets changes.
+//! Admission of the annotation `sampan.dev/restart-on-change`, with which a workload rolls out when one of its ConfigMaps or
+//! Secrets changes.
 //!
 //! The pod template lists the versions of these objects in an annotation, so that a change of one is a change of the template.
-//! A version is uid and generation: a digest of the content would let every reader of pods test guesses of a password. This is
-//! part of the server because a plugin would need the right to read all Secrets.
-use crate::{leader_loop::LeaderLoop, pod_references};
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, validate};
-use sampan_state::{Event, Snapshot};
+//! A version is uid and generation: a digest of the content would let every reader of pods test guesses of a password. The
+//! controller `restart-on-change` updates the list in the same format.
+use crate::pod_references;
+use sampan_api::{ApiError, Cause, Key, Object, validate};
+use sampan_state::Snapshot;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 const ENABLED: &str = "sampan.dev/restart-on-change";
 
@@ -16,39 +17,12 @@ const VERSIONS: &str = "sampan.dev/config-versions";
 
 const WORKLOADS: [&str; 3] = ["deployments.apps", "statefulsets.apps", "daemonsets.apps"];
 
-pub const LOOP: LeaderLoop = LeaderLoop {
-    name: "restart on change",
-    resources: &["configmaps", "secrets", WORKLOADS[0], WORKLOADS[1], WORKLOADS[2]],
-    is_relevant,
-    // The objects of one `apply` cause one rollout.
-    debounce: Duration::from_millis(500),
-    plans,
-};
-
-fn is_relevant(event: &Event) -> bool {
-    !WORKLOADS.contains(&&*event.key.resource) || is_enabled(&event.object)
-}
-
 fn is_enabled(workload: &Object) -> bool {
     workload
         .metadata
         .annotations
         .get(ENABLED)
         .is_some_and(|value| value == "true")
-}
-
-fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
-    let mut plans = Vec::new();
-    for selection in WORKLOADS.map(Selection::of) {
-        for (key, workload) in state.list(&selection).filter(|(_, workload)| is_enabled(workload)) {
-            if let Some(versions) = new_versions(&key, &workload.field_value("spec")["template"], state) {
-                let patch = json!({"spec": {"template": {"metadata": {"annotations": {VERSIONS: versions}}}}});
-                let write = Write::new(key, Operation::Merge(patch));
-                plans.push(write.expecting(workload.metadata.resource_version).into());
-            }
-        }
-    }
-    Ok(plans)
 }
 
 /// Sets the versions in a valid object that is about to be written, so that no second rollout follows the write.

@@ -23,7 +23,6 @@ use crate::{
     policies::{EventRecorder, Policies},
     ranges,
     replica::{OpenError, ReplicaConfig, ReplicaHandle, holds_state},
-    restart_on_change,
     shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
     storage_migration, system_objects,
@@ -405,7 +404,6 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         flow_control::LOOP,
         system_objects::LOOP,
         crate::service_addresses::LOOP,
-        restart_on_change::LOOP,
         crate::quota_status::LOOP,
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));

@@ -12,6 +12,7 @@ mod costly_requests;
 mod custom_conversion;
 mod custom_resources;
 mod custom_schemas;
+mod default_plugins;
 mod dual_stack;
 mod evicting;
 mod images;

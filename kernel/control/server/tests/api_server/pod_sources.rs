@@ -1,5 +1,5 @@
 //! Tests of what follows a change of the ConfigMaps and Secrets of pods.
-use crate::test_server::{TestServer, config_map, deployment, pod, written};
+use crate::test_server::{TestServer, config_map, config_with, deployment, pod, written};
 use sampan_api::rpc::{self, objects_client::ObjectsClient, write_response::Outcome};
 use serde_json::{Value, json};
 use tonic::Code;
@@ -52,7 +52,7 @@ async fn a_node_watches_a_secret_only_while_one_of_its_pods_names_it() {
 
 #[tokio::test]
 async fn the_template_of_an_annotated_workload_changes_with_its_sources() {
-    let bench = TestServer::start().await;
+    let bench = TestServer::start_as(|dir| config_with("restart-on-change", dir)).await;
     let mut client = bench.objects();
     let annotated = |name: &str, value: &str| {
         let mut web = deployment(name, 1, "web:1");

@@ -4,7 +4,8 @@ use sampan_api::{
     dual_stack::ClusterRanges,
     rpc::{self, objects_client::ObjectsClient},
 };
-use sampan_server::{KeyPair, Server, ServerConfig, StartError};
+use sampan_sandbox::{Compiler, Precompiled};
+use sampan_server::{BuiltinPlugin, KeyPair, Server, ServerConfig, StartError};
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -20,23 +21,33 @@ pub fn config(dir: &Path) -> ServerConfig {
     config
 }
 
+/// Returns the configuration of a server with one of the built-in plugins.
+#[allow(unsafe_code)] // Wasmtime cannot check machine code.
+pub fn config_with(plugin: &'static str, dir: &Path) -> ServerConfig {
+    let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, plugin).unwrap();
+    ServerConfig {
+        builtin_plugins: vec![BuiltinPlugin::named(plugin, bytes).unwrap()],
+        // SAFETY: the build script of `sampan-builtin` made the table with Wasmtime.
+        compiler: Compiler::Here(unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) }),
+        ..config(dir)
+    }
+}
+
 impl TestServer {
     pub async fn start() -> Self {
         Self::start_with(None).await
     }
 
+    /// Starts a server with the configuration that a function returns for its directory.
+    pub async fn start_as(config: impl FnOnce(&Path) -> ServerConfig) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Some(Server::start(config(dir.path())).await.unwrap());
+        TestServer { server, dir }
+    }
+
     /// Starts a server of a cluster with these ranges of addresses.
     pub async fn start_with(ranges: Option<ClusterRanges>) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let config = ServerConfig {
-            ranges,
-            ..config(dir.path())
-        };
-        let server = Server::start(config).await.unwrap();
-        TestServer {
-            server: Some(server),
-            dir,
-        }
+        Self::start_as(|dir| ServerConfig { ranges, ..config(dir) }).await
     }
 
     pub fn server(&self) -> &Server {
@@ -44,6 +55,10 @@ impl TestServer {
     }
 
     pub async fn restart(&mut self) -> Result<(), StartError> {
+        self.restart_as(config).await
+    }
+
+    pub async fn restart_as(&mut self, config: impl FnOnce(&Path) -> ServerConfig) -> Result<(), StartError> {
         if let Some(server) = self.server.take() {
             server.shutdown().await;
         }

@@ -10,6 +10,12 @@ const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", crate::SYSTEM_NAMESPACE];
 /// Resources through which controllers keep nodes and Services working.
 const KEPT_BY_CONTROLLERS: [&str; 4] = ["nodes", "endpoints", "endpointslices.discovery.k8s.io", "events"];
 
+/// Controllers that act for the servers, each with the resources that it writes without a review.
+const ACTING_FOR_SERVERS: &[(&str, &[&str])] = &[(
+    "restart-on-change-controller",
+    &["deployments.apps", "statefulsets.apps", "daemonsets.apps"],
+)];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Create,
@@ -83,7 +89,13 @@ impl<'a> Request<'a> {
         matches!(self.resource().1, GROUP | "sampan.dev")
             || self.who.server().is_some()
             || (self.who.node().is_some() && !is_of_pod(Operation::Create))
-            || (self.by_controller && heals)
+            || (self.by_controller && (heals || self.acts_for_servers()))
+    }
+
+    fn acts_for_servers(&self) -> bool {
+        let account = self.who.user.rsplit(':').next();
+        let mut known = ACTING_FOR_SERVERS.iter();
+        known.any(|(name, resources)| account == Some(*name) && resources.contains(&&*self.key.resource))
     }
 
     /// Returns whether the request passes a webhook that fails, whatever its `failurePolicy`: the webhook's own pods may depend

@@ -1,0 +1,195 @@
+//! The controller `restart-on-change`: rolls out an annotated workload when one of its ConfigMaps or Secrets changes.
+//!
+//! The pod template lists the versions of these objects in an annotation, so that a change of one is a change of the template.
+//! The servers set the same list when they admit a write of the workload.
+use sampan_sdk::{
+    Value,
+    controller::{Access, Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    serde_json::json,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+const ENABLED: &str = "sampan.dev/restart-on-change";
+
+/// The annotation of the template, with uid and generation of each object: `configmaps/app=UID.3,secrets/db=UID.1`.
+const VERSIONS: &str = "sampan.dev/config-versions";
+
+const WORKLOADS: [&str; 3] = ["deployments.apps", "statefulsets.apps", "daemonsets.apps"];
+
+/// For each resource that a pod can name: its volume source, the name in that source, and its references in `envFrom` and `env`.
+const SOURCES: [(&str, [&str; 4]); 2] = [
+    ("configmaps", ["configMap", "name", "configMapRef", "configMapKeyRef"]),
+    ("secrets", ["secret", "secretName", "secretRef", "secretKeyRef"]),
+];
+
+/// The objects of one `apply` cause one rollout.
+const DEBOUNCE_MS: u64 = 500;
+
+/// The resource of the keys that stand for all workloads of a namespace.
+const NAMESPACE: &str = "workloads";
+
+/// The end of a name in the key that updates a workload. The workload's own key only starts the delay.
+const DUE: &str = "/versions";
+
+#[derive(Default)]
+pub struct RestartOnChange;
+
+impl Controller for RestartOnChange {
+    fn describe() -> Description {
+        description(
+            "restart-on-change",
+            env!("CARGO_PKG_VERSION"),
+            "Rolls out annotated workloads when their ConfigMaps or Secrets change.",
+        )
+    }
+
+    fn watches() -> Vec<Watch> {
+        let sources = SOURCES.map(|(resource, _)| resource);
+        WORKLOADS.into_iter().chain(sources).map(Watch::For).collect()
+    }
+
+    fn access() -> Option<Access> {
+        Some(Access {
+            reads: &[],
+            writes: &WORKLOADS,
+        })
+    }
+
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        let due = |key: &Key| Key::new(&key.resource, &key.namespace, &format!("{}{DUE}", key.name));
+        if key.resource == NAMESPACE {
+            for resource in WORKLOADS {
+                let query = Query::in_namespace(resource, &key.namespace).only(&["metadata.annotations"]);
+                for workload in snapshot.list(&query).into_iter().filter(is_enabled) {
+                    plan.requeue_after(&due(&workload.key), 0);
+                }
+            }
+        } else if !WORKLOADS.contains(&key.resource.as_str()) {
+            plan.requeue_after(&Key::new(NAMESPACE, &key.namespace, ""), DEBOUNCE_MS);
+        } else if let Some(name) = key.name.strip_suffix(DUE) {
+            let workload = snapshot.get(&Key::new(&key.resource, &key.namespace, name));
+            if let Some(workload) = workload.filter(is_enabled) {
+                update(&mut plan, &workload, snapshot);
+            }
+        } else if snapshot.get(key).as_ref().is_some_and(is_enabled) {
+            plan.requeue_after(&due(key), DEBOUNCE_MS);
+        }
+        Ok(plan)
+    }
+}
+
+fn is_enabled(workload: &Object) -> bool {
+    workload.annotation(ENABLED) == Some("true")
+}
+
+/// Writes the current versions to the template. A deleted object keeps its last version, since new pods might not start
+/// without it.
+fn update(plan: &mut Plan, workload: &Object, snapshot: &dyn Snapshot) {
+    let template = &workload.spec()["template"];
+    let listed = template["metadata"]["annotations"][VERSIONS]
+        .as_str()
+        .unwrap_or_default();
+    let last: BTreeMap<_, _> = listed.split(',').filter_map(|entry| entry.split_once('=')).collect();
+    let mut entries = BTreeSet::new();
+    for (resource, fields) in SOURCES {
+        for name in names(&template["spec"], fields) {
+            let path = format!("{resource}/{name}");
+            entries.extend(match snapshot.get(&Key::new(resource, &workload.key.namespace, name)) {
+                Some(source) => Some(format!("{path}={}.{}", source.uid(), source.generation())),
+                None => last.get(path.as_str()).map(|version| format!("{path}={version}")),
+            });
+        }
+    }
+    let current = Vec::from_iter(entries).join(",");
+    if current != listed {
+        plan.patch(
+            workload,
+            json!({"spec": {"template": {"metadata": {"annotations": {VERSIONS: current}}}}}),
+        );
+    }
+}
+
+/// Returns the objects of one resource that the spec of a pod names in its volumes and environment.
+fn names<'a>(spec: &'a Value, [source, name, all_keys, one_key]: [&str; 4]) -> BTreeSet<&'a str> {
+    let items = |list: &'a Value| list.as_array().into_iter().flatten();
+    let mut found = Vec::new();
+    for volume in items(&spec["volumes"]) {
+        found.push(&volume[source][name]);
+        found.extend(items(&volume["projected"]["sources"]).map(|part| &part[source]["name"]));
+    }
+    for list in ["containers", "initContainers", "ephemeralContainers"] {
+        for container in items(&spec[list]) {
+            found.extend(items(&container["env"]).map(|variable| &variable["valueFrom"][one_key]["name"]));
+            found.extend(items(&container["envFrom"]).map(|from| &from[all_keys]["name"]));
+        }
+    }
+    found.into_iter().filter_map(Value::as_str).collect()
+}
+
+sampan_sdk::export_controller!(RestartOnChange);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::controller::{FakeSnapshot, Operation};
+
+    fn object(resource: &str, name: &str, json: Value) -> Object {
+        Object::new(Key::new(resource, "default", name), 7, json)
+    }
+
+    fn cluster(enabled: &str, listed: &str) -> FakeSnapshot {
+        let spec = json!({
+            "volumes": [{"secret": {"secretName": "word"}}, {"projected": {"sources": [{"configMap": {"name": "gone"}}]}}],
+            "containers": [{"envFrom": [{"configMapRef": {"name": "conf"}}, {"secretRef": {"name": "word"}}]}],
+        });
+        let template = json!({"metadata": {"annotations": {VERSIONS: listed}}, "spec": spec});
+        let web = json!({"metadata": {"annotations": {ENABLED: enabled}}, "spec": {"template": template}});
+        FakeSnapshot::new(vec![
+            object("deployments.apps", "web", web),
+            object("configmaps", "conf", json!({"metadata": {"uid": "c", "generation": 2}})),
+            object("secrets", "word", json!({"metadata": {"uid": "s", "generation": 1}})),
+        ])
+    }
+
+    /// Follows the requeues of a change. Returns their delay, and the lists that are written.
+    fn after_change(resource: &str, name: &str, snapshot: &FakeSnapshot) -> (u64, Vec<Value>) {
+        let (mut keys, mut delay, mut written) = (vec![(Key::new(resource, "default", name), 0)], 0, Vec::new());
+        while let Some((key, after)) = keys.pop() {
+            let plan = RestartOnChange.reconcile(&key, snapshot, 0).unwrap();
+            delay += after;
+            keys.extend(plan.wake_ups);
+            for write in plan.writes {
+                let Operation::Patch(patch) = write.operation else {
+                    panic!("{write:?}")
+                };
+                assert_eq!(write.expect, 7);
+                written.push(patch["spec"]["template"]["metadata"]["annotations"][VERSIONS].clone());
+            }
+        }
+        (delay, written)
+    }
+
+    #[test]
+    fn an_outdated_list_is_replaced_after_the_delay_and_keeps_deleted_objects() {
+        let snapshot = cluster("true", "configmaps/conf=c.1,configmaps/gone=g.4");
+        let expected = vec![json!("configmaps/conf=c.2,configmaps/gone=g.4,secrets/word=s.1")];
+        for (resource, name) in [("configmaps", "conf"), ("secrets", "word"), ("deployments.apps", "web")] {
+            assert_eq!(after_change(resource, name, &snapshot), (DEBOUNCE_MS, expected.clone()));
+        }
+    }
+
+    #[test]
+    fn current_workloads_and_those_without_the_annotation_stay() {
+        for snapshot in [
+            cluster("true", "configmaps/conf=c.2,secrets/word=s.1"),
+            cluster("false", ""),
+        ] {
+            assert!(after_change("configmaps", "conf", &snapshot).1.is_empty());
+        }
+        assert_eq!(
+            after_change("deployments.apps", "web", &cluster("false", "")),
+            (0, Vec::new())
+        );
+    }
+}
