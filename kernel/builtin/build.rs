@@ -52,6 +52,7 @@ const PLUGINS: &[&str] = &[
     "volume-image",
     "volume-shared",
     "restart-on-change",
+    "service-addresses",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.

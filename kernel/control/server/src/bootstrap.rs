@@ -87,7 +87,7 @@ pub async fn bootstrap(
     }
     // They depend on the objects above. A server at its quota must start without them; its loop tries again.
     let mut plans = system_objects::plans(&replica.snapshot())?;
-    plans.extend(crate::service_addresses::plans(&replica.snapshot())?);
+    plans.extend(crate::service_addresses::default_cidr(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
     plans.extend(kept_objects::plans(tokens, &replica.snapshot())?);
     plans.extend(aggregation::plans(&replica.snapshot())?);

@@ -403,7 +403,6 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         aggregation::LOOP,
         flow_control::LOOP,
         system_objects::LOOP,
-        crate::service_addresses::LOOP,
         crate::quota_status::LOOP,
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));

@@ -1,9 +1,10 @@
 //! Tests of RuntimeClasses, the ranges and addresses of Services, PodTemplates, and the kinds that are only stored.
-use crate::test_server::{Client, TestServer, pod, written};
+use crate::test_server::{Client, TestServer, config_with, pod, written};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Write, dual_stack::ClusterRanges, rpc::PatchType,
     runtime_class::HANDLER_ANNOTATION,
 };
+use sampan_server::ServerConfig;
 use serde_json::{Value, json};
 
 fn object(api_version: &str, kind: &str, name: &str, mut fields: Value) -> Value {
@@ -91,7 +92,11 @@ async fn pods_get_what_their_runtime_class_has() {
 #[tokio::test]
 async fn the_ranges_and_addresses_of_services_are_the_real_ones() {
     let ranges = ClusterRanges::read("10.8.0.0/16,fd00:8::/56", "10.9.0.0/20,fd00:9::/112").unwrap();
-    let test = TestServer::start_with(Some(ranges)).await;
+    let test = TestServer::start_as(|dir| ServerConfig {
+        ranges: Some(ranges),
+        ..config_with("service-addresses", dir)
+    })
+    .await;
     let mut client = test.objects();
     let default = client.get("servicecidrs", "kubernetes").await.unwrap();
     assert_eq!(default["spec"]["cidrs"], json!(["10.9.0.0/20", "fd00:9::/112"]));

@@ -11,10 +11,16 @@ const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", crate::SYSTEM_NAMESPACE];
 const KEPT_BY_CONTROLLERS: [&str; 4] = ["nodes", "endpoints", "endpointslices.discovery.k8s.io", "events"];
 
 /// Controllers that act for the servers, each with the resources that it writes without a review.
-const ACTING_FOR_SERVERS: &[(&str, &[&str])] = &[(
-    "restart-on-change-controller",
-    &["deployments.apps", "statefulsets.apps", "daemonsets.apps"],
-)];
+const ACTING_FOR_SERVERS: &[(&str, &[&str])] = &[
+    (
+        "service-addresses-controller",
+        &["servicecidrs.networking.k8s.io", "ipaddresses.networking.k8s.io"],
+    ),
+    (
+        "restart-on-change-controller",
+        &["deployments.apps", "statefulsets.apps", "daemonsets.apps"],
+    ),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {

@@ -1,0 +1,228 @@
+//! The controller `service-addresses`: shows the ranges and addresses of Services as objects, the ServiceCIDR `kubernetes` and
+//! an IPAddress for each cluster IP.
+//!
+//! The servers decide which Service has an address. These objects follow the Services, so no write waits for one.
+use sampan_sdk::{
+    Value,
+    controller::{
+        Access, Controller, Description, Key, Object, Operation, Plan, Query, Snapshot, Watch, Write, description,
+    },
+    serde_json::json,
+    time,
+};
+use std::{collections::BTreeMap, net::IpAddr};
+
+const SERVICES: &str = "services";
+const CIDRS: &str = "servicecidrs.networking.k8s.io";
+const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
+const CLUSTERS: &str = "clusters.sampan.dev";
+
+/// The ServiceCIDR with the cluster's ranges.
+const DEFAULT_CIDR: &str = "kubernetes";
+
+/// The range of a cluster whose Cluster object names none.
+const DEFAULT_RANGE: &str = "10.96.0.0/12";
+
+/// The feature level from which on the servers store both kinds.
+const LEVEL: u64 = 10;
+
+/// The resource of the key that compares all Services with all IPAddresses. The key of a deleted Service does not name its
+/// addresses.
+const ALL: &str = "addresses";
+
+/// The changes within this time share one comparison.
+const DEBOUNCE_MS: u64 = 1000;
+
+/// The maximum number of writes in a plan.
+const MAX_BATCH: usize = 500;
+
+#[derive(Default)]
+pub struct ServiceAddresses;
+
+impl Controller for ServiceAddresses {
+    fn describe() -> Description {
+        description(
+            "service-addresses",
+            env!("CARGO_PKG_VERSION"),
+            "Keeps the default ServiceCIDR, and an IPAddress for each cluster IP.",
+        )
+    }
+
+    fn watches() -> Vec<Watch> {
+        [SERVICES, CIDRS, ADDRESSES, CLUSTERS].map(Watch::For).into()
+    }
+
+    fn access() -> Option<Access> {
+        Some(Access {
+            reads: &[],
+            writes: &[CIDRS, ADDRESSES],
+        })
+    }
+
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        if key.resource != ALL {
+            plan.requeue_after(&Key::new(ALL, "", ""), DEBOUNCE_MS);
+            return Ok(plan);
+        }
+        let clusters = snapshot.list(&Query::all(CLUSTERS));
+        let status = clusters.first().map_or(&Value::Null, Object::status);
+        if status["level"].as_u64() < Some(LEVEL) {
+            return Ok(plan);
+        }
+        let ranges = status["ranges"]["services"].as_str().unwrap_or(DEFAULT_RANGE);
+        let ranges: Vec<&str> = ranges.split(',').collect();
+        update_cidrs(&mut plan, &ranges, snapshot, now_ms);
+        update_addresses(&mut plan, &ranges, snapshot);
+        if plan.writes.len() > MAX_BATCH {
+            plan.writes.truncate(MAX_BATCH);
+            plan.requeue_after(key, 0);
+        }
+        Ok(plan)
+    }
+}
+
+/// Creates the default ServiceCIDR, and gives each one the condition `Ready`.
+fn update_cidrs(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot, now_ms: u64) {
+    let mut cidrs = snapshot.list(&Query::all(CIDRS));
+    if cidrs.iter().all(|cidr| cidr.name() != DEFAULT_CIDR) {
+        let cidr = json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
+            "metadata": {"name": DEFAULT_CIDR}, "spec": {"cidrs": ranges}});
+        plan.create(CIDRS, "", cidr.clone());
+        cidrs.push(Object::new(Key::new(CIDRS, "", DEFAULT_CIDR), 0, cidr));
+    }
+    for cidr in cidrs.into_iter().filter(|cidr| cidr.condition("Ready").is_none()) {
+        let mut conditions = cidr.status()["conditions"].as_array().cloned().unwrap_or_default();
+        conditions.push(json!({"type": "Ready", "status": "True", "reason": "InUse",
+            "message": "Services get addresses of these ranges", "lastTransitionTime": time::format(now_ms)}));
+        plan.writes.push(Write {
+            key: cidr.key,
+            operation: Operation::PatchStatus(json!({"status": {"conditions": conditions}})),
+            expect: cidr.revision,
+        });
+    }
+}
+
+/// Deletes the IPAddresses within the ranges that name a wrong Service, and creates the missing ones.
+fn update_addresses(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot) {
+    let mut holders = BTreeMap::<IpAddr, Key>::new();
+    for service in snapshot.list(&Query::all(SERVICES).only(&["spec.clusterIP", "spec.clusterIPs"])) {
+        let spec = service.spec();
+        let texts = spec["clusterIPs"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .chain([&spec["clusterIP"]]);
+        let addresses = texts.filter_map(|text| text.as_str()?.parse().ok());
+        holders.extend(addresses.map(|address| (address, service.key.clone())));
+    }
+    for stored in snapshot.list(&Query::all(ADDRESSES).only(&["metadata.deletionTimestamp", "spec"])) {
+        let Ok(address) = stored.name().parse() else { continue };
+        // If another Service has the address now, the next call creates its object.
+        let is_current = holders
+            .remove(&address)
+            .is_some_and(|holder| spec_for(&holder) == *stored.spec());
+        if !is_current && !stored.is_deleting() && ranges.iter().any(|range| contains(range, address)) {
+            plan.delete(&stored);
+        }
+    }
+    for (address, holder) in holders.into_iter().take(MAX_BATCH + 1) {
+        let labels = json!({
+            "ipaddress.kubernetes.io/ip-family": if address.is_ipv4() { "IPv4" } else { "IPv6" },
+            "ipaddress.kubernetes.io/managed-by": "servers.sampan.dev",
+        });
+        let object = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
+            "metadata": {"name": address.to_string(), "labels": labels}, "spec": spec_for(&holder)});
+        plan.create(ADDRESSES, "", object);
+    }
+}
+
+fn spec_for(service: &Key) -> Value {
+    json!({"parentRef": {"resource": SERVICES, "namespace": service.namespace, "name": service.name}})
+}
+
+/// Returns whether a range such as `10.96.0.0/12` contains an address.
+fn contains(range: &str, address: IpAddr) -> bool {
+    let Some((first, prefix)) = range.split_once('/') else {
+        return false;
+    };
+    let common_bits = match (first.parse(), address) {
+        (Ok(IpAddr::V4(first)), IpAddr::V4(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
+        (Ok(IpAddr::V6(first)), IpAddr::V6(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    prefix.parse().is_ok_and(|prefix: u32| prefix <= common_bits)
+}
+
+sampan_sdk::export_controller!(ServiceAddresses);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::{controller::FakeSnapshot, testing::object};
+
+    fn cluster(status: &Value, mut objects: Vec<Object>) -> FakeSnapshot {
+        objects.push(Object::new(
+            Key::new(CLUSTERS, "", "cluster"),
+            1,
+            json!({"status": status}),
+        ));
+        FakeSnapshot::new(objects)
+    }
+
+    fn address(name: &str, service: &str) -> Object {
+        let spec = spec_for(&Key::new(SERVICES, "default", service));
+        Object::new(Key::new(ADDRESSES, "", name), 1, json!({"spec": spec}))
+    }
+
+    /// Applies one comparison. Returns its number of writes.
+    fn compare(snapshot: &mut FakeSnapshot) -> usize {
+        let plan = ServiceAddresses.reconcile(&Key::new(ALL, "", ""), snapshot, 0).unwrap();
+        snapshot.apply(&plan);
+        plan.writes.len()
+    }
+
+    #[test]
+    fn addresses_within_the_ranges_follow_the_services() {
+        let status = json!({"level": 10, "ranges": {"services": "10.9.0.0/20,fd00:9::/112"}});
+        let objects = vec![
+            object(
+                SERVICES,
+                "web",
+                json!({"clusterIP": "10.9.0.7", "clusterIPs": ["10.9.0.7", "fd00:9::7"]}),
+            ),
+            object(SERVICES, "headless", json!({"clusterIP": "None"})),
+            address("10.9.0.7", "former"),
+            address("10.9.15.255", "deleted"),
+            address("10.9.16.0", "outside"),
+        ];
+        let mut snapshot = cluster(&status, objects);
+        assert_eq!([(); 3].map(|()| compare(&mut snapshot)), [5, 1, 0]);
+        let stored = snapshot.list(&Query::all(ADDRESSES));
+        let found = stored
+            .iter()
+            .map(|one| (one.name(), one.spec()["parentRef"]["name"].as_str().unwrap()));
+        assert_eq!(
+            Vec::from_iter(found),
+            [("10.9.0.7", "web"), ("10.9.16.0", "outside"), ("fd00:9::7", "web")]
+        );
+        let cidr = snapshot.get(&Key::new(CIDRS, "", DEFAULT_CIDR)).unwrap();
+        assert_eq!(cidr.spec()["cidrs"], json!(["10.9.0.0/20", "fd00:9::/112"]));
+        assert!(cidr.has_condition("Ready", "True"));
+    }
+
+    #[test]
+    fn many_addresses_take_several_plans_and_a_lower_level_gets_none() {
+        let service = |n: u32| {
+            object(
+                SERVICES,
+                &format!("s{n}"),
+                json!({"clusterIP": format!("10.96.{}.{}", n / 256, n % 256)}),
+            )
+        };
+        let services: Vec<Object> = (0..600).map(service).collect();
+        assert_eq!(compare(&mut cluster(&json!({"level": 9}), services.clone())), 0);
+        let mut snapshot = cluster(&json!({"level": 11}), services);
+        assert_eq!([(); 3].map(|()| compare(&mut snapshot)), [MAX_BATCH, 102, 0]);
+    }
+}
