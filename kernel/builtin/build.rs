@@ -53,6 +53,7 @@ const PLUGINS: &[&str] = &[
     "volume-shared",
     "restart-on-change",
     "service-addresses",
+    "ingress-events",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.

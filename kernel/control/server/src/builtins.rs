@@ -27,7 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub const BUILTIN: &str = "sampan.dev/builtin";
 
 /// The built-in plugins whose slots are never empty: without an active Plugin object, the binary's component decides.
-const DEFAULTS: &[&str] = &["restart-on-change", "service-addresses"];
+const DEFAULTS: &[&str] = &["restart-on-change", "service-addresses", "ingress-events"];
 
 /// A plugin built into the binary.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,6 @@ mod disk_usage;
 mod error;
 mod event_ttl;
 pub mod features;
-mod ingress_events;
 mod leader_loop;
 mod membership;
 pub mod metrics;
@@ -37,6 +36,7 @@ pub mod snapshot_schedule;
 mod storage_classes;
 mod storage_migration;
 mod system_objects;
+mod tls_secrets;
 mod transport_threads;
 pub mod webhooks;
 

@@ -15,7 +15,7 @@ use crate::{
     builtins,
     certificate::OwnCertificate,
     error::cannot_write,
-    event_ttl, ingress_events,
+    event_ttl,
     membership::{self, pod_range, removal},
     peers::{AddressBook, LocalMember, Peers, members},
     pki::{Authority, PkiError, private_dir, read_small, write_private},
@@ -395,9 +395,6 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let (_, replica, closing) = parts();
     let storing = builtins::components::store_later(replica, api.engine.precompiled(), closing);
     tasks.push(tokio::spawn(storing));
-    let (_, replica, closing) = parts();
-    let events = api.events.of("ingress");
-    tasks.push(tokio::spawn(ingress_events::report_problems(replica, events, closing)));
     for leader_loop in [
         crate::custom::cleanup::LOOP,
         aggregation::LOOP,

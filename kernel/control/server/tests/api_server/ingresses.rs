@@ -1,5 +1,5 @@
 //! Tests of the events for Ingresses with problems.
-use crate::test_server::{Client, TestServer, json_of, selection};
+use crate::test_server::{Client, TestServer, config_with, json_of, selection};
 use sampan_api::rpc;
 use sampan_server::KeyPair;
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ async fn until_told(client: &mut Client, wanted: &[&str]) {
 
 #[tokio::test]
 async fn each_problem_of_an_ingress_is_reported_once() {
-    let mut bench = TestServer::start().await;
+    let mut bench = TestServer::start_as(|dir| config_with("ingress-events", dir)).await;
     let mut client = bench.objects();
     let pair = bench.server().authority().issue_admin().unwrap();
     let other = bench.server().authority().issue_admin().unwrap();
@@ -105,7 +105,10 @@ async fn each_problem_of_an_ingress_is_reported_once() {
     wanted.sort();
     until_told(&mut client, &wanted).await;
     // The next leader reports persisting problems again, which raises their count, but not solved ones.
-    bench.restart().await.unwrap();
+    bench
+        .restart_as(|dir| config_with("ingress-events", dir))
+        .await
+        .unwrap();
     let again: Vec<String> = wanted
         .iter()
         .map(|line| match line {

@@ -96,6 +96,7 @@ impl SnapshotReader for RevisionReader {
     fn get(&self, key: &Key) -> Option<Arc<Object>> {
         let not_stored = || discovery::document(key, &self.snapshot).or_else(|| self.samples.get(key).cloned());
         let found = self.snapshot.get(key).or_else(not_stored);
+        let found = found.or_else(|| crate::tls_secrets::document(key, &self.snapshot));
         found.or_else(|| custom_target::document(key, &self.snapshot))
     }
 

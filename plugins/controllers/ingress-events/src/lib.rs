@@ -1,0 +1,192 @@
+//! The controller `ingress-events`: records warning events for Ingresses whose class, certificates or Services cannot be used.
+//!
+//! Every node serves all Ingresses, so the leader reports once for all. The plugins on the nodes decide how requests are served.
+mod problems;
+
+use problems::{CLASSES, Certificates, Problem};
+use sampan_sdk::controller::{Access, Controller, Description, Key, Plan, Query, Snapshot, Watch, description};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
+
+const INGRESSES: &str = "ingresses.networking.k8s.io";
+
+/// The resource of the keys that check an Ingress, or without a name all of a namespace. Other keys only start the delay.
+const CHECKS: &str = "checks";
+
+/// Delay before a check: an Ingress, its Service and its Secret are usually created together, in any order.
+const DEBOUNCE_MS: u64 = 1000;
+
+/// Interval after which a persisting problem is reported again, since events expire.
+const REPEAT_MS: u64 = 30 * 60 * 1000;
+
+/// The result of an Ingress's last check.
+#[derive(Default)]
+struct Checked {
+    /// The time at which each problem is reported again.
+    reported: BTreeMap<Problem, u64>,
+    certificates: Certificates,
+}
+
+#[derive(Default)]
+pub struct IngressEvents {
+    /// A fresh instance, like a new leader, reports the persisting problems again.
+    checked: RefCell<BTreeMap<Key, Checked>>,
+}
+
+impl Controller for IngressEvents {
+    fn describe() -> Description {
+        description(
+            "ingress-events",
+            env!("CARGO_PKG_VERSION"),
+            "Reports Ingresses whose class, certificates or Services cannot be used.",
+        )
+    }
+
+    fn watches() -> Vec<Watch> {
+        [INGRESSES, CLASSES, "secrets", "services"].map(Watch::For).into()
+    }
+
+    fn access() -> Option<Access> {
+        Some(Access::default())
+    }
+
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        let keys = |query: Query| {
+            snapshot
+                .list(&query.only(&["kind"]))
+                .into_iter()
+                .map(|ingress| ingress.key)
+        };
+        match key.resource.as_str() {
+            CHECKS if key.name.is_empty() => {
+                for ingress in keys(Query::in_namespace(INGRESSES, &key.namespace)) {
+                    plan.requeue_after(&Key::new(CHECKS, &key.namespace, &ingress.name), 0);
+                }
+            }
+            CHECKS => self.check(&mut plan, key, snapshot, now_ms),
+            INGRESSES => plan.requeue_after(&Key::new(CHECKS, &key.namespace, &key.name), DEBOUNCE_MS),
+            CLASSES => {
+                for namespace in keys(Query::all(INGRESSES))
+                    .map(|key| key.namespace)
+                    .collect::<BTreeSet<_>>()
+                {
+                    plan.requeue_after(&Key::new(CHECKS, &namespace, ""), DEBOUNCE_MS);
+                }
+            }
+            _ => plan.requeue_after(&Key::new(CHECKS, &key.namespace, ""), DEBOUNCE_MS),
+        }
+        Ok(plan)
+    }
+}
+
+impl IngressEvents {
+    fn check(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) {
+        let mut all = self.checked.borrow_mut();
+        let ingress = snapshot.get(&Key::new(INGRESSES, &key.namespace, &key.name));
+        let Some(ingress) = ingress.filter(|ingress| !ingress.is_deleting()) else {
+            all.remove(key);
+            return;
+        };
+        let Checked { reported, certificates } = all.entry(key.clone()).or_default();
+        let problems = problems::of(&ingress, snapshot, certificates);
+        reported.retain(|problem, again| *again > now_ms && problems.contains(problem));
+        for problem in problems {
+            reported.entry(problem).or_insert_with_key(|problem| {
+                plan.warning(&ingress, problem.reason, problem.message.clone());
+                now_ms + REPEAT_MS
+            });
+        }
+        if let Some(again) = reported.values().min() {
+            plan.requeue_after(key, again - now_ms);
+        }
+    }
+}
+
+sampan_sdk::export_controller!(IngressEvents);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::{
+        Value,
+        controller::{FakeSnapshot, Object},
+        serde_json::json,
+        testing::object,
+    };
+
+    fn ingress(class: &str, port: &Value) -> Object {
+        let backend = json!({"service": {"name": "web", "port": port}});
+        let spec = json!({"ingressClassName": class, "tls": [{"secretName": "tls"}], "defaultBackend": backend,
+            "rules": [{"http": {"paths": [{"backend": backend}]}}]});
+        object(INGRESSES, "shop", spec)
+    }
+
+    /// Returns the events that follow the change of a Service.
+    fn events(controller: &IngressEvents, objects: &[Object], now_ms: u64) -> Vec<String> {
+        let (snapshot, mut events) = (FakeSnapshot::new(objects.to_vec()), Vec::new());
+        let mut keys = vec![(Key::new("services", "default", "web"), 0)];
+        while let Some((key, _)) = keys.pop() {
+            let plan = controller.reconcile(&key, &snapshot, now_ms).unwrap();
+            keys.extend(plan.wake_ups.into_iter().filter(|(_, after)| *after <= DEBOUNCE_MS));
+            events.extend(
+                plan.events
+                    .iter()
+                    .map(|event| format!("{}: {}", event.reason, event.message)),
+            );
+        }
+        events
+    }
+
+    #[test]
+    fn a_problem_is_reported_once_and_again_after_the_interval() {
+        let (controller, objects) = (IngressEvents::default(), [ingress("sampan", &json!({"number": 80}))]);
+        let expected = [
+            "SecretMissing: no certificate is served: Secret \"tls\" not found",
+            "ServiceMissing: requests get status 503: Service \"web\" not found",
+        ];
+        assert_eq!(events(&controller, &objects, 0), expected);
+        assert!(events(&controller, &objects, 5000).is_empty());
+        assert_eq!(events(&controller, &objects, REPEAT_MS), expected);
+    }
+
+    #[test]
+    fn ports_and_certificates_must_be_usable() {
+        let ports = json!({"ports": [{"name": "http", "port": 80}, {"port": 53, "protocol": "UDP"}]});
+        let found = |port: Value, problem: Value| {
+            let check = Object::new(
+                Key::new("secrets", "default", "tls/certificate"),
+                1,
+                json!({"problem": problem}),
+            );
+            let (secret, service) = (
+                object("secrets", "tls", Value::Null),
+                object("services", "web", ports.clone()),
+            );
+            events(
+                &IngressEvents::default(),
+                &[ingress("", &port), secret, check, service],
+                0,
+            )
+        };
+        assert!(found(json!({"name": "http"}), Value::Null).is_empty());
+        assert_eq!(
+            found(json!({"number": 53}), json!("it has no tls.key")),
+            [
+                "SecretInvalid: no new certificate is served: Secret \"tls\" is invalid: it has no tls.key",
+                "ServicePortMissing: requests get status 503: Service \"web\" has no TCP port 53",
+            ]
+        );
+    }
+
+    #[test]
+    fn an_ingress_of_another_class_is_reported_only_if_the_class_is_missing() {
+        let mut objects = vec![ingress("nginx", &json!({"number": 80}))];
+        let found = events(&IngressEvents::default(), &objects, 0);
+        assert!(found.len() == 1 && found[0].starts_with("ClassMissing: "), "{found:?}");
+        objects.push(object(CLASSES, "nginx", json!({"controller": "example.com/nginx"})));
+        assert!(events(&IngressEvents::default(), &objects, 0).is_empty());
+    }
+}

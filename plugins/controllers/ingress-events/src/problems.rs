@@ -1,0 +1,133 @@
+//! Finds what keeps an Ingress from being served.
+use sampan_sdk::{
+    Value,
+    controller::{Key, Object, Query, Snapshot},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
+
+/// The Ingress class that Sampan serves, with the same rules as in the plugin `ingress`.
+const CLASS: &str = "sampan";
+const CONTROLLER: &str = "sampan.dev/ingress";
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+const DEFAULT_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
+
+/// Maximum number of problems reported for one Ingress.
+const MAX_PROBLEMS: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    pub reason: &'static str,
+    pub message: String,
+}
+
+/// The revision of each Secret of an Ingress, and why its certificate is unusable. The server's check of a key is expensive.
+pub type Certificates = BTreeMap<String, (u64, Option<String>)>;
+
+/// Returns the problems of an Ingress, and updates the results for its Secrets.
+pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
+    let classes = snapshot.list(&Query::all(CLASSES));
+    let mut names = ingress.spec()["ingressClassName"]
+        .as_str()
+        .into_iter()
+        .chain(ingress.annotation(CLASS_ANNOTATION));
+    let is_ours = match names.find(|name| !name.is_empty()) {
+        Some(name) => match classes.iter().find(|class| class.name() == name) {
+            Some(class) => is_served(class),
+            None if name == CLASS => true,
+            None => return vec![class_missing(name, &classes)],
+        },
+        None => {
+            // Of several default classes the newest counts, then the first by name.
+            let defaults = classes
+                .iter()
+                .rev()
+                .filter(|class| class.annotation(DEFAULT_ANNOTATION) == Some("true"));
+            defaults.max_by_key(|class| class.created_ms()).is_none_or(is_served)
+        }
+    };
+    if !is_ours {
+        return Vec::new();
+    }
+    let mut problems = of_secrets(ingress, snapshot, certificates);
+    problems.extend(of_services(ingress, snapshot));
+    problems.truncate(MAX_PROBLEMS);
+    problems
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn is_served(class: &Object) -> bool {
+    class.spec()["controller"] == CONTROLLER
+}
+
+fn class_missing(name: &str, classes: &[Object]) -> Problem {
+    let served = classes
+        .iter()
+        .find(|class| is_served(class))
+        .map_or(CLASS, Object::name);
+    Problem {
+        reason: "ClassMissing",
+        message: format!(
+            "requests get status 404: IngressClass \"{name}\" not found: set ingressClassName to \"{served}\", or \
+             create the class with the controller {CONTROLLER}"
+        ),
+    }
+}
+
+fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
+    let get = |name: &str| snapshot.get(&Key::new("secrets", &ingress.key.namespace, name));
+    let names = items(&ingress.spec()["tls"]).filter_map(|tls| tls["secretName"].as_str());
+    let (mut known, mut problems) = (std::mem::take(certificates), Vec::new());
+    for name in names.filter(|name| !name.is_empty()).collect::<BTreeSet<_>>() {
+        let Some(secret) = get(name) else {
+            problems.push(Problem {
+                reason: "SecretMissing",
+                message: format!("no certificate is served: Secret \"{name}\" not found"),
+            });
+            continue;
+        };
+        let why = match known.remove(name) {
+            Some((revision, why)) if revision == secret.revision => why,
+            _ => {
+                get(&format!("{name}/certificate")).and_then(|check| check.json["problem"].as_str().map(str::to_owned))
+            }
+        };
+        problems.extend(why.iter().map(|why| Problem {
+            reason: "SecretInvalid",
+            message: format!("no new certificate is served: Secret \"{name}\" is invalid: {why}"),
+        }));
+        certificates.insert(name.to_owned(), (secret.revision, why));
+    }
+    problems
+}
+
+fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
+    let paths = items(&ingress.spec()["rules"]).flat_map(|rule| items(&rule["http"]["paths"]));
+    let backends = [&ingress.spec()["defaultBackend"]]
+        .into_iter()
+        .chain(paths.map(|path| &path["backend"]));
+    let (mut seen, mut problems) = (BTreeSet::new(), Vec::new());
+    for backend in backends {
+        let (name, port) = (&backend["service"]["name"], &backend["service"]["port"]);
+        let (field, wanted) = match port["name"].as_str() {
+            Some(name) if !name.is_empty() => ("name", Value::from(name)),
+            _ => ("port", port["number"].as_i64().unwrap_or_default().into()),
+        };
+        let Some(name) = name.as_str().filter(|name| seen.insert((*name, wanted.to_string()))) else {
+            continue;
+        };
+        let is_wanted = |port: &Value| port[field] == wanted && port["protocol"].as_str().unwrap_or("TCP") == "TCP";
+        let (reason, what) = match snapshot.get(&Key::new("services", &ingress.key.namespace, name)) {
+            None => ("ServiceMissing", "not found".to_owned()),
+            Some(service) if items(&service.spec()["ports"]).any(is_wanted) => continue,
+            Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),
+        };
+        let message = format!("requests get status 503: Service \"{name}\" {what}");
+        problems.push(Problem { reason, message });
+    }
+    problems
+}
