@@ -54,6 +54,7 @@ const PLUGINS: &[&str] = &[
     "restart-on-change",
     "service-addresses",
     "ingress-events",
+    "pod-security",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.

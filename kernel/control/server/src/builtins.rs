@@ -26,8 +26,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
 pub const BUILTIN: &str = "sampan.dev/builtin";
 
+/// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
+pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
+
 /// The built-in plugins whose slots are never empty: without an active Plugin object, the binary's component decides.
-const DEFAULTS: &[&str] = &["restart-on-change", "service-addresses", "ingress-events"];
+const DEFAULTS: &[&str] = &[
+    "restart-on-change",
+    "service-addresses",
+    "ingress-events",
+    "pod-security",
+];
 
 /// A plugin built into the binary.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +67,7 @@ impl BuiltinPlugin {
             "statefulset" | "daemonset" | "cronjob" | "replication-controller" => {
                 (World::Controller, name, Mode::Active)
             }
+            "pod-security" => (World::Admission, POD_SECURITY_SLOT, Mode::Active),
             _ if DEFAULTS.contains(&name) => (World::Controller, name, Mode::Active),
             _ => return None,
         };

@@ -59,6 +59,8 @@ pub struct Policies {
     /// The metrics that controllers can read.
     pub(crate) samples: Arc<SampleStore>,
     pub(crate) admission: Arc<AdmissionPlugins>,
+    /// The admission slots with a default plugin. The chain calls each in a step of its own.
+    pub(crate) default_admission: Arc<AdmissionPlugins>,
     pub(crate) conversion: Arc<ConversionPlugins>,
     reviewer: Option<Reviewer>,
     registry: Arc<PluginRegistry>,
@@ -106,6 +108,12 @@ impl Policies {
             registry.clone(),
             events.of("plugins"),
         ));
+        let default_admission = Arc::new(AdmissionPlugins::of_slots(
+            true,
+            replica.clone(),
+            registry.clone(),
+            events.of("plugins"),
+        ));
         let conversion = Arc::new(ConversionPlugins::new(
             replica.clone(),
             registry.clone(),
@@ -113,6 +121,7 @@ impl Policies {
         ));
         let mut supervisor = PluginSupervisor {
             admission: admission.clone(),
+            default_admission: default_admission.clone(),
             conversion: conversion.clone(),
             reviewer: reviewer.clone(),
             samples: samples.clone(),
@@ -133,6 +142,7 @@ impl Policies {
         Policies {
             samples,
             admission,
+            default_admission,
             conversion,
             reviewer,
             registry,
@@ -226,6 +236,7 @@ fn join(thread: JoinHandle<()>) {
 /// Keeps the plugin registry in line with the Plugin objects, and starts a loop for each slot.
 struct PluginSupervisor {
     admission: Arc<AdmissionPlugins>,
+    default_admission: Arc<AdmissionPlugins>,
     conversion: Arc<ConversionPlugins>,
     reviewer: Option<Reviewer>,
     samples: Arc<SampleStore>,
@@ -278,7 +289,9 @@ impl PluginSupervisor {
             }
         }
         let mut failures = self.registry.reconcile_defaults(self.term);
+        self.default_admission.adopt(self.term);
         failures.extend(self.registry.reconcile(self.term));
+        self.default_admission.adopt(self.term);
         self.admission.adopt(self.term);
         self.conversion.adopt(self.term);
         let (transient, permanent) = failures

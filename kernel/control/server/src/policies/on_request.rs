@@ -69,14 +69,19 @@ pub struct Slot<P> {
 }
 
 impl<P> Slot<P> {
+    pub fn is(&self, slot: &str) -> bool {
+        self.slot == slot
+    }
+
     /// Returns the name of the active plugin.
     pub fn name(&self) -> &str {
         self.active.as_ref().map_or(&self.slot, |active| &active.member.name)
     }
 }
 
-/// The plugins of one world.
+/// The plugins of one world: those of the slots with a default plugin, or those of the others.
 pub struct RequestPlugins<P> {
+    has_defaults: bool,
     replica: ReplicaHandle,
     leadership: watch::Receiver<Option<u64>>,
     registry: Arc<PluginRegistry>,
@@ -87,22 +92,41 @@ pub struct RequestPlugins<P> {
 
 impl<P: RequestWorld> RequestPlugins<P> {
     pub(super) fn new(replica: ReplicaHandle, registry: Arc<PluginRegistry>, events: EventRecorder) -> Self {
-        let slots = registry.wanted_slots(P::WORLD).is_empty().then(Arc::default);
-        RequestPlugins {
+        Self::of_slots(false, replica, registry, events)
+    }
+
+    pub(super) fn of_slots(
+        has_defaults: bool,
+        replica: ReplicaHandle,
+        registry: Arc<PluginRegistry>,
+        events: EventRecorder,
+    ) -> Self {
+        let plugins = RequestPlugins {
+            has_defaults,
             leadership: replica.leadership(),
             replica,
             registry,
             events,
-            slots: watch::Sender::new(slots),
+            slots: watch::Sender::new(None),
             turns: Semaphore::new(MAX_CONCURRENT),
-        }
+        };
+        plugins
+            .slots
+            .send_replace(plugins.wanted_slots().is_empty().then(Arc::default));
+        plugins
+    }
+
+    fn wanted_slots(&self) -> Vec<String> {
+        let mut slots = self.registry.wanted_slots(P::WORLD);
+        slots.retain(|slot| self.registry.default_slots(P::WORLD).any(|default| default == slot) == self.has_defaults);
+        slots
     }
 
     /// Adopts the registry's assignments. A slot whose new plugin is not loaded keeps the one that it has.
     pub(super) fn adopt(&self, term: Option<u64>) {
         let (before, state) = (self.slots(), self.replica.snapshot());
         let (mut slots, mut deciding) = (Vec::new(), Vec::new());
-        for slot in self.registry.wanted_slots(P::WORLD) {
+        for slot in self.wanted_slots() {
             let assigned = self.registry.assignment(P::WORLD, &slot).borrow().clone();
             let former = before
                 .iter()
@@ -113,7 +137,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
                     .iter()
                     .any(|plugin| plugin.spec.mode == Mode::Active)
             };
-            if assigned.active.is_none() && has_active() {
+            if assigned.active.is_none() && (self.has_defaults || has_active()) {
                 if before.is_none() {
                     return;
                 }

@@ -1,7 +1,7 @@
 //! Tests of the audit log.
 use crate::{
     roles::{channel, client},
-    test_server::{TestServer, config, config_map},
+    test_server::{TestServer, config_map, config_with},
     tokens::{bearer, whoami},
 };
 use sampan_server::{Server, api_server::AuditConfig};
@@ -10,7 +10,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
 async fn start(max_bytes: u64) -> TestServer {
     let dir = tempfile::tempdir().unwrap();
-    let mut config = config(dir.path());
+    let mut config = config_with("pod-security", dir.path());
     let path = dir.path().join("audit.log");
     config.audit = Some(AuditConfig { path, max_bytes });
     let server = Some(Server::start(config).await.unwrap());

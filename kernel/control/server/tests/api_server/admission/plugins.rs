@@ -4,12 +4,16 @@ use crate::test_server::{TestServer, config_map, pod, written};
 use sampan_api::rpc::{self, plugins_client::PluginsClient};
 use serde_json::{Value, json};
 
-fn named(name: &str) -> rpc::PluginRequest {
+pub fn named(name: &str) -> rpc::PluginRequest {
     rpc::PluginRequest { name: name.to_owned() }
 }
 
 /// Loads `guardrails` with a config, or without one the hostile plugin, into the slot `rules`.
 async fn load(server: &TestServer, name: &str, config: Option<Value>) {
+    load_into("rules", server, name, config).await;
+}
+
+pub async fn load_into(slot: &str, server: &TestServer, name: &str, config: Option<Value>) {
     let bytes = match config {
         Some(_) => sampan_builtin::component(sampan_builtin::OTHERS, "guardrails"),
         None => sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-admission"),
@@ -17,7 +21,7 @@ async fn load(server: &TestServer, name: &str, config: Option<Value>) {
     let config = config.unwrap_or(json!({})).to_string();
     let header = rpc::PluginHeader {
         name: name.to_owned(),
-        slot: "rules".to_owned(),
+        slot: slot.to_owned(),
         config,
         ..Default::default()
     };
@@ -39,12 +43,12 @@ fn timed_reviews() -> u64 {
     count.unwrap().parse().unwrap()
 }
 
-async fn until_active(server: &TestServer, name: &str) {
+pub async fn until_active(server: &TestServer, name: &str) {
     let is_active = |plugin: &Value| plugin["status"]["conditions"][0]["status"] == "True";
     server.objects().until("plugins.sampan.dev", name, is_active).await;
 }
 
-async fn activate(server: &TestServer, name: &str) {
+pub async fn activate(server: &TestServer, name: &str) {
     PluginsClient::new(server.admin()).activate(named(name)).await.unwrap();
     until_active(server, name).await;
 }

@@ -1,8 +1,22 @@
 //! Pod Security levels.
-use super::{assert_refused, namespace, with, within};
-use crate::test_server::{TestServer, deployment, pod};
-use sampan_api::{Reason, rpc::PatchType};
+use super::{
+    assert_refused, namespace,
+    plugins::{activate, load_into, named, until_active},
+    with, within,
+};
+use crate::test_server::{TestServer, config_with, deployment, pod};
+use sampan_api::{
+    Reason,
+    rpc::{self, PatchType, plugins_client::PluginsClient},
+};
 use serde_json::{Value, json};
+
+const PLUGIN: &str = "pod-security";
+const SLOT: &str = "pod-security.kubernetes.io";
+
+async fn start() -> TestServer {
+    TestServer::start_as(|dir| config_with(PLUGIN, dir)).await
+}
 
 fn label(mode: &str, value: &str) -> Value {
     json!({format!("pod-security.kubernetes.io/{mode}"): value})
@@ -15,7 +29,7 @@ fn pod_with(spec: Value, context: Value) -> Value {
 
 #[tokio::test]
 async fn baseline_refuses_access_to_the_host() {
-    let server = TestServer::start().await;
+    let server = start().await;
     let mut client = server.objects();
     assert_refused(
         client.create(namespace("typo", label("enforce", "strict"))).await,
@@ -71,7 +85,7 @@ async fn baseline_refuses_access_to_the_host() {
 
 #[tokio::test]
 async fn restricted_refuses_pods_and_warns_of_templates() {
-    let server = TestServer::start().await;
+    let server = start().await;
     let mut client = server.objects();
     client
         .create(namespace("strict", label("enforce", "restricted")))
@@ -112,7 +126,7 @@ async fn restricted_refuses_pods_and_warns_of_templates() {
 
 #[tokio::test]
 async fn pods_from_before_a_level_stay_and_keep_their_images() {
-    let server = TestServer::start().await;
+    let server = start().await;
     let mut client = server.objects();
     client
         .create(pod_with(json!({}), json!({"privileged": true})))
@@ -144,7 +158,7 @@ async fn pods_from_before_a_level_stay_and_keep_their_images() {
 
 #[tokio::test]
 async fn a_pod_that_is_not_bound_cannot_be_made_privileged() {
-    let server = TestServer::start().await;
+    let server = start().await;
     let mut client = server.objects();
     let labelled = json!({"metadata": {"labels": label("enforce", "baseline")}});
     client
@@ -161,5 +175,108 @@ async fn a_pod_that_is_not_bound_cannot_be_made_privileged() {
             "violates PodSecurity",
         );
     }
+    server.stop().await;
+}
+
+/// Creates the namespaces `enforce` and `warn`, each with the level `baseline` in that mode.
+async fn create_namespaces(server: &TestServer) {
+    for mode in ["enforce", "warn"] {
+        server
+            .objects()
+            .create(namespace(mode, label(mode, "baseline")))
+            .await
+            .unwrap();
+    }
+}
+
+async fn assert_enforced(server: &TestServer) {
+    let pod = within("enforce", pod_with(json!({"hostPID": true}), json!({})));
+    assert_refused(server.objects().create(pod).await, "is forbidden: violates PodSecurity");
+}
+
+#[tokio::test]
+async fn levels_hold_without_an_active_plugin_object() {
+    let mut server = TestServer::start_as(|dir| {
+        let mut config = config_with(PLUGIN, dir);
+        config.build.level = 10;
+        config
+    })
+    .await;
+    create_namespaces(&server).await;
+    assert_enforced(&server).await;
+    assert_refused(server.objects().get("plugins.sampan.dev", PLUGIN).await, "not found");
+
+    server.restart_as(|dir| config_with(PLUGIN, dir)).await.unwrap();
+    assert_enforced(&server).await;
+    let mut client = server.objects();
+    client
+        .until("plugins.sampan.dev", PLUGIN, |plugin| {
+            plugin["spec"]["mode"] == "Active"
+        })
+        .await;
+    assert_enforced(&server).await;
+
+    let standby = json!({"spec": {"mode": "Standby"}});
+    client
+        .patch("plugins.sampan.dev", PLUGIN, PatchType::Merge, standby)
+        .await
+        .unwrap();
+    assert_enforced(&server).await;
+    let removal = rpc::RemovePluginRequest {
+        name: PLUGIN.to_owned(),
+        force: true,
+    };
+    PluginsClient::new(server.admin()).remove(removal).await.unwrap();
+    // Once another plugin decides, the registry has seen the removal. It has the name that a user would have chosen.
+    load_into(PLUGIN, &server, "own", Some(json!({}))).await;
+    activate(&server, "own").await;
+    assert_enforced(&server).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn another_plugin_takes_the_slot_and_sees_only_namespaces_with_labels() {
+    let server = start().await;
+    create_namespaces(&server).await;
+    load_into(SLOT, &server, "images", Some(json!({"registries": ["example.com"]}))).await;
+    assert_enforced(&server).await;
+    activate(&server, "images").await;
+    let mut client = server.objects();
+    assert_refused(
+        client.create(within("enforce", pod("p", ""))).await,
+        "must be from example.com",
+    );
+    client.create(pod("p", "")).await.unwrap();
+    PluginsClient::new(server.admin())
+        .rollback(named("images"))
+        .await
+        .unwrap();
+    until_active(&server, PLUGIN).await;
+    assert_enforced(&server).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_missing_or_failing_plugin_refuses_pods_only_where_a_level_is_enforced() {
+    let mut server = TestServer::start().await;
+    create_namespaces(&server).await;
+    assert_refused(
+        server.objects().create(within("enforce", pod("p", ""))).await,
+        "no plugin for Pod Security",
+    );
+
+    load_into(SLOT, &server, "hostile", None).await;
+    activate(&server, "hostile").await;
+    server.restart_as(|dir| config_with(PLUGIN, dir)).await.unwrap();
+    let mut client = server.objects();
+    for name in ["trap", "loop", "trap", "trap"] {
+        assert_refused(
+            client.create(within("enforce", pod(name, ""))).await,
+            "admission plugin \"hostile\" failed",
+        );
+    }
+    let warnings = client.create(within("warn", pod("trap", ""))).await.unwrap().warnings;
+    assert!(warnings[0].starts_with("PodSecurity was not checked"), "{warnings:?}");
+    client.create(pod("trap", "")).await.unwrap();
     server.stop().await;
 }

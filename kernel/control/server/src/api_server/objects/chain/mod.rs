@@ -169,7 +169,7 @@ impl Chain<'_> {
     /// Returns false if nothing in the chain can concern a request. It reads neither object.
     pub fn applies_to(&self, request: &Request<'_>) -> bool {
         let is_configured = self.configuration.may_match(request) || self.plugins_may_match(request);
-        (is_configured || pod_security::applies_to(request, self.state)) && !request.is_exempt()
+        (is_configured || self.pod_security_applies_to(request)) && !request.is_exempt()
     }
 
     async fn mutate(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
@@ -199,7 +199,7 @@ impl Chain<'_> {
     }
 
     async fn validate(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        pod_security::validate(review)?;
+        self.validate_pod_security(review).await?;
         self.validate_by_policies(review).await?;
         self.validate_by_plugins(review).await?;
         self.validate_by_webhooks(review).await

@@ -19,12 +19,18 @@ impl From<Operation> for contract::Operation {
     }
 }
 
-fn matches(rule: &contract::Rule, request: &Request<'_>) -> bool {
+pub fn matches(rule: &contract::Rule, request: &Request<'_>) -> bool {
     let names = |pattern: &String| is_resource(pattern, &request.key.resource, request.subresource);
     rule.operations.contains(&request.operation.into()) && rule.resources.iter().any(names)
 }
 
-fn input(review: &Review<'_>) -> contract::Request {
+pub fn failure(plugin: &str, why: &str) -> ApiError {
+    ApiError::internal(format!(
+        "Internal error occurred: admission plugin {plugin:?} failed: {why}"
+    ))
+}
+
+pub fn input(review: &Review<'_>) -> contract::Request {
     let json = |object: &Object| String::from_utf8_lossy(&object.to_json()).into_owned();
     let (request, namespace) = (review.request, review.namespace.iter());
     contract::Request {
@@ -80,11 +86,7 @@ impl Chain<'_> {
             let mut given = input(review);
             for slot in slots {
                 let name = slot.name();
-                let failed = |why: String| {
-                    ApiError::internal(format!(
-                        "Internal error occurred: admission plugin {name:?} failed: {why}"
-                    ))
-                };
+                let failed = |why: String| failure(name, &why);
                 let answer = plugins
                     .ask(slot, call, &given, &is_wanted)
                     .map_err(|error| failed(error.to_string()))?;

@@ -1,8 +1,7 @@
 //! The Pod Security Standards, in each version of Kubernetes.
 //!
 //! Source: <https://kubernetes.io/docs/concepts/security/pod-security-standards/>
-use sampan_api::json::items;
-use serde_json::Value;
+use sampan_sdk::Value;
 use std::fmt;
 
 pub const LATEST: u32 = u32::MAX;
@@ -127,6 +126,10 @@ pub fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
     ["initContainers", "containers", "ephemeralContainers"]
         .into_iter()
         .flat_map(move |field| items(&spec[field]))
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn text(value: &Value) -> &str {
