@@ -51,6 +51,10 @@ const PLUGINS: &[&str] = &[
     "volume-memory",
     "volume-image",
     "volume-shared",
+    "restart-on-change",
+    "service-addresses",
+    "ingress-events",
+    "pod-security",
 ];
 
 /// Plugins that misbehave, for the demo and for tests.

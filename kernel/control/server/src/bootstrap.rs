@@ -31,11 +31,17 @@ pub async fn bootstrap(
     tokens: &AccountTokens,
 ) -> Result<(), ApiError> {
     let precompiled = config.compiler.precompiled();
-    let digests = builtins::digests(&config.builtin_plugins, precompiled);
-    // See `builtins::components`.
     let is_new = replica.snapshot().revision() == 0;
+    let level = if is_new {
+        config.build.level
+    } else {
+        features::in_force(&replica.snapshot())
+    };
+    let plugins = builtins::stored_at(level, &config.builtin_plugins);
+    let digests = builtins::digests(&plugins, precompiled);
+    // See `builtins::components`.
     if !is_new || digests.iter().any(|digest| precompiled.wasm(digest).is_none()) {
-        builtins::upload(replica, &config.builtin_plugins, &digests).await?;
+        builtins::upload(replica, &plugins, &digests).await?;
     }
     let state = replica.snapshot();
     let mut plans = Vec::new();
@@ -72,7 +78,7 @@ pub async fn bootstrap(
     } else {
         plans.extend(system_classes(&state, features::in_force(&state))?);
     }
-    plans.extend(builtins::plans(&state, &config.builtin_plugins, &digests)?);
+    plans.extend(builtins::plans(&state, &plugins, &digests)?);
     for result in replica.commit(plans).await? {
         match result {
             // Another server has created it.
@@ -82,7 +88,7 @@ pub async fn bootstrap(
     }
     // They depend on the objects above. A server at its quota must start without them; its loop tries again.
     let mut plans = system_objects::plans(&replica.snapshot())?;
-    plans.extend(crate::service_addresses::plans(&replica.snapshot())?);
+    plans.extend(crate::service_addresses::default_cidr(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
     plans.extend(kept_objects::plans(tokens, &replica.snapshot())?);
     plans.extend(aggregation::plans(&replica.snapshot())?);

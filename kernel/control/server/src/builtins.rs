@@ -12,7 +12,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write, kinds,
     plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, PluginStatus, World},
 };
-use sampan_plugin_host::{BUILTIN, EventRecorder};
+use sampan_plugin_host::{BUILTIN, DefaultPlugin, EventRecorder};
 use sampan_replica::{ReplicaHandle, leads, peers};
 use sampan_sandbox::{PluginEngine, Precompiled};
 use sampan_state::Snapshot;
@@ -22,6 +22,17 @@ use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
+pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
+
+/// The built-in plugins whose slots are never empty: without an active Plugin object, the binary's component decides.
+const DEFAULTS: &[&str] = &[
+    "restart-on-change",
+    "service-addresses",
+    "ingress-events",
+    "pod-security",
+];
 
 /// A plugin built into the binary.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +64,8 @@ impl BuiltinPlugin {
             "statefulset" | "daemonset" | "cronjob" | "replication-controller" => {
                 (World::Controller, name, Mode::Active)
             }
+            "pod-security" => (World::Admission, POD_SECURITY_SLOT, Mode::Active),
+            _ if DEFAULTS.contains(&name) => (World::Controller, name, Mode::Active),
             _ => return None,
         };
         Some(BuiltinPlugin {
@@ -63,6 +76,21 @@ impl BuiltinPlugin {
             mode,
         })
     }
+}
+
+/// Returns the default plugins of the slots that are never empty.
+pub fn defaults(builtins: &[BuiltinPlugin]) -> Vec<DefaultPlugin> {
+    let defaults = builtins.iter().filter(|builtin| DEFAULTS.contains(&builtin.name));
+    defaults
+        .map(|builtin| DefaultPlugin::new(builtin.name, builtin.world, builtin.slot, builtin.bytes))
+        .collect()
+}
+
+/// Returns the plugins that have a Plugin object at a feature level.
+pub fn stored_at(level: u32, builtins: &[BuiltinPlugin]) -> Vec<BuiltinPlugin> {
+    let is_stored =
+        |builtin: &&BuiltinPlugin| level >= Feature::DefaultPlugins.level() || !DEFAULTS.contains(&builtin.name);
+    builtins.iter().filter(is_stored).copied().collect()
 }
 
 /// Returns the digests of the plugins, in order.
@@ -140,7 +168,8 @@ pub async fn keep(
         while let Some(term) = leads(&mut leadership).await {
             let state = replica.snapshot();
             let renewed = if all_are(&build, &state) {
-                renew(&replica, &builtins, term, &engine, &events).await
+                let stored = stored_at(features::in_force(&state), &builtins);
+                renew(&replica, &stored, term, &engine, &events).await
             } else {
                 Ok(())
             };
@@ -150,7 +179,7 @@ pub async fn keep(
                 continue;
             }
             tokio::select! {
-                () = changed(&replica, state) => {}
+                () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }
         }

@@ -1,6 +1,7 @@
 //! The server's part in the reads and plans of controllers: documents that are not stored, validation, and admission.
 mod discovery;
 mod released_slices;
+mod tls_secrets;
 
 use crate::{
     api_server::{ApiServer, Author},
@@ -55,6 +56,7 @@ impl ControlPlane for ControllerApi {
         Box::new(move |key, state| {
             discovery::document(key, state)
                 .or_else(|| samples.get(key).cloned())
+                .or_else(|| tls_secrets::document(key, state))
                 .or_else(|| custom_target::document(key, state))
         })
     }

@@ -12,7 +12,6 @@ mod disk_usage;
 mod error;
 mod event_ttl;
 pub mod features;
-mod ingress_events;
 mod membership;
 pub mod metrics;
 pub mod pki;

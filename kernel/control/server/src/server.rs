@@ -16,11 +16,11 @@ use crate::{
     certificate::OwnCertificate,
     controller_api::ControllerApi,
     error::cannot_write,
-    event_ttl, ingress_events,
+    event_ttl,
     membership::{self, pod_range, removal},
     pki::{Authority, PkiError, private_dir, read_small, write_private},
     plugin_supervisor::Policies,
-    pod_metrics, ranges, restart_on_change,
+    pod_metrics, ranges,
     shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
     storage_migration, system_objects,
@@ -160,9 +160,11 @@ impl Server {
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
         let controllers = Arc::new(ControllerApi::default());
+        let defaults = builtins::defaults(&config.builtin_plugins);
+        let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
-            policies: Policies::start(&replica, &engine, &events, controllers.clone()),
+            policies: Arc::new(policies),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes: NodeClients::new(credentials.clone()),
@@ -398,16 +400,11 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let (_, replica, closing) = parts();
     let storing = builtins::components::store_later(replica, api.engine.precompiled(), closing);
     tasks.push(tokio::spawn(storing));
-    let (_, replica, closing) = parts();
-    let events = api.events.of("ingress");
-    tasks.push(tokio::spawn(ingress_events::report_problems(replica, events, closing)));
     for leader_loop in [
         crate::custom::cleanup::LOOP,
         aggregation::LOOP,
         flow_control::LOOP,
         system_objects::LOOP,
-        crate::service_addresses::LOOP,
-        restart_on_change::LOOP,
         crate::quota_status::LOOP,
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));

@@ -20,7 +20,7 @@ pub use conversion::{ConversionError, ConversionPlugins};
 pub use events::EventRecorder;
 pub use policy_loop::{PolicyHandler, PolicyLoop};
 pub use registry::{
-    LoadFailure, LoadedPlugin, PluginRegistry,
+    DefaultPlugin, LoadFailure, LoadedPlugin, PluginRegistry,
     comparison::{DifferingDecision, MAX_DIFFERENCES, Report as ComparisonReport, Side},
     modes,
 };

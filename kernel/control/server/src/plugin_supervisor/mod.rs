@@ -9,7 +9,7 @@ use sampan_api::{
     rpc::{self, PluginFigures},
 };
 use sampan_plugin_host::{
-    AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, EventRecorder, LoadFailure,
+    AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder, LoadFailure,
     PluginRegistry, PolicyHandler, PolicyLoop,
 };
 use sampan_replica::{Batch, ReplicaHandle};
@@ -31,6 +31,8 @@ const RELOAD_DELAY: Duration = Duration::from_secs(10);
 /// The running policies of this replica.
 pub struct Policies {
     pub(crate) admission: Arc<AdmissionPlugins>,
+    /// The admission slots with a default plugin. The chain calls each in a step of its own.
+    pub(crate) default_admission: Arc<AdmissionPlugins>,
     pub(crate) conversion: Arc<ConversionPlugins>,
     registry: Arc<PluginRegistry>,
     queries: Arc<QueryRouter>,
@@ -45,30 +47,33 @@ impl Policies {
     pub fn start(
         replica: &ReplicaHandle,
         engine: &Arc<PluginEngine>,
+        defaults: Vec<DefaultPlugin>,
         events: &EventRecorder,
         control_plane: Arc<dyn ControlPlane>,
-    ) -> Arc<Self> {
+    ) -> Self {
         let (replica, leadership, engine) = (replica.clone(), replica.leadership(), engine.clone());
-        Arc::new(Self::start_with_leadership(
-            replica,
-            leadership,
-            engine,
-            events,
-            control_plane,
-        ))
+        Self::start_with_leadership(replica, leadership, engine, defaults, events, control_plane)
     }
 
     fn start_with_leadership(
         replica: ReplicaHandle,
         leadership: watch::Receiver<Option<u64>>,
         engine: Arc<PluginEngine>,
+        defaults: Vec<DefaultPlugin>,
         events: &EventRecorder,
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
         let stop = CancellationToken::new();
-        let registry = Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")));
+        let registry =
+            Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")).with_defaults(defaults));
         let queries = Arc::new(QueryRouter::default());
         let admission = Arc::new(AdmissionPlugins::new(
+            replica.clone(),
+            registry.clone(),
+            events.of("plugins"),
+        ));
+        let default_admission = Arc::new(AdmissionPlugins::of_slots(
+            true,
             replica.clone(),
             registry.clone(),
             events.of("plugins"),
@@ -80,6 +85,7 @@ impl Policies {
         ));
         let mut supervisor = PluginSupervisor {
             admission: admission.clone(),
+            default_admission: default_admission.clone(),
             conversion: conversion.clone(),
             control_plane,
             queries: queries.clone(),
@@ -98,6 +104,7 @@ impl Policies {
         let thread = spawn("plugins", move || supervisor.run());
         Policies {
             admission,
+            default_admission,
             conversion,
             registry,
             queries,
@@ -186,6 +193,7 @@ fn join(thread: JoinHandle<()>) {
 /// Keeps the plugin registry in line with the Plugin objects, and starts a loop for each slot.
 struct PluginSupervisor {
     admission: Arc<AdmissionPlugins>,
+    default_admission: Arc<AdmissionPlugins>,
     conversion: Arc<ConversionPlugins>,
     control_plane: Arc<dyn ControlPlane>,
     queries: Arc<QueryRouter>,
@@ -236,10 +244,15 @@ impl PluginSupervisor {
                 }
             }
         }
-        let failures = self.registry.reconcile(self.term).into_iter();
+        let mut failures = self.registry.reconcile_defaults(self.term);
+        self.default_admission.adopt(self.term);
+        failures.extend(self.registry.reconcile(self.term));
+        self.default_admission.adopt(self.term);
         self.admission.adopt(self.term);
         self.conversion.adopt(self.term);
-        let (transient, permanent) = failures.partition::<Vec<_>, _>(|failure| failure.is_transient);
+        let (transient, permanent) = failures
+            .into_iter()
+            .partition::<Vec<_>, _>(|failure| failure.is_transient);
         self.load_failures = permanent;
         self.reload_at = (!transient.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
     }

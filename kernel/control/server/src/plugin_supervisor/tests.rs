@@ -33,6 +33,7 @@ fn start(replica: &ReplicaHandle, leadership: watch::Receiver<Option<u64>>) -> P
         replica.clone(),
         leadership,
         engine,
+        Vec::new(),
         &events,
         ControllerApi::without_review(),
     )

@@ -73,7 +73,7 @@ impl ControllerLoop {
         let is_builtin = self
             .adopted
             .as_ref()
-            .is_some_and(|(_, member)| Settings::of_plugin(&member.name, state).limits.is_none());
+            .is_some_and(|(_, member)| Settings::of_member(member, state).limits.is_none());
         let (finished, own_key, writes) = (self.reviews.finished.clone(), key.clone(), plan.writes.clone());
         let done = Box::new(move |result: ReviewResult| {
             let result = result.map(|(writes, refusal)| {
