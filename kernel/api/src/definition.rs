@@ -1,5 +1,5 @@
 //! CustomResourceDefinitions, without their schemas: the names and versions of a custom kind.
-use crate::{Object, kinds, rpc, validate::is_name};
+use crate::{Object, is_name, kinds, rpc};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -1,6 +1,11 @@
 //! Address ranges in one or two families: the cluster's ranges of pods and Services, and the ranges of a node's pods.
 //! IPv4 is required and primary. With IPv6 beside it a cluster is dual-stack.
-use crate::ranges::{self, Range, RangeV4, RangeV6, host_bits, host_bits_v6};
+use crate::{
+    Object,
+    json::items,
+    ranges::{self, Range, RangeV4, RangeV6, host_bits, host_bits_v6},
+};
+use serde_json::Value;
 use std::{
     fmt,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -27,6 +32,28 @@ pub struct ClusterRanges {
     pub pods: DualStackRange,
     /// The range of the Services' cluster IPs.
     pub services: DualStackRange,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RangeError {
+    /// A range that cannot serve its purpose, such as `pod CIDR`.
+    #[error("the {purpose} \"{text}\" {problem}")]
+    Unfit {
+        purpose: &'static str,
+        text: String,
+        problem: String,
+    },
+    #[error(
+        "the {with} has a range of IPv6 and the {without} has none: give both or neither one ({flag}, as in {example})"
+    )]
+    Families {
+        with: &'static str,
+        without: &'static str,
+        flag: &'static str,
+        example: &'static str,
+    },
+    #[error("the cluster CIDR {0} overlaps with the service CIDR {1}: choose two that do not overlap")]
+    Overlap(String, String),
 }
 
 impl Default for ClusterRanges {
@@ -103,10 +130,18 @@ const SERVICES: Kind = Kind {
 };
 
 impl Kind {
+    fn unfit(&self, text: impl fmt::Display, problem: String) -> RangeError {
+        RangeError::Unfit {
+            purpose: self.name,
+            text: text.to_string(),
+            problem,
+        }
+    }
+
     /// Parses one range, or one of each family.
-    fn read(&self, text: &str) -> Result<DualStackRange, String> {
-        let (name, example) = (self.name, self.example);
-        let wrong = |what: &str| format!("the {name} \"{text}\" {what}, as in {example}");
+    fn read(&self, text: &str) -> Result<DualStackRange, RangeError> {
+        let example = self.example;
+        let wrong = |what: &str| self.unfit(text, format!("{what}, as in {example}"));
         let mut found = Vec::new();
         for one in text.split(',') {
             found.push(self.one(one.trim())?);
@@ -131,10 +166,13 @@ impl Kind {
         }
     }
 
-    fn one(&self, text: &str) -> Result<Range, String> {
-        let (name, example) = (self.name, self.example);
+    fn one(&self, text: &str) -> Result<Range, RangeError> {
+        let example = self.example;
         let range = ranges::any(text).ok_or_else(|| {
-            format!("the {name} \"{text}\" is invalid: expected a range of addresses, as in {example}")
+            self.unfit(
+                text,
+                format!("is invalid: expected a range of addresses, as in {example}"),
+            )
         })?;
         let (family, prefixes) = match range.0 {
             IpAddr::V4(_) => ("IPv4", &self.v4),
@@ -143,16 +181,15 @@ impl Kind {
         if !prefixes.contains(&range.1) {
             let (least, most) = (prefixes.start(), prefixes.end());
             let what = if range.1 > *most { "small" } else { "large" };
-            return Err(format!(
-                "the {name} \"{text}\" is too {what}: expected a range of {family} of /{least} to /{most}, as in {example}"
+            return Err(self.unfit(
+                text,
+                format!("is too {what}: expected a range of {family} of /{least} to /{most}, as in {example}"),
             ));
         }
         let base = ranges::base(range);
         if base != range.0 {
             let right = ranges::text((base, range.1));
-            return Err(format!(
-                "the {name} \"{text}\" has bits after its prefix: did you mean {right}?"
-            ));
+            return Err(self.unfit(text, format!("has bits after its prefix: did you mean {right}?")));
         }
         Ok(range)
     }
@@ -162,16 +199,34 @@ impl Kind {
 ///
 /// # Errors
 /// What is wrong, and what is expected.
-pub fn of_node(text: &str) -> Result<DualStackRange, String> {
+pub fn of_node(text: &str) -> Result<DualStackRange, RangeError> {
     let range = NODE.read(text)?;
     match range.v6 {
-        Some((_, v6)) if 128 - v6 < 32 - range.v4.1 => Err(format!(
-            "the pod CIDR \"{text}\" has fewer addresses of IPv6 than of IPv4, and each pod has one of both: choose a larger \
+        Some((_, v6)) if 128 - v6 < 32 - range.v4.1 => Err(NODE.unfit(
+            text,
+            format!(
+                "has fewer addresses of IPv6 than of IPv4, and each pod has one of both: choose a larger \
              range of IPv6, as in {}",
-            NODE.example
+                NODE.example
+            ),
         )),
         _ => Ok(range),
     }
+}
+
+/// Returns the pod ranges in the spec of a Node or a Member, separated by commas. Empty if it has none.
+pub fn text_of_node(spec: &Value) -> String {
+    let all = Vec::from_iter(items(&spec["podCIDRs"]).iter().filter_map(Value::as_str));
+    if all.is_empty() {
+        spec["podCIDR"].as_str().unwrap_or_default().to_owned()
+    } else {
+        all.join(",")
+    }
+}
+
+/// Returns the pod ranges of a Node or a Member, if it has any.
+pub fn of_machine(machine: &Object) -> Option<DualStackRange> {
+    of_node(&text_of_node(&machine.field_value("spec"))).ok()
 }
 
 impl ClusterRanges {
@@ -179,7 +234,7 @@ impl ClusterRanges {
     ///
     /// # Errors
     /// If a range is invalid, or if the two do not fit together.
-    pub fn read(pods: &str, services: &str) -> Result<Self, String> {
+    pub fn read(pods: &str, services: &str) -> Result<Self, RangeError> {
         let usual = ClusterRanges::default();
         let pods = match pods {
             "" => usual.pods,
@@ -195,15 +250,15 @@ impl ClusterRanges {
             } else {
                 (SERVICES.name, PODS.name, "--cluster-cidr", PODS.example)
             };
-            return Err(format!(
-                "the {with} has a range of IPv6 and the {without} has none: give both or neither one ({flag}, as in {example})"
-            ));
+            return Err(RangeError::Families {
+                with,
+                without,
+                flag,
+                example,
+            });
         }
         if let Some((one, other)) = pods.clash(services) {
-            let (one, other) = (ranges::text(one), ranges::text(other));
-            return Err(format!(
-                "the cluster CIDR {one} overlaps with the service CIDR {other}: choose two that do not overlap"
-            ));
+            return Err(RangeError::Overlap(ranges::text(one), ranges::text(other)));
         }
         Ok(ClusterRanges { pods, services })
     }
@@ -234,24 +289,32 @@ impl ClusterRanges {
     ///
     /// # Errors
     /// Why the node cannot have them.
-    pub fn admits(self, node: DualStackRange) -> Result<(), String> {
+    pub fn admits(self, node: DualStackRange) -> Result<(), RangeError> {
         if let Some((own, services)) = node.clash(self.services) {
             let (own, services) = (ranges::text(own), ranges::text(services));
-            return Err(format!(
-                "the pod CIDR \"{own}\" overlaps with {services}, the range of Services: choose another, as \
+            return Err(NODE.unfit(
+                own,
+                format!(
+                    "overlaps with {services}, the range of Services: choose another, as \
                  in {}",
-                NODE.example
+                    NODE.example
+                ),
             ));
         }
         match (self.is_dual(), node.is_dual()) {
-            (true, false) => Err(format!(
-                "the pod CIDR \"{node}\" has no range of IPv6, and this cluster is dual-stack: give one of each family, as in \
+            (true, false) => Err(NODE.unfit(
+                node,
+                format!(
+                    "has no range of IPv6, and this cluster is dual-stack: give one of each family, as in \
                  {}",
-                NODE.example
+                    NODE.example
+                ),
             )),
-            (false, true) => Err(format!(
-                "the pod CIDR \"{node}\" has a range of IPv6, and this cluster has none: leave it out, or create the cluster with \
+            (false, true) => Err(NODE.unfit(
+                node,
+                "has a range of IPv6, and this cluster has none: leave it out, or create the cluster with \
                  --cluster-cidr and --service-cidr of both families"
+                    .to_owned(),
             )),
             _ => self.covers(node),
         }
@@ -259,16 +322,18 @@ impl ClusterRanges {
 
     /// Checks that a node's ranges are within the cluster's, in the same families. Rules for all pods of the cluster
     /// use its ranges, and would not apply to pods outside of them.
-    fn covers(self, node: DualStackRange) -> Result<(), String> {
+    fn covers(self, node: DualStackRange) -> Result<(), RangeError> {
         let within = |(own, all): &(Range, Range)| own.1 >= all.1 && ranges::overlap(*own, *all);
         match node.iter().zip(self.pods.iter()).find(|pair| !within(pair)) {
             None => Ok(()),
-            Some((own, all)) => Err(format!(
-                "the pod CIDR \"{}\" lies outside of {}, the cluster CIDR: choose one within, as in \
-                 {}, or leave it out",
+            Some((own, all)) => Err(NODE.unfit(
                 ranges::text(own),
-                ranges::text(all),
-                self.nodes().next().unwrap_or(self.pods)
+                format!(
+                    "lies outside of {}, the cluster CIDR: choose one within, as in \
+                 {}, or leave it out",
+                    ranges::text(all),
+                    self.nodes().next().unwrap_or(self.pods)
+                ),
             )),
         }
     }

@@ -86,9 +86,10 @@ impl Fields {
     ///
     /// # Errors
     /// The name of a field whose text has no value, and why.
-    pub(crate) fn make_canonical(&mut self) -> Result<(), String> {
+    pub(crate) fn make_canonical(&mut self) -> serde_json::Result<()> {
+        let named = |name: &str, error| serde::de::Error::custom(format!("{name}: {error}"));
         let mut fields = self.0.iter_mut();
-        fields.try_for_each(|(name, raw)| crate::json::make_canonical(raw).map_err(|error| format!("{name}: {error}")))
+        fields.try_for_each(|(name, raw)| crate::json::make_canonical(raw).map_err(|error| named(name, error)))
     }
 
     /// Copies a field from another object, or removes it if the other object does not have it.
@@ -101,6 +102,10 @@ impl Fields {
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &RawValue)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    pub fn into_texts(self) -> impl Iterator<Item = (String, Box<RawValue>)> {
+        self.0.into_iter().map(|(name, value)| (name.into_owned(), value))
     }
 
     pub fn len(&self) -> usize {

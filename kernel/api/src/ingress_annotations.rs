@@ -10,15 +10,14 @@ pub const TIMEOUT: &str = "ingress.sampan.dev/timeout-seconds";
 /// One week.
 const MAX_TIMEOUT_SECONDS: u64 = 604_800;
 
+#[derive(Debug, thiserror::Error)]
+#[error("\"{0}\" is not a valid timeout: expected 1 to {MAX_TIMEOUT_SECONDS} seconds")]
+pub struct InvalidTimeout(String);
+
 /// Parses the value of [`TIMEOUT`].
-///
-/// # Errors
-/// What is expected instead.
-pub fn timeout(text: &str) -> Result<Duration, String> {
+pub fn timeout(text: &str) -> Result<Duration, InvalidTimeout> {
     match text.parse() {
         Ok(seconds @ 1..=MAX_TIMEOUT_SECONDS) => Ok(Duration::from_secs(seconds)),
-        _ => Err(format!(
-            "\"{text}\" is not a valid timeout: expected 1 to {MAX_TIMEOUT_SECONDS} seconds"
-        )),
+        _ => Err(InvalidTimeout(text.to_owned())),
     }
 }

@@ -12,6 +12,14 @@ pub fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
+/// Returns false only if no key and no string in a text contains the word. Older servers have stored texts in any spelling, so
+/// one with an escape may contain every word.
+pub fn may_mention(json: &str, word: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
+    let escape = if word.bytes().all(is_plain) { "\\u" } else { "\\" };
+    json.contains(word) || json.contains(escape)
+}
+
 /// Parses a text from outside.
 ///
 /// # Errors
@@ -89,6 +97,10 @@ fn is_surely_canonical(json: &[u8]) -> bool {
 }
 
 fn has_reserved_key(json: &[u8]) -> bool {
+    // The key has a dollar sign, or an escape for it.
+    if !json.contains(&b'$') && !json.contains(&b'\\') {
+        return false;
+    }
     let text = String::from_utf8_lossy(json);
     if !text.contains(RESERVED_KEY) && !text.contains("\\u00") {
         return false;

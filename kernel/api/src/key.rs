@@ -79,3 +79,13 @@ impl fmt::Display for Key {
         }
     }
 }
+
+/// Returns true for a DNS subdomain (RFC 1123), which most names must be.
+pub fn is_name(name: &str) -> bool {
+    name.len() <= 253 && name.split('.').all(is_part)
+}
+
+fn is_part(part: &str) -> bool {
+    let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    !part.is_empty() && part.bytes().all(inner) && !part.starts_with('-') && !part.ends_with('-')
+}

@@ -1,4 +1,5 @@
-//! The supported kinds, with their names, short names and scopes.
+//! The built-in kinds as the core and the nodes know them: names, scopes, feature levels and subresources. `sampan-kinds` has
+//! their schemas and rules.
 mod discovery;
 mod unsupported;
 
@@ -20,6 +21,10 @@ pub struct KindInfo {
     pub singular: &'static str,
     pub short_names: &'static [&'static str],
     pub namespaced: bool,
+    /// The feature level from which on objects may be written. An older server refuses them when it applies them, so its state
+    /// would diverge.
+    pub level: u32,
+    pub subresources: &'static [&'static str],
 }
 
 impl KindInfo {
@@ -31,87 +36,88 @@ impl KindInfo {
 }
 
 macro_rules! kinds {
-    ($($api:literal $kind:literal $resource:literal $plural:literal $singular:literal [$($short:literal),*] $ns:literal;)*) => {
+    ($($api:literal $kind:literal $resource:literal $plural:literal $singular:literal [$($short:literal),*]
+        $ns:literal $level:literal [$($subresource:literal),*];)*) => {
         &[$(KindInfo {
             api_version: $api, kind: $kind, resource: $resource, plural: $plural, singular: $singular,
-            short_names: &[$($short),*], namespaced: $ns,
+            short_names: &[$($short),*], namespaced: $ns, level: $level, subresources: &[$($subresource),*],
         }),*]
     };
 }
 
 static KINDS: &[KindInfo] = kinds! {
-    "v1" "Pod" "pods" "pods" "pod" ["po"] true;
-    "v1" "Node" "nodes" "nodes" "node" ["no"] false;
-    "v1" "Namespace" "namespaces" "namespaces" "namespace" ["ns"] false;
-    "v1" "Service" "services" "services" "service" ["svc"] true;
-    "v1" "Endpoints" "endpoints" "endpoints" "endpoints" ["ep"] true;
-    "v1" "ConfigMap" "configmaps" "configmaps" "configmap" ["cm"] true;
-    "v1" "Secret" "secrets" "secrets" "secret" [] true;
-    "v1" "ReplicationController" "replicationcontrollers" "replicationcontrollers" "replicationcontroller" ["rc"] true;
-    "v1" "PodTemplate" "podtemplates" "podtemplates" "podtemplate" [] true;
-    "v1" "LimitRange" "limitranges" "limitranges" "limitrange" ["limits"] true;
-    "v1" "ResourceQuota" "resourcequotas" "resourcequotas" "resourcequota" ["quota"] true;
-    "v1" "ServiceAccount" "serviceaccounts" "serviceaccounts" "serviceaccount" ["sa"] true;
-    "v1" "Event" "events" "events" "event" ["ev"] true;
-    "apps/v1" "Deployment" "deployments.apps" "deployments" "deployment" ["deploy"] true;
-    "apps/v1" "ReplicaSet" "replicasets.apps" "replicasets" "replicaset" ["rs"] true;
-    "apps/v1" "StatefulSet" "statefulsets.apps" "statefulsets" "statefulset" ["sts"] true;
-    "apps/v1" "DaemonSet" "daemonsets.apps" "daemonsets" "daemonset" ["ds"] true;
-    "apps/v1" "ControllerRevision" "controllerrevisions.apps" "controllerrevisions" "controllerrevision" [] true;
-    "discovery.k8s.io/v1" "EndpointSlice" "endpointslices.discovery.k8s.io" "endpointslices" "endpointslice" [] true;
-    "networking.k8s.io/v1" "NetworkPolicy" "networkpolicies.networking.k8s.io" "networkpolicies" "networkpolicy" ["netpol"] true;
-    "networking.k8s.io/v1" "Ingress" "ingresses.networking.k8s.io" "ingresses" "ingress" ["ing"] true;
-    "networking.k8s.io/v1" "IngressClass" "ingressclasses.networking.k8s.io" "ingressclasses" "ingressclass" [] false;
-    "networking.k8s.io/v1" "ServiceCIDR" "servicecidrs.networking.k8s.io" "servicecidrs" "servicecidr" [] false;
-    "networking.k8s.io/v1" "IPAddress" "ipaddresses.networking.k8s.io" "ipaddresses" "ipaddress" ["ip"] false;
-    "rbac.authorization.k8s.io/v1" "Role" "roles.rbac.authorization.k8s.io" "roles" "role" [] true;
-    "rbac.authorization.k8s.io/v1" "RoleBinding" "rolebindings.rbac.authorization.k8s.io" "rolebindings" "rolebinding" [] true;
-    "rbac.authorization.k8s.io/v1" "ClusterRole" "clusterroles.rbac.authorization.k8s.io" "clusterroles" "clusterrole" [] false;
-    "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "clusterrolebindings.rbac.authorization.k8s.io" "clusterrolebindings" "clusterrolebinding" [] false;
-    "authentication.k8s.io/v1" "TokenReview" "tokenreviews.authentication.k8s.io" "tokenreviews" "tokenreview" [] false;
-    "authentication.k8s.io/v1" "SelfSubjectReview" "selfsubjectreviews.authentication.k8s.io" "selfsubjectreviews" "selfsubjectreview" [] false;
-    "authorization.k8s.io/v1" "SubjectAccessReview" "subjectaccessreviews.authorization.k8s.io" "subjectaccessreviews" "subjectaccessreview" [] false;
-    "authorization.k8s.io/v1" "LocalSubjectAccessReview" "localsubjectaccessreviews.authorization.k8s.io" "localsubjectaccessreviews" "localsubjectaccessreview" [] true;
-    "authorization.k8s.io/v1" "SelfSubjectAccessReview" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreviews" "selfsubjectaccessreview" [] false;
-    "authorization.k8s.io/v1" "SelfSubjectRulesReview" "selfsubjectrulesreviews.authorization.k8s.io" "selfsubjectrulesreviews" "selfsubjectrulesreview" [] false;
-    "certificates.k8s.io/v1" "CertificateSigningRequest" "certificatesigningrequests.certificates.k8s.io" "certificatesigningrequests" "certificatesigningrequest" ["csr"] false;
-    "batch/v1" "Job" "jobs.batch" "jobs" "job" [] true;
-    "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true;
-    "apiextensions.k8s.io/v1" "CustomResourceDefinition" "customresourcedefinitions.apiextensions.k8s.io" "customresourcedefinitions" "customresourcedefinition" ["crd", "crds"] false;
-    "apiregistration.k8s.io/v1" "APIService" "apiservices.apiregistration.k8s.io" "apiservices" "apiservice" [] false;
-    "flowcontrol.apiserver.k8s.io/v1" "FlowSchema" "flowschemas.flowcontrol.apiserver.k8s.io" "flowschemas" "flowschema" [] false;
-    "flowcontrol.apiserver.k8s.io/v1" "PriorityLevelConfiguration" "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io" "prioritylevelconfigurations" "prioritylevelconfiguration" [] false;
-    "node.k8s.io/v1" "RuntimeClass" "runtimeclasses.node.k8s.io" "runtimeclasses" "runtimeclass" [] false;
-    "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false;
-    "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true;
-    "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true;
-    "metrics.k8s.io/v1beta1" "PodMetrics" "pods.metrics.k8s.io" "pods" "podmetrics" [] true;
-    "metrics.k8s.io/v1beta1" "NodeMetrics" "nodes.metrics.k8s.io" "nodes" "nodemetrics" [] false;
-    "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true;
-    "coordination.k8s.io/v1" "Lease" "leases.coordination.k8s.io" "leases" "lease" [] true;
-    "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicy" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicies" "mutatingadmissionpolicy" [] false;
-    "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicyBinding" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybinding" [] false;
-    "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "mutatingwebhookconfigurations.admissionregistration.k8s.io" "mutatingwebhookconfigurations" "mutatingwebhookconfiguration" [] false;
-    "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicy" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicies" "validatingadmissionpolicy" [] false;
-    "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybindings" "validatingadmissionpolicybinding" [] false;
-    "admissionregistration.k8s.io/v1" "ValidatingWebhookConfiguration" "validatingwebhookconfigurations.admissionregistration.k8s.io" "validatingwebhookconfigurations" "validatingwebhookconfiguration" [] false;
-    "v1" "PersistentVolume" "persistentvolumes" "persistentvolumes" "persistentvolume" ["pv"] false;
-    "v1" "PersistentVolumeClaim" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" ["pvc"] true;
-    "storage.k8s.io/v1" "StorageClass" "storageclasses.storage.k8s.io" "storageclasses" "storageclass" ["sc"] false;
-    "storage.k8s.io/v1" "VolumeAttributesClass" "volumeattributesclasses.storage.k8s.io" "volumeattributesclasses" "volumeattributesclass" ["vac"] false;
-    "storage.k8s.io/v1" "CSIDriver" "csidrivers.storage.k8s.io" "csidrivers" "csidriver" [] false;
-    "storage.k8s.io/v1" "CSINode" "csinodes.storage.k8s.io" "csinodes" "csinode" [] false;
-    "storage.k8s.io/v1" "CSIStorageCapacity" "csistoragecapacities.storage.k8s.io" "csistoragecapacities" "csistoragecapacity" [] true;
-    "storage.k8s.io/v1" "VolumeAttachment" "volumeattachments.storage.k8s.io" "volumeattachments" "volumeattachment" [] false;
-    "snapshot.storage.k8s.io/v1" "VolumeSnapshot" "volumesnapshots.snapshot.storage.k8s.io" "volumesnapshots" "volumesnapshot" ["vs"] true;
-    "resource.k8s.io/v1" "DeviceClass" "deviceclasses.resource.k8s.io" "deviceclasses" "deviceclass" [] false;
-    "resource.k8s.io/v1" "ResourceClaim" "resourceclaims.resource.k8s.io" "resourceclaims" "resourceclaim" [] true;
-    "resource.k8s.io/v1" "ResourceClaimTemplate" "resourceclaimtemplates.resource.k8s.io" "resourceclaimtemplates" "resourceclaimtemplate" [] true;
-    "resource.k8s.io/v1" "ResourceSlice" "resourceslices.resource.k8s.io" "resourceslices" "resourceslice" [] false;
-    "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false;
-    "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false;
-    "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false;
-    "sampan.dev/v1" "Token" "tokens.sampan.dev" "tokens" "token" [] false;
+    "v1" "Pod" "pods" "pods" "pod" ["po"] true 1 ["attach", "binding", "ephemeralcontainers", "eviction", "exec", "log", "portforward", "proxy", "resize", "status"];
+    "v1" "Node" "nodes" "nodes" "node" ["no"] false 1 ["proxy", "status"];
+    "v1" "Namespace" "namespaces" "namespaces" "namespace" ["ns"] false 1 ["finalize", "status"];
+    "v1" "Service" "services" "services" "service" ["svc"] true 1 ["proxy", "status"];
+    "v1" "Endpoints" "endpoints" "endpoints" "endpoints" ["ep"] true 8 [];
+    "v1" "ConfigMap" "configmaps" "configmaps" "configmap" ["cm"] true 1 [];
+    "v1" "Secret" "secrets" "secrets" "secret" [] true 1 [];
+    "v1" "ReplicationController" "replicationcontrollers" "replicationcontrollers" "replicationcontroller" ["rc"] true 8 ["scale", "status"];
+    "v1" "PodTemplate" "podtemplates" "podtemplates" "podtemplate" [] true 10 [];
+    "v1" "LimitRange" "limitranges" "limitranges" "limitrange" ["limits"] true 8 [];
+    "v1" "ResourceQuota" "resourcequotas" "resourcequotas" "resourcequota" ["quota"] true 8 ["status"];
+    "v1" "ServiceAccount" "serviceaccounts" "serviceaccounts" "serviceaccount" ["sa"] true 1 ["token"];
+    "v1" "Event" "events" "events" "event" ["ev"] true 1 [];
+    "apps/v1" "Deployment" "deployments.apps" "deployments" "deployment" ["deploy"] true 1 ["scale", "status"];
+    "apps/v1" "ReplicaSet" "replicasets.apps" "replicasets" "replicaset" ["rs"] true 1 ["scale", "status"];
+    "apps/v1" "StatefulSet" "statefulsets.apps" "statefulsets" "statefulset" ["sts"] true 8 ["scale", "status"];
+    "apps/v1" "DaemonSet" "daemonsets.apps" "daemonsets" "daemonset" ["ds"] true 8 ["status"];
+    "apps/v1" "ControllerRevision" "controllerrevisions.apps" "controllerrevisions" "controllerrevision" [] true 8 [];
+    "discovery.k8s.io/v1" "EndpointSlice" "endpointslices.discovery.k8s.io" "endpointslices" "endpointslice" [] true 3 [];
+    "networking.k8s.io/v1" "NetworkPolicy" "networkpolicies.networking.k8s.io" "networkpolicies" "networkpolicy" ["netpol"] true 3 [];
+    "networking.k8s.io/v1" "Ingress" "ingresses.networking.k8s.io" "ingresses" "ingress" ["ing"] true 3 ["status"];
+    "networking.k8s.io/v1" "IngressClass" "ingressclasses.networking.k8s.io" "ingressclasses" "ingressclass" [] false 3 [];
+    "networking.k8s.io/v1" "ServiceCIDR" "servicecidrs.networking.k8s.io" "servicecidrs" "servicecidr" [] false 10 ["status"];
+    "networking.k8s.io/v1" "IPAddress" "ipaddresses.networking.k8s.io" "ipaddresses" "ipaddress" ["ip"] false 10 [];
+    "rbac.authorization.k8s.io/v1" "Role" "roles.rbac.authorization.k8s.io" "roles" "role" [] true 9 [];
+    "rbac.authorization.k8s.io/v1" "RoleBinding" "rolebindings.rbac.authorization.k8s.io" "rolebindings" "rolebinding" [] true 9 [];
+    "rbac.authorization.k8s.io/v1" "ClusterRole" "clusterroles.rbac.authorization.k8s.io" "clusterroles" "clusterrole" [] false 9 [];
+    "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "clusterrolebindings.rbac.authorization.k8s.io" "clusterrolebindings" "clusterrolebinding" [] false 9 [];
+    "authentication.k8s.io/v1" "TokenReview" "tokenreviews.authentication.k8s.io" "tokenreviews" "tokenreview" [] false 1 [];
+    "authentication.k8s.io/v1" "SelfSubjectReview" "selfsubjectreviews.authentication.k8s.io" "selfsubjectreviews" "selfsubjectreview" [] false 1 [];
+    "authorization.k8s.io/v1" "SubjectAccessReview" "subjectaccessreviews.authorization.k8s.io" "subjectaccessreviews" "subjectaccessreview" [] false 1 [];
+    "authorization.k8s.io/v1" "LocalSubjectAccessReview" "localsubjectaccessreviews.authorization.k8s.io" "localsubjectaccessreviews" "localsubjectaccessreview" [] true 1 [];
+    "authorization.k8s.io/v1" "SelfSubjectAccessReview" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreviews" "selfsubjectaccessreview" [] false 1 [];
+    "authorization.k8s.io/v1" "SelfSubjectRulesReview" "selfsubjectrulesreviews.authorization.k8s.io" "selfsubjectrulesreviews" "selfsubjectrulesreview" [] false 1 [];
+    "certificates.k8s.io/v1" "CertificateSigningRequest" "certificatesigningrequests.certificates.k8s.io" "certificatesigningrequests" "certificatesigningrequest" ["csr"] false 10 ["approval", "status"];
+    "batch/v1" "Job" "jobs.batch" "jobs" "job" [] true 1 ["status"];
+    "batch/v1" "CronJob" "cronjobs.batch" "cronjobs" "cronjob" ["cj"] true 8 ["status"];
+    "apiextensions.k8s.io/v1" "CustomResourceDefinition" "customresourcedefinitions.apiextensions.k8s.io" "customresourcedefinitions" "customresourcedefinition" ["crd", "crds"] false 9 ["status"];
+    "apiregistration.k8s.io/v1" "APIService" "apiservices.apiregistration.k8s.io" "apiservices" "apiservice" [] false 10 ["status"];
+    "flowcontrol.apiserver.k8s.io/v1" "FlowSchema" "flowschemas.flowcontrol.apiserver.k8s.io" "flowschemas" "flowschema" [] false 10 ["status"];
+    "flowcontrol.apiserver.k8s.io/v1" "PriorityLevelConfiguration" "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io" "prioritylevelconfigurations" "prioritylevelconfiguration" [] false 10 ["status"];
+    "node.k8s.io/v1" "RuntimeClass" "runtimeclasses.node.k8s.io" "runtimeclasses" "runtimeclass" [] false 10 [];
+    "scheduling.k8s.io/v1" "PriorityClass" "priorityclasses.scheduling.k8s.io" "priorityclasses" "priorityclass" ["pc"] false 4 [];
+    "policy/v1" "PodDisruptionBudget" "poddisruptionbudgets.policy" "poddisruptionbudgets" "poddisruptionbudget" ["pdb"] true 4 ["status"];
+    "autoscaling/v2" "HorizontalPodAutoscaler" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscalers" "horizontalpodautoscaler" ["hpa"] true 8 ["status"];
+    "metrics.k8s.io/v1beta1" "PodMetrics" "pods.metrics.k8s.io" "pods" "podmetrics" [] true 1 [];
+    "metrics.k8s.io/v1beta1" "NodeMetrics" "nodes.metrics.k8s.io" "nodes" "nodemetrics" [] false 1 [];
+    "scheduling.x-k8s.io/v1alpha1" "PodGroup" "podgroups.scheduling.x-k8s.io" "podgroups" "podgroup" ["pg"] true 4 ["status"];
+    "coordination.k8s.io/v1" "Lease" "leases.coordination.k8s.io" "leases" "lease" [] true 8 [];
+    "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicy" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicies" "mutatingadmissionpolicy" [] false 9 [];
+    "admissionregistration.k8s.io/v1" "MutatingAdmissionPolicyBinding" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybinding" [] false 9 [];
+    "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "mutatingwebhookconfigurations.admissionregistration.k8s.io" "mutatingwebhookconfigurations" "mutatingwebhookconfiguration" [] false 9 [];
+    "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicy" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicies" "validatingadmissionpolicy" [] false 9 ["status"];
+    "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybindings" "validatingadmissionpolicybinding" [] false 9 [];
+    "admissionregistration.k8s.io/v1" "ValidatingWebhookConfiguration" "validatingwebhookconfigurations.admissionregistration.k8s.io" "validatingwebhookconfigurations" "validatingwebhookconfiguration" [] false 9 [];
+    "v1" "PersistentVolume" "persistentvolumes" "persistentvolumes" "persistentvolume" ["pv"] false 8 ["status"];
+    "v1" "PersistentVolumeClaim" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" ["pvc"] true 8 ["status"];
+    "storage.k8s.io/v1" "StorageClass" "storageclasses.storage.k8s.io" "storageclasses" "storageclass" ["sc"] false 8 [];
+    "storage.k8s.io/v1" "VolumeAttributesClass" "volumeattributesclasses.storage.k8s.io" "volumeattributesclasses" "volumeattributesclass" ["vac"] false 9 [];
+    "storage.k8s.io/v1" "CSIDriver" "csidrivers.storage.k8s.io" "csidrivers" "csidriver" [] false 10 [];
+    "storage.k8s.io/v1" "CSINode" "csinodes.storage.k8s.io" "csinodes" "csinode" [] false 10 ["status"];
+    "storage.k8s.io/v1" "CSIStorageCapacity" "csistoragecapacities.storage.k8s.io" "csistoragecapacities" "csistoragecapacity" [] true 10 [];
+    "storage.k8s.io/v1" "VolumeAttachment" "volumeattachments.storage.k8s.io" "volumeattachments" "volumeattachment" [] false 10 ["status"];
+    "snapshot.storage.k8s.io/v1" "VolumeSnapshot" "volumesnapshots.snapshot.storage.k8s.io" "volumesnapshots" "volumesnapshot" ["vs"] true 8 ["status"];
+    "resource.k8s.io/v1" "DeviceClass" "deviceclasses.resource.k8s.io" "deviceclasses" "deviceclass" [] false 10 [];
+    "resource.k8s.io/v1" "ResourceClaim" "resourceclaims.resource.k8s.io" "resourceclaims" "resourceclaim" [] true 10 ["status"];
+    "resource.k8s.io/v1" "ResourceClaimTemplate" "resourceclaimtemplates.resource.k8s.io" "resourceclaimtemplates" "resourceclaimtemplate" [] true 10 [];
+    "resource.k8s.io/v1" "ResourceSlice" "resourceslices.resource.k8s.io" "resourceslices" "resourceslice" [] false 10 [];
+    "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false 1 [];
+    "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false 1 [];
+    "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false 1 [];
+    "sampan.dev/v1" "Token" "tokens.sampan.dev" "tokens" "token" [] false 1 [];
 };
 
 pub fn all() -> &'static [KindInfo] {

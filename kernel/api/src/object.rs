@@ -149,13 +149,11 @@ impl Object {
             .unwrap_or_default()
     }
 
-    /// Returns false only if no key and no string in a field contains the word, so that the field need not be parsed. Older
-    /// servers have stored texts in any spelling, so one with an escape may contain every word.
+    /// Returns false only if no key and no string in a field contains the word, so that the field need not be parsed.
     pub fn may_mention(&self, field: &str, word: &str) -> bool {
-        let text = self.fields.get(field).map(RawValue::get);
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-        let escape = if word.bytes().all(is_plain) { "\\u" } else { "\\" };
-        text.is_some_and(|text| text.contains(word) || text.contains(escape))
+        self.fields
+            .get(field)
+            .is_some_and(|raw| crate::json::may_mention(raw.get(), word))
     }
 
     /// Sets a field.
@@ -218,7 +216,11 @@ impl Object {
     }
 }
 
-fn check_size(json: &[u8]) -> Result<(), ApiError> {
+/// Checks that the text of an object is within [`MAX_OBJECT_BYTES`].
+///
+/// # Errors
+/// `TooLarge`.
+pub fn check_size(json: &[u8]) -> Result<(), ApiError> {
     if json.len() <= MAX_OBJECT_BYTES {
         return Ok(());
     }

@@ -64,7 +64,9 @@ impl PluginSpec {
             World::Storage => mounts::check_grant,
             _ => access::check_grant,
         };
-        self.grants.iter().find_map(|grant| check(grant).err())
+        self.grants
+            .iter()
+            .find_map(|grant| Some(check(grant).err()?.to_string()))
     }
 
     /// Returns what is wrong with the slot, if no plugin of this world can fill it.

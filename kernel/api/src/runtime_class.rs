@@ -21,16 +21,16 @@ const HANDLERS: [(&str, Handler); 3] = [
     ("wasmtime", Handler::Wasm),
 ];
 
+#[derive(Debug, thiserror::Error)]
+#[error("no runtime for \"{0}\" is configured: nodes have the handlers {known}", known = HANDLERS.map(|(name, _)| name).join(", "))]
+pub struct UnknownHandler(String);
+
 impl Handler {
     /// Returns the handler with this name.
-    ///
-    /// # Errors
-    /// The names that nodes know.
-    pub fn named(name: &str) -> Result<Self, String> {
+    pub fn named(name: &str) -> Result<Self, UnknownHandler> {
         let found = HANDLERS.iter().find(|(known, _)| *known == name);
-        found.map(|(_, handler)| *handler).ok_or_else(|| {
-            let known = HANDLERS.map(|(known, _)| known).join(", ");
-            format!("no runtime for \"{name}\" is configured: nodes have the handlers {known}")
-        })
+        found
+            .map(|(_, handler)| *handler)
+            .ok_or_else(|| UnknownHandler(name.to_owned()))
     }
 }

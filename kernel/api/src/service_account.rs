@@ -2,6 +2,9 @@
 
 pub const RESOURCE: &str = "serviceaccounts";
 
+/// The ServiceAccount of pods that name none.
+pub const DEFAULT_ACCOUNT: &str = "default";
+
 /// Prefix of a ServiceAccount's user name, before `NAMESPACE:NAME`.
 const USER_PREFIX: &str = "system:serviceaccount:";
 
@@ -36,7 +39,7 @@ pub fn of_user(user: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user.strip_prefix(USER_PREFIX)?.split_once(':')?;
     [namespace, name]
         .into_iter()
-        .all(crate::validate::is_name)
+        .all(crate::is_name)
         .then_some((namespace, name))
 }
 

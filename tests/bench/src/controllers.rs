@@ -113,7 +113,7 @@ async fn due_together(cache: &Path) -> Result<Figure> {
 }
 
 fn creation(mut object: Object) -> Result<Write> {
-    sampan_api::schema::complete(&mut object);
+    sampan_kinds::schema::complete(&mut object);
     Ok(Write::new(object.key()?, Operation::Create(object)))
 }
 

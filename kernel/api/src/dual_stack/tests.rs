@@ -30,7 +30,7 @@ fn ranges_of_a_nodes_pods_are_sound() {
         ("10.42.0.0/24,fd42::/64,fd43::/64", "more than two"),
         ("10.0.0.0/8,fd42::/112", "fewer addresses of IPv6"),
     ] {
-        let error = of_node(wrong).unwrap_err();
+        let error = of_node(wrong).unwrap_err().to_string();
         assert!(error.contains(expected), "{wrong}: {error}");
     }
 }
@@ -69,7 +69,7 @@ fn ranges_of_a_cluster_go_together() {
             "the service CIDR \"10.96.0.0/29\" is too small",
         ),
     ] {
-        let error = ClusterRanges::read(pods, services).unwrap_err();
+        let error = ClusterRanges::read(pods, services).unwrap_err().to_string();
         assert!(error.contains(expected), "{pods} {services}: {error}");
     }
 }
@@ -112,7 +112,7 @@ fn a_nodes_ranges_are_of_its_clusters_families_and_away_from_services() {
         ),
         (dual, "10.43.0.0/24,fd42::/64", "as in 10.42.0.0/24,fd42::/64, or"),
     ] {
-        let error = cluster.admits(range(node)).unwrap_err();
+        let error = cluster.admits(range(node)).unwrap_err().to_string();
         assert!(error.contains(expected), "{node}: {error}");
     }
     for (cluster, node) in [

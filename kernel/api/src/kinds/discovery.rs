@@ -1,4 +1,4 @@
-//! The facts about built-in kinds that clients of Kubernetes discover: verbs, categories and subresources.
+//! The facts about built-in kinds that clients of Kubernetes discover: verbs and categories.
 use super::KindInfo;
 use crate::rpc;
 
@@ -45,50 +45,6 @@ impl KindInfo {
         }
     }
 
-    /// Returns the names of the kind's subresources.
-    pub fn subresources(&self) -> &'static [&'static str] {
-        match self.kind {
-            "Pod" => &[
-                "attach",
-                "binding",
-                "ephemeralcontainers",
-                "eviction",
-                "exec",
-                "log",
-                "portforward",
-                "proxy",
-                "resize",
-                "status",
-            ],
-            "Namespace" => &["finalize", "status"],
-            "ServiceAccount" => &["token"],
-            "Node" | "Service" => &["proxy", "status"],
-            "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController" => &["scale", "status"],
-            "CertificateSigningRequest" => &["approval", "status"],
-            "APIService"
-            | "CSINode"
-            | "CronJob"
-            | "CustomResourceDefinition"
-            | "DaemonSet"
-            | "FlowSchema"
-            | "HorizontalPodAutoscaler"
-            | "Ingress"
-            | "Job"
-            | "PersistentVolume"
-            | "PersistentVolumeClaim"
-            | "PodDisruptionBudget"
-            | "PodGroup"
-            | "PriorityLevelConfiguration"
-            | "ResourceClaim"
-            | "ResourceQuota"
-            | "ServiceCIDR"
-            | "ValidatingAdmissionPolicy"
-            | "VolumeAttachment"
-            | "VolumeSnapshot" => &["status"],
-            _ => &[],
-        }
-    }
-
     fn categories(&self) -> &'static [&'static str] {
         match self.group() {
             "admissionregistration.k8s.io" | "apiextensions.k8s.io" | "apiregistration.k8s.io" => &["api-extensions"],
@@ -115,7 +71,7 @@ impl From<&KindInfo> for rpc::Kind {
             categories: owned(kind.categories()),
             namespaced: kind.namespaced,
             verbs: owned(kind.verbs()),
-            subresources: owned(kind.subresources()),
+            subresources: owned(kind.subresources),
             ..rpc::Kind::default()
         }
     }

@@ -31,22 +31,36 @@ fn parts(grant: &str) -> Option<(AccessVerb, &str)> {
     }
 }
 
+/// A text that no plugin of its world can be granted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GrantError {
+    #[error("\"{0}\" cannot be granted: expected read:RESOURCE or write:RESOURCE, as in read:secrets")]
+    Malformed(String),
+    #[error("\"{0}\" cannot be granted: the resource is \"{1}\"")]
+    ShortName(String, &'static str),
+    #[error("\"{0}\" cannot be granted: {1}")]
+    UnknownResource(String, crate::ApiError),
+    #[error(
+        "\"{0}\" cannot be granted to a storage driver: expected mount:nfs, or fuse: and the absolute path of a program, as in \
+         fuse:/usr/bin/sshfs"
+    )]
+    NoMount(String),
+}
+
 /// Checks a grant.
 ///
 /// # Errors
 /// If the grant is not `read:RESOURCE` or `write:RESOURCE`, or RESOURCE is not the full name of a resource.
-pub fn check_grant(grant: &str) -> Result<(), String> {
+pub fn check_grant(grant: &str) -> Result<(), GrantError> {
     let Some((_, resource)) = parts(grant) else {
-        return Err(format!(
-            "\"{grant}\" cannot be granted: expected read:RESOURCE or write:RESOURCE, as in read:secrets"
-        ));
+        return Err(GrantError::Malformed(grant.to_owned()));
     };
     if resource == EVERY || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource) {
         return Ok(());
     }
     Err(match kinds::of_name(resource) {
-        Ok(kind) => format!("\"{grant}\" cannot be granted: the resource is \"{}\"", kind.resource),
-        Err(error) => format!("\"{grant}\" cannot be granted: {}", error.message),
+        Ok(kind) => GrantError::ShortName(grant.to_owned(), kind.resource),
+        Err(error) => GrantError::UnknownResource(grant.to_owned(), error),
     })
 }
 
@@ -217,7 +231,7 @@ mod tests {
             ("read:secret", "the resource is \"secrets\""),
             ("read:gadgets", "no resource type \"gadgets\""),
         ] {
-            let error = check_grant(wrong).unwrap_err();
+            let error = check_grant(wrong).unwrap_err().to_string();
             assert!(error.contains(words), "{error}");
         }
     }

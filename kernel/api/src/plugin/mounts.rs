@@ -1,4 +1,5 @@
 //! Grants of storage drivers: `mount:nfs`, and `fuse:/PATH/PROGRAM ARGUMENTS`. Mounts of a volume's own data need none.
+use super::access::GrantError;
 
 /// Allows mounts of any NFS export.
 pub const NFS: &str = "mount:nfs";
@@ -9,14 +10,11 @@ const FUSE: &str = "fuse:";
 ///
 /// # Errors
 /// If it has neither form.
-pub fn check_grant(grant: &str) -> Result<(), String> {
+pub fn check_grant(grant: &str) -> Result<(), GrantError> {
     if grant == NFS || command(grant).is_some() {
         return Ok(());
     }
-    Err(format!(
-        "\"{grant}\" cannot be granted to a storage driver: expected {NFS}, or fuse: and the absolute path of a program, \
-         as in fuse:/usr/bin/sshfs"
-    ))
+    Err(GrantError::NoMount(grant.to_owned()))
 }
 
 /// Returns whether a grant is meant for a storage driver.

@@ -9,7 +9,8 @@ use crate::{
 };
 use anyhow::{Result, bail};
 use clap::{Args, value_parser};
-use sampan_api::{quantity, validate::autoscaling::SCALABLE};
+use sampan_api::quantity;
+use sampan_kinds::horizontal_pod_autoscaler::SCALABLE;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "Examples:

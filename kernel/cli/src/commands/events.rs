@@ -3,7 +3,6 @@ use crate::{
     doc::Doc,
     print::{
         Format, Moment,
-        columns::{self, chronology},
         table::{self, Table, TableOptions},
     },
     session::{Session, WatchEvent},
@@ -12,6 +11,7 @@ use crate::{
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::rpc;
+use sampan_kinds::event::{chronology, seen};
 
 const EXAMPLES: &str = "Examples:
   sampan events
@@ -124,7 +124,7 @@ fn row(event: &Doc, table_options: &TableOptions, now: Moment, lines: &mut Table
     let mut cells = table::cells(event, "", table_options, now);
     let when = usize::from(table_options.namespace);
     if let Some(cell) = cells.get_mut(when) {
-        *cell = columns::seen(&event.value, now);
+        *cell = seen(&event.value, now);
     }
     lines.row(cells);
 }

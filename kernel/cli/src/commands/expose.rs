@@ -243,7 +243,7 @@ mod tests {
                 "ports": [{"port": 80, "protocol": "TCP", "targetPort": 8080}]})
         );
         assert_eq!(made["metadata"], json!({"name": "web", "labels": {"team": "a"}}));
-        assert!(sampan_api::validate::manifest(made.to_string().as_bytes()).is_ok());
+        assert!(sampan_kinds::validate::manifest(made.to_string().as_bytes()).is_ok());
         // The Service can be exposed in turn.
         let flags = ServiceFlags {
             name: Some("other".into()),
@@ -268,7 +268,7 @@ mod tests {
             json!([{"name": "port-1", "port": 53, "protocol": "UDP", "targetPort": 53},
                 {"name": "port-2", "port": 9153, "protocol": "TCP", "targetPort": 9153}])
         );
-        assert!(sampan_api::validate::manifest(made.to_string().as_bytes()).is_ok());
+        assert!(sampan_kinds::validate::manifest(made.to_string().as_bytes()).is_ok());
     }
 
     #[test]

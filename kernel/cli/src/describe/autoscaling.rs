@@ -2,11 +2,9 @@
 use super::page::Page;
 use crate::{
     doc::{Doc, list, number, plain, text},
-    print::{
-        age,
-        columns::autoscaling::{Metric, metrics, reference},
-    },
+    print::age,
 };
+use sampan_kinds::horizontal_pod_autoscaler::columns::{Metric, metrics, reference};
 use serde_json::Value;
 
 pub fn describe(doc: &Doc, page: &mut Page) {

@@ -1,12 +1,7 @@
 //! The events of an object, oldest first.
 use super::page::Page;
-use crate::{
-    doc::Doc,
-    print::{
-        Moment,
-        columns::{chronology, seen, source},
-    },
-};
+use crate::{doc::Doc, print::Moment};
+use sampan_kinds::event::{chronology, seen, source};
 
 pub fn describe(events: &[Doc], now: Moment, page: &mut Page) {
     if events.is_empty() {

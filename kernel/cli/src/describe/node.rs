@@ -2,9 +2,10 @@
 use super::{Related, page::Page};
 use crate::{
     doc::{Doc, entries, list, plain, text, texts},
-    print::{Moment, age, columns::roles},
+    print::{Moment, age},
 };
 use sampan_api::quantity::{self, Resources};
+use sampan_kinds::node::roles;
 use serde_json::Value;
 
 pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {

@@ -2,12 +2,9 @@
 use super::page::Page;
 use crate::{
     doc::{Doc, number, plain},
-    print::columns::{
-        or_none,
-        scheduling::{is_default, preemption},
-        selector,
-    },
+    print::columns::{or_none, selector},
 };
+use sampan_kinds::priority_class::{is_default, preemption};
 
 pub fn priority_class(doc: &Doc, page: &mut Page) {
     page.field(0, "Name", doc.name());

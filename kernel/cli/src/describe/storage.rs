@@ -1,10 +1,12 @@
 //! Descriptions of PersistentVolumes, claims and StorageClasses.
 use super::{Related, page::Page};
-use crate::{
-    doc::{Doc, at, list, plain, text, texts},
-    print::columns::storage::{access_modes, claim_of, is_default, phase},
-};
+use crate::doc::{Doc, at, list, plain, text, texts};
 use sampan_api::storage::PodClaim;
+use sampan_kinds::{
+    persistent_volume::claim_of,
+    storage_class::is_default,
+    volume::{access_modes, phase},
+};
 use serde_json::Value;
 
 pub fn volume(doc: &Doc, page: &mut Page) {

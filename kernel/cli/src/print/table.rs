@@ -144,7 +144,7 @@ pub fn for_kind(kind: &sampan_api::KindInfo, table_options: &TableOptions) -> Ta
         headers.push("NAME".to_owned());
         headers.extend(shown.map(|column| column.name.to_uppercase()));
     } else {
-        headers.extend(columns::shown(kind, table_options.wide).map(|column| column.name.to_owned()));
+        headers.extend(sampan_kinds::columns(kind, table_options.wide).map(|column| column.name.to_owned()));
     }
     headers.extend(
         table_options
@@ -171,7 +171,7 @@ pub fn cells(doc: &Doc, event: &str, table_options: &TableOptions, now: Moment) 
         let shown = all.filter(|(column, _)| table_options.wide || column.priority == 0);
         cells.extend(shown.map(|(_, cell)| doc::plain(&cell)));
     } else {
-        for column in columns::shown(doc.kind, table_options.wide) {
+        for column in sampan_kinds::columns(doc.kind, table_options.wide) {
             cells.push(match column.name {
                 "NAME" if table_options.show_kind => doc.full_name(),
                 _ => (column.cell)(&doc.value, now),

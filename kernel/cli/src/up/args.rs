@@ -147,7 +147,7 @@ pub struct UpArgs {
 
 /// Parses the time between two snapshots.
 fn snapshot_interval(text: &str) -> Result<Duration, String> {
-    let time = age::parse_duration(text)?;
+    let time = age::parse_duration(text).map_err(|error| error.to_string())?;
     if time >= MIN_SNAPSHOT_INTERVAL {
         Ok(time)
     } else {
@@ -170,7 +170,7 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
 /// Checks the pod range of a node.
 fn pod_cidr(text: &str) -> Result<String, String> {
     if !text.is_empty() {
-        sampan_api::dual_stack::of_node(text)?;
+        sampan_api::dual_stack::of_node(text).map_err(|error| error.to_string())?;
     }
     Ok(text.to_owned())
 }

@@ -108,7 +108,7 @@ pub fn host_name() -> String {
 /// If the result is not a valid name.
 pub fn node_name(name: &str) -> Result<String> {
     let lower = name.to_lowercase().replace('_', "-");
-    if !sampan_api::validate::is_name(&lower) {
+    if !sampan_api::is_name(&lower) {
         bail!(
             "invalid name \"{name}\": must consist of lower-case letters, digits, '-' and '.'; choose another with \
              --name or --cluster-name"

@@ -2,7 +2,8 @@
 //! the second; objects.json has what was in each, without events and tokens, which expire. `single_node/stored_volumes.rs`
 //! checks the volumes of `format-2`.
 use crate::test_server::TestServer;
-use sampan_api::{Object, schema};
+use sampan_api::Object;
+use sampan_kinds::schema;
 use serde_json::Value;
 use std::{collections::BTreeMap, fs, path::Path};
 

@@ -1,6 +1,13 @@
 //! Finds keys that occur twice in an object of a JSON body. Parsers keep the last one, and so hide the mistake.
-use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use std::{collections::HashSet, fmt};
+use serde::{
+    Deserialize,
+    de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor},
+};
+use std::{
+    borrow::Cow,
+    collections::BTreeSet,
+    fmt::{self, Write},
+};
 
 /// Most keys that are reported.
 const MAX_FOUND: usize = 16;
@@ -11,6 +18,11 @@ pub fn find(json: &[u8]) -> Vec<String> {
     let _ = (&mut search).deserialize(&mut serde_json::Deserializer::from_slice(json));
     search.found
 }
+
+/// A key, which is copied only if it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
 #[derive(Default)]
 struct Search {
@@ -54,7 +66,7 @@ impl<'de> Visitor<'de> for &mut Search {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let length = self.path.len();
         for index in 0_usize.. {
-            self.path += &format!("[{index}]");
+            let _ = write!(self.path, "[{index}]");
             let item = items.next_element_seed(&mut *self)?;
             self.path.truncate(length);
             if item.is_none() {
@@ -65,8 +77,8 @@ impl<'de> Visitor<'de> for &mut Search {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
-        let (length, mut seen) = (self.path.len(), HashSet::new());
-        while let Some(name) = fields.next_key::<String>()? {
+        let (length, mut seen) = (self.path.len(), BTreeSet::new());
+        while let Some(Name(name)) = fields.next_key()? {
             if length > 0 {
                 self.path.push('.');
             }

@@ -2,21 +2,21 @@
 use sampan_api::{kinds, rpc};
 use sampan_printers::{
     Moment,
-    columns::{self, Column, CustomColumns},
+    columns::{Column, CustomColumns},
     json::text,
 };
 use serde_json::{Value, json};
 
 /// The columns of a kind.
 pub enum Columns {
-    BuiltIn(&'static [Column]),
+    BuiltIn(Vec<&'static Column>),
     Custom(CustomColumns),
 }
 
 impl Columns {
     pub fn of(kind: &rpc::Kind) -> Self {
         if let Some(built_in) = kinds::of_resource(&kind.resource).filter(|_| !kind.custom) {
-            return Columns::BuiltIn(columns::of(built_in));
+            return Columns::BuiltIn(sampan_kinds::columns(built_in, true).collect());
         }
         Columns::Custom(CustomColumns::of(&kind.columns))
     }
@@ -28,7 +28,7 @@ impl Columns {
         };
         match self {
             Columns::BuiltIn(columns) => {
-                let definition = |column: &Column| plain(&title_case(column.name), column.wide.into());
+                let definition = |column: &&Column| plain(&title_case(column.name), column.wide.into());
                 columns.iter().map(definition).collect()
             }
             Columns::Custom(columns) => {

@@ -11,8 +11,8 @@ use http::StatusCode;
 use sampan_api::{
     kinds,
     rpc::{self, FieldValidation, PatchType, write_response::Outcome},
-    schema,
 };
+use sampan_kinds::schema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

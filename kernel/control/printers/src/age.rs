@@ -79,12 +79,16 @@ pub fn long(time: &str) -> String {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("invalid duration \"{0}\": expected a value like 30s, 5m or 1h30m")]
+pub struct InvalidDuration(String);
+
 /// Parses a duration: `30s`, `5m`, `1h30m`, `500ms`, or a number of seconds.
 ///
 /// # Errors
 /// If the duration is malformed or negative.
-pub fn parse_duration(text: &str) -> Result<std::time::Duration, String> {
-    let wrong = || format!("invalid duration \"{text}\": expected a value like 30s, 5m or 1h30m");
+pub fn parse_duration(text: &str) -> Result<std::time::Duration, InvalidDuration> {
+    let wrong = || InvalidDuration(text.to_owned());
     if let Ok(seconds) = text.parse::<u64>() {
         return Ok(std::time::Duration::from_secs(seconds));
     }

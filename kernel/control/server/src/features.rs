@@ -6,12 +6,12 @@ use crate::{
     peers::{self, Peer},
     ranges,
 };
-use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges,
-    validate::scheduling::SYSTEM_CLASSES,
-};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges};
 pub use sampan_state::features::*;
-use sampan_state::{Snapshot, priority};
+use sampan_state::{
+    Snapshot,
+    priority::{self, SYSTEM_CLASSES},
+};
 use serde_json::json;
 
 /// The field of the Cluster object's status that says that the objects of older servers have got their defaults.

@@ -4,7 +4,8 @@
 //! A version is uid and generation: a digest of the content would let every reader of pods test guesses of a password. This is
 //! part of the server because a plugin would need the right to read all Secrets.
 use crate::{leader_loop::LeaderLoop, pod_references};
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, validate};
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Selection, Write};
+use sampan_kinds::validate;
 use sampan_state::{Event, Snapshot};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};

@@ -7,9 +7,8 @@ use crate::{
     leader_loop::LeaderLoop,
     new_object, ranges,
 };
-use sampan_api::{
-    ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, plan::Deletion, ranges::covers, validate,
-};
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Selection, Write, plan::Deletion, ranges::covers};
+use sampan_kinds::validate;
 use sampan_state::{
     Event, Snapshot,
     claims::{self, Claim},

@@ -7,7 +7,8 @@ use crate::{
     features::{self, Feature},
     replica::{ReplicaHandle, leads},
 };
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds, schema};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds};
+use sampan_kinds::schema;
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, time::Duration};
 use tokio_util::sync::CancellationToken;

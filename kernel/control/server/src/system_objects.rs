@@ -11,6 +11,7 @@ use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write,
     dual_stack::{self, ClusterRanges},
     plan::Deletion,
+    service_account::DEFAULT_ACCOUNT,
 };
 use sampan_state::{Event, Snapshot, claims::Claim};
 use serde_json::{Value, json};
@@ -25,9 +26,6 @@ pub const LEASE_NAMESPACE: &str = "kube-node-lease";
 
 /// The namespaces of Kubernetes besides `default`.
 pub const NAMESPACES: [&str; 3] = ["kube-system", "kube-public", LEASE_NAMESPACE];
-
-/// The ServiceAccount of pods that name none.
-pub const DEFAULT_ACCOUNT: &str = "default";
 
 const SERVICE: &str = "kubernetes";
 const SLICES: &str = "endpointslices.discovery.k8s.io";

@@ -197,7 +197,7 @@ impl ControllerPlugin {
         let declared = declared.map(|rules| (rules.reads, rules.writes));
         let request = AccessRequest::new(&watched, declared, true);
         match request.grants.iter().find_map(|grant| check_grant(grant).err()) {
-            Some(wrong) => Err(self.0.guarded.rubbish(wrong)),
+            Some(wrong) => Err(self.0.guarded.rubbish(wrong.to_string())),
             None => Ok(request),
         }
     }

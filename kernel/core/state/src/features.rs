@@ -7,8 +7,9 @@
 //!
 //! To add a feature that older servers would get wrong: raise [`LEVEL`] by one, add a [`Feature`] of that level that
 //! documents what an older server would do, and check [`enabled`] before its first use. [`Feature::Standbys`] is an example.
+//! A new kind needs no feature: its line in `sampan_api::kinds` has the level.
 use crate::{Snapshot, names, priority};
-use sampan_api::{ApiError, Key, Reason, plugin::World, storage};
+use sampan_api::{ApiError, Key, Reason, kinds, plugin::World};
 
 /// The resource of the Cluster object.
 pub const RESOURCE: &str = crate::claims::CLUSTER.0;
@@ -59,16 +60,12 @@ pub enum Feature {
     VolumeMoves,
     /// Volumes of the type `image`. A server of level 8 refuses them in the pods that controllers create.
     ImageVolumes,
-    /// CustomResourceDefinitions and their objects. A server of level 8 refuses them when it applies them.
-    CustomResources,
     /// Plugins of the world `conversion`, and the strategy `Plugin` of definitions. A server of level 9 cannot read such plugins,
     /// and converts by the strategy `None`.
     ConversionPlugins,
     /// Webhook configurations, admission policies, plugins of the world `admission`, and Pod Security levels. A server of level 8
     /// refuses such objects when it applies them, and admits writes without regard to them.
     Admission,
-    /// CertificateSigningRequests. A server of level 9 refuses them when it applies them.
-    SigningRequests,
     /// APIServices. A server of level 9 refuses them when it applies them.
     Aggregation,
     /// FlowSchemas and PriorityLevelConfigurations. A server of level 9 refuses them when it applies them.
@@ -77,9 +74,6 @@ pub enum Feature {
     RuntimeClasses,
     /// ServiceCIDRs and IPAddresses. A server of level 9 refuses them when it applies them.
     ServiceRanges,
-    /// PodTemplates, and the kinds of CSI and of dynamic resource allocation. A server of level 9 refuses them when it applies
-    /// them.
-    StoredKinds,
     /// Ephemeral containers. A server of level 7 neither checks them nor gives their Secrets to the node.
     EphemeralContainers,
     /// Generated names of at most 63 characters. A server of level 6 generates longer ones, so its state would diverge.
@@ -100,8 +94,6 @@ pub enum Feature {
     NamespaceFinalizers,
     /// Writes of a ResourceQuota's `status.hard`. A server of level 9 ignores them, so its state would diverge.
     QuotaStatus,
-    /// HorizontalPodAutoscalers. A server of level 7 refuses them when it applies them, so its state would diverge.
-    Autoscaling,
     /// `minReplicas: 0`. A server of level 8 does not wake a workload.
     ScaleToZero,
     /// Autoscalers of custom objects. A server of level 9 does not scale them.
@@ -147,13 +139,12 @@ impl Feature {
             Feature::Ranges | Feature::Filters => 5,
             Feature::Admission => 9,
             Feature::Ipam => 6,
-            Feature::CustomResources => 9,
             Feature::ConversionPlugins => 10,
             Feature::SystemObjects => 8,
             Feature::Storage => 8,
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
-            Feature::SigningRequests | Feature::Aggregation | Feature::FlowControl => 10,
-            Feature::RuntimeClasses | Feature::ServiceRanges | Feature::StoredKinds => 10,
+            Feature::Aggregation | Feature::FlowControl => 10,
+            Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => crate::MANAGED_FIELDS_LEVEL,
@@ -164,7 +155,6 @@ impl Feature {
             Feature::OverduePods => crate::OVERDUE_LEVEL,
             Feature::QuotaStatus => crate::QUOTA_STATUS_LEVEL,
             Feature::PodFinalizers => crate::FINALIZERS_LEVEL,
-            Feature::Autoscaling => 8,
             Feature::ScaleToZero => 9,
             Feature::CustomScaleTargets => 10,
             Feature::Resize => crate::RESIZE_LEVEL,
@@ -183,11 +173,7 @@ pub fn key() -> Key {
 
 /// Returns the level in force.
 pub fn in_force(state: &Snapshot) -> u32 {
-    let recorded = state.get(&key()).and_then(|cluster| {
-        let level = cluster.field_value("status")["level"].as_u64()?;
-        u32::try_from(level).ok()
-    });
-    recorded.unwrap_or(FIRST)
+    u32::try_from(state.index.level).map_or(FIRST, |level| level.max(FIRST))
 }
 
 /// Returns whether a feature may be used.
@@ -200,13 +186,16 @@ pub fn enabled(state: &Snapshot, feature: Feature) -> bool {
 /// # Errors
 /// `Conflict`, with what to do, if it may not be used yet.
 pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
-    if enabled(state, feature) {
+    require_level(state, feature.level())
+}
+
+fn require_level(state: &Snapshot, level: u32) -> Result<(), ApiError> {
+    if in_force(state) >= level {
         return Ok(());
     }
     let message = format!(
-        "this needs the features of level {}, but level {} is in force: upgrade all servers first (`sampan status` says \
+        "this needs the features of level {level}, but level {} is in force: upgrade all servers first (`sampan status` says \
          which are behind)",
-        feature.level(),
         in_force(state)
     );
     Err(ApiError::new(Reason::Conflict, message))
@@ -217,45 +206,5 @@ pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
 /// # Errors
 /// As [`require`].
 pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
-    match resource {
-        "leases.coordination.k8s.io" => require(state, Feature::SystemObjects),
-        storage::VOLUMES | storage::CLAIMS | storage::CLASSES | storage::SNAPSHOTS => require(state, Feature::Storage),
-        storage::ATTRIBUTES_CLASSES => require(state, Feature::VolumeAttributes),
-        "endpointslices.discovery.k8s.io"
-        | "networkpolicies.networking.k8s.io"
-        | "ingresses.networking.k8s.io"
-        | "ingressclasses.networking.k8s.io" => require(state, Feature::Networking),
-        sampan_api::definition::RESOURCE => require(state, Feature::CustomResources),
-        _ if resource.ends_with(".admissionregistration.k8s.io") => require(state, Feature::Admission),
-        _ if sampan_api::rbac::is_resource(resource) => require(state, Feature::Access),
-        "certificatesigningrequests.certificates.k8s.io" => require(state, Feature::SigningRequests),
-        "apiservices.apiregistration.k8s.io" => require(state, Feature::Aggregation),
-        "flowschemas.flowcontrol.apiserver.k8s.io" | "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io" => {
-            require(state, Feature::FlowControl)
-        }
-        "runtimeclasses.node.k8s.io" => require(state, Feature::RuntimeClasses),
-        "servicecidrs.networking.k8s.io" | "ipaddresses.networking.k8s.io" => require(state, Feature::ServiceRanges),
-        "podtemplates"
-        | "csidrivers.storage.k8s.io"
-        | "csinodes.storage.k8s.io"
-        | "csistoragecapacities.storage.k8s.io"
-        | "volumeattachments.storage.k8s.io"
-        | "deviceclasses.resource.k8s.io"
-        | "resourceclaims.resource.k8s.io"
-        | "resourceclaimtemplates.resource.k8s.io"
-        | "resourceslices.resource.k8s.io" => require(state, Feature::StoredKinds),
-        "endpoints" => require(state, Feature::Endpoints),
-        "statefulsets.apps"
-        | "daemonsets.apps"
-        | "controllerrevisions.apps"
-        | "cronjobs.batch"
-        | "replicationcontrollers"
-        | "limitranges"
-        | "resourcequotas" => require(state, Feature::Workloads),
-        priority::CLASSES | "poddisruptionbudgets.policy" | "podgroups.scheduling.x-k8s.io" => {
-            require(state, Feature::Scheduling)
-        }
-        "horizontalpodautoscalers.autoscaling" => require(state, Feature::Autoscaling),
-        _ => Ok(()),
-    }
+    require_level(state, kinds::of_resource(resource).map_or(FIRST, |kind| kind.level))
 }

@@ -1,6 +1,6 @@
 //! PriorityClasses, and the feature level from which on the state machine applies them to new pods.
 use crate::index::Index;
-use sampan_api::{Key, Object, validate::scheduling::SYSTEM_CLASSES};
+use sampan_api::{Key, Object};
 
 /// The feature level from which on the state machine sets the priority of new pods, marks gated pods as such, and
 /// counts extended resources. Builds below it do not, so the replicas would diverge.
@@ -11,6 +11,20 @@ pub const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 
 /// The default `preemptionPolicy`.
 pub const PREEMPTS: &str = "PreemptLowerPriority";
+
+/// The priority classes of every cluster: name, value and description.
+pub const SYSTEM_CLASSES: [(&str, i32, &str); 2] = [
+    (
+        "system-cluster-critical",
+        2_000_000_000,
+        "Used for system critical pods that must run in the cluster, but can be moved to another node if necessary.",
+    ),
+    (
+        "system-node-critical",
+        2_000_001_000,
+        "Used for system critical pods that must not be moved from their current node.",
+    ),
+];
 
 /// The fields of a PriorityClass.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -42,7 +42,7 @@ impl Target {
             "node" | "nodes" | "no" => "node",
             _ => return Err(format!("\"{text}\" is neither server/NAME nor node/NAME")),
         };
-        if sampan_api::validate::is_name(name) {
+        if sampan_api::is_name(name) {
             Ok(Target {
                 role,
                 name: name.to_owned(),

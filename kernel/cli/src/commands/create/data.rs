@@ -311,7 +311,7 @@ mod tests {
         };
         let made = tls(&args(&cert, &key)).unwrap();
         assert_eq!(made["type"], "kubernetes.io/tls");
-        assert!(sampan_api::validate::manifest(made.to_string().as_bytes()).is_ok());
+        assert!(sampan_kinds::validate::manifest(made.to_string().as_bytes()).is_ok());
         let refused = |cert: &PathBuf, key: &PathBuf| format!("{:#}", tls(&args(cert, key)).unwrap_err());
         let [cert_path, key_path, other_path] = [&cert, &key, &other].map(|path| path.display().to_string());
         let words = refused(&cert, &other);

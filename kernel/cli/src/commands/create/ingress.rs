@@ -202,7 +202,7 @@ mod tests {
                 "tls": [{"hosts": ["shop.example", "www.shop.example"], "secretName": "shop"}]})
         );
         assert_eq!(value["metadata"]["annotations"], json!({"a.example/b": "c=d"}));
-        let checked = sampan_api::validate::manifest(value.to_string().as_bytes());
+        let checked = sampan_kinds::validate::manifest(value.to_string().as_bytes());
         assert!(checked.is_ok(), "{checked:?}");
     }
 

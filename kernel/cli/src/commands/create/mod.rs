@@ -347,11 +347,11 @@ mod tests {
         };
         let value = deployment(&args).unwrap();
         assert_eq!(value["spec"]["template"]["spec"]["containers"][0]["name"], "web-server");
-        assert!(sampan_api::validate::manifest(value.to_string().as_bytes()).is_ok());
+        assert!(sampan_kinds::validate::manifest(value.to_string().as_bytes()).is_ok());
         let args = ServiceAccountArgs {
             name: "builder".into(),
             write_flags: WriteArgs::default(),
         };
-        assert!(sampan_api::validate::manifest(service_account(&args).to_string().as_bytes()).is_ok());
+        assert!(sampan_kinds::validate::manifest(service_account(&args).to_string().as_bytes()).is_ok());
     }
 }

@@ -87,7 +87,7 @@ mod tests {
 
     fn config(args: &RegistryArgs) -> Value {
         let value = registry(args).unwrap();
-        assert!(sampan_api::validate::manifest(value.to_string().as_bytes()).is_ok());
+        assert!(sampan_kinds::validate::manifest(value.to_string().as_bytes()).is_ok());
         let data = STANDARD.decode(value["data"][KEY].as_str().unwrap()).unwrap();
         serde_json::from_slice(&data).unwrap()
     }

@@ -111,7 +111,7 @@ mod tests {
             json!({"selector": {"matchLabels": {"app": "web"}}, "minAvailable": 2})
         );
         for value in [class, budget] {
-            let checked = sampan_api::validate::manifest(value.to_string().as_bytes());
+            let checked = sampan_kinds::validate::manifest(value.to_string().as_bytes());
             assert!(checked.is_ok(), "{checked:?}");
         }
     }

@@ -141,7 +141,7 @@ mod tests {
 
     fn made(kind: ServiceKind) -> Result<Value> {
         let (value, _) = service(ServiceArgs { kind })?;
-        let checked = sampan_api::validate::manifest(value.to_string().as_bytes());
+        let checked = sampan_kinds::validate::manifest(value.to_string().as_bytes());
         assert!(checked.is_ok(), "{checked:?}");
         Ok(value)
     }

@@ -2,10 +2,8 @@
 //! part of the binary, so this needs no server.
 use crate::{custom_kinds, targets};
 use anyhow::{Context, Result, anyhow, bail};
-use sampan_api::{
-    KindInfo, kinds,
-    schema::{Field, FieldType, Schema, Support, Type},
-};
+use sampan_api::{KindInfo, kinds};
+use sampan_kinds::schema::{Field, FieldType, Schema, Support, Type};
 
 /// Maximum width of descriptions, with their indentation.
 const WIDTH: usize = 80;
@@ -194,7 +192,7 @@ pub(super) fn wrap(paragraph: &str, text: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_api::schema::ListMerge;
+    use sampan_kinds::schema::ListMerge;
     use serde_json::json;
 
     fn explained(path: &str) -> String {

@@ -4,7 +4,6 @@ use crate::{
     doc::{Doc, text},
     print::{
         Format, Moment,
-        columns::last_seen,
         table::{self, TableOptions},
     },
     session::Session,
@@ -16,6 +15,7 @@ use sampan_api::{
     plugin::{self, World},
     rpc,
 };
+use sampan_kinds::event::last_seen;
 use std::collections::BTreeMap;
 
 /// Reason of the events that nodes report when a plugin fails.

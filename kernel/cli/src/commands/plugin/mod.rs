@@ -279,7 +279,7 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
         .replace('_', "-")
         .to_lowercase();
     let name = args.name.unwrap_or(stem);
-    if !sampan_api::validate::is_name(&name) {
+    if !sampan_api::is_name(&name) {
         bail!(
             "invalid plugin name \"{name}\": must consist of lower-case letters, digits, '-' and '.'; choose another \
              with --name"

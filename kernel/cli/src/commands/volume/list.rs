@@ -2,7 +2,7 @@
 use super::selection;
 use crate::{
     doc::{Doc, plain},
-    print::{Format, Table, columns::storage::phase, format::pretty},
+    print::{Format, Table, format::pretty},
     progress::size,
     session::Session,
     terminal,
@@ -10,6 +10,7 @@ use crate::{
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{rpc, storage};
+use sampan_kinds::volume::phase;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 

@@ -5,7 +5,7 @@ use crate::{
     error::{EvalError, Evaluated},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::validate::is_name;
+use sampan_api::is_name;
 
 /// The name of a format, what it demands, and its test.
 type Format = (&'static str, &'static str, fn(&str) -> bool);

@@ -5,10 +5,8 @@ use crate::{
     autoscalers, events,
     protobuf::table::{self, Message, Table},
 };
-use sampan_api::{
-    kinds, rpc,
-    schema::{Field, FieldType, ListMerge, Schema, Type},
-};
+use sampan_api::{kinds, rpc};
+use sampan_kinds::schema::{Field, FieldType, ListMerge, Schema, Type};
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 

@@ -17,7 +17,7 @@ use crate::{
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     dual_stack::{ClusterRanges, DualStackRange},
-    rpc, validate,
+    is_name, rpc,
 };
 use sampan_state::Snapshot;
 use serde_json::json;
@@ -83,7 +83,7 @@ impl JoinHandler {
     fn parse_request<'a>(&self, request: &'a rpc::JoinRequest) -> Result<JoinAttempt<'a>, ApiError> {
         let token: Token = request.token.parse()?;
         let role: Role = request.role.parse()?;
-        if !validate::is_name(&request.name) {
+        if !is_name(&request.name) {
             let message = format!(
                 "\"{}\" cannot be a machine's name: use lower-case letters, digits, '-' and '.'",
                 request.name

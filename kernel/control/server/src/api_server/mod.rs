@@ -37,9 +37,8 @@ pub(crate) use listener::serve;
 pub use listener::{LocalService, RunningServer};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
-pub(crate) use objects::check_depth;
-pub use objects::namespace;
 pub use removed::serve_unavailable;
+pub use sampan_kinds::namespace::new as namespace;
 pub(crate) use server_clocks::keep_time;
 pub(crate) use volumes::move_volumes;
 

@@ -2,30 +2,11 @@
 //!
 //! The server writes the replica itself: a turn of the autoscaler would add a commit to the client's wait.
 use super::ApiServer;
-use crate::features::{self, Feature};
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
+use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
 use sampan_state::Snapshot;
 use serde_json::json;
 
 const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
-
-/// Checks that all servers can wake and scale the target, if an object is an autoscaler.
-///
-/// # Errors
-/// As [`features::require`].
-pub fn check(object: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    if object.kind != "HorizontalPodAutoscaler" {
-        return Ok(());
-    }
-    let spec = object.field_value("spec");
-    if sampan_api::validate::autoscaling::is_custom(&spec["scaleTargetRef"]) {
-        return features::require(state, Feature::CustomScaleTargets);
-    }
-    if spec["minReplicas"] == 0 {
-        return features::require(state, Feature::ScaleToZero);
-    }
-    Ok(())
-}
 
 impl ApiServer {
     /// Does nothing unless the autoscaler allows zero replicas, and its target has none.

@@ -2,7 +2,8 @@
 use super::{KindVersion, plugin, webhook};
 use crate::api_server::ApiServer;
 use futures::FutureExt;
-use sampan_api::{ApiError, Object, validate};
+use sampan_api::{ApiError, Object};
+use sampan_kinds::validate;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -85,7 +86,7 @@ impl KindVersion {
 /// Returns a converted object with the metadata of the original, of which a conversion may change labels and annotations.
 pub(super) fn accept(original: &Object, converted: &Value, wanted: &str) -> Result<Object, String> {
     let json = converted.to_string();
-    crate::api_server::check_depth(json.as_bytes()).map_err(|error| error.message)?;
+    sampan_kinds::check_depth(json.as_bytes()).map_err(|error| error.message)?;
     let mut object = Object::from_json(json.as_bytes()).map_err(|error| error.message)?;
     let given = std::mem::replace(&mut object.metadata, original.metadata.clone());
     for (field, found, expected) in [

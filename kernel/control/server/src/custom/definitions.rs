@@ -14,9 +14,9 @@ use crate::{
 use sampan_api::{
     ApiError, Object,
     definition::{self, Conversion, Definition, Names, Version},
-    kinds,
-    validate::{self, is_name},
+    is_name, kinds,
 };
+use sampan_kinds::validate;
 use sampan_state::Snapshot;
 use serde::Deserialize;
 use serde_json::{Value, json};

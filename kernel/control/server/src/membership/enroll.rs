@@ -74,7 +74,7 @@ impl Enrolled {
     ///
     /// # Errors
     /// If they are invalid.
-    pub fn ranges(&self) -> Result<ClusterRanges, String> {
+    pub fn ranges(&self) -> Result<ClusterRanges, sampan_api::dual_stack::RangeError> {
         ClusterRanges::read(&self.cluster_cidr, &self.service_cidr)
     }
 

@@ -1,28 +1,10 @@
 //! Ranges of pod addresses. Each node has one, and each server, since it may become a node.
 use crate::peers::{self, member};
 use sampan_api::{
-    ApiError, Key, Object, Reason, Selection,
-    dual_stack::{self, ClusterRanges, DualStackRange},
+    ApiError, Key, Reason, Selection,
+    dual_stack::{ClusterRanges, DualStackRange, of_machine},
 };
 use sampan_state::Snapshot;
-use serde_json::Value;
-
-/// Returns the pod ranges of a Node or a Member, separated by commas. Empty if it has none.
-pub fn text_of(machine: &Object) -> String {
-    let spec = machine.field_value("spec");
-    let all = spec["podCIDRs"].as_array().into_iter().flatten();
-    let all: Vec<&str> = all.filter_map(Value::as_str).collect();
-    if all.is_empty() {
-        spec["podCIDR"].as_str().unwrap_or_default().to_owned()
-    } else {
-        all.join(",")
-    }
-}
-
-/// Returns the range of a Node or a Member, if it has one.
-pub fn range_of(machine: &Object) -> Option<DualStackRange> {
-    dual_stack::of_node(&text_of(machine)).ok()
-}
 
 /// Returns the lowest range that no node and no server has.
 ///
@@ -31,7 +13,7 @@ pub fn range_of(machine: &Object) -> Option<DualStackRange> {
 pub fn free(state: &Snapshot, cluster: &ClusterRanges) -> Result<DualStackRange, ApiError> {
     let (nodes, servers) = (Selection::of("nodes"), Selection::of(peers::RESOURCE));
     let machines = state.list(&nodes).chain(state.list(&servers));
-    let taken: Vec<DualStackRange> = machines.filter_map(|(_, machine)| range_of(&machine)).collect();
+    let taken: Vec<DualStackRange> = machines.filter_map(|(_, machine)| of_machine(&machine)).collect();
     cluster.nodes().find(|range| is_free(*range, &taken)).ok_or_else(|| {
         ApiError::new(
             Reason::Conflict,
@@ -54,13 +36,13 @@ fn is_free(range: DualStackRange, taken: &[DualStackRange]) -> bool {
 pub fn beside_server(state: &Snapshot, node: &str, server: u64, cluster: &ClusterRanges) -> DualStackRange {
     let nodes = Selection::of("nodes");
     let others = state.list(&nodes).filter(|(key, _)| *key.name != *node);
-    let others: Vec<DualStackRange> = others.filter_map(|(_, other)| range_of(&other)).collect();
+    let others: Vec<DualStackRange> = others.filter_map(|(_, other)| of_machine(&other)).collect();
     let own = state.get(&Key::new("nodes", "", node));
     let member = member(state, server).map(|(_, member)| member);
     let mut known = [own, member]
         .into_iter()
         .flatten()
-        .filter_map(|machine| range_of(&machine));
+        .filter_map(|machine| of_machine(&machine));
     known
         .find(|range| is_free(*range, &others))
         .or_else(|| free(state, cluster).ok())

@@ -18,7 +18,8 @@ use futures::{
     future::{AbortHandle, abortable},
     stream::FuturesUnordered,
 };
-use sampan_api::{ApiError, Key, Object, Selection, validate::autoscaling::sample_seconds};
+use sampan_api::{ApiError, Key, Object, Selection};
+use sampan_kinds::horizontal_pod_autoscaler::sample_seconds;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use usage::UsageCache;
 
@@ -127,6 +128,6 @@ fn version(autoscaler: &Object) -> (&str, i64, Option<u64>) {
     (
         &autoscaler.metadata.uid,
         autoscaler.metadata.generation,
-        sample_seconds(autoscaler),
+        sample_seconds(&autoscaler.metadata),
     )
 }

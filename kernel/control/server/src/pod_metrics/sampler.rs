@@ -4,10 +4,8 @@ use super::{
 };
 use crate::api_server::ApiServer;
 use futures::future::join_all;
-use sampan_api::{
-    ApiError, Key, LabelSelector, Object, Selection, kinds,
-    validate::autoscaling::{is_custom, metric_source, sample_seconds},
-};
+use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, kinds};
+use sampan_kinds::horizontal_pod_autoscaler::{is_custom, metric_source, sample_seconds};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::{
@@ -51,7 +49,7 @@ struct Sampler<'a> {
 /// Publishes samples until the future is dropped.
 pub async fn run(api: &ApiServer, usage: &UsageCache, key: Key, autoscaler: Arc<Object>) {
     let (spec, store) = (autoscaler.field_value("spec"), &api.policies.samples);
-    let (Some(seconds), Some(metrics)) = (sample_seconds(&autoscaler), spec["metrics"].as_array()) else {
+    let (Some(seconds), Some(metrics)) = (sample_seconds(&autoscaler.metadata), spec["metrics"].as_array()) else {
         return;
     };
     let sampler = Sampler {

@@ -145,7 +145,7 @@ impl ServerConfig {
             names.extend(system_objects::service_names(&ranges, state));
         }
         let host = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
-        if sampan_api::validate::is_name(&host) {
+        if sampan_api::is_name(&host) {
             names.insert(host);
         }
         names

@@ -9,7 +9,7 @@ use super::{
     bounds::AddressRanges,
 };
 use crate::tables::EntriesAfterPlan;
-use sampan_api::validate::is_name;
+use sampan_api::is_name;
 
 /// Limits of the backends in a pool and of the routes of a host.
 const MAX_BACKENDS: usize = 10_000;

@@ -268,7 +268,10 @@ impl Drop for Agent {
 /// Returns the address range of the node's pods.
 fn pod_range(config: &AgentConfig) -> Result<PodCidr, StartError> {
     let range = config.cidr().map_err(StartError::Config)?;
-    config.ranges.admits(range.ranges()).map_err(StartError::Config)?;
+    config
+        .ranges
+        .admits(range.ranges())
+        .map_err(|error| StartError::Config(error.to_string()))?;
     if !config.rootless {
         if range.ranges().is_dual() {
             interfaces::has_ipv6().map_err(StartError::Config)?;

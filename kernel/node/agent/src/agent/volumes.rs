@@ -9,7 +9,7 @@ use crate::{
     pod::{ConfigError, storage, volumes},
     reconcile::{Desired, Report},
 };
-use sampan_api::schema::default_pull_policy;
+use sampan_api::image::default_pull_policy;
 use sampan_container::Prepared;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;

@@ -260,7 +260,7 @@ pub fn pull_policy(container: &core::Container) -> &str {
         .image_pull_policy
         .as_deref()
         .filter(|policy| !policy.is_empty());
-    set.unwrap_or_else(|| sampan_api::schema::default_pull_policy(container.image.as_deref().unwrap_or_default()))
+    set.unwrap_or_else(|| sampan_api::image::default_pull_policy(container.image.as_deref().unwrap_or_default()))
 }
 
 impl Probe {

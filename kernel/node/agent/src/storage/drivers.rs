@@ -94,7 +94,7 @@ impl Drivers {
     pub async fn in_slot(self: &Arc<Self>, slot: &str, volume: Volume) -> Result<Driver, StorageError> {
         let mut driver = Driver::new(self.clone(), slot, volume);
         // The provisioner of a class is any text, and must not become part of a selector.
-        if !sampan_api::validate::is_name(slot) {
+        if !sampan_api::is_name(slot) {
             return Ok(driver);
         }
         let selection = rpc::Selection {

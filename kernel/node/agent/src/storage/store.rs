@@ -104,7 +104,7 @@ impl Store {
     }
 
     fn dir(&self, name: &str) -> io::Result<PathBuf> {
-        if !sampan_api::validate::is_name(&name.replace('_', "-")) {
+        if !sampan_api::is_name(&name.replace('_', "-")) {
             return Err(io::Error::other(format!("\"{name}\" is not the name of a volume")));
         }
         Ok(self.root.join(name))

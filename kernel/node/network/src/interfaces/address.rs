@@ -94,7 +94,7 @@ impl FromStr for PodCidr {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let ranges = dual_stack::of_node(text)?;
+        let ranges = dual_stack::of_node(text).map_err(|error| error.to_string())?;
         let (base, prefix) = ranges.v4;
         let base = base.into();
         Ok(PodCidr { base, prefix, ranges })

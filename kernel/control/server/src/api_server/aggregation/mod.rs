@@ -18,10 +18,8 @@ use crate::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sampan_api::{
-    ApiError, Key, Object, Selection, rpc,
-    validate::{self, is_name},
-};
+use sampan_api::{ApiError, Key, Object, Selection, is_name, rpc};
+use sampan_kinds::validate;
 use sampan_state::Snapshot;
 use serde::Deserialize;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use super::{ApiServiceSpec, proxy};
 use crate::{api_server::ApiServer, webhooks::WebhookError};
 use http::StatusCode;
-use sampan_api::{Key, Object, Selection, validate::is_name};
+use sampan_api::{Key, Object, Selection, is_name};
 use sampan_state::{Event, Snapshot};
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};

@@ -12,7 +12,7 @@ use crate::{
     pki::{Identity, MASTERS},
 };
 use sampan_api::{
-    ApiError, Key, Object, Reason,
+    ApiError, Key, Reason,
     rbac::{ALL, Action, ResourceAction, Subject},
     rpc::write::Operation,
 };
@@ -295,15 +295,6 @@ pub fn check_subresource(
 /// As [`check_action`].
 pub fn check_path(who: &Identity, path: &str, state: &Snapshot) -> Result<(), ApiError> {
     check_action(who, &Action::Path { verb: "get", path }, state)
-}
-
-/// Checks the creation of an object, with the rights that it grants.
-///
-/// # Errors
-/// As [`check`] and [`check_content`].
-pub fn check_create(who: &Identity, key: &Key, object: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    check(who, Verb::Create, key, state)?;
-    check_content(who, key, None, object, state)
 }
 
 /// Checks access to anything that is neither an object nor a pod: plugins, images, members, snapshots.

@@ -1,6 +1,7 @@
 //! Sets of fields, and their format `fieldsV1`.
 use super::shape::Shape;
-use serde_json::{Map, Value, json};
+use serde::{Serialize, Serializer};
+use serde_json::{Map, Value};
 use std::collections::{BTreeMap, HashMap};
 
 /// A set of paths as a tree of their elements. No child is empty.
@@ -38,12 +39,10 @@ impl FieldSet {
         if before == Some(after) {
             return FieldSet::default();
         }
-        let is_member = match shape {
-            Shape::Object(_) | Shape::CustomObject(_) | Shape::Metadata(_) => false,
-            Shape::Atomic => true,
-            _ => before.is_none(),
+        let Some(before) = before else {
+            return FieldSet::all(shape, after);
         };
-        let before = before.into_iter().flat_map(|before| shape.parts(before));
+        let before = shape.parts(before).into_iter();
         let before: HashMap<String, &Value> = before.map(|part| (part.element, part.value)).collect();
         // Of list items with the same key the last one counts, on both sides.
         let after = shape.parts(after).into_iter();
@@ -52,12 +51,26 @@ impl FieldSet {
             let child = FieldSet::changed(shape, before.get(&element).copied(), value);
             (element, child)
         });
-        FieldSet::new(is_member, children)
+        FieldSet::new(matches!(shape, Shape::Atomic), children)
     }
 
     /// Returns all fields of a value.
     pub fn all(shape: Shape<'_>, value: &Value) -> Self {
-        FieldSet::changed(shape, None, value)
+        let is_member = !matches!(shape, Shape::Object(_) | Shape::CustomObject(_) | Shape::Metadata(_));
+        let parts = shape.parts(value).into_iter();
+        FieldSet::new(
+            is_member,
+            parts.map(|part| (part.element, FieldSet::all(part.shape, part.value))),
+        )
+    }
+
+    /// As [`FieldSet::all`], for an object with these fields.
+    pub fn of_object<'a>(shape: Shape<'_>, fields: impl Iterator<Item = (&'a str, &'a Value)>) -> Self {
+        let children = fields.filter_map(|(name, value)| {
+            let (element, shape) = shape.field(name, value)?;
+            Some((element, FieldSet::all(shape, value)))
+        });
+        FieldSet::new(false, children)
     }
 
     pub fn extend(&mut self, other: &FieldSet) {
@@ -106,12 +119,20 @@ impl FieldSet {
         });
         FieldSet::new(false, children)
     }
+}
 
-    pub fn to_json(&self) -> Value {
-        let itself = (self.is_member && !self.children.is_empty()).then(|| (".".to_owned(), json!({})));
-        let children = self.children.iter();
-        let children = children.map(|(element, child)| (element.clone(), child.to_json()));
-        Value::Object(itself.into_iter().chain(children).collect())
+/// Writes `fieldsV1`. Its keys are sorted, since a replica that reads it from the log sorts them, too.
+impl Serialize for FieldSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let empty = FieldSet::default();
+        let itself = (self.is_member && !self.children.is_empty()).then_some((".", &empty));
+        let children = self.children.iter().map(|(element, child)| (element.as_str(), child));
+        let before = children.clone().take_while(|(element, _)| *element < ".");
+        serializer.collect_map(
+            before
+                .chain(itself)
+                .chain(children.skip_while(|(element, _)| *element < ".")),
+        )
     }
 }
 

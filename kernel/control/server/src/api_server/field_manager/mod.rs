@@ -17,11 +17,10 @@ mod tests;
 use crate::custom::KindVersion;
 use field_set::FieldSet;
 use owners::Owners;
-use sampan_api::{
-    ApiError, MAX_OBJECT_BYTES, Object,
-    meta::ManagedOperation,
+use sampan_api::{ApiError, Object, meta::ManagedOperation, time::Timestamp};
+use sampan_kinds::{
+    Document,
     schema::{self, Schema},
-    time::Timestamp,
 };
 use shape::Shape;
 
@@ -101,23 +100,25 @@ impl Apply<'_> {
     }
 }
 
-/// Begins the record of a new object, unless it would make the object too large.
+/// Begins the record of a new object.
 ///
 /// # Errors
 /// None that a user could cause.
 pub fn record_creation(
     custom: Option<&KindVersion>,
-    object: &mut Object,
+    document: &mut Document,
     manager: &str,
     now: Timestamp,
 ) -> Result<(), ApiError> {
-    let fields = FieldSet::all(shape_of(custom, object)?, &object.to_value());
+    let (mut head, metadata) = (document.head(), serde_json::json!(document.metadata));
+    let fields = FieldSet::of_object(
+        shape_of(custom, &head)?,
+        document.iter().chain([("metadata", &metadata)]),
+    );
     let mut owners = Owners::default();
     owners.entry(manager, ManagedOperation::Update).set(fields, now);
-    owners.store(object);
-    if object.weight() > MAX_OBJECT_BYTES {
-        object.metadata.managed_fields.clear();
-    }
+    owners.store(&mut head);
+    document.metadata.managed_fields = head.metadata.managed_fields;
     Ok(())
 }
 

@@ -176,7 +176,7 @@ impl Owners {
             api_version: object.api_version.clone(),
             time: owner.time,
             fields_type: "FieldsV1".to_owned(),
-            fields_v1: owner.fields.to_json().to_string(),
+            fields_v1: serde_json::to_string(&owner.fields).unwrap_or_default(),
         };
         object.metadata.managed_fields = self.0.into_iter().map(entry).collect();
     }

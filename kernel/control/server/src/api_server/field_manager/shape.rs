@@ -3,7 +3,7 @@ use crate::custom::{
     KindVersion,
     schema::{self, Node},
 };
-use sampan_api::schema::{Field, FieldType, ListMerge, Schema, Type};
+use sampan_kinds::schema::{Field, FieldType, ListMerge, Schema, Type};
 use serde_json::{Map, Value};
 
 /// The fields of an object's own metadata that have owners. The others identify the object, or the server sets them.
@@ -100,7 +100,7 @@ impl<'a> Shape<'a> {
             Shape::Object(of) | Shape::Metadata(of) | Shape::Struct(of) => Shape::of_field(of.field(name)?),
             Shape::KeyedList(..) | Shape::CustomList(_) | Shape::Set | Shape::Atomic => return None,
         };
-        Some((format!("f:{name}"), shape))
+        Some((["f:", name].concat(), shape))
     }
 
     /// Returns the shape of the status of a whole object.

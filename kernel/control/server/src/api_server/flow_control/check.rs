@@ -1,11 +1,8 @@
 //! Validates FlowSchemas and PriorityLevelConfigurations, which have their defaults.
 use super::{LEVELS, SCHEMAS};
 use crate::custom::schema::report::Report;
-use sampan_api::{
-    ApiError, Key, Object,
-    json::items,
-    validate::{self, is_name},
-};
+use sampan_api::{ApiError, Key, Object, is_name, json::items};
+use sampan_kinds::validate;
 use serde_json::Value;
 use std::ops::RangeInclusive;
 

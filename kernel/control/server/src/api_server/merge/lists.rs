@@ -1,8 +1,6 @@
 //! Merge rules of fields, as the table of types has them.
-use sampan_api::{
-    KindInfo,
-    schema::{ListMerge, Schema, Type},
-};
+use sampan_api::KindInfo;
+use sampan_kinds::schema::{ListMerge, Schema, Type};
 use serde_json::{Map, Value};
 
 /// Merge rules for the fields of a value.

@@ -1,7 +1,8 @@
 //! Kubernetes' strategic merge patch: a merge patch in which lists merge by key, and directives delete, replace or keep
 //! items.
 use super::lists::{Lists, keyed};
-use sampan_api::{ApiError, schema::ListMerge};
+use sampan_api::ApiError;
+use sampan_kinds::schema::ListMerge;
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
 

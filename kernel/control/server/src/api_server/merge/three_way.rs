@@ -2,7 +2,7 @@
 //!
 //! The new manifest wins; fields that only the last one had are removed; fields set by others stay.
 use super::lists::{Lists, keyed};
-use sampan_api::schema::ListMerge;
+use sampan_kinds::schema::ListMerge;
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
 

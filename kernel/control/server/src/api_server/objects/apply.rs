@@ -5,72 +5,71 @@ use super::{
         field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},
         merge::{Lists, three_way},
     },
-    ATTEMPTS, ApiServer, admission,
-    change::Change,
+    ATTEMPTS, ApiServer,
+    admission::{Manifest, document_of},
+    change::{Change, check_uid},
 };
 use crate::pki::Identity;
+use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{ApiError, Key, Object, Reason, rpc};
+use sampan_kinds::{Document, admission};
 use serde_json::Value;
+use std::sync::Arc;
 
 pub const NEEDS_NAME: &str = "apply needs metadata.name: with generateName there is nothing to merge with; use create";
-pub const KEEPS_CHANGING: &str = "the object keeps being created and deleted: try again";
+
+type Written = Result<rpc::WriteResponse, ApiError>;
 
 impl ApiServer {
-    pub(super) async fn apply(
-        &self,
-        who: &Identity,
-        request: &rpc::ApplyRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn apply(&self, who: &Identity, request: &rpc::ApplyRequest) -> Written {
         let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
         self.authorize_apply(who, &key, "")?;
-        for _ in 0..ATTEMPTS {
-            let manifest = self
-                .read_manifest(&request.json, &request.default_namespace, request.field_validation())
-                .await?;
-            if manifest.key.name.is_empty() {
-                return Err(ApiError::bad_request(NEEDS_NAME));
-            }
-            let stored = self.replica.snapshot().get(&manifest.key);
-            let was_there = stored.is_some();
-            let result = match stored {
-                None => self.apply_new(who, manifest, request.dry_run).await,
-                Some(stored) => self.apply_on(who, manifest, &stored, request.dry_run).await,
-            };
-            if !lost_race(&result, was_there) {
-                return result;
-            }
+        let manifest = self
+            .read_manifest(&request.json, &request.default_namespace, request.field_validation())
+            .await?;
+        if manifest.key.name.is_empty() {
+            return Err(ApiError::bad_request(NEEDS_NAME));
         }
-        Err(ApiError::new(Reason::Conflict, KEEPS_CHANGING))
+        self.create_or_change(&key, |stored| match stored {
+            None => self.apply_new(who, manifest.clone(), request.dry_run).boxed(),
+            Some(stored) => self.apply_on(who, manifest.clone(), stored, request.dry_run).boxed(),
+        })
+        .await
     }
 
-    async fn apply_new(
+    /// Runs a write with the stored object, if there is one. Repeats it if the object was created or deleted meanwhile.
+    pub(super) async fn create_or_change<'a>(
         &self,
-        who: &Identity,
-        mut manifest: admission::Manifest,
-        dry_run: bool,
-    ) -> Result<rpc::WriteResponse, ApiError> {
-        authorization::check_create(who, &manifest.key, &manifest.object, &self.replica.snapshot())?;
-        let wanted = without_server_fields(&manifest.object).to_value();
-        manifest.object.metadata.resource_version = 0;
-        manifest
-            .object
-            .metadata
-            .annotations
-            .insert(LAST_APPLIED.to_owned(), wanted.to_string());
-        admission::as_new(&mut manifest.object);
+        key: &Key,
+        write: impl Fn(Option<Arc<Object>>) -> BoxFuture<'a, Written>,
+    ) -> Written {
+        for _ in 0..ATTEMPTS {
+            let stored = self.replica.snapshot().get(key);
+            let existed = stored.is_some();
+            match write(stored).await {
+                Err(error)
+                    if error.reason == Reason::AlreadyExists || (existed && error.reason == Reason::NotFound) => {}
+                result => return result,
+            }
+        }
+        let message = "the object keeps being created and deleted: try again";
+        Err(ApiError::new(Reason::Conflict, message))
+    }
+
+    async fn apply_new(&self, who: &Identity, mut manifest: Manifest, dry_run: bool) -> Written {
+        self.authorize_creation(who, &manifest.key, &manifest.document)?;
+        let wanted = without_server_fields(&manifest.document).to_value();
+        let metadata = &mut manifest.document.metadata;
+        metadata.resource_version = 0;
+        metadata.annotations.insert(LAST_APPLIED.to_owned(), wanted.to_string());
+        admission::prepare_creation(&mut manifest.document);
         self.create_object(who, manifest, dry_run).await
     }
 
-    async fn apply_on(
-        &self,
-        who: &Identity,
-        mut manifest: admission::Manifest,
-        stored: &Object,
-        dry_run: bool,
-    ) -> Result<rpc::WriteResponse, ApiError> {
-        let wanted = without_server_fields(&manifest.object).to_value();
+    async fn apply_on(&self, who: &Identity, mut manifest: Manifest, stored: Arc<Object>, dry_run: bool) -> Written {
+        let wanted = without_server_fields(&manifest.document).to_value();
         authorization::check(who, Verb::Patch, &manifest.key, &self.replica.snapshot())?;
-        check_uid(&manifest.key, &manifest.object, stored)?;
+        check_uid(&manifest.key, &manifest.document.metadata.uid, &stored)?;
         if !stored.metadata.annotations.contains_key(LAST_APPLIED) {
             let message = format!(
                 "{} was not created by apply: fields that the manifest does not set stay as they are",
@@ -79,9 +78,9 @@ impl ApiServer {
             manifest.warnings.push(message);
         }
         let lists = stored.kind_info().map_or(Lists::Atomic, Lists::of);
-        let expect = manifest.object.metadata.resource_version;
+        let expect = manifest.document.metadata.resource_version;
         let change = Change {
-            custom: self.kind_of_manifest(&manifest.object).await?,
+            custom: manifest.custom,
             manager: Some(CLIENT_SIDE_APPLY),
             expect,
             dry_run,
@@ -92,29 +91,8 @@ impl ApiServer {
     }
 }
 
-/// Returns whether a write failed because the object was created or deleted since it was read.
-pub fn lost_race(result: &Result<rpc::WriteResponse, ApiError>, existed: bool) -> bool {
-    let reason = result.as_ref().err().map(|error| error.reason);
-    reason == Some(Reason::AlreadyExists) || (existed && reason == Some(Reason::NotFound))
-}
-
-/// Checks that a manifest with a uid means the stored object.
-pub fn check_uid(key: &Key, manifest: &Object, stored: &Object) -> Result<(), ApiError> {
-    expect_uid(key, &manifest.metadata.uid, stored)
-}
-
-/// Checks that the stored object has a uid. An empty one stands for any.
-pub fn expect_uid(key: &Key, given: &str, stored: &Object) -> Result<(), ApiError> {
-    let actual = stored.metadata.uid.as_str();
-    if given.is_empty() || given == actual {
-        return Ok(());
-    }
-    let message = format!("{key} is another object now: its uid is {actual}, and the request says {given}");
-    Err(ApiError::new(Reason::Conflict, message))
-}
-
 /// Returns the manifest without fields that only the cluster sets.
-pub fn without_server_fields(object: &Object) -> Object {
+pub fn without_server_fields(object: &Document) -> Document {
     let mut object = object.clone();
     object.metadata.annotations.remove(LAST_APPLIED);
     object.metadata.uid = String::new();
@@ -125,18 +103,18 @@ pub fn without_server_fields(object: &Object) -> Object {
     object.metadata.deletion_grace_period_seconds = None;
     object.metadata.managed_fields.clear();
     if !object.is_custom() {
-        object.fields.remove("status");
+        object.remove("status");
     }
     object
 }
 
-fn merged(lists: Lists, wanted: &Value, stored: &Object) -> Result<Object, ApiError> {
+fn merged(lists: Lists, wanted: &Value, stored: &Object) -> Result<Document, ApiError> {
     let last = stored.metadata.annotations.get(LAST_APPLIED);
     let last: Value = last
         .and_then(|text| sampan_api::json::read(text.as_bytes()).ok())
         .unwrap_or_default();
     let merged = three_way::merge(lists, &last, wanted, &stored.to_value());
-    let mut object = admission::object_of(&merged)?;
+    let mut object = document_of(merged)?;
     object
         .metadata
         .annotations

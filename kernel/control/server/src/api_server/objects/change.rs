@@ -5,7 +5,8 @@ use crate::{
     custom::KindVersion,
     pki::Identity,
 };
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Revision, Write, kinds, rpc};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Revision, Write, kinds, rpc};
+use sampan_kinds::Document;
 use sampan_state::Snapshot;
 
 /// A change of an existing object.
@@ -43,7 +44,7 @@ impl Change<'_> {
     pub fn authorize(&self, who: &Identity, state: &Snapshot) -> Result<(), ApiError> {
         // The response has the whole object. A rule for `*/status` must not show kinds without a status, such as Secrets.
         if self.verb == Verb::UpdateStatus
-            && kinds::of_resource(&self.key.resource).is_some_and(|kind| !kind.subresources().contains(&"status"))
+            && kinds::of_resource(&self.key.resource).is_some_and(|kind| !kind.subresources.contains(&"status"))
         {
             authorization::check(who, Verb::Get, &self.key, state)?;
         }
@@ -63,7 +64,7 @@ impl Change<'_> {
         self.subresource.or(status).map_or("", Subresource::name)
     }
 
-    pub fn warnings_about(&self, next: &Object) -> Result<Vec<String>, ApiError> {
+    pub fn warnings_about(&self, next: &Document) -> Result<Vec<String>, ApiError> {
         let mut warnings = self.warnings.clone();
         if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
             warnings.extend(custom::unknown_in(self.custom.as_ref(), next, self.unknown)?);
@@ -88,4 +89,14 @@ impl Change<'_> {
             writes: operations.into_iter().map(write).collect(),
         }
     }
+}
+
+/// Checks that the stored object has the uid that a request names. An empty one stands for any.
+pub fn check_uid(key: &Key, given: &str, stored: &Object) -> Result<(), ApiError> {
+    let actual = stored.metadata.uid.as_str();
+    if given.is_empty() || given == actual {
+        return Ok(());
+    }
+    let message = format!("{key} is another object now: its uid is {actual}, and the request says {given}");
+    Err(ApiError::new(Reason::Conflict, message))
 }

@@ -6,7 +6,8 @@ use super::{
     planned::PlanAdmission,
 };
 use crate::{pki::Identity, replica::MAX_KEY_BYTES};
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc, validate};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
+use sampan_kinds::validate;
 use sampan_state::{Committed, Snapshot, digest_of};
 use std::collections::{HashMap, HashSet};
 

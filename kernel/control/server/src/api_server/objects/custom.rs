@@ -1,15 +1,13 @@
 //! The steps in which requests about custom objects differ from those about built-in ones: finds their kind in the state, and
 //! admits them by its schema.
-use super::{
-    ApiServer,
-    admission::{self, Manifest},
-    key_of,
-    read::selection_of,
-};
+use super::{ApiServer, admission::Manifest, key_of, read::selection_of};
 use crate::custom::{KindVersion, definitions, schema::report::Report};
 use sampan_api::{
-    ApiError, Cause, Key, Object, Reason, Selection, definition, kinds,
+    ApiError, Key, Meta, Object, Reason, Selection, definition, kinds,
     rpc::{self, FieldValidation},
+};
+use sampan_kinds::{
+    Document, check_depth,
     schema::{self, SchemaReport},
     validate,
 };
@@ -79,38 +77,37 @@ impl ApiServer {
     }
 
     /// Returns the custom kind of a manifest; `None` for a built-in or unknown one.
-    pub(super) async fn kind_of_manifest(&self, object: &Object) -> Result<Option<KindVersion>, ApiError> {
-        if !object.is_custom() {
+    pub(super) async fn kind_of_manifest(&self, document: &Document) -> Result<Option<KindVersion>, ApiError> {
+        if !document.is_custom() {
             return Ok(None);
         }
-        self.find_kind(|state| KindVersion::of_manifest(state, object)).await
+        let head = document.head();
+        self.find_kind(|state| KindVersion::of_manifest(state, &head)).await
     }
 
-    /// As [`admission::read`], for custom kinds too. A custom object is pruned here, and validated by [`check`].
+    /// Parses a manifest, and validates it if its kind is built in. A custom object is pruned here, and validated by [`check`].
     pub(super) async fn read_manifest(
         &self,
         json: &[u8],
         default_namespace: &str,
         unknown: FieldValidation,
     ) -> Result<Manifest, ApiError> {
-        let error = match admission::read(json, default_namespace, unknown) {
-            Ok(mut manifest) => {
-                if manifest.key.resource == definition::RESOURCE {
-                    let keys = definitions::unknown_keys(&manifest.object);
-                    manifest
-                        .warnings
-                        .extend(validate::unknown_fields(&manifest.object, keys, unknown)?);
-                }
-                return Ok(manifest);
+        let (mut document, metadata) = Document::parse(json)?;
+        let custom = self.kind_of_manifest(&document).await?;
+        let mut warnings = match &custom {
+            Some(custom) => {
+                let fields = prune(custom, &mut document, metadata)?.unknown;
+                validate::unknown_fields(&document, fields, unknown)?
             }
-            Err(error) => error,
+            None => validate::request(&document, &metadata, unknown)?,
         };
-        admission::check_depth(json)?;
-        let mut object = Object::from_json(json)?;
-        let custom = self.kind_of_manifest(&object).await?.ok_or(error)?;
-        let fields = prune(&custom, &mut object, json)?.unknown;
-        let warnings = validate::unknown_fields(&object, fields, unknown)?;
-        Ok(manifest(&custom, object, default_namespace, warnings))
+        let mut manifest = Manifest::new(document, custom, default_namespace)?;
+        if manifest.key.resource == definition::RESOURCE {
+            let keys = definitions::unknown_keys(&manifest.document.to_object());
+            warnings.extend(validate::unknown_fields(&manifest.document, keys, unknown)?);
+        }
+        manifest.warnings.splice(..0, warnings);
+        Ok(manifest)
     }
 }
 
@@ -123,59 +120,48 @@ fn key_in(custom: &KindVersion, namespace: &str, name: &str) -> Key {
     Key::new(custom.resource(), namespace, name)
 }
 
-/// Prunes an object that was parsed from this JSON. Reports its unknown fields, including those of its metadata.
-pub fn prune(custom: &KindVersion, object: &mut Object, json: &[u8]) -> Result<SchemaReport, ApiError> {
-    #[derive(serde::Deserialize)]
-    struct Head {
-        #[serde(default)]
-        metadata: Value,
-    }
-    let head: Head = sampan_api::json::read(json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+/// Prunes what [`Document::parse`] returns. Reports its unknown fields, including those of its metadata.
+pub fn prune(custom: &KindVersion, document: &mut Document, metadata: Value) -> Result<SchemaReport, ApiError> {
     // All kinds have the same metadata.
     let mut report = schema::check(
         kinds::of_name(definition::RESOURCE)?,
-        &json!({"metadata": head.metadata}),
+        &Value::from_iter([("metadata", metadata)]),
     );
-    report.unknown.extend(custom.schema().prune(object)?);
+    report
+        .unknown
+        .extend(document.edit_object(|object| custom.schema().prune(object))?);
     Ok(report)
 }
 
 /// As [`validate::unknown_in`], for custom kinds too.
 pub fn unknown_in(
     custom: Option<&KindVersion>,
-    object: &Object,
+    object: &Document,
     wanted: FieldValidation,
 ) -> Result<Vec<String>, ApiError> {
     match custom {
-        Some(custom) => validate::unknown_fields(object, custom.schema().prune(&mut object.clone())?, wanted),
+        Some(custom) => validate::unknown_fields(object, custom.schema().prune(&mut object.to_object())?, wanted),
         None => validate::unknown_in(object, wanted),
     }
 }
 
-/// As [`admission::to_manifest`], for a custom object.
-pub fn manifest(
-    custom: &KindVersion,
-    mut object: Object,
-    default_namespace: &str,
-    mut warnings: Vec<String>,
-) -> Manifest {
-    let own = Some(&*object.metadata.namespace).filter(|namespace| !namespace.is_empty());
-    let key = key_in(custom, own.unwrap_or(default_namespace), &object.metadata.name);
-    object.metadata.namespace = key.namespace.to_string();
-    warnings.extend(custom.deprecation());
-    Manifest { key, object, warnings }
+/// Gives a custom object its namespace, and returns its key.
+pub fn assign_key(custom: &KindVersion, metadata: &mut Meta, default_namespace: &str) -> Key {
+    let own = Some(&*metadata.namespace).filter(|namespace| !namespace.is_empty());
+    let key = key_in(custom, own.unwrap_or(default_namespace), &metadata.name);
+    metadata.namespace = key.namespace.to_string();
+    key
 }
 
 /// Refuses a replacement that names no revision, as Kubernetes does for custom objects.
-pub fn require_revision(object: &Object) -> Result<(), ApiError> {
+pub fn require_revision(object: &Document) -> Result<(), ApiError> {
     if object.metadata.resource_version != 0 || !object.is_custom() {
         return Ok(());
     }
-    let cause = Cause {
-        field: "metadata.resourceVersion".to_owned(),
-        message: "Invalid value: 0: must be specified for an update".to_owned(),
-    };
-    Err(validate::invalid(object, vec![cause]))
+    Err(object.invalid(
+        "metadata.resourceVersion",
+        "Invalid value: 0: must be specified for an update",
+    ))
 }
 
 /// Undoes the changes that an update may not make: all but the status if it writes the subresource `status`, else the status
@@ -184,12 +170,11 @@ pub fn require_revision(object: &Object) -> Result<(), ApiError> {
 /// # Errors
 /// `NotFound` for a subresource that the version lacks.
 pub fn reset_protected_fields(
-    custom: Option<&KindVersion>,
+    custom: &KindVersion,
     is_status: bool,
     stored: &Object,
     next: &mut Object,
 ) -> Result<(), ApiError> {
-    let Some(custom) = custom else { return Ok(()) };
     match (is_status, custom.has_status()) {
         (false, false) => {}
         (false, true) => next.fields.take_from(&stored.fields, "status"),
@@ -211,7 +196,7 @@ pub fn reset_protected_fields(
     Ok(())
 }
 
-/// As [`admission::check`], for a custom object: prunes, defaults and validates it.
+/// Prunes, defaults and validates a custom object before it is written.
 pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     let custom = KindVersion::of_object(state, &key.resource, stored.unwrap_or(next));
     let custom = custom.ok_or_else(|| {
@@ -228,7 +213,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         );
         return Err(ApiError::bad_request(message));
     }
-    admission::check_depth(&next.to_json())?;
+    check_depth(&next.to_json())?;
     if stored.is_none() && custom.has_status() {
         next.fields.remove("status");
     }

@@ -1,8 +1,9 @@
 //! Deletes objects and collections.
 use super::{
-    ApiServer, admission, apply,
+    ApiServer,
+    change::check_uid,
     list_at_revision::Listing,
-    namespaces, read,
+    read,
     write::{deleted, response, written},
 };
 use crate::{
@@ -15,6 +16,7 @@ use sampan_api::{
     plan::Deletion,
     rpc::{self, write_response::Outcome},
 };
+use sampan_kinds::{admission, namespace};
 use sampan_state::Snapshot;
 
 /// Deletions of a collection that are under way at once, so that they share entries of the log.
@@ -90,7 +92,7 @@ impl ApiServer {
         request: &rpc::DeleteRequest,
         state: &Snapshot,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        admission::deletion(&key, request.propagation().into())?;
+        admission::check_deletion(&key, request.propagation().into())?;
         let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
         let found = stored.metadata.resource_version;
         if request.expect != 0 && request.expect != found {
@@ -98,7 +100,7 @@ impl ApiServer {
         }
         // In a real deletion the commit checks the uid, on the newest state.
         if request.dry_run {
-            apply::expect_uid(&key, &request.uid, &stored)?;
+            check_uid(&key, &request.uid, &stored)?;
         }
         let warnings = self.chain(state).allow_deletion(who, &key, &stored, request).await?;
         if request.evict && &*key.resource == "pods" {
@@ -115,7 +117,7 @@ impl ApiServer {
             propagation: request.propagation().into(),
         };
         let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
-        let writes = namespaces::terminating(&key).into_iter().chain([write]).collect();
+        let writes = namespace::terminating(&key).into_iter().chain([write]).collect();
         let committed = self.replica.commit_one(Plan { writes }).await?;
         let left = written(&committed).and_then(|(_, object)| object);
         Ok(rpc::WriteResponse {

@@ -2,7 +2,7 @@
 //!
 //! One plan both uses up the budget and deletes the pod, and fails if the budget has changed. So of two evictions that both
 //! need the last disruption allowed, one is decided again and refused.
-use super::{ApiServer, apply, write};
+use super::{ApiServer, change::check_uid, write};
 use sampan_api::{
     ApiError, Cause, Key, LabelSelector, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
@@ -48,7 +48,7 @@ impl ApiServer {
             if ![0, found].contains(&expect) {
                 return Err(ApiError::conflict(key, expect, found));
             }
-            apply::expect_uid(key, &request.uid, &pod)?;
+            check_uid(key, &request.uid, &pod)?;
             let mut writes: Vec<Write> = decide(key, &pod, &state)?.into_iter().collect();
             if request.dry_run {
                 return Ok(write::response(key, Some(&pod), Outcome::Deleted, Vec::new()));

@@ -7,21 +7,19 @@ mod tests;
 
 use super::{
     ApiServer,
-    admission::{as_new, check, check_depth, complete, deletion, text_of, to_manifest},
-    apply::check_uid,
-    ephemeral, pod_specs, scheduling, service_accounts,
+    admission::{check, request},
+    change::check_uid,
 };
 use crate::{
     api_server::{field_manager, merge::difference},
     clock,
     custom::KindVersion,
-    features::{self, Feature},
 };
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp, validate};
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp};
+use sampan_kinds::{Document, admission, check_depth, pod, validate};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{
-    cell::OnceCell,
     collections::{HashMap, HashSet},
     sync::Arc,
 };
@@ -44,8 +42,6 @@ impl ApiServer {
 /// Admits the writes of one plan, in their order.
 pub struct PlanAdmission<'a> {
     state: &'a Snapshot,
-    /// True if objects are stored with their defaults. It is read once, since a plan may create thousands of pods.
-    has_defaults: OnceCell<bool>,
     /// The objects that several writes of the plan change, as its earlier writes leave them.
     repeated: HashMap<Key, Option<Arc<Object>>>,
 }
@@ -63,11 +59,7 @@ impl<'a> PlanAdmission<'a> {
                 repeated.insert(write.key.clone(), None);
             }
         }
-        PlanAdmission {
-            state,
-            has_defaults: OnceCell::new(),
-            repeated,
-        }
+        PlanAdmission { state, repeated }
     }
 
     /// Validates and completes a write. `json` is the text that its object was parsed from, if that is still there.
@@ -94,13 +86,13 @@ impl<'a> PlanAdmission<'a> {
             Operation::Merge(patch) => self.merge(key, patch)?,
             Operation::ReplaceStatus(object) => {
                 if let Some(stored) = self.state.get(key) {
-                    check_uid(key, object, &stored)?;
+                    check_uid(key, &object.metadata.uid, &stored)?;
                 }
                 let status = object.fields.get("status").map_or("", |status| status.get());
                 check_depth(status.as_bytes())?;
             }
             Operation::MergeStatus(patch) => check_depth(patch.to_string().as_bytes())?,
-            Operation::Delete(options) => deletion(key, options.propagation)?,
+            Operation::Delete(options) => admission::check_deletion(key, options.propagation)?,
             Operation::Bind(_) => {}
         }
         // Managed fields are written as a whole, so they must not have changed since they were read.
@@ -138,46 +130,44 @@ impl<'a> PlanAdmission<'a> {
     fn create(&self, key: &Key, object: &mut Object, json: Option<&[u8]>) -> Result<(), ApiError> {
         check_depths(object, json)?;
         object.metadata.name = key.name.to_string();
-        if object.kind == "Pod" {
-            let has_defaults = || features::enabled(self.state, Feature::Defaults);
-            pod_specs::complete(object, json, *self.has_defaults.get_or_init(has_defaults))?;
-            ephemeral::check(None, object, self.state)?;
-            service_accounts::admit(key, object, self.state);
-            super::runtime_classes::admit(key, object, self.state)?;
-            super::storage::check_pod(object, self.state)?;
-        } else {
-            validate::planned(object, &text_of(object, json))?;
-            let mut manifest = to_manifest(std::mem::take(object), &key.namespace, Vec::new())?;
-            check(key, None, &mut manifest.object, self.state)?;
-            *object = manifest.object;
-        }
-        let status = object.fields.remove("status");
         // Agents register nodes with their status; the status of other objects is set by their controllers.
-        as_new(object);
-        if let (Some(status), "nodes") = (status, &*key.resource) {
-            object.fields.set("status", status);
-        }
-        Ok(())
+        let keeps_status = &*key.resource == "nodes";
+        Document::edit(object, |object| {
+            if object.kind == "Pod" {
+                admission::admit_planned_pod(&request(key, None, self.state), object)?;
+            } else {
+                validate::planned(object)?;
+                admission::assign_key(object, &key.namespace)?;
+                admission::normalize(object);
+                check(key, None, object, self.state)?;
+            }
+            let node = keeps_status.then(|| object.clone());
+            admission::prepare_creation(object);
+            if let Some(node) = node {
+                object.take_from(&node, "status");
+            }
+            Ok(())
+        })
     }
 
     fn replace(&self, key: &Key, object: &mut Object, json: Option<&[u8]>) -> Result<(), ApiError> {
         check_depths(object, json)?;
         let stored = self.stored(key);
-        // An update is validated by `check`, which ignores what is wrong in the stored object, too.
-        if stored.is_none() {
-            validate::planned(object, &text_of(object, json))?;
-        }
-        let mut manifest = to_manifest(std::mem::take(object), &key.namespace, Vec::new())?;
-        if let Some(stored) = &stored {
-            scheduling::keep_priority(stored, &mut manifest.object);
-        }
-        check(key, stored.as_deref(), &mut manifest.object, self.state)?;
-        ephemeral::refuse_new(key, stored.as_deref(), &manifest.object)?;
-        if let Some(stored) = &stored {
-            record_update(None, stored, &mut manifest.object)?;
-        }
-        *object = manifest.object;
-        Ok(())
+        let before = stored.as_deref().map(Document::from);
+        Document::edit(object, |next| {
+            // An update is validated by `check`, which ignores what is wrong in the stored object, too.
+            if before.is_none() {
+                validate::planned(next)?;
+            }
+            admission::assign_key(next, &key.namespace)?;
+            admission::normalize(next);
+            if let Some(before) = &before {
+                pod::keep_priority(before, next);
+            }
+            check(key, before.as_ref(), next, self.state)?;
+            pod::ephemeral::refuse_new(key, before.as_ref(), next)
+        })?;
+        stored.map_or(Ok(()), |stored| record_update(None, &stored, object))
     }
 
     /// Validates the result of a merge patch, and adds to the patch what the result lacks, such as defaults.
@@ -190,20 +180,17 @@ impl<'a> PlanAdmission<'a> {
         let merged = patched::merged(&stored, patch)?;
         // A namespace has a label that must stay.
         let has_managers = !stored.metadata.managed_fields.is_empty();
-        let is_free = !has_managers && !super::runtime_classes::changes_handler(&stored, &merged);
+        let is_free = !has_managers && !pod::changes_handler(&stored, &merged);
         if patched::names_only_metadata(patch) && is_free && &*key.resource != "namespaces" {
-            patched::check_metadata(&stored, &merged)?;
-            // The metadata of volumes and snapshots says where their data is.
-            if matches!(stored.kind.as_str(), "PersistentVolume" | "VolumeSnapshot") {
-                super::storage::check(&mut merged.clone(), Some(&*stored), self.state)?;
-            }
+            admission::check_metadata(&request(key, None, self.state), &stored, &merged)?;
             self.remember(key, &merged);
             return Ok(());
         }
-        let mut next = merged.clone();
-        complete(&mut next);
-        check(key, Some(&stored), &mut next, self.state)?;
-        ephemeral::refuse_new(key, Some(&stored), &next)?;
+        let (before, mut next) = (Document::from(&*stored), Document::from(&merged));
+        admission::normalize(&mut next);
+        check(key, Some(&before), &mut next, self.state)?;
+        pod::ephemeral::refuse_new(key, Some(&before), &next)?;
+        let mut next = next.into_object();
         record_update(None, &stored, &mut next)?;
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {

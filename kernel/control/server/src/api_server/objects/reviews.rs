@@ -1,5 +1,5 @@
 //! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
-use super::{ApiServer, admission, write::response};
+use super::{ApiServer, admission::Manifest, write::response};
 use crate::{
     api_server::authorization::{self, Decision},
     pki::{Identity, MASTERS},
@@ -12,28 +12,14 @@ use sampan_api::{
     ApiError, Cause, Key, Object,
     rbac::{ALL, Action, ResourceAction, Rule},
     rpc::{self, write_response::Outcome},
-    validate,
 };
+use sampan_kinds::{Document, validate};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
 pub fn is_review(resource: &str) -> bool {
     let group = resource.split_once('.').map(|(_, group)| group);
     matches!(group, Some("authentication.k8s.io" | "authorization.k8s.io"))
-}
-
-/// Checks that objects of a resource can be stored.
-///
-/// # Errors
-/// `BadRequest` for reviews.
-pub fn refuse_storing(key: &Key) -> Result<(), ApiError> {
-    if is_review(&key.resource) {
-        return Err(ApiError::bad_request(format!(
-            "{} are answered and not stored: use create",
-            key.resource
-        )));
-    }
-    Ok(())
 }
 
 impl ApiServer {
@@ -44,9 +30,10 @@ impl ApiServer {
         key: Key,
         request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        admission::check_depth(&request.json)?;
-        let review = Object::from_json(&request.json)?;
-        let review = admission::to_manifest(review, &request.default_namespace, Vec::new())?.object;
+        let (review, _) = Document::parse(&request.json)?;
+        let review = Manifest::new(review, None, &request.default_namespace)?
+            .document
+            .into_object();
         let state = self.replica.snapshot();
         let status = match review.kind.as_str() {
             "TokenReview" => self.review_token(&review).await?,

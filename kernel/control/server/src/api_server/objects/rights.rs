@@ -1,11 +1,12 @@
 //! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
 //! on the state that it is decided on.
-use super::{ApiServer, admission, custom};
+use super::{ApiServer, admission::Manifest};
 use crate::{
     api_server::authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_api::{ApiError, Key, Object, rpc};
+use sampan_api::{ApiError, Key, Object, rbac, rpc};
+use sampan_kinds::Document;
 
 impl ApiServer {
     /// Answers the call `Authorize`, which the gateway makes before it reads a body.
@@ -62,10 +63,18 @@ impl ApiServer {
 
     /// Returns the key of a manifest without parsing its other fields.
     pub(super) async fn key_of_manifest(&self, json: &[u8], default_namespace: &str) -> Result<Key, ApiError> {
-        let head = Object::head(json)?;
-        Ok(match self.kind_of_manifest(&head).await? {
-            Some(kind) => custom::manifest(&kind, head, default_namespace, Vec::new()).key,
-            None => admission::to_manifest(head, default_namespace, Vec::new())?.key,
-        })
+        let head = Document::from(Object::head(json)?);
+        let custom = self.kind_of_manifest(&head).await?;
+        Ok(Manifest::new(head, custom, default_namespace)?.key)
+    }
+
+    /// Checks the right to create an object, and to grant the rights that it grants.
+    pub(super) fn authorize_creation(&self, who: &Identity, key: &Key, object: &Document) -> Result<(), ApiError> {
+        let state = self.replica.snapshot();
+        authorization::check(who, Verb::Create, key, &state)?;
+        if rbac::is_resource(&key.resource) {
+            authorization::check_content(who, key, None, &object.to_object(), &state)?;
+        }
+        Ok(())
     }
 }

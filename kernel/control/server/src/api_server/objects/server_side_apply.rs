@@ -1,16 +1,25 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
-use super::{ATTEMPTS, ApiServer, admission, apply, change::Change, custom, subresources::Subresource};
+use super::{
+    ApiServer,
+    admission::Manifest,
+    apply,
+    change::{Change, check_uid},
+    custom,
+    subresources::Subresource,
+};
 use crate::{
     api_server::{
         authorization::{self, Verb},
         field_manager::Apply,
     },
-    custom::KindVersion,
     features::{self, Feature},
     pki::Identity,
 };
 use futures::FutureExt;
-use sampan_api::{ApiError, Object, Reason, rpc, schema, time::Timestamp, validate};
+use sampan_api::{ApiError, Object, rpc, time::Timestamp};
+use sampan_kinds::{Document, admission, schema, validate};
+use serde_json::Value;
+use std::sync::Arc;
 
 /// Limit of a manager's name in bytes, as in Kubernetes.
 const MAX_MANAGER_BYTES: usize = 128;
@@ -28,24 +37,53 @@ impl ApiServer {
             self.key_of_manifest(&request.json, &request.default_namespace).await?
         };
         self.authorize_apply(who, &key, &request.subresource)?;
-        let object = parse(request)?;
+        let (document, metadata) = parse(request)?;
         if request.subresource == "scale" {
-            return self.apply_scale(who, request, &object).boxed().await;
+            return self.apply_scale(who, request, &document.into_object()).boxed().await;
         }
-        self.apply_object(who, request, object).await
+        let manifest = self.read_by_types(request, document, metadata).await?;
+        self.apply_object(who, request, manifest).await
+    }
+
+    /// Reads a manifest by its types alone: required fields may come from other managers.
+    async fn read_by_types(
+        &self,
+        request: &rpc::ServerSideApplyRequest,
+        mut document: Document,
+        metadata: Value,
+    ) -> Result<Manifest, ApiError> {
+        let custom = self.kind_of_manifest(&document).await?;
+        let report = match &custom {
+            Some(custom) => custom::prune(custom, &mut document, metadata)?,
+            None => schema::check_document(document.kind_info()?, &document, &metadata),
+        };
+        let unknown = report.unknown.into_iter().map(|field| sampan_api::Cause {
+            field: format!(".{field}"),
+            message: "field not declared in schema".to_owned(),
+        });
+        let causes: Vec<_> = unknown.chain(report.wrong_types).chain(report.refused).collect();
+        if !causes.is_empty() {
+            return Err(validate::invalid(&document.into_object(), causes));
+        }
+        Manifest::new(document, custom, &request.default_namespace)
     }
 
     async fn apply_object(
         &self,
         who: &Identity,
         request: &rpc::ServerSideApplyRequest,
-        object: Object,
+        manifest: Manifest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let custom = self.kind_of_manifest(&object).await?;
-        let admission::Manifest { key, object, warnings } = read(request, object, custom.as_ref())?;
+        let Manifest {
+            key,
+            custom,
+            document,
+            warnings,
+        } = manifest;
+        let object = document.to_object();
         let mut apply = Apply {
             custom: custom.as_ref(),
-            manifest: &apply::without_server_fields(&object),
+            manifest: &apply::without_server_fields(&document).into_object(),
             manager: &request.field_manager,
             force: request.force,
             now: Timestamp::from_millis(self.replica.now_millis()),
@@ -66,38 +104,29 @@ impl ApiServer {
                 ));
             }
             apply.manifest = &object;
-            let next = |stored: &Object| apply::check_uid(&key, &object, stored).and_then(|()| apply.to_status(stored));
-            return self
-                .change(
-                    who,
-                    Change {
-                        subresource,
-                        ..change()
-                    },
-                    next,
-                )
-                .await;
+            let next =
+                |stored: &Object| check_uid(&key, &object.metadata.uid, stored).and_then(|()| apply.to_status(stored));
+            let mut change = change();
+            change.subresource = subresource;
+            return self.change(who, change, next).await;
         }
-        for _ in 0..ATTEMPTS {
-            let stored = self.replica.snapshot().get(&key);
-            let result = if let Some(stored) = &stored {
-                authorization::check(who, Verb::Patch, &key, &self.replica.snapshot())?;
-                apply::check_uid(&key, &object, stored)?;
-                self.change(who, change(), |stored| apply.to(Some(stored))).await
-            } else {
-                authorization::check_create(who, &key, &object, &self.replica.snapshot())?;
-                let mut manifest = self
-                    .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
-                    .await?;
-                admission::as_new(&mut manifest.object);
-                manifest.object.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
-                self.create_object(who, manifest, request.dry_run).await
-            };
-            if !apply::lost_race(&result, stored.is_some()) {
-                return result;
+        let (key, document, apply, change) = (&key, &document, &apply, &change);
+        let write = |stored: Option<Arc<Object>>| async move {
+            if let Some(stored) = stored {
+                authorization::check(who, Verb::Patch, key, &self.replica.snapshot())?;
+                check_uid(key, &document.metadata.uid, &stored)?;
+                return self.change(who, change(), |stored| apply.to(Some(stored))).await;
             }
-        }
-        Err(ApiError::new(Reason::Conflict, apply::KEEPS_CHANGING))
+            self.authorize_creation(who, key, document)?;
+            // A new object has no other managers, so the manifest must be valid on its own.
+            let mut manifest = self
+                .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
+                .await?;
+            admission::prepare_creation(&mut manifest.document);
+            manifest.document.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
+            self.create_object(who, manifest, request.dry_run).await
+        };
+        self.create_or_change(key, |stored| write(stored).boxed()).await
     }
 
     async fn apply_scale(
@@ -125,7 +154,7 @@ impl ApiServer {
         };
         let has_replicas = !scale.field_value("spec")["replicas"].is_null();
         let next = |stored: &Object| {
-            apply::check_uid(&key, scale, stored)?;
+            check_uid(&key, &scale.metadata.uid, stored)?;
             let scaled = has_replicas.then(|| subresource.update(stored, scale, custom.as_ref()));
             apply.to_scale(stored, scaled.transpose()?)
         };
@@ -133,15 +162,14 @@ impl ApiServer {
     }
 }
 
-fn parse(request: &rpc::ServerSideApplyRequest) -> Result<Object, ApiError> {
+fn parse(request: &rpc::ServerSideApplyRequest) -> Result<(Document, Value), ApiError> {
     let manager = &request.field_manager;
     if manager.is_empty() || manager.len() > MAX_MANAGER_BYTES || manager.contains(char::is_control) {
         return Err(ApiError::bad_request(format!(
             "the name of the field manager must have 1 to {MAX_MANAGER_BYTES} printable characters"
         )));
     }
-    admission::check_depth(&request.json)?;
-    let object = Object::from_json(&request.json)?;
+    let (object, metadata) = Document::parse(&request.json)?;
     if object.metadata.name.is_empty() {
         return Err(ApiError::bad_request(apply::NEEDS_NAME));
     }
@@ -150,31 +178,5 @@ fn parse(request: &rpc::ServerSideApplyRequest) -> Result<Object, ApiError> {
             "metadata.managedFields must be nil: remove it from the manifest",
         ));
     }
-    Ok(object)
-}
-
-/// Reads a manifest by its types alone: required fields may come from other managers.
-fn read(
-    request: &rpc::ServerSideApplyRequest,
-    mut object: Object,
-    custom: Option<&KindVersion>,
-) -> Result<admission::Manifest, ApiError> {
-    let report = if let Some(custom) = custom {
-        custom::prune(custom, &mut object, &request.json)?
-    } else {
-        let value = serde_json::from_slice(&request.json).map_err(|error| ApiError::bad_request(error.to_string()))?;
-        schema::check(object.kind_info()?, &value)
-    };
-    let unknown = report.unknown.into_iter().map(|field| sampan_api::Cause {
-        field: format!(".{field}"),
-        message: "field not declared in schema".to_owned(),
-    });
-    let causes: Vec<_> = unknown.chain(report.wrong_types).chain(report.refused).collect();
-    if !causes.is_empty() {
-        return Err(validate::invalid(&object, causes));
-    }
-    match custom {
-        Some(custom) => Ok(custom::manifest(custom, object, &request.default_namespace, Vec::new())),
-        None => admission::to_manifest(object, &request.default_namespace, Vec::new()),
-    }
+    Ok((object, metadata))
 }

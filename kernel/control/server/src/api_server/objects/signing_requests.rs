@@ -12,8 +12,8 @@ use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Reason, Write,
     rbac::{Action, ResourceAction},
     time::Timestamp,
-    validate,
 };
+use sampan_kinds::{Document, validate};
 use sampan_state::Snapshot;
 use serde_json::{Map, Value, json};
 
@@ -24,15 +24,15 @@ const REQUESTER: [&str; 4] = ["username", "uid", "groups", "extra"];
 ///
 /// # Errors
 /// `Invalid`; `Forbidden` for a reserved subject, or without the right on the signer.
-pub fn admit(request: &Request<'_>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+pub fn admit(request: &Request<'_>, next: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
     if request.key.resource != RESOURCE {
         return Ok(());
     }
-    match (request.old, request.subresource) {
+    next.edit_object(|next| match (request.old, request.subresource) {
         (None, _) => admit_new(request, next),
         (Some(stored), "") => keep_spec(stored, next),
         (Some(stored), _) => admit_status(request, stored, next, state),
-    }
+    })
 }
 
 /// Refuses the writes of plans that need the checks of [`admit`].

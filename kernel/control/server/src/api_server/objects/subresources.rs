@@ -1,9 +1,9 @@
 //! Subresources: parts of an object that are read and written on their own, under rights of their own.
 use super::{
-    ApiServer, admission, apply,
-    change::Change,
+    ApiServer,
+    change::{Change, check_uid},
     custom::{set_value_at, value_at},
-    key_of, namespaces,
+    key_of,
     write::response,
 };
 use crate::{
@@ -21,9 +21,9 @@ use sampan_api::{
     kinds,
     plan::Binding,
     rpc::{self, write_response::Outcome},
-    validate,
 };
-use serde_json::{Value, json};
+use sampan_kinds::{Document, check_depth, namespace, pod, validate};
+use serde_json::json;
 
 /// A subresource that is a view of the stored object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Subresource {
     pub fn named(name: &str, key: &Key, custom: Option<&KindVersion>) -> Result<Self, ApiError> {
         let is_served = match custom {
             Some(custom) => custom.version().subresource_names().contains(&name),
-            None => kinds::of_resource(&key.resource).is_some_and(|kind| kind.subresources().contains(&name)),
+            None => kinds::of_resource(&key.resource).is_some_and(|kind| kind.subresources.contains(&name)),
         };
         let found = VIEWS.iter().find(|(_, known)| is_served && *known == name);
         found.map(|(view, _)| *view).ok_or_else(|| missing(name, key))
@@ -89,14 +89,17 @@ impl Subresource {
             }
             Subresource::Scale => match custom.and_then(KindVersion::scale) {
                 Some(paths) => set_value_at(&mut next, &paths.spec_replicas_path, replicas_of(given)?.into()),
-                None => set_in_spec(&mut next, "replicas", replicas_of(given)?.into()),
+                None => {
+                    let replicas = replicas_of(given)?;
+                    Document::edit(&mut next, |next| next.set_in_spec("replicas", replicas.into()));
+                }
             },
             Subresource::EphemeralContainers => {
                 let containers = given.field_value("spec")["ephemeralContainers"].clone();
-                set_in_spec(&mut next, "ephemeralContainers", containers);
+                Document::edit(&mut next, |next| next.set_in_spec("ephemeralContainers", containers));
             }
-            Subresource::Resize => next = super::resize::update(&next, given)?,
-            Subresource::Finalize => namespaces::finalize(&mut next, given),
+            Subresource::Resize => next = pod::resized(&next.into(), &given.into())?.into_object(),
+            Subresource::Finalize => Document::edit(&mut next, |next| namespace::finalize(next, &given.into())),
         }
         Ok(next)
     }
@@ -105,19 +108,6 @@ impl Subresource {
 fn missing(name: &str, key: &Key) -> ApiError {
     let message = format!("{} have no subresource \"{name}\" for this call", key.resource);
     ApiError::new(Reason::NotFound, message)
-}
-
-pub fn set_in_spec(object: &mut Object, name: &str, value: Value) {
-    let mut spec = object.field_value("spec").as_object().cloned().unwrap_or_default();
-    if spec.get(name).unwrap_or(&Value::Null) == &value {
-        return;
-    }
-    if value.is_null() {
-        spec.remove(name);
-    } else {
-        spec.insert(name.to_owned(), value);
-    }
-    object.set_field("spec", &spec);
 }
 
 /// `paths` are those of a custom kind.
@@ -186,7 +176,7 @@ impl ApiServer {
             ..Change::new(key, Verb::Update)
         };
         change.authorize(who, &self.replica.snapshot())?;
-        admission::check_depth(&request.json)?;
+        check_depth(&request.json)?;
         let given = Object::from_json(&request.json)?;
         self.change_view(who, change, subresource, |_| Ok(given.clone())).await
     }
@@ -219,7 +209,7 @@ impl ApiServer {
         let (key, custom) = (change.key.clone(), change.custom.clone());
         let next = |stored: &Object| {
             let given = given(stored)?;
-            apply::check_uid(&key, &given, stored)?;
+            check_uid(&key, &given.metadata.uid, stored)?;
             subresource.update(stored, &given, custom.as_ref())
         };
         self.change_part(who, change, next).await
@@ -266,7 +256,7 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         let state = self.replica.snapshot();
         authorization::check_subresource(who, Verb::Create, &key, "binding", &state)?;
-        admission::check_depth(&request.json)?;
+        check_depth(&request.json)?;
         let binding = Object::from_json(&request.json)?;
         let target = binding.field_value("target");
         let Some(node) = target["name"].as_str().filter(|name| !name.is_empty()) else {
@@ -277,7 +267,7 @@ impl ApiServer {
             return Err(validate::invalid(&binding, vec![cause]));
         };
         let pod = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
-        apply::check_uid(&key, &binding, &pod)?;
+        check_uid(&key, &binding.metadata.uid, &pod)?;
         let review = super::chain::Request::create(who, &key, request.dry_run);
         let warnings = self.chain(&state).allow_binding(review, node).await?;
         if !request.dry_run {

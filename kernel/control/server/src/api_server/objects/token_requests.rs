@@ -8,16 +8,15 @@ use crate::{
     clock,
     features::{self, Feature},
     pki::Identity,
-    system_objects::DEFAULT_ACCOUNT,
 };
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use sampan_api::{
     ApiError, Cause, Key, Object, Reason,
     rpc::{self, write_response::Outcome},
-    service_account::LIFETIMES,
+    service_account::{DEFAULT_ACCOUNT, LIFETIMES},
     time::Timestamp,
-    validate,
 };
+use sampan_kinds::{check_depth, pod, validate};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -36,7 +35,7 @@ impl ApiServer {
         request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         self.authorize_token(who, &key).await?;
-        super::check_depth(&request.json)?;
+        check_depth(&request.json)?;
         let mut answer = Object::from_json(&request.json)?;
         (answer.api_version, answer.kind) = ("authentication.k8s.io/v1".to_owned(), "TokenRequest".to_owned());
         let mut spec = read(&answer)?;
@@ -172,5 +171,5 @@ fn mounts_token(spec: &Value, account: Option<&Object>, audiences: &[String]) ->
         .flatten();
     let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
     tokens.any(|token| token["audience"].as_str().unwrap_or_default() == audience)
-        || (audience.is_empty() && super::service_accounts::automounts(spec, account) != Some(false))
+        || (audience.is_empty() && pod::automounts(spec, account) != Some(false))
 }

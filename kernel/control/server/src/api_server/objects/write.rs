@@ -6,21 +6,26 @@ use super::{
         merge::Patch,
         offload::offload,
     },
-    ATTEMPTS, ApiServer, admission,
+    ATTEMPTS, ApiServer,
+    admission::{Manifest, document_of},
     chain::Request,
     change::Change,
-    custom, namespaces, scheduling, services,
+    custom,
     subresources::{Subresource, manager_or},
 };
 use crate::{custom::KindVersion, pki::Identity};
 use futures::FutureExt;
 use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Write,
+    ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
-use sampan_state::{Committed, would_admit};
+use sampan_kinds::{Document, admission, check_depth, namespace, pod, service};
+use sampan_state::{Committed, claims, would_admit};
 use std::sync::Arc;
+
+/// Size of a request below which its object is within the limit even with the record of its manager.
+const SMALL_REQUEST_BYTES: usize = MAX_OBJECT_BYTES / 64;
 
 /// Returns the response to a write, with the resulting object.
 pub fn response(key: &Key, object: Option<&Object>, outcome: Outcome, warnings: Vec<String>) -> rpc::WriteResponse {
@@ -55,12 +60,15 @@ impl ApiServer {
         let mut manifest = self
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
-        authorization::check_create(who, &manifest.key, &manifest.object, &self.replica.snapshot())?;
-        admission::as_new(&mut manifest.object);
+        let document = &mut manifest.document;
+        self.authorize_creation(who, &manifest.key, document)?;
+        admission::prepare_creation(document);
         if !request.field_manager.is_empty() {
-            let custom = self.kind_of_manifest(&manifest.object).await?;
             let now = Timestamp::from_millis(self.replica.now_millis());
-            field_manager::record_creation(custom.as_ref(), &mut manifest.object, &request.field_manager, now)?;
+            field_manager::record_creation(manifest.custom.as_ref(), document, &request.field_manager, now)?;
+            if request.json.len() > SMALL_REQUEST_BYTES && document.to_object().weight() > MAX_OBJECT_BYTES {
+                document.metadata.managed_fields.clear();
+            }
         }
         self.create_object(who, manifest, request.dry_run).await
     }
@@ -69,27 +77,33 @@ impl ApiServer {
     pub(super) async fn create_object(
         &self,
         who: &Identity,
-        manifest: admission::Manifest,
+        manifest: Manifest,
         dry_run: bool,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let admission::Manifest {
+        let Manifest {
             key,
-            object,
+            custom,
+            mut document,
             mut warnings,
         } = manifest;
-        let custom = self.kind_of_manifest(&object).await?;
         self.store_builtins_for(&key).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
-            let mut object = object.clone();
+            let may_retry = key.resource == claims::RESOURCE && attempt < ATTEMPTS;
+            let mut next = if may_retry {
+                document.clone()
+            } else {
+                std::mem::take(&mut document)
+            };
             let key = self
-                .admit_creation(Request::create(who, &key, dry_run), &mut object, &mut warnings)
+                .admit_creation(Request::create(who, &key, dry_run), &mut next, &mut warnings)
                 .await?;
-            self.try_policy(&key, None, &object).await?;
             if &*key.resource == "pods" {
-                super::pod_status::initialize(&key, &mut object, &self.replica.snapshot(), self.replica.now_millis());
+                pod::initialize_status(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
             }
+            let mut object = next.into_object();
+            self.try_policy(&key, None, &object).await?;
             if dry_run {
                 self.would_create(&key, &mut object)?;
                 return Ok(response(&key, Some(&object), Outcome::Created, warnings));
@@ -97,7 +111,7 @@ impl ApiServer {
             self.to_storage(custom.as_ref(), &mut object).await?;
             let write = Write::new(key.clone(), Operation::Create(object));
             match self.replica.commit_one(Plan::from(write)).await {
-                Err(error) if services::was_taken(&error) && attempt < ATTEMPTS => {}
+                Err(error) if may_retry && service::was_taken(&error) => {}
                 committed => break committed?,
             }
         };
@@ -141,10 +155,10 @@ impl ApiServer {
         let manifest = self
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
-        custom::require_revision(&manifest.object)?;
-        let expect = manifest.object.metadata.resource_version;
+        custom::require_revision(&manifest.document)?;
+        let expect = manifest.document.metadata.resource_version;
         let change = Change {
-            custom: self.kind_of_manifest(&manifest.object).await?,
+            custom: manifest.custom,
             manager: Some(manager_or(&request.field_manager, "sampan-replace")),
             expect,
             dry_run: request.dry_run,
@@ -153,11 +167,11 @@ impl ApiServer {
         };
         self.change(who, change, |stored| {
             if request.status {
-                let mut next = stored.clone();
-                next.fields.take_from(&manifest.object.fields, "status");
+                let mut next = Document::from(stored);
+                next.take_from(&manifest.document, "status");
                 Ok(next)
             } else {
-                Ok(manifest.object.clone())
+                Ok(manifest.document.clone())
             }
         })
         .await
@@ -187,27 +201,28 @@ impl ApiServer {
             ..Change::new(key, verb)
         };
         change.authorize(who, &self.replica.snapshot())?;
-        admission::check_depth(&request.patch)?;
+        check_depth(&request.patch)?;
         let patch = Patch::read(request.r#type(), &request.patch)?;
         if let Some(subresource) = change.subresource {
             return self.patch_subresource(who, change, subresource, &patch).await;
         }
-        let next = |stored: &Object| admission::object_of(&patch.apply(stored.kind_info().ok(), stored.to_value())?);
+        let next = |stored: &Object| document_of(patch.apply(stored.kind_info().ok(), stored.to_value())?);
         self.change(who, change, next).await
     }
 
     /// Changes an existing object. Retries on a conflict, unless the caller expects a revision.
-    pub(super) async fn change(
+    pub(super) async fn change<T: Into<Document>>(
         &self,
         who: &Identity,
         change: Change<'_>,
-        next: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
+        next: impl Fn(&Object) -> Result<T, ApiError> + Sync,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let bytes = self
             .replica
             .snapshot()
             .get(&change.key)
             .map_or(0, |stored| stored.weight());
+        let next = |stored: &Object| next(stored).map(T::into);
         // `next` is passed as `dyn`, so the large future is compiled and type-checked once, not for each caller.
         offload(bytes, self.change_by(who, change, &next).boxed()).await
     }
@@ -216,7 +231,7 @@ impl ApiServer {
         &self,
         who: &Identity,
         change: Change<'_>,
-        next: &(dyn Fn(&Object) -> Result<Object, ApiError> + Sync),
+        next: &(dyn Fn(&Object) -> Result<Document, ApiError> + Sync),
     ) -> Result<rpc::WriteResponse, ApiError> {
         let Change {
             manager,
@@ -234,7 +249,9 @@ impl ApiServer {
             let stored = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
             let stored = self.view(custom, stored).await?;
             let mut next = next(&stored)?;
-            custom::reset_protected_fields(custom, change.is_of_status(), &stored, &mut next)?;
+            if let Some(custom) = custom {
+                next.edit_object(|next| custom::reset_protected_fields(custom, change.is_of_status(), &stored, next))?;
+            }
             let mut warnings = change.warnings_about(&next)?;
             let named = next.metadata.resource_version;
             let expect = if expect == 0 { named } else { expect };
@@ -244,17 +261,15 @@ impl ApiServer {
             if next.metadata.namespace.is_empty() {
                 next.metadata.namespace.clone_from(&stored.metadata.namespace);
             }
-            scheduling::keep_priority(&stored, &mut next);
+            let request = Request::update(who, &key, change.part(), &stored, dry_run);
+            let before = Document::from(&*stored);
+            pod::keep_priority(&before, &mut next);
             if key.resource == "namespaces" && change.subresource.is_none() {
-                namespaces::keep_finalizers(&stored, &mut next);
+                namespace::keep_finalizers(&before, &mut next);
             }
-            self.admit_update(
-                Request::update(who, &key, change.part(), &stored, dry_run),
-                &mut next,
-                &state,
-                &mut warnings,
-            )
-            .await?;
+            self.admit_update(request, &before, &mut next, &state, &mut warnings)
+                .await?;
+            let mut next = next.into_object();
             authorization::check_content(who, &key, Some(&stored), &next, &state)?;
             if let Some(manager) = manager {
                 let now = Timestamp::from_millis(self.replica.now_millis());
@@ -270,7 +285,7 @@ impl ApiServer {
             match self.replica.commit_one(change.plan(&stored, next)).await {
                 // Retried on the new state; if the caller expects a revision, that attempt returns the conflict.
                 Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
-                Err(error) if services::was_taken(&error) && attempt < ATTEMPTS => {}
+                Err(error) if service::was_taken(&error) && attempt < ATTEMPTS => {}
                 Err(error) => return Err(error),
                 Ok(committed) => {
                     let response = changed(&key, &stored, &committed, warnings);

@@ -7,9 +7,9 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use sampan_api::{
-    ApiError, Cause, Key, Object, Operation, Plan, Reason, Write, kinds,
+    ApiError, Cause, Key, Object, Operation, Plan, Reason, Write, is_name, kinds,
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
-    rpc, validate,
+    rpc,
 };
 use sampan_sandbox::{Description, Limits, LoadError};
 use serde_json::{Value, json};
@@ -89,7 +89,7 @@ fn spec_of(sent: &Sent) -> Result<(PluginSpec, Option<World>), ApiError> {
         digest,
         ..
     } = &sent.header;
-    if !validate::is_name(name) {
+    if !is_name(name) {
         return Err(invalid(
             name,
             "name",
@@ -107,7 +107,7 @@ fn spec_of(sent: &Sent) -> Result<(PluginSpec, Option<World>), ApiError> {
     // The world is not known yet, so the mount grants of drivers are checked later.
     let mut of_controllers = grants.iter().filter(|grant| !plugin::mounts::is_grant(grant));
     if let Some(wrong) = of_controllers.find_map(|grant| check_grant(grant).err()) {
-        return Err(invalid(name, "grants", wrong));
+        return Err(invalid(name, "grants", wrong.to_string()));
     }
     let config: Value = match config.as_str() {
         "" => Value::Null,

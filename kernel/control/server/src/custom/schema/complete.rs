@@ -1,6 +1,7 @@
 //! Pruning and defaulting: removes the fields that a schema lacks, and sets the missing ones that have a default.
 use super::{Node, RESOURCE_FIELDS, content, report::Path};
-use sampan_api::{ApiError, Fields, MAX_OBJECT_BYTES, Object, Reason, schema::Schema};
+use sampan_api::{ApiError, Fields, MAX_OBJECT_BYTES, Object, Reason};
+use sampan_kinds::schema::Schema;
 use serde_json::{Map, Value};
 
 /// Limit of the reported unknown fields.

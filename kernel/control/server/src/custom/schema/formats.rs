@@ -2,7 +2,7 @@
 //!
 //! Source: the description of `JSONSchemaProps.format` in Kubernetes' API reference.
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::validate::is_name;
+use sampan_api::is_name;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

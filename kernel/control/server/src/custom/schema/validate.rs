@@ -5,8 +5,9 @@ use super::{
     report::{Path, Report},
     rules::Evaluation,
 };
-use sampan_api::{ApiError, Cause, Meta, Object, validate};
+use sampan_api::{ApiError, Cause, Meta, Object};
 use sampan_expressions::{Budget, has_format};
+use sampan_kinds::validate;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{HashMap, HashSet};

@@ -1,6 +1,6 @@
 //! Tests of the objects that controllers write: they are stored with their defaults, and refused if they are invalid.
 use super::*;
-use sampan_api::schema;
+use sampan_kinds::schema;
 
 /// A server with the current feature level, on which controllers are active.
 struct Fixture {

@@ -10,7 +10,8 @@ use super::{
 use crate::features::{self, Feature};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Cause, Key, LabelSelector, Object, Revision, Selection, validate};
+use sampan_api::{ApiError, Cause, Key, LabelSelector, Object, Revision, Selection};
+use sampan_kinds::validate;
 use sampan_state::Snapshot;
 use serde::de::DeserializeOwned;
 use std::{

@@ -24,7 +24,12 @@ use crate::{api_server::computing, custom::KindVersion, policies::AdmissionSlots
 use configuration::Configuration;
 use futures::FutureExt;
 use review::Review;
-use sampan_api::{ApiError, Key, Object, validate};
+use sampan_api::{ApiError, Key, Object};
+use sampan_kinds::{
+    Document,
+    admission::{check_resize, warning},
+    pod, validate,
+};
 use sampan_state::{Snapshot, names};
 use std::sync::{
     LazyLock,
@@ -54,7 +59,7 @@ impl ApiServer {
     pub(super) async fn admit_creation(
         &self,
         request: Request<'_>,
-        next: &mut Object,
+        next: &mut Document,
         warnings: &mut Vec<String>,
     ) -> Result<Key, ApiError> {
         let (mut state, namespace) = (self.replica.snapshot(), &request.key.namespace);
@@ -63,12 +68,12 @@ impl ApiServer {
             self.replica.barrier().await?;
             state = self.replica.snapshot();
         }
-        let check = |object: &mut Object| {
+        let check = |object: &mut Document| {
             signing_requests::admit(&request, object, &state)?;
             admission::check(request.key, None, object, &state)
         };
         add_new(warnings, self.chain(&state).admit(&request, next, check).await?);
-        add_new(warnings, Vec::from_iter(super::stored_only::warning(next)));
+        add_new(warnings, Vec::from_iter(warning(next)));
         Ok(request.key.sibling(&next.metadata.name))
     }
 
@@ -76,37 +81,37 @@ impl ApiServer {
     pub(super) async fn admit_update(
         &self,
         request: Request<'_>,
-        next: &mut Object,
+        stored: &Document,
+        next: &mut Document,
         state: &Snapshot,
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
-        let check = |object: &mut Object| {
+        let check = |object: &mut Document| {
             signing_requests::admit(&request, object, state)?;
-            let stored = request.old.filter(|_| request.subresource == "resize");
-            let resized = stored
-                .map(|stored| super::resize::check(stored, object, state))
-                .transpose()?;
-            admission::check(request.key, resized.as_ref().or(request.old), object, state)?;
+            let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
+            let resized = resized.transpose()?;
+            admission::check(request.key, resized.as_ref().or(Some(stored)), object, state)?;
             if request.subresource != "ephemeralcontainers" {
-                super::ephemeral::refuse_new(request.key, request.old, object)?;
+                pod::ephemeral::refuse_new(request.key, Some(stored), object)?;
             }
             Ok(())
         };
         let more = if request.subresource == "scale" {
             check(next)?;
-            let custom = KindVersion::of_object(state, &request.key.resource, next);
+            let scaled = next.to_object();
+            let custom = KindVersion::of_object(state, &request.key.resource, &scaled);
             let scale = |object: &Object| Subresource::Scale.view(object, custom.as_ref());
             let old = request.old.map(scale);
             let request = Request {
                 old: old.as_ref(),
                 ..request
             };
-            self.chain(state).allow(&request, || Some(scale(next))).await?
+            self.chain(state).allow(&request, || Some(scale(&scaled))).await?
         } else {
             self.chain(state).admit(&request, next, check).await?
         };
         add_new(warnings, more);
-        add_new(warnings, Vec::from_iter(super::stored_only::warning(next)));
+        add_new(warnings, Vec::from_iter(warning(next)));
         Ok(())
     }
 }
@@ -121,8 +126,8 @@ impl Chain<'_> {
     pub async fn admit(
         &self,
         request: &Request<'_>,
-        next: &mut Object,
-        check: impl Fn(&mut Object) -> Result<(), ApiError> + Sync,
+        next: &mut Document,
+        check: impl Fn(&mut Document) -> Result<(), ApiError> + Sync,
     ) -> Result<Vec<String>, ApiError> {
         let checked = check(next);
         if !self.applies_to(request) {
@@ -135,21 +140,21 @@ impl Chain<'_> {
     async fn review(
         &self,
         request: &Request<'_>,
-        next: &mut Object,
+        next: &mut Document,
         checked: Result<(), ApiError>,
-        check: &(dyn Fn(&mut Object) -> Result<(), ApiError> + Sync),
+        check: &(dyn Fn(&mut Document) -> Result<(), ApiError> + Sync),
     ) -> Result<Vec<String>, ApiError> {
-        let mut review = Review::new(self, request, Some(next.clone()));
+        let mut review = Review::new(self, request, Some(next.to_object()));
         // An invalid object goes on, since a mutation may supply what it lacks.
         self.mutate(&mut review).await?;
         let is_changed = review.changes > 0;
         match &review.object {
             Some(mutated) if is_changed => {
-                next.clone_from(mutated);
-                // `check` assumes that the manifest parser has validated a new object, so the mutated object passes the parser,
-                // too.
+                *next = mutated.into();
+                // `check` assumes that the call has validated a new object, so a mutated one is validated here.
                 if request.old.is_none() && !request.by_controller && next.kind_info().is_ok() {
-                    validate::manifest(&next.to_json())?;
+                    next.check_bounds()?;
+                    validate::changed(next)?;
                 }
                 check(next)?;
             }
@@ -160,7 +165,7 @@ impl Chain<'_> {
             next.metadata.name = generated_name(&next.metadata.generate_name);
         }
         if is_changed || lacks_name {
-            review.set_object(next.clone());
+            review.set_object(next.to_object());
         }
         self.validate(&mut review).await?;
         Ok(review.warnings)

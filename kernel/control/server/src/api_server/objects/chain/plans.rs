@@ -6,6 +6,7 @@ use crate::{
 };
 use futures::FutureExt;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
+use sampan_kinds::Document;
 use sampan_state::merge_patch;
 use std::collections::HashMap;
 
@@ -161,7 +162,7 @@ impl Chain<'_> {
         let Some(planned) = planned.as_ref().filter(|_| applies) else {
             return Ok((write, planned));
         };
-        let mut next = planned.clone();
+        let mut next = Document::from(planned);
         let is_status = base.subresource == "status";
         let check = |object: &mut Object| {
             if is_status || object == planned {
@@ -179,7 +180,8 @@ impl Chain<'_> {
             }
             Ok(())
         };
-        self.admit(&request, &mut next, check).await?;
+        self.admit(&request, &mut next, |next| next.edit_object(check)).await?;
+        let next = next.into_object();
         if next != *planned {
             write.operation = match (&write.operation, old) {
                 (_, None) => Operation::Create(next.clone()),

@@ -1,7 +1,8 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
 use super::{Chain, Operation, Request, kinds};
-use crate::api_server::{ApiServer, audit, objects::admission};
-use sampan_api::{ApiError, Key, Object, schema};
+use crate::api_server::{ApiServer, audit, objects::admission::document_of};
+use sampan_api::{ApiError, Key, Object};
+use sampan_kinds::{check_depth, schema};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{
@@ -220,10 +221,10 @@ impl<'a> Review<'a> {
 
 /// Reads a mutated object, and adds the defaults of what was added to it.
 pub fn parsed(json: &Value) -> Result<Object, ApiError> {
-    let mut object = admission::object_of(json)?;
-    admission::check_depth(&object.to_json())?;
-    schema::complete(&mut object);
-    Ok(object)
+    let mut document = document_of(json.clone())?;
+    check_depth(&document.to_object().to_json())?;
+    schema::set_defaults(&mut document);
+    Ok(document.into_object())
 }
 
 fn group_and_version(api_version: &str) -> (&str, &str) {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{api_server::merge::json_patch, webhooks::ClientConfig};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::{ApiError, Object, Reason, validate};
+use sampan_api::{ApiError, Object, Reason, is_name};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -64,7 +64,7 @@ pub fn all_of(configurations: &[Arc<Vec<Webhook>>]) -> Vec<&Webhook> {
 impl Webhook {
     fn compile(spec: WebhookSpec, path: &str, causes: &mut Causes) -> Self {
         let field = |name: &str| format!("{path}.{name}");
-        let is_qualified = validate::is_name(&spec.name) && spec.name.split('.').count() >= 3;
+        let is_qualified = is_name(&spec.name) && spec.name.split('.').count() >= 3;
         causes.require(
             is_qualified,
             &field("name"),

@@ -5,14 +5,14 @@ use crate::{
     api_server::{
         merge::difference,
         objects::{
-            admission::{as_new, check_depth, unless_known},
-            apply::check_uid,
+            change::check_uid,
             custom::{check, reset_protected_fields},
         },
     },
     custom::KindVersion,
 };
-use sampan_api::{ApiError, Key, Object, Operation, Write, validate};
+use sampan_api::{ApiError, Key, Object, Operation, Write};
+use sampan_kinds::{Document, admission, check_depth, validate};
 use sampan_state::{CustomKind, merge_patch};
 use serde_json::{Value, json};
 
@@ -49,12 +49,12 @@ impl PlanAdmission<'_> {
             }
         };
         check_depths(&next, None)?;
-        check_uid(key, &next, &stored)?;
+        check_uid(key, &next.metadata.uid, &stored)?;
         let version = self.version_of(key, &next)?;
         let mut stored = Object::clone(&stored);
         version.convert_in_place(&mut stored)?;
         version.schema().complete(&mut stored)?;
-        reset_protected_fields(Some(&version), is_status, &stored, &mut next)?;
+        reset_protected_fields(&version, is_status, &stored, &mut next)?;
         check(key, Some(&stored), &mut next, self.state)?;
         record_update(Some(&version), &stored, &mut next)?;
         to_storage(&version, &mut next)?;
@@ -83,7 +83,7 @@ impl PlanAdmission<'_> {
     fn create_custom(&mut self, key: &Key, object: &mut Object) -> Result<(), ApiError> {
         check_depths(object, None)?;
         object.metadata.name = key.name.to_string();
-        as_new(object);
+        Document::edit(object, admission::prepare_creation);
         check(key, None, object, self.state)?;
         to_storage(&self.version_of(key, object)?, object)?;
         self.remember(key, object);
@@ -95,8 +95,7 @@ impl PlanAdmission<'_> {
     fn merge_metadata(&mut self, key: &Key, stored: &Object, patch: &mut Value) -> Result<bool, ApiError> {
         check_depth(patch.to_string().as_bytes())?;
         let mut next = patched::merged(stored, patch)?;
-        let known = || validate::whole_metadata(stored).map_or_else(|error| error.causes, |()| Vec::new());
-        validate::whole_metadata(&next).or_else(|error| unless_known(error, known))?;
+        validate::metadata_update(stored, &next)?;
         if let Ok(version) = self.version_of(key, stored) {
             record_update(Some(&version), stored, &mut next)?;
         }

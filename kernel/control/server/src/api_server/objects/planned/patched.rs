@@ -1,6 +1,6 @@
-//! Merge patches of plans: the objects that they lead to, and the rules for those that change the metadata alone.
-use crate::api_server::objects::admission::{unless_known, validate_update};
-use sampan_api::{ApiError, Cause, Fields, Meta, Object, schema, validate};
+//! Merge patches of plans: the objects that they lead to.
+use sampan_api::{ApiError, Cause, Fields, Meta, Object};
+use sampan_kinds::{schema, validate};
 use sampan_state::merge_patch;
 use serde::Deserialize;
 use serde_json::{Value, json, value::to_raw_value};
@@ -60,15 +60,4 @@ fn merged_metadata(stored: &Object, patch: &Value) -> Result<Meta, ApiError> {
         }
         validate::invalid(stored, causes)
     })
-}
-
-/// Validates an object of which only the metadata has changed. Only errors that the stored one does not have are reported.
-pub fn check_metadata(stored: &Object, next: &Object) -> Result<(), ApiError> {
-    if next.kind != "Pod" {
-        return validate_update(stored, &next.to_json());
-    }
-    // A controller changes the owners or finalizers of thousands of pods at once, and no rule of pods is about both their
-    // metadata and their fields.
-    let known = || validate::whole_metadata(stored).map_or_else(|error| error.causes, |()| Vec::new());
-    validate::whole_metadata(next).or_else(|error| unless_known(error, known))
 }

@@ -1,6 +1,6 @@
 //! Tests of the admission of plans.
 use super::*;
-use crate::features::Build;
+use crate::features::{self, Build};
 use sampan_api::{Plan, dual_stack::ClusterRanges};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use crate::{
     signing_requests::{APPROVED, DENIED, FAILED, certificate, conditions, has_condition},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::{Cause, validate::is_name};
+use sampan_api::{Cause, is_name};
 use serde_json::Value;
 use std::collections::HashSet;
 use x509_parser::pem::Pem;

@@ -1,0 +1,199 @@
+//! Collects the wrong fields of an object, with the checks that many kinds share. A path is any `Display`, so it becomes text
+//! only for an error.
+use crate::{
+    Document, FieldValue,
+    document::invalid,
+    names::{MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_name, is_data_key, is_dns_label, is_label_text},
+};
+use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity};
+use serde_json::Value;
+use std::fmt::Display;
+
+#[derive(Debug, Default)]
+pub struct Causes(pub Vec<Cause>);
+
+impl Causes {
+    pub fn add(&mut self, field: impl Display, message: impl Display) {
+        let (field, message) = (field.to_string(), message.to_string());
+        self.0.push(Cause { field, message });
+    }
+
+    /// Ends a validation: `Invalid`, if there are causes.
+    pub fn conclude(self, object: &Document) -> Result<(), ApiError> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(&object.kind, &object.metadata, self.0))
+    }
+
+    /// Reports the change of an immutable field. `why` continues the sentence.
+    pub fn immutable(&mut self, field: impl Display, why: &str) {
+        self.add(field, format_args!("field is immutable{why}"));
+    }
+
+    pub fn port_number(&mut self, field: impl Display, number: i64) {
+        if !(1..=65_535).contains(&number) {
+            self.add(field, format!("{number} is not a valid port: expected 1 to 65535"));
+        }
+    }
+
+    pub fn protocol(&mut self, at: &str, port: &Value) {
+        self.one_of(
+            format_args!("{at}.protocol"),
+            &port["protocol"],
+            &["TCP", "UDP", "SCTP"],
+        );
+    }
+
+    pub fn own_labels(&mut self, metadata: &Meta) {
+        for (key, value) in &metadata.labels {
+            self.label("metadata.labels", key, value);
+        }
+    }
+
+    /// Checks a map of labels.
+    pub fn labels(&mut self, field: impl Display, labels: &Value) {
+        for (key, value) in labels.entries() {
+            self.label(&field, key, value.text());
+        }
+    }
+
+    /// Checks the labels of a template; `at` is its position in the object.
+    pub fn template_labels(&mut self, at: impl Display, template: &Value) {
+        self.labels(format_args!("{at}.metadata.labels"), &template["metadata"]["labels"]);
+    }
+
+    fn label(&mut self, field: impl Display, key: &str, value: &str) {
+        const RULE: &str = "at most 63 letters, digits, '-', '_' or '.'";
+        let name = key.rsplit('/').next().unwrap_or_default();
+        if !is_label_text(name) || name.is_empty() {
+            let message = format!("\"{key}\" is not a valid label key: {RULE}, with an optional prefix and '/'");
+            self.add(&field, message);
+        }
+        if !is_label_text(value) {
+            self.add(
+                field,
+                format!("\"{value}\" (of {key}) is not a valid label value: {RULE}"),
+            );
+        }
+    }
+
+    /// Checks the keys of a ConfigMap or Secret.
+    pub fn data_keys(&mut self, object: &Document, fields: [&str; 2]) {
+        for field in fields {
+            for (key, _) in object[field].entries().filter(|(key, _)| !is_data_key(key)) {
+                self.add(format!("{field}.{key}"), bad_data_key(key));
+            }
+        }
+    }
+
+    pub fn not_negative(&mut self, field: impl Display, value: &Value) {
+        if value.as_i64().is_some_and(|n| n < 0) {
+            self.add(field, format!("{value} is negative: expected 0 or more"));
+        }
+    }
+
+    /// Checks that a value is a quantity of 0 or more, if it is not null.
+    pub fn amount(&mut self, field: impl Display, value: &Value) {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        match quantity::units(&text) {
+            _ if value.is_null() => {}
+            Err(error) => self.add(field, error),
+            Ok(_) if text.starts_with('-') => self.add(field, format!("{text} is negative: expected 0 or more")),
+            Ok(_) => {}
+        }
+    }
+
+    /// Checks that the items of a list differ in a field.
+    pub fn unique(&mut self, path: &str, items: &Value, field: &str) {
+        let mut seen = std::collections::BTreeSet::new();
+        for (at, item) in items.indexed() {
+            let text = item[field].text();
+            if !seen.insert(text) {
+                self.add(format!("{path}[{at}].{field}"), format!("\"{text}\" is a duplicate"));
+            }
+        }
+    }
+
+    /// Checks that a value has at most one of these fields.
+    pub fn at_most_one(&mut self, field: impl Display, value: &Value, fields: &[&str]) {
+        let found: Vec<&str> = fields.iter().copied().filter(|name| !value[*name].is_null()).collect();
+        if found.len() > 1 {
+            self.add(field, format!("has {}: expected one of them", found.join(" and ")));
+        }
+    }
+
+    /// Checks that a value has one of these fields, if it is not null.
+    pub fn exactly_one(&mut self, field: impl Display, value: &Value, fields: &[&str]) {
+        if !value.is_null() && fields.iter().all(|name| value[*name].is_null()) {
+            self.add(field, format!("required: one of {}", fields.join(", ")));
+        } else {
+            self.at_most_one(field, value, fields);
+        }
+    }
+
+    pub fn one_of(&mut self, field: impl Display, value: &Value, known: &[&str]) {
+        let Some(text) = value.as_str() else { return };
+        if !known.contains(&text) {
+            let mut message = format!("\"{text}\" is not one of {}", known.join(", "));
+            if let Some(near) = kinds::nearest(text, known.iter().copied()) {
+                message.push_str(&format!(": did you mean \"{near}\"?"));
+            }
+            self.add(field, message);
+        }
+    }
+
+    pub fn required_one_of(&mut self, field: impl Display, value: &Value, known: &[&str]) {
+        if value.text().is_empty() {
+            self.add(field, format!("required: one of {}", known.join(", ")));
+        } else {
+            self.one_of(field, value, known);
+        }
+    }
+
+    /// Checks that a field has a DNS subdomain.
+    pub fn required_name(&mut self, field: impl Display, value: &Value) {
+        match value.text() {
+            "" => self.add(field, "required"),
+            name if !is_name(name) => self.add(field, bad_name(name)),
+            _ => {}
+        }
+    }
+
+    /// Checks that a field has a DNS label.
+    pub fn required_dns_label(&mut self, field: impl Display, value: &Value) {
+        match value.text() {
+            "" => self.add(field, "required"),
+            name if !is_dns_label(name) => self.add(field, bad_dns_label(name, "name")),
+            _ => {}
+        }
+    }
+
+    /// Checks the name of a driver: a short DNS subdomain, which may have capitals.
+    pub fn driver_name(&mut self, field: impl Display, value: &Value) {
+        let name = value.text();
+        if name.is_empty() {
+            self.add(field, "required");
+        } else if name.len() > MAX_LABEL_BYTES || !is_name(&name.to_ascii_lowercase()) {
+            let rule = format!("letters, digits, '-' and '.', {MAX_LABEL_BYTES} at most");
+            self.add(field, format!("\"{name}\" is not a valid name of a driver: {rule}"));
+        }
+    }
+
+    /// Checks a label selector.
+    pub fn selector(&mut self, field: impl Display, value: &Value) {
+        for (at, expression) in value["matchExpressions"].indexed() {
+            let values = expression["values"].items().len();
+            let message = match expression["operator"].as_str() {
+                Some(operator @ ("In" | "NotIn")) if values == 0 => format!("{operator} needs values"),
+                Some(operator @ ("Exists" | "DoesNotExist")) if values > 0 => format!("{operator} has no values"),
+                _ => continue,
+            };
+            self.add(format!("{field}.matchExpressions[{at}].values"), message);
+        }
+        let selector = serde_json::from_value(value.clone()).unwrap_or_default();
+        if let Err(error) = LabelSelector::from_json(&selector) {
+            self.add(field, error.message);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The kinds that describe CSI drivers and their work. They are stored, but have no effect.
+use crate::{Causes, Document, FieldValue, Strategy, strategy::stored_only};
+use sampan_api::service_account::LIFETIMES;
+use sampan_printers::columns::{AGE, NAME, or_else, or_none, standard};
+use serde_json::Value;
+
+/// The shortest time between updates of a node's limit of volumes, in seconds.
+const MIN_UPDATE_SECONDS: i64 = 10;
+
+/// Limit of a driver's name for a node, in bytes.
+const MAX_NODE_ID_BYTES: usize = 256;
+
+pub(crate) const DRIVER: Strategy = Strategy {
+    kinds: &["CSIDriver"],
+    schema: include_str!("schema.txt"),
+    validate: validate_driver,
+    immutable: &["spec.attachRequired", "spec.volumeLifecycleModes"],
+    lacks_effect,
+    columns: &[
+        NAME,
+        standard("ATTACHREQUIRED", |o, _| flag(&o["spec"]["attachRequired"])),
+        standard("PODINFOONMOUNT", |o, _| flag(&o["spec"]["podInfoOnMount"])),
+        standard("STORAGECAPACITY", |o, _| flag(&o["spec"]["storageCapacity"])),
+        standard("TOKENREQUESTS", |o, _| {
+            let audiences = o["spec"]["tokenRequests"]
+                .items()
+                .iter()
+                .map(|request| request["audience"].text());
+            or_else(&Vec::from_iter(audiences).join(","), "<unset>")
+        }),
+        standard("REQUIRESREPUBLISH", |o, _| flag(&o["spec"]["requiresRepublish"])),
+        standard("MODES", |o, _| or_none(&o["spec"]["volumeLifecycleModes"].joined())),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+pub(crate) const NODE: Strategy = Strategy {
+    kinds: &["CSINode"],
+    validate: validate_node,
+    lacks_effect,
+    columns: &[
+        NAME,
+        standard("DRIVERS", |o, _| o["spec"]["drivers"].items().len().to_string()),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+pub(crate) const CAPACITY: Strategy = Strategy {
+    kinds: &["CSIStorageCapacity"],
+    validate: validate_capacity,
+    immutable: &["nodeTopology", "storageClassName"],
+    lacks_effect: |object| stored_only(object, "the scheduler uses the free space that nodes report instead"),
+    columns: &[
+        NAME,
+        standard("STORAGECLASSNAME", |o, _| o["storageClassName"].text().to_owned()),
+        standard("CAPACITY", |o, _| or_else(o["capacity"].text(), "<unset>")),
+    ],
+    ..Strategy::DEFAULT
+};
+
+pub(crate) const ATTACHMENT: Strategy = Strategy {
+    kinds: &["VolumeAttachment"],
+    validate: validate_attachment,
+    immutable: &["spec"],
+    lacks_effect,
+    columns: &[
+        NAME,
+        standard("ATTACHER", |o, _| o["spec"]["attacher"].text().to_owned()),
+        standard("PV", |o, _| {
+            o["spec"]["source"]["persistentVolumeName"].text().to_owned()
+        }),
+        standard("NODE", |o, _| o["spec"]["nodeName"].text().to_owned()),
+        standard("ATTACHED", |o, _| flag(&o["status"]["attached"])),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate_driver(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    let policies = ["ReadWriteOnceWithFSType", "File", "None"];
+    causes.one_of("spec.fsGroupPolicy", &spec["fsGroupPolicy"], &policies);
+    for (at, mode) in spec["volumeLifecycleModes"].indexed() {
+        causes.one_of(
+            format_args!("spec.volumeLifecycleModes[{at}]"),
+            mode,
+            &["Persistent", "Ephemeral"],
+        );
+    }
+    let period = spec["nodeAllocatableUpdatePeriodSeconds"].as_i64();
+    if let Some(seconds) = period.filter(|seconds| *seconds < MIN_UPDATE_SECONDS) {
+        let message = format!("{seconds} is less than {MIN_UPDATE_SECONDS}");
+        causes.add("spec.nodeAllocatableUpdatePeriodSeconds", message);
+    }
+    causes.unique("spec.tokenRequests", &spec["tokenRequests"], "audience");
+    for (at, request) in spec["tokenRequests"].indexed() {
+        if let Some(seconds) = request["expirationSeconds"]
+            .as_i64()
+            .filter(|seconds| !LIFETIMES.contains(seconds))
+        {
+            let message = format!("{seconds} is out of range: expected 600 (ten minutes) to 2^32");
+            causes.add(format!("spec.tokenRequests[{at}].expirationSeconds"), message);
+        }
+    }
+}
+
+fn validate_node(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    causes.unique("spec.drivers", &spec["drivers"], "name");
+    for (at, driver) in spec["drivers"].indexed() {
+        let at = format!("spec.drivers[{at}]");
+        causes.driver_name(format_args!("{at}.name"), &driver["name"]);
+        if !(1..=MAX_NODE_ID_BYTES).contains(&driver["nodeID"].text().len()) {
+            causes.add(
+                format!("{at}.nodeID"),
+                format!("required: 1 to {MAX_NODE_ID_BYTES} bytes"),
+            );
+        }
+        causes.not_negative(format_args!("{at}.allocatable.count"), &driver["allocatable"]["count"]);
+    }
+}
+
+fn validate_capacity(value: &Document, causes: &mut Causes) {
+    causes.required_name("storageClassName", &value["storageClassName"]);
+    causes.selector("nodeTopology", &value["nodeTopology"]);
+    for field in ["capacity", "maximumVolumeSize"] {
+        causes.amount(field, &value[field]);
+    }
+}
+
+fn validate_attachment(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    causes.driver_name("spec.attacher", &spec["attacher"]);
+    causes.required_name("spec.nodeName", &spec["nodeName"]);
+    let (field, sources) = ("spec.source", ["persistentVolumeName", "inlineVolumeSpec"]);
+    match &spec["source"] {
+        Value::Null => causes.add(field, "required"),
+        source => causes.exactly_one(field, source, &sources),
+    }
+}
+
+fn lacks_effect(object: &Document) -> Option<String> {
+    stored_only(
+        object,
+        "nodes call no CSI drivers: volumes come from plugins of the world storage",
+    )
+}
+
+fn flag(value: &Value) -> String {
+    (*value == true).to_string()
+}

@@ -1,0 +1,108 @@
+//! Deployments.
+use crate::{Causes, Document, FieldValue, Strategy, workload};
+use sampan_printers::columns::{AGE, NAME, standard};
+
+/// Kubernetes' default of `progressDeadlineSeconds`.
+const PROGRESS_DEADLINE_SECONDS: i64 = 600;
+
+pub(crate) const DEPLOYMENT: Strategy = Strategy {
+    kinds: &["Deployment"],
+    schema: include_str!("schema.txt"),
+    validate,
+    defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
+    rolls_out_template: true,
+    immutable: &["spec.selector"],
+    columns: &[
+        NAME,
+        standard("READY", |o, _| {
+            format!("{}/{}", o["status"]["readyReplicas"].number(), workload::wanted(o))
+        }),
+        standard("UP-TO-DATE", |o, _| o["status"]["updatedReplicas"].number().to_string()),
+        standard("AVAILABLE", |o, _| {
+            o["status"]["availableReplicas"].number().to_string()
+        }),
+        AGE,
+        workload::CONTAINERS,
+        workload::IMAGES,
+        workload::SELECTOR,
+    ],
+    ..workload::WORKLOAD
+};
+
+fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    workload::replicated(spec, causes);
+    let strategy = &spec["strategy"];
+    if strategy["type"] == "Recreate" && !strategy["rollingUpdate"].is_null() {
+        let message = "is only for type RollingUpdate: leave it out, or change the type";
+        causes.add("spec.strategy.rollingUpdate", message);
+    }
+    let ready = spec["minReadySeconds"].number();
+    let deadline = spec["progressDeadlineSeconds"].as_i64();
+    let seconds = deadline.unwrap_or(PROGRESS_DEADLINE_SECONDS);
+    // A negative number has an error already.
+    if (0..=ready).contains(&seconds) {
+        let default = if deadline.is_none() { " (the default)" } else { "" };
+        let message = format!("{seconds}{default} is not more than minReadySeconds, which is {ready}");
+        causes.add("spec.progressDeadlineSeconds", message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use serde_json::{Value, json};
+
+    /// Returns the wrong fields with their messages.
+    fn wrong(kind: &str, more: &Value) -> Vec<(String, String)> {
+        let labels = json!({"app": "a"});
+        let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+        let mut spec = json!({"selector": {"matchLabels": labels}, "template": template});
+        spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        let object = json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": "a"}, "spec": spec});
+        let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
+        causes.into_iter().map(|cause| (cause.field, cause.message)).collect()
+    }
+
+    #[test]
+    fn a_rollout_has_the_settings_of_its_type_and_time_to_proceed() {
+        for more in [
+            json!({"strategy": {"type": "Recreate", "rollingUpdate": null}}),
+            json!({"strategy": {"rollingUpdate": {"maxSurge": 1}}}),
+            json!({"minReadySeconds": 599}),
+            json!({"minReadySeconds": 600, "progressDeadlineSeconds": 601}),
+        ] {
+            assert_eq!(wrong("Deployment", &more), [], "{more}");
+        }
+        for (more, field, expected) in [
+            (
+                json!({"strategy": {"type": "Recreate", "rollingUpdate": {"maxSurge": 1}}}),
+                "spec.strategy.rollingUpdate",
+                "is only for type RollingUpdate",
+            ),
+            (
+                json!({"progressDeadlineSeconds": 0}),
+                "spec.progressDeadlineSeconds",
+                "0 is not more than minReadySeconds, which is 0",
+            ),
+            (
+                json!({"minReadySeconds": 600}),
+                "spec.progressDeadlineSeconds",
+                "600 (the default) is not more",
+            ),
+            (
+                json!({"progressDeadlineSeconds": -1}),
+                "spec.progressDeadlineSeconds",
+                "-1 is negative",
+            ),
+        ] {
+            let wrong = wrong("Deployment", &more);
+            let [(at, message)] = &wrong[..] else {
+                panic!("{more}: {wrong:?}")
+            };
+            assert!(at == field && message.contains(expected), "{more}: {at}: {message}");
+        }
+        // A ReplicaSet has no deadline.
+        assert_eq!(wrong("ReplicaSet", &json!({"minReadySeconds": 700})), []);
+    }
+}

@@ -1,0 +1,148 @@
+//! Endpoints and EndpointSlices. Loopback addresses are accepted, since pods of a node without root have them.
+use crate::{
+    Causes, Document, FieldValue, Strategy,
+    names::{bad_dns_label, is_dns_label},
+};
+use sampan_printers::{
+    columns::{AGE, NAME, first, or_else, standard},
+    json::plain,
+};
+use serde_json::Value;
+use std::net::IpAddr;
+
+pub(crate) const ENDPOINTS: Strategy = Strategy {
+    kinds: &["Endpoints"],
+    schema: include_str!("schema.txt"),
+    validate,
+    columns: &[
+        NAME,
+        standard("ENDPOINTS", |o, _| {
+            first(o["subsets"].items().iter().flat_map(ready_sockets), "<none>")
+        }),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
+    kinds: &["EndpointSlice"],
+    columns: &[
+        NAME,
+        standard("ADDRESSTYPE", |o, _| o["addressType"].text().to_owned()),
+        standard("PORTS", |o, _| {
+            first(o["ports"].items().iter().map(endpoint_port), "<unset>")
+        }),
+        standard("ENDPOINTS", |o, _| {
+            first(o["endpoints"].items().iter().flat_map(addresses), "<unset>")
+        }),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(object: &Document, causes: &mut Causes) {
+    for (at, subset) in object["subsets"].indexed() {
+        let mut count = 0;
+        for field in ["addresses", "notReadyAddresses"] {
+            for (number, one) in subset[field].indexed() {
+                address(&format!("subsets[{at}].{field}[{number}]"), one, causes);
+                count += 1;
+            }
+        }
+        if count == 0 {
+            causes.add(format!("subsets[{at}]"), "required: addresses or notReadyAddresses");
+        }
+        let needs_names = subset["ports"].items().len() > 1;
+        for (number, one) in subset["ports"].indexed() {
+            port(&format!("subsets[{at}].ports[{number}]"), one, needs_names, causes);
+        }
+    }
+}
+
+fn address(path: &str, address: &Value, causes: &mut Causes) {
+    let text = address["ip"].text();
+    let is_link_local = |ip| match ip {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    };
+    let is_of_host = |ip: IpAddr| !ip.is_unspecified() && !ip.is_multicast();
+    // A pod on the host's network has its node's address, which may be link-local.
+    let is_pod = address["targetRef"]["kind"] == "Pod";
+    if !text
+        .parse()
+        .is_ok_and(|ip| is_of_host(ip) && (is_pod || !is_link_local(ip)))
+    {
+        let message = format!("\"{text}\" is not a routable address of a host: expected one such as 192.0.2.1");
+        causes.add(format!("{path}.ip"), message);
+    }
+}
+
+fn port(path: &str, port: &Value, needs_name: bool, causes: &mut Causes) {
+    causes.protocol(path, port);
+    causes.port_number(format_args!("{path}.port"), port["port"].number());
+    match port["name"].text() {
+        "" if needs_name => causes.add(format!("{path}.name"), "required where there are several ports"),
+        name if name.is_empty() || is_dns_label(name) => {}
+        name => causes.add(format!("{path}.name"), bad_dns_label(name, "name of a port")),
+    }
+}
+
+fn addresses(endpoint: &Value) -> impl Iterator<Item = String> {
+    endpoint["addresses"].items().iter().map(plain)
+}
+
+/// Returns each ready address of a subset with each of its ports.
+fn ready_sockets(subset: &Value) -> Vec<String> {
+    let addresses = || subset["addresses"].items().iter().map(|address| address["ip"].text());
+    let with_port = |port: &Value| {
+        let port = port["port"].number();
+        addresses().map(move |ip| {
+            if ip.contains(':') {
+                format!("[{ip}]:{port}")
+            } else {
+                format!("{ip}:{port}")
+            }
+        })
+    };
+    match subset["ports"].items() {
+        [] => addresses().map(str::to_owned).collect(),
+        ports => ports.iter().flat_map(with_port).collect(),
+    }
+}
+
+/// Returns the number or name of a port. A port without either means all ports.
+fn endpoint_port(port: &Value) -> String {
+    match port["port"].number() {
+        0 => or_else(port["name"].text(), "*"),
+        number => number.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use serde_json::{Value, json};
+
+    fn wrong_fields(subset: Value) -> Vec<String> {
+        let object = json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "db"}, "subsets": [subset]});
+        let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
+        causes.into_iter().map(|cause| cause.field).collect()
+    }
+
+    #[test]
+    fn endpoints_have_addresses_and_valid_ports() {
+        let addresses = json!([{"ip": "192.0.2.1"}, {"ip": "2001:db8::1"}]);
+        assert!(wrong_fields(json!({"addresses": addresses, "ports": [{"port": 5432}]})).is_empty());
+        assert_eq!(wrong_fields(json!({"ports": [{"port": 1}]})), ["subsets[0]"]);
+        for ip in ["db.example", "0.0.0.0", "224.0.0.1", "fe80::1"] {
+            assert_eq!(
+                wrong_fields(json!({"addresses": [{"ip": ip}]})),
+                ["subsets[0].addresses[0].ip"]
+            );
+        }
+        assert_eq!(
+            wrong_fields(json!({"addresses": addresses, "ports": [{"port": 1}, {"name": "b", "port": 70_000}]})),
+            ["subsets[0].ports[0].name", "subsets[0].ports[1].port"]
+        );
+    }
+}

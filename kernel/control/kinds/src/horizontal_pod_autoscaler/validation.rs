@@ -1,0 +1,216 @@
+//! Rules of HorizontalPodAutoscalers.
+use crate::{Causes, Document, FieldValue};
+use sampan_api::{Meta, definition, kinds, quantity};
+use serde_json::Value;
+use std::ops::RangeInclusive;
+
+/// The built-in kinds that an autoscaler can scale.
+pub const SCALABLE: [&str; 4] = ["Deployment", "ReplicaSet", "StatefulSet", "ReplicationController"];
+
+/// Annotation with the seconds between two samples of an autoscaler's metrics.
+const SAMPLE_SECONDS: &str = "sampan.dev/sample-seconds";
+
+/// The default is the period of Kubernetes' autoscaler.
+const DEFAULT_SAMPLE_SECONDS: u64 = 15;
+const MAX_SAMPLE_SECONDS: u64 = 300;
+
+/// Each metric may cost a request to each pod.
+const MAX_METRICS: usize = 20;
+
+const POSITIVE: RangeInclusive<i64> = 1..=i32::MAX as i64;
+
+/// The types of metrics, each with its field and the types of its targets.
+const METRICS: [(&str, &str, &[&str]); 5] = [
+    ("Resource", "resource", &["Utilization", "AverageValue"]),
+    (
+        "ContainerResource",
+        "containerResource",
+        &["Utilization", "AverageValue"],
+    ),
+    ("Pods", "pods", &["AverageValue"]),
+    ("Object", "object", &["Value", "AverageValue"]),
+    ("External", "external", &["Value", "AverageValue"]),
+];
+
+/// Returns the seconds between two samples of an autoscaler; `None` if its annotation is invalid.
+pub fn sample_seconds(autoscaler: &Meta) -> Option<u64> {
+    match autoscaler.annotations.get(SAMPLE_SECONDS) {
+        Some(text) => text
+            .parse()
+            .ok()
+            .filter(|seconds| (1..=MAX_SAMPLE_SECONDS).contains(seconds)),
+        None => Some(DEFAULT_SAMPLE_SECONDS),
+    }
+}
+
+/// Returns the field that the type of a metric names, in `spec.metrics` or `status.currentMetrics`.
+pub fn metric_source(metric: &Value) -> &Value {
+    let known = METRICS.iter().find(|(kind, ..)| metric["type"] == *kind);
+    known.map_or(&Value::Null, |(_, field, _)| &metric[*field])
+}
+
+/// Returns true if a reference names an object of a custom kind.
+pub fn is_custom(reference: &Value) -> bool {
+    let text = |field: &str| reference[field].text();
+    definition::is_custom_kind(text("apiVersion"), text("kind"))
+}
+
+pub fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    if sample_seconds(&object.metadata).is_none() {
+        let message = format!("{SAMPLE_SECONDS} must be a whole number from 1 to {MAX_SAMPLE_SECONDS}");
+        causes.add("metadata.annotations", message);
+    }
+    let scaled = &spec["scaleTargetRef"];
+    if is_custom(scaled) {
+        required("spec.scaleTargetRef", scaled, &["kind", "name"], causes);
+        if spec["minReplicas"] == 0 {
+            let message =
+                "0 is not supported for a custom kind, whose Services are unknown while it has no pods: set 1 or more";
+            causes.add("spec.minReplicas", message);
+        }
+    } else {
+        reference("spec.scaleTargetRef", scaled, &SCALABLE, causes);
+    }
+    required("spec", spec, &["maxReplicas"], causes);
+    let min = spec["minReplicas"].as_i64().unwrap_or(1);
+    within("spec", spec, "minReplicas", 0..=*POSITIVE.end(), causes);
+    if min == 0 {
+        within("spec", spec, "maxReplicas", POSITIVE, causes);
+    }
+    if let Some(max) = spec["maxReplicas"].as_i64().filter(|max| *max < min) {
+        causes.add(
+            "spec.maxReplicas",
+            format!("{max} is less than minReplicas, which is {min}"),
+        );
+    }
+    if spec["metrics"].items().len() > MAX_METRICS {
+        causes.add("spec.metrics", format!("has more than {MAX_METRICS} metrics"));
+    }
+    for (at, one) in spec["metrics"].indexed().take(MAX_METRICS) {
+        metric(&format!("spec.metrics[{at}]"), one, causes);
+    }
+    for direction in ["scaleUp", "scaleDown"] {
+        rules(
+            &format!("spec.behavior.{direction}"),
+            &spec["behavior"][direction],
+            causes,
+        );
+    }
+}
+
+fn reference(path: &str, reference: &Value, known: &[&str], causes: &mut Causes) {
+    required(path, reference, &["kind", "name"], causes);
+    causes.one_of(format_args!("{path}.kind"), &reference["kind"], known);
+    let kind = reference["kind"].as_str().filter(|kind| known.contains(kind));
+    let version = reference["apiVersion"].as_str().filter(|version| !version.is_empty());
+    if let Some(Err(error)) = version
+        .zip(kind)
+        .map(|(version, kind)| kinds::of_manifest(version, kind))
+    {
+        causes.add(format!("{path}.apiVersion"), error.message);
+    }
+}
+
+fn metric(path: &str, metric: &Value, causes: &mut Causes) {
+    required(path, metric, &["type"], causes);
+    causes.one_of(
+        format_args!("{path}.type"),
+        &metric["type"],
+        &METRICS.map(|known| known.0),
+    );
+    causes.at_most_one(path, metric, &METRICS.map(|known| known.1));
+    let Some((kind, field, targets)) = METRICS.into_iter().find(|(kind, ..)| metric["type"] == *kind) else {
+        return;
+    };
+    let (path, source) = (format!("{path}.{field}"), &metric[field]);
+    if source.is_null() {
+        return causes.add(path, format!("required for type {kind}"));
+    }
+    target(&format!("{path}.target"), &source["target"], targets, causes);
+    if matches!(kind, "Resource" | "ContainerResource") {
+        required(&path, source, &["name"], causes);
+        causes.one_of(format_args!("{path}.name"), &source["name"], &["cpu", "memory"]);
+    } else {
+        required(&format!("{path}.metric"), &source["metric"], &["name"], causes);
+        causes.selector(format_args!("{path}.metric.selector"), &source["metric"]["selector"]);
+    }
+    match kind {
+        "ContainerResource" => required(&path, source, &["container"], causes),
+        "Object" => {
+            let with_pods = [&["Pod", "Service"][..], &SCALABLE].concat();
+            reference(
+                &format!("{path}.describedObject"),
+                &source["describedObject"],
+                &with_pods,
+                causes,
+            );
+        }
+        _ => {}
+    }
+}
+
+fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
+    required(path, target, &["type"], causes);
+    causes.one_of(format_args!("{path}.type"), &target["type"], known);
+    causes.at_most_one(path, target, &["averageUtilization", "averageValue", "value"]);
+    let field = match target["type"].as_str() {
+        Some("Utilization") => "averageUtilization",
+        Some("AverageValue") => "averageValue",
+        Some("Value") => "value",
+        _ => return,
+    };
+    required(path, target, &[field], causes);
+    if thousandths(path, target, field, causes).is_some_and(|amount| amount <= 0) {
+        causes.add(format!("{path}.{field}"), "must be more than 0");
+    }
+}
+
+fn rules(path: &str, rules: &Value, causes: &mut Causes) {
+    within(path, rules, "stabilizationWindowSeconds", 0..=3600, causes);
+    causes.one_of(
+        format_args!("{path}.selectPolicy"),
+        &rules["selectPolicy"],
+        &["Max", "Min", "Disabled"],
+    );
+    if thousandths(path, rules, "tolerance", causes).is_some_and(|amount| amount < 0) {
+        causes.add(format!("{path}.tolerance"), "is negative: expected 0 or more");
+    }
+    for (at, policy) in rules["policies"].indexed() {
+        let path = format!("{path}.policies[{at}]");
+        required(&path, policy, &["type", "value", "periodSeconds"], causes);
+        causes.one_of(format_args!("{path}.type"), &policy["type"], &["Pods", "Percent"]);
+        within(&path, policy, "value", POSITIVE, causes);
+        within(&path, policy, "periodSeconds", 1..=1800, causes);
+    }
+}
+
+fn required(path: &str, parent: &Value, fields: &[&str], causes: &mut Causes) {
+    for field in fields
+        .iter()
+        .filter(|field| parent[**field].is_null() || parent[**field] == "")
+    {
+        causes.add(format!("{path}.{field}"), "required");
+    }
+}
+
+fn within(path: &str, parent: &Value, field: &str, range: RangeInclusive<i64>, causes: &mut Causes) {
+    let message = match parent[field].as_i64() {
+        Some(number) if number < *range.start() => format!("{number} is less than {}", range.start()),
+        Some(number) if number > *range.end() => format!("{number} is more than {}", range.end()),
+        _ => return,
+    };
+    causes.add(format!("{path}.{field}"), message);
+}
+
+/// Reads a quantity, and reports it if it is invalid.
+fn thousandths(path: &str, parent: &Value, field: &str, causes: &mut Causes) -> Option<i64> {
+    let parsed = match &parent[field] {
+        Value::Null => return None,
+        Value::String(text) => quantity::millis(text),
+        number => quantity::millis(&number.to_string()),
+    };
+    parsed
+        .map_err(|error| causes.add(format!("{path}.{field}"), error))
+        .ok()
+}

@@ -1,0 +1,83 @@
+//! Ingresses and IngressClasses.
+#[cfg(test)]
+mod tests;
+mod validation;
+
+use crate::{FieldValue, Strategy};
+use sampan_printers::columns::{AGE, NAME, SHOWN, or_else, or_none, standard};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub(crate) const INGRESS: Strategy = Strategy {
+    kinds: &["Ingress"],
+    schema: include_str!("schema.txt"),
+    validate: validation::ingress,
+    prepare_creation: |object| object.set("status", json!({"loadBalancer": {}})),
+    columns: &[
+        NAME,
+        standard("CLASS", |o, _| or_none(o["spec"]["ingressClassName"].text())),
+        standard("HOSTS", |o, _| hosts(o)),
+        standard("ADDRESS", |o, _| address(o)),
+        standard("PORTS", |o, _| ports(o)),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+pub(crate) const INGRESS_CLASS: Strategy = Strategy {
+    kinds: &["IngressClass"],
+    validate: validation::class,
+    immutable: &["spec.controller"],
+    columns: &[
+        NAME,
+        standard("CONTROLLER", |o, _| o["spec"]["controller"].text().to_owned()),
+        standard("PARAMETERS", |o, _| parameters(o)),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+/// Returns the first hosts. If more rules follow, adds the number of rules beyond these.
+fn hosts(ingress: &Value) -> String {
+    let rules = ingress["spec"]["rules"].items();
+    let hosts = rules.iter().enumerate().map(|(at, rule)| (at, rule["host"].text()));
+    let shown: Vec<(usize, &str)> = hosts.filter(|(_, host)| !host.is_empty()).take(SHOWN).collect();
+    let names: Vec<&str> = shown.iter().map(|(_, host)| *host).collect();
+    match shown.last() {
+        None => "*".to_owned(),
+        Some((last, _)) if shown.len() == SHOWN && last + 1 < rules.len() => {
+            format!("{} + {} more...", names.join(","), rules.len() - SHOWN)
+        }
+        Some(_) => names.join(","),
+    }
+}
+
+/// Returns the addresses of an Ingress.
+fn address(ingress: &Value) -> String {
+    let points = ingress["status"]["loadBalancer"]["ingress"].items().iter();
+    let addresses = points.map(|point| or_else(point["ip"].text(), point["hostname"].text()));
+    let addresses: BTreeSet<String> = addresses.filter(|address| !address.is_empty()).collect();
+    addresses.into_iter().collect::<Vec<_>>().join(",")
+}
+
+fn ports(ingress: &Value) -> String {
+    match ingress["spec"]["tls"].items() {
+        [] => "80".to_owned(),
+        _ => "80, 443".to_owned(),
+    }
+}
+
+/// Returns the parameters of an IngressClass: `Config.example.com/fast`.
+fn parameters(class: &Value) -> String {
+    let parameters = &class["spec"]["parameters"];
+    let (kind, group, name) = (
+        parameters["kind"].text(),
+        parameters["apiGroup"].text(),
+        parameters["name"].text(),
+    );
+    if kind.is_empty() {
+        return or_none("");
+    }
+    let dot = if group.is_empty() { "" } else { "." };
+    format!("{kind}{dot}{group}/{name}")
+}

@@ -1,0 +1,72 @@
+//! The built-in kinds. Each has a folder with its schema, defaults, validation, admission and columns.
+//!
+//! A kind's folder exports a `Strategy`, and `table.rs` lists them. [`validate`] and [`admission`] call the strategy of a write on
+//! a [`Document`], which is parsed once. `docs/extending.md` shows how to add a kind.
+pub mod admission;
+mod causes;
+mod document;
+mod field_value;
+mod names;
+pub mod schema;
+mod strategy;
+mod table;
+#[cfg(test)]
+mod testing;
+pub mod validate;
+pub mod volume;
+mod workload;
+
+mod admission_policy;
+mod api_service;
+mod certificate_signing_request;
+mod cluster;
+mod config_map;
+mod controller_revision;
+mod cron_job;
+mod csi;
+mod custom_resource_definition;
+mod daemon_set;
+mod deployment;
+mod device;
+mod endpoints;
+pub mod event;
+mod flow_control;
+pub mod horizontal_pod_autoscaler;
+mod ingress;
+mod job;
+mod lease;
+mod limit_range;
+mod metrics;
+pub mod namespace;
+mod network_policy;
+pub mod node;
+pub mod persistent_volume;
+mod persistent_volume_claim;
+mod plugin;
+pub mod pod;
+mod pod_disruption_budget;
+mod pod_group;
+mod pod_template;
+pub mod priority_class;
+mod replica_set;
+mod replication_controller;
+mod resource_quota;
+mod review;
+mod role;
+mod runtime_class;
+mod secret;
+pub mod service;
+mod service_account;
+mod service_cidr;
+mod stateful_set;
+pub mod storage_class;
+mod volume_snapshot;
+mod webhook_configuration;
+
+pub use document::{Document, check_depth};
+pub use strategy::Request;
+pub use table::columns;
+
+use causes::Causes;
+use field_value::FieldValue;
+use strategy::Strategy;

@@ -1,0 +1,120 @@
+//! LimitRanges. A name that nothing would enforce is refused. The state applies them to new objects.
+use crate::{
+    Causes, Document, FieldValue, Strategy,
+    strategy::{Defaults, text},
+};
+use sampan_api::{quantity, quota};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Limit of the entries of a map. Each write in the namespace goes through them.
+const MAX_AMOUNTS: usize = 256;
+
+pub(crate) const LIMIT_RANGE: Strategy = Strategy {
+    kinds: &["LimitRange"],
+    schema: include_str!("schema.txt"),
+    validate,
+    defaults: &[("LimitRangeItem", container_limits)],
+    ..Strategy::DEFAULT
+};
+
+/// Checks a map of quantities, and returns the valid ones in thousandths.
+pub(crate) fn amounts<'a>(at: &str, map: &'a Value, causes: &mut Causes) -> BTreeMap<&'a str, i64> {
+    let mut valid = BTreeMap::new();
+    for (number, (name, value)) in map.entries().enumerate() {
+        if number == MAX_AMOUNTS {
+            causes.add(at, format!("has more than {MAX_AMOUNTS} entries"));
+            break;
+        }
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        match quantity::millis(&text) {
+            Ok(amount @ 0..) => drop(valid.insert(name.as_str(), amount)),
+            Ok(_) => causes.add(
+                format!("{at}.{name}"),
+                format!("{text} is negative: expected 0 or more"),
+            ),
+            Err(error) => causes.add(format!("{at}.{name}"), error),
+        }
+    }
+    valid
+}
+
+fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    let mut types = BTreeSet::new();
+    for (number, item) in spec["limits"].indexed() {
+        let (at, of) = (format!("spec.limits[{number}]"), item["type"].text());
+        causes.required_one_of(
+            format_args!("{at}.type"),
+            &item["type"],
+            &["Container", "Pod", "PersistentVolumeClaim"],
+        );
+        if !types.insert(of) {
+            causes.add(format!("{at}.type"), format!("\"{of}\" is a duplicate"));
+        }
+        // For each resource, the previous field with an amount. The amounts must ascend in the order of the fields below.
+        let mut lower = BTreeMap::new();
+        for field in ["min", "defaultRequest", "default", "max", "maxLimitRequestRatio"] {
+            for (name, amount) in amounts(&format!("{at}.{field}"), &item[field], causes) {
+                let applies = match of {
+                    "PersistentVolumeClaim" => name == "storage" && matches!(field, "min" | "max"),
+                    _ => quota::is_of_containers(name) && (of != "Pod" || !field.starts_with("default")),
+                };
+                let floor = match field {
+                    "maxLimitRequestRatio" => Some(("1", 1000)),
+                    _ => lower.insert(name, (field, amount)),
+                };
+                if !applies {
+                    causes.add(
+                        format!("{at}.{field}.{name}"),
+                        format!("does not apply to the type {of}"),
+                    );
+                } else if let Some((other, _)) = floor.filter(|(_, least)| amount < *least) {
+                    causes.add(format!("{at}.{field}.{name}"), format!("must not be less than {other}"));
+                }
+            }
+        }
+    }
+}
+
+/// The default limit of a container is the maximum, and its default request the default limit or else the minimum.
+fn container_limits(item: &mut Map<String, Value>) -> Defaults {
+    if text(item, "type") != "Container" {
+        return Vec::new();
+    }
+    let mut defaults = Vec::new();
+    for (name, sources) in [
+        ("defaultRequest", &["min", "max", "default", "defaultRequest"][..]),
+        ("default", &["max", "default"]),
+    ] {
+        let given = sources
+            .iter()
+            .filter_map(|source| item.get(*source)?.as_object().cloned());
+        let amounts: Map<String, Value> = given.flatten().collect();
+        if !amounts.is_empty() {
+            item.remove(name);
+            defaults.push((name, amounts.into()));
+        }
+    }
+    defaults
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::assert_causes;
+    use serde_json::json;
+
+    #[test]
+    fn wrong_fields_are_named_with_the_reason() {
+        let limits = |of: &str, max: &str| json!([{"type": of, "default": {"cpu": 1}, "max": {"cpu": max}}]);
+        let changes = [
+            (
+                "limits",
+                limits("Container", "900m"),
+                "max.cpu: must not be less than default",
+            ),
+            ("limits", limits("Pod", "2"), "default.cpu: does not apply"),
+        ];
+        assert_causes("LimitRange", &json!({"limits": limits("Container", "1")}), &changes);
+    }
+}

@@ -1,0 +1,128 @@
+//! Namespaces.
+//!
+//! The state waits for `metadata.finalizers` alone. So a namespace has the finalizer `kubernetes` there, too, and the garbage
+//! collector removes it once the namespace is empty and `spec.finalizers` has no others.
+use crate::{Causes, Document, FieldValue, Request, Strategy, names::is_qualified_name};
+use sampan_api::{ApiError, Key, Object, Operation, Reason, Write};
+use sampan_printers::columns::{AGE, NAME, or_else, standard};
+use sampan_state::features::{self, Feature};
+use serde_json::{Value, json};
+
+/// Finalizer that keeps a namespace until its objects are deleted.
+pub(crate) const FINALIZER: &str = "kubernetes";
+
+/// The namespaces that the servers create, and that cannot be deleted.
+pub const PROTECTED: [&str; 5] = [
+    "default",
+    "sampan-system",
+    "kube-system",
+    "kube-public",
+    "kube-node-lease",
+];
+
+pub(crate) const NAMESPACE: Strategy = Strategy {
+    kinds: &["Namespace"],
+    schema: include_str!("schema.txt"),
+    validate,
+    prepare_creation,
+    admit,
+    check_deletion,
+    columns: &[NAME, standard("STATUS", |o, _| namespace_status(o)), AGE],
+    ..Strategy::DEFAULT
+};
+
+/// Returns a new namespace, as a creation stores it.
+pub fn new(name: &str) -> Object {
+    let mut namespace = Document::default();
+    (namespace.api_version, namespace.kind) = ("v1".to_owned(), "Namespace".to_owned());
+    name.clone_into(&mut namespace.metadata.name);
+    prepare_creation(&mut namespace);
+    namespace.into_object()
+}
+
+fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    for (at, name) in spec["finalizers"].indexed() {
+        let text = name.text();
+        if text != FINALIZER && !(text.contains('/') && is_qualified_name(text)) {
+            let message =
+                format!("{name} is neither \"kubernetes\" nor a name with a domain, such as example.com/backup");
+            causes.add(format!("spec.finalizers[{at}]"), message);
+        }
+    }
+}
+
+fn finalizers(namespace: &Document) -> &[Value] {
+    namespace["spec"]["finalizers"].items()
+}
+
+fn set_finalizers(namespace: &mut Document, finalizers: &[Value]) {
+    namespace.set_in_spec("finalizers", (!finalizers.is_empty()).then_some(finalizers).into());
+}
+
+/// Gives a new namespace its finalizer and its phase.
+fn prepare_creation(namespace: &mut Document) {
+    let held = &mut namespace.metadata.finalizers;
+    if !held.iter().any(|known| known == FINALIZER) {
+        held.push(FINALIZER.to_owned());
+    }
+    let mut given = finalizers(namespace).to_vec();
+    if !given.contains(&FINALIZER.into()) {
+        given.push(FINALIZER.into());
+    }
+    set_finalizers(namespace, &given);
+    namespace.set("status", json!({"phase": "Active"}));
+    label_with_name(namespace);
+}
+
+/// Checks that the garbage collector of every server waits for the finalizers of a namespace.
+fn admit(request: &Request<'_>, namespace: &mut Document) -> Result<(), ApiError> {
+    label_with_name(namespace);
+    if finalizers(namespace).iter().all(|known| known == FINALIZER) {
+        return Ok(());
+    }
+    features::require(request.state, Feature::NamespaceFinalizers)
+}
+
+/// Undoes a change of `spec.finalizers`, which only the subresource `finalize` may make.
+pub fn keep_finalizers(stored: &Document, next: &mut Document) {
+    set_finalizers(next, finalizers(stored));
+}
+
+/// Takes the finalizers of a write to the subresource `finalize`. Without any, a deleted namespace goes even if it is not empty.
+pub fn finalize(namespace: &mut Document, given: &Document) {
+    let (had, kept) = (finalizers(namespace), finalizers(given));
+    // A namespace of an older server lacks `kubernetes` in its spec, and still waits for its objects.
+    let waits_for_others_only = !had.is_empty() && !had.contains(&FINALIZER.into());
+    if kept.is_empty() && !waits_for_others_only && namespace.metadata.deletion_timestamp.is_some() {
+        namespace.metadata.finalizers.retain(|known| known != FINALIZER);
+    }
+    set_finalizers(namespace, kept);
+}
+
+/// Returns the write that goes with a deletion, if the key is a namespace's.
+pub fn terminating(key: &Key) -> Option<Write> {
+    let status = || Operation::MergeStatus(json!({"status": {"phase": "Terminating"}}));
+    (key.resource == "namespaces").then(|| Write::new(key.clone(), status()))
+}
+
+/// Adds the label by which NetworkPolicies select a namespace.
+fn label_with_name(namespace: &mut Document) {
+    let (label, name) = ("kubernetes.io/metadata.name", &namespace.metadata.name);
+    namespace.metadata.labels.insert(label.to_owned(), name.clone());
+}
+
+fn check_deletion(key: &Key) -> Result<(), ApiError> {
+    if PROTECTED.contains(&&*key.name) {
+        let message = format!("{key} cannot be deleted: the cluster needs it");
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    Ok(())
+}
+
+fn namespace_status(namespace: &Value) -> String {
+    if !namespace["metadata"]["deletionTimestamp"].is_null() {
+        return "Terminating".to_owned();
+    }
+    or_else(namespace["status"]["phase"].text(), "Active")
+}

@@ -1,0 +1,266 @@
+//! NetworkPolicies. An invalid one must be refused, since ignoring it would admit traffic that it was to block.
+use crate::{Causes, Document, FieldValue, Strategy, strategy::Defaults};
+use sampan_api::ranges;
+use sampan_printers::columns::{AGE, NAME, selector, standard};
+use serde_json::{Map, Value, json};
+
+pub(crate) const NETWORK_POLICY: Strategy = Strategy {
+    kinds: &["NetworkPolicy"],
+    schema: include_str!("schema.txt"),
+    validate,
+    warn,
+    defaults: &[("NetworkPolicySpec", policy_types)],
+    columns: &[
+        NAME,
+        standard("POD-SELECTOR", |o, _| selector(&o["spec"]["podSelector"])),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    causes.selector("spec.podSelector", &spec["podSelector"]);
+    for (at, kind) in spec["policyTypes"].indexed() {
+        causes.one_of(format_args!("spec.policyTypes[{at}]"), kind, &["Ingress", "Egress"]);
+    }
+    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
+        for (at, rule) in spec[direction].indexed() {
+            for (number, one) in rule["ports"].indexed() {
+                port(&format!("spec.{direction}[{at}].ports[{number}]"), one, causes);
+            }
+            for (number, one) in rule[peers].indexed() {
+                peer(&format!("spec.{direction}[{at}].{peers}[{number}]"), one, causes);
+            }
+        }
+    }
+}
+
+fn port(path: &str, port: &Value, causes: &mut Causes) {
+    causes.protocol(path, port);
+    let number = port["port"].as_i64();
+    if let Some(number) = number {
+        causes.port_number(format!("{path}.port"), number);
+    }
+    match (port["endPort"].as_i64(), number) {
+        (None, _) => {}
+        (Some(_), None) => causes.add(
+            format!("{path}.endPort"),
+            "needs a port that is a number, for the range to begin with",
+        ),
+        (Some(end), Some(first)) if end < first || end > 65_535 => {
+            causes.add(
+                format!("{path}.endPort"),
+                format!("{first} to {end} is not a range of ports"),
+            );
+        }
+        _ => {}
+    }
+}
+
+fn peer(path: &str, peer: &Value, causes: &mut Causes) {
+    let mut selects = false;
+    for name in ["podSelector", "namespaceSelector"] {
+        if !peer[name].is_null() {
+            selects = true;
+            causes.selector(format_args!("{path}.{name}"), &peer[name]);
+        }
+    }
+    let block = &peer["ipBlock"];
+    if block.is_null() != selects {
+        let message = if selects {
+            "is either an ipBlock or selectors, not both"
+        } else {
+            "selects nothing: expected an ipBlock, a podSelector or a namespaceSelector"
+        };
+        causes.add(path, message);
+    }
+    if block.is_null() {
+        return;
+    }
+    let cidr = block["cidr"].text();
+    if ranges::any(cidr).is_none() {
+        causes.add(
+            format!("{path}.ipBlock.cidr"),
+            format!("\"{cidr}\" is not a range of addresses: expected one such as 192.0.2.0/24"),
+        );
+        return;
+    }
+    for (at, except) in block["except"].indexed() {
+        let except = except.text();
+        let message = match ranges::covers(cidr, except) {
+            None => format!("\"{except}\" is not a range of addresses: expected one such as 192.0.2.0/24"),
+            Some(false) => format!("{except} is not within {cidr}"),
+            Some(true) if ranges::covers(except, cidr) == Some(true) => format!("{except} excludes all of {cidr}"),
+            Some(true) => continue,
+        };
+        causes.add(format!("{path}.ipBlock.except[{at}]"), message);
+    }
+}
+
+/// Adds warnings about accepted policies that may not do what was intended.
+fn warn(policy: &Document, warnings: &mut Vec<String>) {
+    let mut doubt = |field: String, text: &Value| {
+        let text = text.text();
+        let Some(range) = ranges::any(text) else { return };
+        let base = ranges::base(range);
+        if base != range.0 {
+            let (all, one) = (ranges::text((base, range.1)), range.0);
+            let alone = if one.is_ipv4() { 32 } else { 128 };
+            warnings.push(format!(
+                "{field}: {text} has bits after its prefix and is read as {all}: write that, or {one}/{alone} for the one address"
+            ));
+        }
+    };
+    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
+        for (at, rule) in policy["spec"][direction].indexed() {
+            for (number, peer) in rule[peers].indexed() {
+                let path = format!("spec.{direction}[{at}].{peers}[{number}].ipBlock");
+                doubt(format!("{path}.cidr"), &peer["ipBlock"]["cidr"]);
+                for (which, except) in peer["ipBlock"]["except"].indexed() {
+                    doubt(format!("{path}.except[{which}]"), except);
+                }
+            }
+        }
+    }
+}
+
+fn policy_types(spec: &mut Map<String, Value>) -> Defaults {
+    let types = if spec.contains_key("egress") {
+        json!(["Ingress", "Egress"])
+    } else {
+        json!(["Ingress"])
+    };
+    vec![("policyTypes", types)]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use sampan_api::Cause;
+    use serde_json::{Value, json};
+
+    fn causes(object: &Value) -> Vec<Cause> {
+        manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new())
+    }
+
+    /// Returns the wrong fields of a policy with one rule, as paths within the spec, with their messages.
+    fn wrong(rule: &Value) -> Vec<(String, String)> {
+        let spec = json!({"podSelector": {}, "ingress": [rule]});
+        let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "p"},
+            "spec": spec});
+        let short = |cause: Cause| (cause.field.replace("spec.ingress[0].", ""), cause.message);
+        causes(&policy).into_iter().map(short).collect()
+    }
+
+    fn block(cidr: &str, except: &[&str]) -> Vec<(String, String)> {
+        wrong(&json!({"from": [{"ipBlock": {"cidr": cidr, "except": except}}]}))
+    }
+
+    fn is(wrong: &[(String, String)], field: &str, expected: &str) {
+        let [(at, message)] = wrong else { panic!("{wrong:?}") };
+        assert!(at == field && message.contains(expected), "{at}: {message}");
+    }
+
+    #[test]
+    fn blocks_are_ranges_and_exceptions_are_within_them() {
+        assert!(block("10.0.0.0/8", &["10.1.0.0/16", "10.2.3.4/32"]).is_empty());
+        assert!(block("fd00::/8", &["fd12::/16"]).is_empty());
+        is(&block("10.0.0.0", &[]), "from[0].ipBlock.cidr", "not a range");
+        is(&block("10.0.0.0/40", &[]), "from[0].ipBlock.cidr", "not a range");
+        is(
+            &block("10.0.0.0/8", &["10.1/16"]),
+            "from[0].ipBlock.except[0]",
+            "not a range",
+        );
+        is(
+            &block("10.0.0.0/8", &["10.1.0.0/16", "11.0.0.0/16"]),
+            "from[0].ipBlock.except[1]",
+            "is not within 10.0.0.0/8",
+        );
+        is(
+            &block("10.0.0.0/8", &["fd00::/8"]),
+            "from[0].ipBlock.except[0]",
+            "is not within",
+        );
+        is(
+            &block("10.0.0.0/8", &["10.0.0.0/8"]),
+            "from[0].ipBlock.except[0]",
+            "excludes all",
+        );
+        is(
+            &block("10.1.0.0/16", &["10.0.0.0/8"]),
+            "from[0].ipBlock.except[0]",
+            "is not within",
+        );
+    }
+
+    #[test]
+    fn bits_after_a_prefix_are_accepted_with_a_warning() {
+        let block = json!({"ipBlock": {"cidr": "10.0.0.1/8", "except": ["10.1.0.0/16", "10.2.0.9/16"]}});
+        let policy = |block: Value| {
+            let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "p"},
+                "spec": {"podSelector": {}, "egress": [{"to": [block]}]}});
+            manifest(policy.to_string().as_bytes()).unwrap().1
+        };
+        let at = "spec.egress[0].to[0].ipBlock";
+        assert_eq!(
+            policy(block),
+            [
+                format!(
+                    "{at}.cidr: 10.0.0.1/8 has bits after its prefix and is read as 10.0.0.0/8: write that, or 10.0.0.1/32 for \
+                     the one address"
+                ),
+                format!(
+                    "{at}.except[1]: 10.2.0.9/16 has bits after its prefix and is read as 10.2.0.0/16: write that, or \
+                     10.2.0.9/32 for the one address"
+                ),
+            ]
+        );
+        assert!(policy(json!({"ipBlock": {"cidr": "fd42::/64"}})).is_empty());
+    }
+
+    #[test]
+    fn peers_are_blocks_or_selectors() {
+        let any = json!({"matchLabels": {"a": "b"}});
+        assert!(wrong(&json!({"from": [{"podSelector": any, "namespaceSelector": {}}]})).is_empty());
+        is(&wrong(&json!({"from": [{}]})), "from[0]", "selects nothing");
+        let both = json!({"podSelector": any, "ipBlock": {"cidr": "10.0.0.0/8"}});
+        is(&wrong(&json!({"from": [both]})), "from[0]", "not both");
+        let odd = json!({"matchExpressions": [{"key": "a", "operator": "In", "values": []}]});
+        let field = "from[0].podSelector.matchExpressions[0].values";
+        is(
+            &wrong(&json!({"from": [{"podSelector": odd}]})),
+            field,
+            "In needs values",
+        );
+    }
+
+    #[test]
+    fn invalid_ports_are_refused() {
+        assert!(
+            wrong(&json!({"ports": [{"port": 80, "endPort": 90}, {"port": "http"}, {"protocol": "UDP"}]})).is_empty()
+        );
+        is(&wrong(&json!({"ports": [{"port": 0}]})), "ports[0].port", "1 to 65535");
+        is(
+            &wrong(&json!({"ports": [{"port": 90, "endPort": 80}]})),
+            "ports[0].endPort",
+            "not a range of ports",
+        );
+        is(
+            &wrong(&json!({"ports": [{"endPort": 80}]})),
+            "ports[0].endPort",
+            "needs a port",
+        );
+        is(
+            &wrong(&json!({"ports": [{"port": "http", "endPort": 80}]})),
+            "ports[0].endPort",
+            "needs a port",
+        );
+        is(
+            &wrong(&json!({"ports": [{"protocol": "tcp"}]})),
+            "ports[0].protocol",
+            "did you mean \"TCP\"",
+        );
+    }
+}

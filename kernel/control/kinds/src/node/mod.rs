@@ -1,0 +1,257 @@
+//! Nodes. If the pod ranges of two overlap, a packet has two destinations.
+use crate::{Causes, Document, FieldValue, Request, Strategy, pod::scheduling::TAINT_EFFECTS};
+use sampan_api::{
+    ApiError, Object, Selection,
+    dual_stack::{self, DualStackRange},
+    time::Timestamp,
+};
+use sampan_printers::{
+    columns::{AGE, NAME, or_else, or_none, standard, wide},
+    json::{condition, plain},
+};
+use sampan_state::ranges;
+use serde_json::Value;
+
+pub(crate) const NODE: Strategy = Strategy {
+    kinds: &["Node"],
+    schema: include_str!("schema.txt"),
+    validate,
+    admit,
+    columns: &[
+        NAME,
+        standard("STATUS", |o, _| node_status(o)),
+        standard("ROLES", |o, _| roles(o)),
+        AGE,
+        standard("VERSION", |o, _| {
+            or_none(o["status"]["nodeInfo"]["kubeletVersion"].text())
+        }),
+        wide("INTERNAL-IP", |o, _| address(o, "InternalIP")),
+        wide("EXTERNAL-IP", |o, _| address(o, "ExternalIP")),
+        wide("OS-IMAGE", |o, _| or_unknown(o["status"]["nodeInfo"]["osImage"].text())),
+        wide("KERNEL-VERSION", |o, _| {
+            or_unknown(o["status"]["nodeInfo"]["kernelVersion"].text())
+        }),
+        wide("CONTAINER-RUNTIME", |o, _| {
+            or_unknown(o["status"]["nodeInfo"]["containerRuntimeVersion"].text())
+        }),
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(node: &Document, causes: &mut Causes) {
+    validate_ranges(&node["spec"], causes);
+    for (at, taint) in node["spec"]["taints"].indexed() {
+        causes.required_one_of(format!("spec.taints[{at}].effect"), &taint["effect"], &TAINT_EFFECTS);
+    }
+}
+
+/// Checks the ranges of a node's pods.
+fn validate_ranges(spec: &Value, causes: &mut Causes) {
+    let range = spec["podCIDR"].text();
+    let mut all: Vec<&str> = spec["podCIDRs"].indexed().filter_map(|(_, one)| one.as_str()).collect();
+    match all.first() {
+        Some(first) if *first != range => {
+            return causes.add("spec.podCIDRs[0]", format!("must be podCIDR, which is \"{range}\""));
+        }
+        None if !range.is_empty() => all.push(range),
+        _ => {}
+    }
+    if !all.is_empty()
+        && let Err(error) = dual_stack::of_node(&all.join(","))
+    {
+        causes.add(if all.len() > 1 { "spec.podCIDRs" } else { "spec.podCIDR" }, error);
+    }
+}
+
+/// Completes the taints and the extended resources of a node, and checks its pod ranges, if they have changed.
+///
+/// # Errors
+/// `Invalid`, with the node whose range overlaps, or with the rule of the cluster that the range breaks.
+fn admit(request: &Request<'_>, node: &mut Document) -> Result<(), ApiError> {
+    let Request { stored, state, now, .. } = *request;
+    date_taints(node, stored, now);
+    if let Some(stored) = stored {
+        offer_extended_resources(node, stored);
+    }
+    let text = dual_stack::text_of_node(&node["spec"]);
+    if text.is_empty() || stored.is_some_and(|stored| dual_stack::text_of_node(&stored["spec"]) == text) {
+        return Ok(());
+    }
+    let range = dual_stack::of_node(&text).map_err(|error| node.invalid("spec.podCIDR", error))?;
+    ranges::of(state)
+        .admits(range)
+        .map_err(|error| node.invalid("spec.podCIDR", error))?;
+    let all = Selection::of("nodes");
+    let mut others = state
+        .list(&all)
+        .filter(|(_, other)| other.metadata.name != node.metadata.name);
+    match others.find_map(|(_, other)| Some((clash(range, &other)?, other))) {
+        None => Ok(()),
+        Some(((own, its), other)) => {
+            let name = &other.metadata.name;
+            Err(node.invalid("spec.podCIDR", format!(
+                "the pod CIDR \"{own}\" overlaps with {its}, which node \"{name}\" has: choose another --pod-cidr, or remove that \
+                 node first (`sampan delete node {name}`)"
+            )))
+        }
+    }
+}
+
+/// Copies changes of extended resources from `capacity`, where administrators advertise them, to `allocatable`, which the
+/// scheduler reads. In Kubernetes the kubelet does this.
+fn offer_extended_resources(node: &mut Document, stored: &Document) {
+    let [was, is] = [stored, &*node].map(|node| node["status"]["capacity"].as_object().cloned().unwrap_or_default());
+    let names = was.keys().chain(is.keys());
+    let mut changed = names
+        .filter(|name| name.contains('/') && was.get(*name) != is.get(*name))
+        .peekable();
+    node.update("status", |status| {
+        let allocatable = status.get_mut("allocatable").and_then(Value::as_object_mut);
+        let Some(allocatable) = allocatable.filter(|_| changed.peek().is_some()) else {
+            return false;
+        };
+        for name in changed {
+            match is.get(name) {
+                Some(amount) => allocatable.insert(name.clone(), amount.clone()),
+                None => allocatable.remove(name),
+            };
+        }
+        true
+    });
+}
+
+/// Sets `timeAdded` of taints with the effect `NoExecute`, from which the `tolerationSeconds` of pods count. A taint that the
+/// node has already keeps its time.
+fn date_taints(node: &mut Document, stored: Option<&Document>, now: Timestamp) {
+    let mut taints = node["spec"]["taints"].items().to_vec();
+    if !taints.iter().any(lacks_time) {
+        return;
+    }
+    let (before, now) = (stored.map(|stored| stored["spec"]["taints"].items()), now.to_string());
+    for taint in taints.iter_mut().filter(|taint| lacks_time(taint)) {
+        let is_same = |known: &&Value| {
+            ["key", "value", "effect"]
+                .iter()
+                .all(|field| known[field] == taint[field])
+        };
+        let known = before.into_iter().flatten().find(is_same);
+        let since = known.and_then(|known| known["timeAdded"].as_str());
+        taint["timeAdded"] = since.unwrap_or(&now).into();
+    }
+    node.set_in_spec("taints", taints.into());
+}
+
+fn lacks_time(taint: &Value) -> bool {
+    taint["effect"] == "NoExecute" && taint["timeAdded"].is_null()
+}
+
+/// Returns the first overlap between a range and one of a machine's, as text.
+fn clash(range: DualStackRange, machine: &Object) -> Option<(String, String)> {
+    let (one, other) = range.clash(dual_stack::of_machine(machine)?)?;
+    Some((sampan_api::ranges::text(one), sampan_api::ranges::text(other)))
+}
+
+fn node_status(node: &Value) -> String {
+    let ready = match condition(node, "Ready")["status"].as_str() {
+        Some("True") => "Ready",
+        Some(_) => "NotReady",
+        None => "Unknown",
+    };
+    let cordoned = node["spec"]["unschedulable"] == true;
+    if cordoned {
+        format!("{ready},SchedulingDisabled")
+    } else {
+        ready.to_owned()
+    }
+}
+
+/// Returns the roles from the node's labels: `control-plane,worker`.
+pub fn roles(node: &Value) -> String {
+    let labels = node["metadata"]["labels"]
+        .entries()
+        .filter_map(|(key, value)| match key.as_str() {
+            "kubernetes.io/role" => Some(plain(value)),
+            _ => key.strip_prefix("node-role.kubernetes.io/").map(str::to_owned),
+        });
+    or_none(&labels.filter(|role| !role.is_empty()).collect::<Vec<_>>().join(","))
+}
+
+fn address(node: &Value, which: &str) -> String {
+    let found = node["status"]["addresses"]
+        .items()
+        .iter()
+        .find(|address| address["type"] == which);
+    or_none(found.map(|address| address["address"].text()).unwrap_or_default())
+}
+
+fn or_unknown(text: &str) -> String {
+    or_else(text, "<unknown>")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{testing, validate::manifest};
+    use sampan_api::{Cause, Key};
+    use sampan_state::Snapshot;
+    use serde_json::json;
+
+    fn causes(object: &Value) -> Vec<Cause> {
+        manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new())
+    }
+
+    #[test]
+    fn a_node_has_a_sound_range_of_pods() {
+        let node =
+            |spec: Value| causes(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "spec": spec}));
+        assert!(node(json!({})).is_empty());
+        assert!(node(json!({"podCIDR": "10.42.0.0/24", "podCIDRs": ["10.42.0.0/24"]})).is_empty());
+        let first_cause = |spec: Value| node(spec).remove(0);
+        assert!(node(json!({"podCIDR": "10.42.0.0/24", "podCIDRs": ["10.42.0.0/24", "fd42::/64"]})).is_empty());
+        assert!(
+            first_cause(json!({"podCIDR": "10.42.1.0/30"}))
+                .message
+                .contains("too small")
+        );
+        let two = first_cause(json!({"podCIDR": "10.42.0.0/24", "podCIDRs": ["10.42.0.0/24", "10.43.0.0/24"]}));
+        assert!(
+            two.field == "spec.podCIDRs" && two.message.contains("two ranges of IPv4"),
+            "{two:?}"
+        );
+        assert_eq!(
+            first_cause(json!({"podCIDR": "10.42.0.0/24", "podCIDRs": ["10.43.0.0/24"]})).field,
+            "spec.podCIDRs[0]"
+        );
+    }
+
+    fn node(taints: Value) -> Document {
+        let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "spec": {"taints": taints}});
+        Document::from_value(node).unwrap()
+    }
+
+    #[test]
+    fn a_taint_that_evicts_pods_has_the_time_when_it_was_added() {
+        let then = "2026-03-01T12:00:00Z";
+        let stored = node(json!([{"key": "a", "effect": "NoExecute", "timeAdded": then}]));
+        let mut next = node(
+            json!([{"key": "a", "effect": "NoExecute"}, {"key": "a", "value": "b", "effect": "NoExecute"},
+            {"key": "a", "effect": "NoSchedule"}, {"key": "c", "effect": "NoExecute", "timeAdded": then}]),
+        );
+        let (key, state) = (Key::new("nodes", "", "n"), Snapshot::default());
+        let request = testing::request(&key, Some(&stored), &state);
+        let before = request.now.as_millis();
+        admit(&request, &mut next).unwrap();
+        let times: Vec<Value> = next["spec"]["taints"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|taint| taint["timeAdded"].clone())
+            .collect();
+        assert_eq!(
+            (&times[0], &times[2], &times[3]),
+            (&json!(then), &Value::Null, &json!(then))
+        );
+        let added: Timestamp = times[1].as_str().unwrap().parse().unwrap();
+        assert!(before.abs_diff(added.as_millis()) < 60_000, "{added}");
+    }
+}

@@ -1,0 +1,193 @@
+//! PersistentVolumes.
+use crate::{Causes, Document, FieldValue, Request, Strategy, pod::volumes::HOST_PATH_TYPES, volume};
+use sampan_api::{ApiError, Selection, plugin, storage};
+use sampan_printers::columns::{AGE, NAME, standard};
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+const OPERATORS: [&str; 6] = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"];
+
+pub(crate) const VOLUME: Strategy = Strategy {
+    kinds: &["PersistentVolume"],
+    schema: include_str!("schema.txt"),
+    validate,
+    prepare_creation,
+    admit,
+    lacks_effect,
+    columns: &[
+        NAME,
+        standard("CAPACITY", |o, _| o["spec"]["capacity"]["storage"].text().to_owned()),
+        standard("ACCESS MODES", |o, _| volume::access_modes(&o["spec"])),
+        standard("RECLAIM POLICY", |o, _| {
+            o["spec"]["persistentVolumeReclaimPolicy"].text().to_owned()
+        }),
+        volume::STATUS,
+        standard("CLAIM", |o, _| claim_of(o)),
+        volume::CLASS,
+        volume::ATTRIBUTES,
+        standard("REASON", |o, _| o["status"]["reason"].text().to_owned()),
+        AGE,
+        volume::MODE,
+        volume::NODE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(volume: &Document, causes: &mut Causes) {
+    let spec = &volume["spec"];
+    volume::modes("spec", spec, causes);
+    volume::size("spec.capacity", &spec["capacity"], causes);
+    causes.exactly_one("spec", spec, &["csi", "hostPath", "local"]);
+    let policy = &spec["persistentVolumeReclaimPolicy"];
+    causes.one_of("spec.persistentVolumeReclaimPolicy", policy, &volume::RECLAIM_POLICIES);
+    if spec["hostPath"]["type"] != "" {
+        causes.one_of("spec.hostPath.type", &spec["hostPath"]["type"], &HOST_PATH_TYPES);
+    }
+    for source in ["hostPath", "local"]
+        .into_iter()
+        .filter(|source| !spec[source].is_null())
+    {
+        let path = spec[source]["path"].text();
+        if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
+            causes.add(format!("spec.{source}.path"), "must be absolute and without \"..\"");
+        }
+        if !spec["mountOptions"][0].is_null() {
+            let message = "a directory keeps the options of its file system: set them on the node";
+            causes.add("spec.mountOptions", message);
+        }
+    }
+    if !spec["local"].is_null() || !spec["nodeAffinity"].is_null() {
+        node_affinity(&spec["nodeAffinity"]["required"]["nodeSelectorTerms"], causes);
+    }
+    if !spec["csi"].is_null() {
+        volume::name("spec.csi.driver".to_owned(), &spec["csi"]["driver"], causes);
+    }
+    // The handle names the data, so this rule keeps two volumes from sharing it.
+    if storage::has_driver(&volume.to_object()) && spec["csi"]["volumeHandle"] != volume.metadata.name {
+        causes.add("spec.csi.volumeHandle", "must be the volume's name");
+    }
+}
+
+fn node_affinity(terms: &Value, causes: &mut Causes) {
+    const AT: &str = "spec.nodeAffinity.required.nodeSelectorTerms";
+    if terms[0].is_null() {
+        causes.add(AT, "required: the nodes that have the volume");
+    }
+    for (number, term) in terms.indexed() {
+        if term["matchExpressions"][0].is_null() && term["matchFields"][0].is_null() {
+            causes.add(format!("{AT}[{number}]"), "required: matchExpressions or matchFields");
+        }
+        for field in ["matchExpressions", "matchFields"] {
+            for (index, rule) in term[field].indexed() {
+                let at = format!("{AT}[{number}].{field}[{index}]");
+                causes.required_one_of(format_args!("{at}.operator"), &rule["operator"], &OPERATORS);
+                if field == "matchFields" {
+                    causes.required_one_of(format_args!("{at}.key"), &rule["key"], &["metadata.name"]);
+                }
+            }
+        }
+    }
+}
+
+/// A manifest may be an export of another volume, so the controller's requests to nodes are removed.
+fn prepare_creation(volume: &mut Document) {
+    for request in [storage::MOVE_TO, storage::MODIFY_TO, storage::DELETE_DATA] {
+        volume.metadata.annotations.remove(request);
+    }
+    volume::protect(volume, "kubernetes.io/pv-protection");
+}
+
+fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    let Some(stored) = request.stored else {
+        return check_node_label(next, request.state);
+    };
+    let fixed: &[&str] = if is_agreed(stored, next) {
+        &["spec.hostPath", "spec.local"]
+    } else {
+        &["spec.csi", "spec.hostPath", "spec.local", volume::ATTRIBUTES_CLASS]
+    };
+    let mut causes = volume::changes(stored, next, fixed, &["spec.nodeAffinity"]);
+    volume::keep_node(stored, next, &mut causes);
+    volume::conclude(stored, next, request.state, causes)
+}
+
+/// Checks that the volume of a storage plugin names its node.
+fn check_node_label(volume: &Document, state: &Snapshot) -> Result<(), ApiError> {
+    if volume.metadata.labels.contains_key(storage::NODE_LABEL) {
+        return Ok(());
+    }
+    let driver = &volume["spec"]["csi"]["driver"];
+    let is_driver = |spec: Value| spec["world"] == "storage" && spec["slot"] == *driver;
+    let plugins = Selection::of(plugin::RESOURCE);
+    if !state.list(&plugins).any(|(_, one)| is_driver(one.field_value("spec"))) {
+        return Ok(());
+    }
+    let message = format!("required: {}, with the node that has the data", storage::NODE_LABEL);
+    Err(volume.invalid("metadata.labels", message))
+}
+
+/// Returns whether a volume gets exactly the class and the parameters that its node has agreed to.
+fn is_agreed(before: &Document, after: &Document) -> bool {
+    let target = before.metadata.annotations.get(storage::MODIFY_TO).map(String::as_str);
+    let target: Value = serde_json::from_str(target.unwrap_or_default()).unwrap_or_default();
+    let (report, mut csi) = (&before["status"]["modification"], before["spec"]["csi"].clone());
+    if !target["class"].is_string() || report["class"] != target["class"] || !report["error"].is_null() {
+        return false;
+    }
+    csi["volumeAttributes"] = target["parameters"].clone();
+    after["spec"]["csi"] == csi && after["spec"]["volumeAttributesClassName"] == target["class"]
+}
+
+fn lacks_effect(volume: &Document) -> Option<String> {
+    let is_foreign = volume["spec"]["csi"].is_object() && !storage::has_driver(&volume.to_object());
+    is_foreign.then(|| volume::CSI_WARNING.to_owned())
+}
+
+pub fn claim_of(volume: &Value) -> String {
+    match &volume["spec"]["claimRef"] {
+        Value::Null => String::new(),
+        claim => format!("{}/{}", claim["namespace"].text(), claim["name"].text()),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use crate::validate::manifest;
+    use sampan_api::storage;
+    use serde_json::{Value, json};
+
+    /// Returns the wrong fields of an object whose spec has one more field.
+    pub fn wrong(kind: &str, mut spec: Value, field: &str, value: Value) -> String {
+        spec[field] = value;
+        let metadata = json!({"name": "a", "labels": {storage::NODE_LABEL: "n1"}});
+        let object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec});
+        let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
+        causes
+            .into_iter()
+            .map(|cause| cause.field)
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    #[test]
+    fn a_volume_says_where_its_data_is() {
+        let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": 1000}});
+        for (field, value, expected) in [
+            ("hostPath", json!({"path": "/a"}), ""),
+            ("hostPath", json!({"path": "/a/../b"}), "spec.hostPath.path"),
+            (
+                "local",
+                json!({"path": "/a"}),
+                "spec.nodeAffinity.required.nodeSelectorTerms",
+            ),
+            ("nfs", json!({"path": "/a"}), "spec.nfs spec"),
+            (
+                "csi",
+                json!({"driver": "local", "volumeHandle": "../b"}),
+                "spec.csi.volumeHandle",
+            ),
+        ] {
+            assert_eq!(wrong("PersistentVolume", spec.clone(), field, value), expected);
+        }
+    }
+}

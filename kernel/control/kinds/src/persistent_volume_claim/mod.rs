@@ -1,0 +1,151 @@
+//! PersistentVolumeClaims. The rules of their spec are in `volume.rs`, since templates have them, too.
+use crate::{Document, FieldValue, Request, Strategy, volume};
+use sampan_api::{ApiError, Key, Selection, storage};
+use sampan_printers::columns::{AGE, NAME, standard};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
+
+pub(crate) const CLAIM: Strategy = Strategy {
+    kinds: &["PersistentVolumeClaim"],
+    schema: include_str!("schema.txt"),
+    validate: |claim, causes| volume::claim_spec("spec", &claim["spec"], causes),
+    prepare_creation: |claim| volume::protect(claim, "kubernetes.io/pvc-protection"),
+    admit,
+    columns: &[
+        NAME,
+        volume::STATUS,
+        standard("VOLUME", |o, _| o["spec"]["volumeName"].text().to_owned()),
+        standard("CAPACITY", |o, _| o["status"]["capacity"]["storage"].text().to_owned()),
+        standard("ACCESS MODES", |o, _| volume::access_modes(&o["status"])),
+        volume::CLASS,
+        volume::ATTRIBUTES,
+        AGE,
+        volume::MODE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    let state = request.state;
+    let Some(stored) = request.stored else {
+        set_default_class(next, state);
+        return match next.at(volume::ATTRIBUTES_CLASS).text() {
+            "" => Ok(()),
+            _ => features::require(state, Feature::VolumeAttributes),
+        };
+    };
+    let fixed = [
+        "spec.accessModes",
+        "spec.selector",
+        "spec.dataSource",
+        "spec.dataSourceRef",
+    ];
+    let mut causes = volume::changes(stored, next, &fixed, &["spec.storageClassName", "spec.volumeName"]);
+    if let Some(message) = why_not_modify(stored, next, state) {
+        causes.add(volume::ATTRIBUTES_CLASS, message);
+    }
+    volume::keep_node(stored, next, &mut causes);
+    let [old, new] = [stored, &*next].map(|claim| storage::bytes(&claim["spec"]["resources"]["requests"]));
+    if old != new
+        && let Some(message) = why_not_resize(stored, new, state)
+    {
+        causes.add("spec.resources.requests.storage", message);
+    }
+    volume::conclude(stored, next, state, causes)
+}
+
+/// Of several default classes the newest counts.
+fn set_default_class(claim: &mut Document, state: &Snapshot) {
+    let spec = &claim["spec"];
+    let selection = Selection::of(storage::CLASSES);
+    let classes = state.list(&selection).map(|(_, class)| class);
+    let defaults = classes.filter(|class| {
+        class
+            .metadata
+            .annotations
+            .get(storage::DEFAULT_CLASS)
+            .is_some_and(|is| is == "true")
+    });
+    if spec.is_object()
+        && spec["storageClassName"].is_null()
+        && let Some(class) =
+            defaults.max_by_key(|class| (class.metadata.creation_timestamp, class.metadata.resource_version))
+    {
+        claim.set_in_spec("storageClassName", class.metadata.name.as_str().into());
+    }
+}
+
+/// Returns why a claim cannot get another VolumeAttributesClass.
+fn why_not_modify(before: &Document, after: &Document, state: &Snapshot) -> Option<&'static str> {
+    let [old, new] = [before, after].map(|claim| claim["spec"]["volumeAttributesClassName"].text());
+    if old == new {
+        return None;
+    }
+    let name = before["spec"]["volumeName"].text();
+    let volume = state.get(&Key::new(storage::VOLUMES, "", name));
+    let volume = volume.filter(|volume| storage::has_driver(volume));
+    let spec = volume.map(|volume| volume.field_value("spec")).unwrap_or_default();
+    if before["status"]["phase"] != "Bound" || spec.is_null() {
+        Some("can change only while the claim is bound to the volume of a driver")
+    } else if new.is_empty() && !spec["volumeAttributesClassName"].text().is_empty() {
+        Some("a volume keeps its parameters: name another class")
+    } else if !features::enabled(state, Feature::VolumeAttributes) {
+        Some("can change only after all servers have been upgraded")
+    } else {
+        None
+    }
+}
+
+/// Returns why a claim cannot request this size. It may be lower than the last one, so that a failed expansion can be taken back.
+fn why_not_resize(claim: &Document, bytes: Option<u64>, state: &Snapshot) -> Option<String> {
+    let (spec, status) = (&claim["spec"], &claim["status"]);
+    if status["phase"] != "Bound" {
+        return Some("only a bound claim can be resized: delete the claim and create it again".to_owned());
+    }
+    if bytes < storage::bytes(&status["capacity"]) {
+        let capacity = &status["capacity"]["storage"];
+        return Some(format!(
+            "is less than the capacity {capacity}: volumes cannot shrink; copy the data to a smaller claim"
+        ));
+    }
+    let named = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
+    if named(storage::VOLUMES, "volumeName").is_none_or(|volume| !storage::has_driver(&volume)) {
+        return Some("only the volume of a driver can be expanded".to_owned());
+    }
+    if named(storage::CLASSES, "storageClassName").is_none_or(|class| class.field_value("allowVolumeExpansion") != true)
+    {
+        return Some("the claim's StorageClass does not allow expansion: set its allowVolumeExpansion".to_owned());
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::persistent_volume::tests::wrong;
+    use serde_json::json;
+
+    #[test]
+    fn a_claim_has_a_size_and_access_modes_that_agree() {
+        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+        for (field, value, expected) in [
+            ("storageClassName", json!(""), ""),
+            ("accessModes", json!([]), "spec.accessModes"),
+            (
+                "accessModes",
+                json!(["ReadWriteOncePod", "ReadOnlyMany"]),
+                "spec.accessModes",
+            ),
+            (
+                "resources",
+                json!({"requests": {"storage": "-1"}}),
+                "spec.resources.requests.storage",
+            ),
+            ("volumeMode", json!("Block"), "spec.volumeMode"),
+            ("dataSource", json!({"kind": "Secret", "name": "s"}), "spec.dataSource"),
+        ] {
+            assert_eq!(wrong("PersistentVolumeClaim", spec.clone(), field, value), expected);
+        }
+    }
+}

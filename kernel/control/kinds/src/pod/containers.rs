@@ -1,0 +1,282 @@
+//! Rules of a container's probes, lifecycle hooks, resize policies and environment variables.
+use crate::{Causes, FieldValue, names::is_qualified_name};
+use serde_json::Value;
+use std::fmt::Display;
+
+const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
+const PROBE_HANDLERS: [&str; 4] = ["exec", "grpc", "httpGet", "tcpSocket"];
+const HOOK_HANDLERS: [&str; 4] = ["exec", "httpGet", "sleep", "tcpSocket"];
+
+/// The sources of an environment variable.
+const SOURCES: [&str; 5] = [
+    "configMapKeyRef",
+    "fieldRef",
+    "fileKeyRef",
+    "resourceFieldRef",
+    "secretKeyRef",
+];
+
+/// The fields of a pod that an environment variable can have, besides single labels and annotations.
+const FIELDS_OF_VARIABLES: [&str; 9] = [
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+    "spec.nodeName",
+    "spec.serviceAccountName",
+    "status.hostIP",
+    "status.hostIPs",
+    "status.podIP",
+    "status.podIPs",
+];
+
+/// Checks the containers of a pod's spec; `path` is its position in the object.
+pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
+    for (number, container) in spec["containers"].indexed() {
+        let at = format!("{path}.containers[{number}]");
+        handlers(&at, container, causes);
+        resize_policy(&at, container, spec["restartPolicy"] != "Never", causes);
+        variables(&at, container, causes);
+    }
+    for (number, container) in spec["initContainers"].indexed() {
+        let at = format!("{path}.initContainers[{number}]");
+        if container["restartPolicy"] == "Always" {
+            handlers(&at, container, causes);
+        } else {
+            for field in PROBES.iter().chain(&["lifecycle"]) {
+                if !container[*field].is_null() {
+                    let message = "is only for sidecars: set restartPolicy: Always, or leave it out";
+                    causes.add(format!("{at}.{field}"), message);
+                }
+            }
+        }
+        let restarts = container["restartPolicy"] == "Always" && spec["restartPolicy"] != "Never";
+        resize_policy(&at, container, restarts, causes);
+        variables(&at, container, causes);
+    }
+}
+
+fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Causes) {
+    let policies = &container["resizePolicy"];
+    for (number, policy) in policies.indexed() {
+        let [name, restart] =
+            ["resourceName", "restartPolicy"].map(|field| format!("{at}.resizePolicy[{number}].{field}"));
+        causes.one_of(&name, &policy["resourceName"], &["cpu", "memory"]);
+        causes.one_of(&restart, &policy["restartPolicy"], &["NotRequired", "RestartContainer"]);
+        if policies
+            .indexed()
+            .take(number.min(2))
+            .any(|(_, earlier)| earlier["resourceName"] == policy["resourceName"])
+        {
+            causes.add(name, "has a policy already: remove one of the two");
+        }
+        if policy["restartPolicy"] == "RestartContainer" && !may_restart {
+            causes.add(
+                restart,
+                "must be NotRequired in an init container, and if the pod's restartPolicy is Never",
+            );
+        }
+    }
+}
+
+/// Checks that each probe and hook does one thing.
+fn handlers(at: &str, container: &Value, causes: &mut Causes) {
+    for probe in PROBES {
+        causes.exactly_one(format_args!("{at}.{probe}"), &container[probe], &PROBE_HANDLERS);
+    }
+    for hook in ["postStart", "preStop"] {
+        causes.exactly_one(
+            format_args!("{at}.lifecycle.{hook}"),
+            &container["lifecycle"][hook],
+            &HOOK_HANDLERS,
+        );
+    }
+}
+
+pub(super) fn variables(at: &str, container: &Value, causes: &mut Causes) {
+    for (number, variable) in container["env"].indexed() {
+        let at = format!("{at}.env[{number}].valueFrom");
+        let source = &variable["valueFrom"];
+        let has_value = variable["value"].as_str().is_some_and(|value| !value.is_empty());
+        if has_value && !source.is_null() {
+            causes.add(&at, "cannot be set beside value: leave one of them out");
+        }
+        field_ref(
+            format_args!("{at}.fieldRef"),
+            &source["fieldRef"],
+            &FIELDS_OF_VARIABLES,
+            causes,
+        );
+        causes.exactly_one(at, source, &SOURCES);
+    }
+}
+
+/// Checks a reference to a field of the pod. Single labels and annotations are allowed besides the known fields.
+pub(super) fn field_ref(at: impl Display, reference: &Value, known: &[&str], causes: &mut Causes) {
+    if reference.is_null() {
+        return;
+    }
+    if let Some(version) = reference["apiVersion"]
+        .as_str()
+        .filter(|version| !["", "v1"].contains(version))
+    {
+        let message = format!("\"{version}\" is not v1, the version of pods: leave it out");
+        causes.add(format!("{at}.apiVersion"), message);
+    }
+    let path = reference["fieldPath"].text();
+    let is_known = match path.strip_suffix("']").and_then(|path| path.split_once("['")) {
+        Some((map, key)) => matches!(map, "metadata.annotations" | "metadata.labels") && is_qualified_name(key),
+        None => known.contains(&path),
+    };
+    if !is_known {
+        let known = known.join(", ");
+        let message = format!("\"{path}\" is not one of {known}, metadata.annotations['KEY'], metadata.labels['KEY']");
+        causes.add(format!("{at}.fieldPath"), message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use serde_json::{Value, json};
+
+    /// Returns the wrong fields of a container, with their messages. `list` is the list that it is in.
+    fn wrong(list: &str, more: &Value) -> Vec<(String, String)> {
+        let mut container = json!({"name": "x", "image": "i"});
+        container
+            .as_object_mut()
+            .unwrap()
+            .extend(more.as_object().unwrap().clone());
+        let mut spec = json!({"containers": [{"name": "c", "image": "i"}]});
+        spec[list] = json!([container]);
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec});
+        let causes = manifest(pod.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
+        let place = format!("spec.{list}[0].");
+        let short = |field: String| field.strip_prefix(&place).unwrap_or(&field).to_owned();
+        let pairs = causes.into_iter().map(|cause| (short(cause.field), cause.message));
+        pairs.collect()
+    }
+
+    fn one(list: &str, more: &Value, field: &str, expected: &str) {
+        let wrong = wrong(list, more);
+        let [(at, message)] = &wrong[..] else {
+            panic!("{more}: {wrong:?}")
+        };
+        assert!(at == field && message.contains(expected), "{more}: {at}: {message}");
+    }
+
+    #[test]
+    fn probes_and_hooks_do_one_thing() {
+        let get = json!({"port": 80});
+        let good = json!({"livenessProbe": {"httpGet": get, "exec": null}, "readinessProbe": {"grpc": {"port": 1}},
+            "startupProbe": null, "lifecycle": {"preStop": {"sleep": {"seconds": 1}}, "postStart": {"exec": {"command": ["a"]}}}});
+        assert_eq!(wrong("containers", &good), []);
+        assert_eq!(wrong("containers", &json!({"lifecycle": {}})), []);
+        let both = json!({"exec": {"command": ["a"]}, "httpGet": get});
+        for (more, field, expected) in [
+            (
+                json!({"livenessProbe": both}),
+                "livenessProbe",
+                "has exec and httpGet: expected one of them",
+            ),
+            (
+                json!({"readinessProbe": {}}),
+                "readinessProbe",
+                "required: one of exec, grpc, httpGet, tcpSocket",
+            ),
+            (
+                json!({"startupProbe": {"periodSeconds": 1}}),
+                "startupProbe",
+                "required: one of",
+            ),
+            (
+                json!({"lifecycle": {"preStop": both}}),
+                "lifecycle.preStop",
+                "has exec and httpGet",
+            ),
+            (
+                json!({"lifecycle": {"postStart": {}}}),
+                "lifecycle.postStart",
+                "required: one of exec, httpGet, sleep",
+            ),
+        ] {
+            one("containers", &more, field, expected);
+        }
+    }
+
+    #[test]
+    fn only_sidecars_among_init_containers_have_probes_and_hooks() {
+        let probe = json!({"tcpSocket": {"port": 80}});
+        for field in ["livenessProbe", "readinessProbe", "startupProbe"] {
+            let ordinary = json!({ field: probe });
+            one("initContainers", &ordinary, field, "is only for sidecars");
+            let sidecar = json!({field: probe, "restartPolicy": "Always"});
+            assert_eq!(wrong("initContainers", &sidecar), [], "{field}");
+        }
+        one(
+            "initContainers",
+            &json!({"lifecycle": {}}),
+            "lifecycle",
+            "is only for sidecars",
+        );
+        let sidecar = json!({"restartPolicy": "Always", "livenessProbe": {}});
+        one("initContainers", &sidecar, "livenessProbe", "required");
+    }
+
+    #[test]
+    fn variables_have_one_source() {
+        let from = |value: Value, source: Value| json!({"env": [{"name": "A", "value": value, "valueFrom": source}]});
+        let field = |path: &str| json!({"fieldRef": {"fieldPath": path}});
+        for source in [
+            field("status.podIPs"),
+            field("metadata.labels['app.kubernetes.io/name']"),
+            json!({"fieldRef": {"fieldPath": "spec.nodeName", "apiVersion": "v1"}}),
+            json!({"secretKeyRef": {"name": "s", "key": "k"}, "configMapKeyRef": null}),
+            Value::Null,
+        ] {
+            assert_eq!(wrong("containers", &from(json!(""), source.clone())), [], "{source}");
+        }
+        let (path, both) = (
+            "env[0].valueFrom.fieldRef.fieldPath",
+            json!({"secretKeyRef": {}, "configMapKeyRef": {}}),
+        );
+        for (more, field, expected) in [
+            (
+                from(json!("x"), field("metadata.name")),
+                "env[0].valueFrom",
+                "cannot be set beside value",
+            ),
+            (
+                from(json!(""), json!({})),
+                "env[0].valueFrom",
+                "required: one of configMapKeyRef",
+            ),
+            (
+                from(json!(""), both),
+                "env[0].valueFrom",
+                "has configMapKeyRef and secretKeyRef",
+            ),
+            (
+                from(json!(""), field("status.phase")),
+                path,
+                "\"status.phase\" is not one of metadata.name",
+            ),
+            (
+                from(json!(""), field("metadata.labels")),
+                path,
+                "metadata.labels['KEY']",
+            ),
+            (from(json!(""), field("metadata.labels['a b']")), path, "is not one of"),
+            (from(json!(""), field("spec.nodeSelector['a']")), path, "is not one of"),
+            (
+                from(
+                    json!(""),
+                    json!({"fieldRef": {"fieldPath": "metadata.name", "apiVersion": "v2"}}),
+                ),
+                "env[0].valueFrom.fieldRef.apiVersion",
+                "\"v2\" is not v1",
+            ),
+        ] {
+            one("containers", &more, field, expected);
+        }
+    }
+}

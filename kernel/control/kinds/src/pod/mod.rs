@@ -1,0 +1,106 @@
+//! Pods. Other kinds use the rules of their spec for templates.
+mod columns;
+mod containers;
+mod defaults;
+pub mod ephemeral;
+mod hosts;
+mod immutable;
+pub(crate) mod resize;
+mod runtime_class;
+pub(crate) mod scheduling;
+mod service_account;
+mod sysctls;
+pub(crate) mod validation;
+pub(crate) mod volumes;
+
+pub use resize::resized;
+pub use runtime_class::changes_handler;
+pub use scheduling::keep_priority;
+pub use service_account::automounts;
+
+use crate::{Causes, Document, FieldValue, Request, Strategy};
+use sampan_api::{ApiError, Key, Selection, storage::PodClaim};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+    would_admit,
+};
+use serde_json::{Value, json};
+
+pub(crate) const RESTART_POLICIES: &[&str] = &["Always", "OnFailure", "Never"];
+
+pub(crate) const POD: Strategy = Strategy {
+    kinds: &["Pod"],
+    schema: concat!(include_str!("schema.txt"), include_str!("volumes.txt")),
+    is_labelled_by_template: true,
+    validate: |pod, causes| validation::spec("spec", &pod["spec"], RESTART_POLICIES, causes),
+    validate_manifest,
+    defaults: defaults::BY_TYPE,
+    spec_defaults: defaults::complete_pod,
+    check_immutable: immutable::check,
+    check_change: ephemeral::check,
+    admit,
+    lacks_effect: |pod| volumes::csi_warning(pod, "spec"),
+    columns: columns::COLUMNS,
+    ..Strategy::DEFAULT
+};
+
+fn validate_manifest(pod: &Document, causes: &mut Causes) {
+    spec_of_manifest("spec", &pod["spec"], false, causes);
+    causes.own_labels(&pod.metadata);
+    scheduling::gates(&pod["spec"], causes);
+}
+
+/// Checks the rules of a pod's spec that do not apply to the objects of plans; `path` is its position in the object.
+pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, causes: &mut Causes) {
+    volumes::volumes(path, spec, causes);
+    volumes::claims(path, spec, causes);
+    containers::containers(path, spec, causes);
+    ephemeral::validate(path, spec, is_template, causes);
+    sysctls::sysctls(path, spec, causes);
+    scheduling::tolerations(path, spec, causes);
+    if !spec["runtimeClassName"].text().is_empty() {
+        causes.required_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
+    }
+}
+
+fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
+    let Request { key, state, .. } = *request;
+    if let Some(stored) = request.stored {
+        runtime_class::keep_handler(stored, pod);
+        return Ok(());
+    }
+    service_account::admit(key, pod, state);
+    runtime_class::admit(key, pod, state)?;
+    // Only during an upgrade may a server lack a type of volume.
+    if !features::enabled(state, Feature::ImageVolumes) {
+        if !PodClaim::of(&pod.to_object()).is_empty() {
+            features::require(state, Feature::Storage)?;
+        }
+        if pod["spec"]["volumes"]
+            .items()
+            .iter()
+            .any(|volume| volume["image"].is_object())
+        {
+            features::require(state, Feature::ImageVolumes)?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets the status of a new pod that has passed admission. Clients read its QoS class before any node has reported.
+pub fn initialize_status(key: &Key, pod: &mut Document, state: &Snapshot, now_ms: u64) {
+    let ranges = Selection {
+        namespace: key.namespace.to_string(),
+        ..Selection::of("limitranges")
+    };
+    // The state adds the defaults of LimitRanges when it applies the write, and reports the errors then.
+    let with_defaults = state.list(&ranges).next().and_then(|_| {
+        let mut pod = pod.to_object();
+        would_admit(state, key, &mut pod, now_ms)
+            .ok()
+            .map(|()| Document::from(pod))
+    });
+    let class = resize::qos_class(&with_defaults.as_ref().unwrap_or(pod)["spec"]);
+    pod.set("status", json!({"phase": "Pending", "qosClass": class}));
+}

@@ -1,0 +1,131 @@
+//! Admission of new pods by their ServiceAccount: its `imagePullSecrets`, and the volume with its token.
+//!
+//! Only a pod that names an account, or asks for the token, gets the volume in its spec. Nodes give the same volume to the
+//! other pods, whose specs thus stay small.
+use crate::{Document, FieldValue};
+use sampan_api::{
+    Key, Object,
+    service_account::{self, DEFAULT_ACCOUNT, MOUNT_PATH, VOLUME_PREFIX},
+};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
+use serde::Deserialize;
+use serde_json::{Value, json, value::RawValue};
+use std::cell::RefCell;
+
+const PULL_SECRETS: &str = "imagePullSecrets";
+const AUTOMOUNT: &str = "automountServiceAccountToken";
+
+thread_local! {
+    /// The last spec that got the volume, before and after. The pods of a template come in thousands.
+    static LAST: RefCell<Option<(Box<RawValue>, Box<RawValue>)>> = const { RefCell::new(None) };
+}
+
+/// The fields of a pod's spec that are about its account.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AccountFields {
+    service_account_name: Option<String>,
+    automount_service_account_token: Option<bool>,
+}
+
+/// Completes a new pod. Its node may then read the Secrets for pulling images, and request its token.
+pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) {
+    // The spec of most pods is not parsed.
+    let given: AccountFields = if pod.may_mention("spec", "serviceAccountName") || pod.may_mention("spec", AUTOMOUNT) {
+        pod.parts("spec")
+    } else {
+        AccountFields::default()
+    };
+    let name = given.service_account_name.as_deref().filter(|name| !name.is_empty());
+    let account = state.get(&Key::new(
+        service_account::RESOURCE,
+        &key.namespace,
+        name.unwrap_or(DEFAULT_ACCOUNT),
+    ));
+    let of_account = |field: &str| {
+        account
+            .as_ref()
+            .map_or(Value::Null, |account| account.field_value(field))
+    };
+    let has_items = |list: &Value| !list.items().is_empty();
+    if let Some(secrets) = Some(of_account(PULL_SECRETS)).filter(has_items) {
+        change_spec(pod, |spec| {
+            if !has_items(&spec[PULL_SECRETS]) {
+                spec[PULL_SECRETS] = secrets;
+            }
+        });
+    }
+    match (given.automount_service_account_token, of_account(AUTOMOUNT).as_bool()) {
+        (Some(false), _) => {}
+        // Nodes do not read accounts.
+        (None, Some(false)) => change_spec(pod, |spec| spec[AUTOMOUNT] = false.into()),
+        (None, _) if name.is_none() => {}
+        // An older agent would not start the pod.
+        _ if !state.all_nodes_fetch_tokens() || !features::enabled(state, Feature::Access) => {}
+        _ => add_volume(pod, name.unwrap_or(DEFAULT_ACCOUNT)),
+    }
+}
+
+/// Returns whether a pod's spec, or else its account, asks for the automatic volume or declines it.
+pub fn automounts(spec: &Value, account: Option<&Object>) -> Option<bool> {
+    spec[AUTOMOUNT]
+        .as_bool()
+        .or_else(|| account?.field_value(AUTOMOUNT).as_bool())
+}
+
+fn change_spec(pod: &mut Document, change: impl FnOnce(&mut Value)) {
+    pod.update("spec", |spec| spec.is_object().then(|| change(spec)).is_some());
+}
+
+fn add_volume(pod: &mut Document, account: &str) {
+    let Some(given) = pod.unparsed("spec").map(ToOwned::to_owned) else {
+        return change_spec(pod, |spec| mount_everywhere(spec, account));
+    };
+    let known = LAST.with_borrow(|last| {
+        let last = last.as_ref().filter(|(before, _)| before.get() == given.get());
+        last.map(|(_, after)| after.clone())
+    });
+    if let Some(spec) = known {
+        return pod.set_raw("spec", spec);
+    }
+    change_spec(pod, |spec| mount_everywhere(spec, account));
+    LAST.set(pod.raw("spec").map(|after| (given, after.to_owned())));
+}
+
+/// Mounts the volume in each container that has nothing at its path. A copy of another pod has the volume already.
+fn mount_everywhere(spec: &mut Value, account: &str) {
+    let mut names = spec["volumes"].items().iter().map(|volume| volume["name"].text());
+    let present = names.find(|name| name.starts_with(VOLUME_PREFIX)).map(str::to_owned);
+    let name = present.clone().unwrap_or_else(|| {
+        let suffix = crc32fast::hash(account.as_bytes()) & 0xf_ffff;
+        format!("{VOLUME_PREFIX}{suffix:05x}")
+    });
+    let mut is_needed = false;
+    for list in ["initContainers", "containers"] {
+        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            let mut mounts = container["volumeMounts"].items().iter();
+            if !mounts.any(|mount| mount["mountPath"].text().trim_end_matches('/') == MOUNT_PATH) {
+                push(
+                    container,
+                    "volumeMounts",
+                    json!({"name": name, "mountPath": MOUNT_PATH, "readOnly": true}),
+                );
+                is_needed = true;
+            }
+        }
+    }
+    if is_needed && present.is_none() {
+        push(spec, "volumes", service_account::volume(&name));
+    }
+}
+
+fn push(object: &mut Value, field: &str, item: Value) {
+    let Value::Object(fields) = object else { return };
+    match fields.entry(field).or_insert(Value::Null) {
+        Value::Array(items) => items.push(item),
+        other => *other = json!([item]),
+    }
+}

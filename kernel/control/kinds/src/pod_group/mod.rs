@@ -1,0 +1,46 @@
+//! PodGroups.
+use crate::{Causes, Document, FieldValue, Strategy};
+use sampan_printers::columns::{AGE, NAME, or_else, standard};
+
+pub(crate) const POD_GROUP: Strategy = Strategy {
+    kinds: &["PodGroup"],
+    schema: include_str!("schema.txt"),
+    validate,
+    columns: &[
+        NAME,
+        standard("PHASE", |o, _| or_else(o["status"]["phase"].text(), "Pending")),
+        standard("MINMEMBER", |o, _| o["spec"]["minMember"].number().max(1).to_string()),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    if spec["minMember"].as_i64().is_some_and(|least| least < 1) {
+        causes.add("spec.minMember", format!("{} is less than 1", spec["minMember"]));
+    }
+    causes.not_negative("spec.scheduleTimeoutSeconds", &spec["scheduleTimeoutSeconds"]);
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::wrong_fields;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn a_group_has_one_member_at_least() {
+        let group = |spec: Value| {
+            wrong_fields(
+                &json!({"apiVersion": "scheduling.x-k8s.io/v1alpha1", "kind": "PodGroup", "metadata": {"name": "g"}, "spec": spec}),
+            )
+        };
+        assert!(group(json!({"minMember": 3, "minResources": {"cpu": "3"}, "scheduleTimeoutSeconds": 10})).is_empty());
+        assert_eq!(group(json!({"minMember": 0})), ["spec.minMember"]);
+        assert_eq!(group(json!({"minMember": "3"})), ["spec.minMember"]);
+        assert_eq!(
+            group(json!({"scheduleTimeoutSeconds": -1})),
+            ["spec.scheduleTimeoutSeconds"]
+        );
+    }
+}

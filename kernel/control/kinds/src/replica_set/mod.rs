@@ -1,0 +1,31 @@
+//! ReplicaSets.
+use crate::{Causes, Document, FieldValue, Strategy, pod, workload};
+use sampan_printers::columns::{AGE, NAME, standard};
+
+pub(crate) const REPLICA_SET: Strategy = Strategy {
+    kinds: &["ReplicaSet"],
+    schema: include_str!("schema.txt"),
+    is_labelled_by_template: true,
+    validate: |set, causes| workload::replicated(&set["spec"], causes),
+    validate_manifest,
+    rolls_out_template: true,
+    immutable: &["spec.selector"],
+    columns: &[
+        NAME,
+        standard("DESIRED", |o, _| workload::wanted(o).to_string()),
+        standard("CURRENT", |o, _| o["status"]["replicas"].number().to_string()),
+        standard("READY", |o, _| o["status"]["readyReplicas"].number().to_string()),
+        AGE,
+        workload::CONTAINERS,
+        workload::IMAGES,
+        workload::SELECTOR,
+    ],
+    ..workload::WORKLOAD
+};
+
+fn validate_manifest(set: &Document, causes: &mut Causes) {
+    let template = &set["spec"]["template"];
+    pod::spec_of_manifest("spec.template.spec", &template["spec"], true, causes);
+    causes.own_labels(&set.metadata);
+    causes.template_labels("spec.template", template);
+}

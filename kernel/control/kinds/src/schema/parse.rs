@@ -1,0 +1,152 @@
+//! Parses the table's text files.
+use super::{Field, FieldType, ListMerge, Schema, Support, Type};
+use crate::table;
+use std::collections::HashMap;
+
+/// Returns the table, and the lines that do not have its format. A test checks that there are none.
+pub fn parse(files: &[&'static str]) -> (Schema, Vec<String>) {
+    let lines = || {
+        files
+            .iter()
+            .flat_map(|file| file.lines())
+            .filter(|line| !line.is_empty())
+    };
+    let headers = lines().filter(|line| !line.starts_with(' '));
+    let by_name: HashMap<&str, usize> = headers
+        .map(|line| line.split(':').next().unwrap_or_default())
+        .enumerate()
+        .map(|(at, name)| (name, at))
+        .collect();
+    let (mut types, mut wrong) = (Vec::<Type>::new(), Vec::new());
+    for line in lines() {
+        let parsed = if line.starts_with(' ') {
+            let field = parse_field(line.trim(), &by_name);
+            field.zip(types.last_mut()).map(|(field, of)| of.fields.push(field))
+        } else {
+            line.split_once(": ").map(|(name, description)| {
+                types.push(Type {
+                    name,
+                    description,
+                    fields: Vec::new(),
+                    has_defaults: false,
+                    defaulter: table::defaulters()
+                        .find(|(of, _)| *of == name)
+                        .map(|(_, defaulter)| *defaulter),
+                });
+            })
+        };
+        if parsed.is_none() {
+            wrong.push(line.to_owned());
+        }
+    }
+    for of in &mut types {
+        of.fields.sort_by_key(|field| field.name);
+    }
+    mark_defaults(&mut types);
+    (Schema { types, by_name }, wrong)
+}
+
+/// Parses `name! TYPE key=name | description | default: JSON | refused: reason`.
+fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field> {
+    let mut parts = line.split(" | ");
+    let mut words = parts.next()?.split_whitespace();
+    let name = words.next()?;
+    let value = parse_type(words.next()?, types)?;
+    let merge = match words.next().map(|word| word.strip_prefix("key=")) {
+        None => ListMerge::Atomic,
+        Some(Some("")) => ListMerge::Set,
+        Some(Some(key)) => ListMerge::Key(key),
+        Some(None) => return None,
+    };
+    let mut field = Field {
+        name: name.trim_end_matches('!'),
+        required: name.ends_with('!'),
+        value,
+        merge,
+        description: parts.next()?,
+        default: None,
+        support: Support::Honoured,
+    };
+    for part in parts {
+        if let Some(json) = part.strip_prefix("default: ") {
+            field.default = Some(serde_json::from_str(json).ok()?);
+        } else if let Some(reason) = part.strip_prefix("no effect: ") {
+            field.support = Support::NoEffect { reason };
+        } else {
+            field.support = parse_refusal(part.strip_prefix("refused")?)?;
+        }
+    }
+    Some(field)
+}
+
+/// Parses `: reason`, or ` except JSON, JSON: reason`.
+fn parse_refusal(text: &'static str) -> Option<Support> {
+    let (accepted, reason) = match text.strip_prefix(" except ") {
+        None => (Vec::new(), text.strip_prefix(": ")?),
+        Some(rest) => {
+            let (values, reason) = rest.split_once(": ")?;
+            (serde_json::from_str(&format!("[{values}]")).ok()?, reason)
+        }
+    };
+    Some(Support::Refused { accepted, reason })
+}
+
+fn parse_type(text: &str, types: &HashMap<&str, usize>) -> Option<FieldType> {
+    let inner = |open, close| text.strip_prefix(open)?.strip_suffix(close);
+    if let Some(item) = inner('[', ']') {
+        return Some(FieldType::List(Box::new(parse_type(item, types)?)));
+    }
+    if let Some(item) = inner('{', '}') {
+        return Some(FieldType::Map(Box::new(parse_type(item, types)?)));
+    }
+    Some(match text {
+        "bool" => FieldType::Bool,
+        "int32" => FieldType::Int32,
+        "int64" => FieldType::Int64,
+        "string" => FieldType::String,
+        "bytes" => FieldType::Bytes,
+        "Quantity" => FieldType::Quantity,
+        "IntOrString" => FieldType::IntOrString,
+        "Time" | "MicroTime" => FieldType::Time,
+        "any" => FieldType::Any,
+        name => FieldType::Struct(*types.get(name)?),
+    })
+}
+
+/// Finds the types that have defaults or quantities, themselves or in a field of theirs.
+fn mark_defaults(types: &mut [Type]) {
+    fn changes(value: &FieldType, types: &[Type]) -> bool {
+        match value {
+            FieldType::Quantity => true,
+            FieldType::Struct(at) => types[*at].has_defaults,
+            FieldType::List(item) | FieldType::Map(item) => changes(item, types),
+            _ => false,
+        }
+    }
+    loop {
+        let found: Vec<usize> = (0..types.len())
+            .filter(|at| !types[*at].has_defaults)
+            .filter(|at| {
+                let of = &types[*at];
+                of.defaulter.is_some()
+                    || of
+                        .fields
+                        .iter()
+                        .any(|field| field.default.is_some() || changes(&field.value, types))
+            })
+            .collect();
+        if found.is_empty() {
+            return;
+        }
+        for at in found {
+            types[at].has_defaults = true;
+        }
+    }
+}
+
+#[cfg(test)]
+pub const ONE_OF_EACH: &str = "Thing: A thing.
+  a!  [Thing] key=a | Things. | refused: there are none
+  b  {int32} key= | Numbers. | default: {\"x\": 1}
+  c  string | A text. | refused except \"x\", \"y\": only x and y exist
+  d  any | Anything. | no effect: nothing to do";

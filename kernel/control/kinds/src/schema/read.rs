@@ -1,0 +1,338 @@
+//! Reads values by the table: checks their types, finds unknown and refused fields, and completes them.
+use super::{Field, FieldType, Schema, Support, Type};
+use crate::{Document, table};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::{Cause, KindInfo, Object, quantity, time::Timestamp};
+use serde_json::{Map, Value};
+use std::fmt;
+
+/// Limit of each list in a report: a small object can have millions of wrong values.
+const MAX_REPORTED: usize = 100;
+
+/// The problems that a check of an object has found.
+#[derive(Debug, Default, PartialEq)]
+pub struct SchemaReport {
+    /// The paths of unknown fields.
+    pub unknown: Vec<String>,
+    /// Fields with a value of another type.
+    pub wrong_types: Vec<Cause>,
+    /// Fields and values that Sampan does not support.
+    pub refused: Vec<Cause>,
+}
+
+/// Checks an object without changing it.
+pub fn check(kind: &KindInfo, object: &Value) -> SchemaReport {
+    let fields = object.as_object().into_iter().flatten();
+    check_object(kind, fields.map(|(name, value)| (name.as_str(), value)))
+}
+
+/// As [`check`], for a document. `metadata` is that of its request; null if it has none.
+pub fn check_document(kind: &KindInfo, document: &Document, metadata: &Value) -> SchemaReport {
+    let mut fields = Vec::from_iter(document.iter().chain([("metadata", metadata)]));
+    fields.sort_by_key(|(name, _)| *name);
+    check_object(kind, fields.into_iter())
+}
+
+fn check_object<'a>(kind: &KindInfo, fields: impl Iterator<Item = (&'a str, &'a Value)>) -> SchemaReport {
+    let (schema, report) = (Schema::get(), SchemaReport::default());
+    let mut reader = Reader { schema, report };
+    if let Some(of) = schema.of_kind(kind) {
+        fields.for_each(|(name, value)| reader.check_field(of, Path::Root, name, value));
+    }
+    reader.report
+}
+
+/// As [`set_defaults`], for an object.
+pub fn complete(object: &mut Object) {
+    Document::edit(object, set_defaults);
+}
+
+/// Completes an object as Kubernetes' API server does: nulls, unknown fields, and empty lists and maps are removed, quantities
+/// get their canonical form, and missing fields their defaults. The metadata is not changed. Values of a wrong type stay.
+pub fn set_defaults(document: &mut Document) {
+    let (schema, strategy) = (Schema::get(), table::of(&document.kind));
+    let Some(of) = document.kind_info().ok().and_then(|kind| schema.of_kind(kind)) else {
+        return;
+    };
+    document.retain(|name| of.field(name).is_some());
+    for field in &of.fields {
+        let name = field.name;
+        let has_defaults = schema.fields_of(&field.value).is_some_and(|of| of.has_defaults);
+        // Most data needs no change, and may be large. A null has only one spelling.
+        if has_defaults || document.raw(name).is_some_and(|raw| raw.get().contains("null")) {
+            document.update(name, |value| {
+                complete_value(schema, &field.value, value) | (name == "spec" && (strategy.spec_defaults)(value))
+            });
+            // A text that cannot be read has the value null, too, and stays as it is.
+            if document[name].is_null() && document.raw(name).is_some_and(|raw| raw.get() == "null") {
+                document.remove(name);
+            }
+        }
+        let is_unset = |_: &&Value| !document.contains(name) || document[name] == "";
+        if let Some(mut value) = field.default.as_ref().filter(is_unset).cloned() {
+            complete_value(schema, &field.value, &mut value);
+            document.set(name, value);
+        }
+    }
+}
+
+/// Completes a value. Returns whether it has changed.
+fn complete_value(schema: &Schema, of: &FieldType, value: &mut Value) -> bool {
+    match (of, value) {
+        (FieldType::Quantity, value) => {
+            let text = match &*value {
+                Value::Number(number) => number.to_string(),
+                Value::String(text) => text.clone(),
+                _ => return false,
+            };
+            let canonical = quantity::canonical(&text).unwrap_or(text);
+            let changed = value.as_str() != Some(canonical.as_str());
+            *value = canonical.into();
+            changed
+        }
+        (FieldType::Struct(at), Value::Object(fields)) => complete_fields(schema, &schema.types()[*at], fields),
+        (FieldType::List(item), Value::Array(items)) => {
+            let changes = items.iter_mut().map(|one| complete_value(schema, item, one));
+            changes.fold(false, |any, one| any | one)
+        }
+        (FieldType::Map(item), Value::Object(entries)) => {
+            let mut changed = false;
+            for value in entries.values_mut() {
+                if value.is_null() {
+                    *value = empty(item);
+                    changed = true;
+                }
+                changed |= complete_value(schema, item, value);
+            }
+            changed
+        }
+        _ => false,
+    }
+}
+
+/// Returns what a null in a map stands for.
+fn empty(of: &FieldType) -> Value {
+    match of {
+        FieldType::String | FieldType::Bytes => "".into(),
+        FieldType::Quantity => "0".into(),
+        FieldType::List(_) => Value::Array(Vec::new()),
+        _ => Value::Object(Map::new()),
+    }
+}
+
+fn complete_fields(schema: &Schema, of: &Type, fields: &mut Map<String, Value>) -> bool {
+    let before = fields.len();
+    fields.retain(|name, value| of.field(name).is_some_and(|field| !is_nothing(&field.value, value)));
+    let mut changed = fields.len() != before;
+    if let Some(defaulter) = of.defaulter {
+        let before = fields.len();
+        let defaults = defaulter(fields);
+        changed |= fields.len() != before;
+        for (name, value) in defaults {
+            if fields.get(name).is_none_or(|value| *value == "") {
+                fields.insert(name.to_owned(), value);
+                changed = true;
+            }
+        }
+    }
+    for field in &of.fields {
+        let Some(default) = &field.default else { continue };
+        let value = fields.get(field.name);
+        if is_unset(of, value) && value != Some(default) {
+            fields.insert(field.name.to_owned(), default.clone());
+            changed = true;
+        }
+    }
+    for (name, value) in fields.iter_mut() {
+        if let Some(field) = of.field(name) {
+            changed |= match (of.name, field.name) {
+                ("JobTemplateSpec", "spec") => complete_given(schema, &field.value, value),
+                _ => complete_value(schema, &field.value, value),
+            };
+        }
+    }
+    changed
+}
+
+/// Completes the fields that a value has, and adds none. The defaults of a Job depend on each other, so a default stored in a
+/// template would go stale when the field that it depends on changes.
+fn complete_given(schema: &Schema, of: &FieldType, value: &mut Value) -> bool {
+    let given = value.clone();
+    complete_value(schema, of, value);
+    if let Some(fields) = value.as_object_mut() {
+        fields.retain(|name, _| !given[name].is_null());
+    }
+    *value != given
+}
+
+/// Returns whether a value is equivalent to an absent field: null, an empty list or an empty map.
+fn is_nothing(of: &FieldType, value: &Value) -> bool {
+    match (of, value) {
+        (_, Value::Null) => true,
+        (FieldType::List(_), Value::Array(items)) => items.is_empty(),
+        (FieldType::Map(_), Value::Object(entries)) => entries.is_empty(),
+        _ => false,
+    }
+}
+
+/// Returns whether a field gets its default. Kubernetes treats an empty string as unset, and in some types a 0, too.
+fn is_unset(of: &Type, value: Option<&Value>) -> bool {
+    match value {
+        None => true,
+        Some(Value::String(text)) => text.is_empty(),
+        Some(value) => *value == 0 && matches!(of.name, "Probe" | "FlowSchemaSpec" | "QueuingConfiguration"),
+    }
+}
+
+/// The path of a value. It becomes text only for a message.
+#[derive(Clone, Copy)]
+enum Path<'a> {
+    Root,
+    Field(&'a Path<'a>, &'a str),
+    Item(&'a Path<'a>, usize),
+}
+
+impl fmt::Display for Path<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Path::Root => Ok(()),
+            Path::Field(Path::Root, name) => f.write_str(name),
+            Path::Field(parent, name) => write!(f, "{parent}.{name}"),
+            Path::Item(parent, at) => write!(f, "{parent}[{at}]"),
+        }
+    }
+}
+
+struct Reader {
+    schema: &'static Schema,
+    report: SchemaReport,
+}
+
+impl Reader {
+    fn check_field(&mut self, of: &Type, parent: Path<'_>, name: &str, value: &Value) {
+        let path = Path::Field(&parent, name);
+        match of.field(name) {
+            None => report(&mut self.report.unknown, || path.to_string()),
+            Some(_) if value.is_null() => {}
+            Some(field) => {
+                self.check_support(field, path, value);
+                self.check_value(&field.value, path, value);
+            }
+        }
+    }
+
+    fn check_support(&mut self, field: &Field, path: Path<'_>, value: &Value) {
+        let Support::Refused { accepted, reason } = &field.support else {
+            return;
+        };
+        // If the table lists an accepted value for a bool, the other value is refused, even if it is `false`.
+        let is_harmless = is_empty(value) && (accepted.is_empty() || !value.is_boolean());
+        if !is_harmless && !accepted.contains(value) {
+            let message = || match (value, accepted.is_empty()) {
+                (Value::String(text), false) => format!("\"{text}\" is not supported: {reason}"),
+                _ => format!("is not supported: {reason}"),
+            };
+            report(&mut self.report.refused, || cause(path, message()));
+        }
+    }
+
+    fn check_value(&mut self, of: &FieldType, path: Path<'_>, value: &Value) {
+        let expected = match (of, value) {
+            (FieldType::Any, _) => return,
+            (FieldType::Struct(at), Value::Object(fields)) => {
+                let of = &self.schema.types()[*at];
+                return fields
+                    .iter()
+                    .for_each(|(name, value)| self.check_field(of, path, name, value));
+            }
+            (FieldType::List(item), Value::Array(items)) => {
+                for (at, one) in items.iter().enumerate() {
+                    self.check_value(item, Path::Item(&path, at), one);
+                }
+                return;
+            }
+            (FieldType::Map(item), Value::Object(entries)) => {
+                for (key, one) in entries.iter().filter(|(_, one)| !one.is_null()) {
+                    self.check_value(item, Path::Field(&path, key), one);
+                }
+                return;
+            }
+            (FieldType::Struct(_) | FieldType::Map(_), _) => "an object with fields",
+            (FieldType::List(_), _) => "a list",
+            _ => match wrong_scalar(of, value) {
+                None => return,
+                Some(expected) => expected,
+            },
+        };
+        let message = || format!("{} is not {expected}", shown(value));
+        report(&mut self.report.wrong_types, || cause(path, message()));
+    }
+}
+
+/// Adds an entry to a list of a report, unless that is full.
+fn report<T>(list: &mut Vec<T>, entry: impl FnOnce() -> T) {
+    if list.len() < MAX_REPORTED {
+        list.push(entry());
+    }
+}
+
+/// Returns what is expected instead, if a value does not have a type without fields.
+fn wrong_scalar(of: &FieldType, value: &Value) -> Option<&'static str> {
+    let text = value.as_str();
+    let (right, expected) = match of {
+        FieldType::Bool => (value.is_boolean(), "true or false"),
+        FieldType::Int32 => (
+            value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
+            "a whole number of at most 32 bits",
+        ),
+        FieldType::Int64 => (value.is_i64(), "a whole number of at most 64 bits"),
+        FieldType::String => (text.is_some(), "a string: put it in quotes"),
+        FieldType::Bytes => (text.is_some_and(is_base64), "a string in base64"),
+        FieldType::Quantity => (
+            value.is_number() || text.is_some(),
+            "a quantity such as 100m, 1.5 or 64Mi",
+        ),
+        FieldType::IntOrString => (value.is_i64() || text.is_some(), "a whole number or a string"),
+        FieldType::Time => (
+            text.is_some_and(|text| text.parse::<Timestamp>().is_ok()),
+            "a time as in 2026-03-01T12:00:00Z",
+        ),
+        FieldType::Any | FieldType::Struct(_) | FieldType::List(_) | FieldType::Map(_) => return None,
+    };
+    (!right).then_some(expected)
+}
+
+/// Returns whether a text is in base64, where Kubernetes ignores line breaks.
+fn is_base64(text: &str) -> bool {
+    STANDARD.decode(text).is_ok() || STANDARD.decode(text.replace(['\r', '\n'], "")).is_ok()
+}
+
+/// Returns whether a value is null or the zero value of its type.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Bool(true) => false,
+        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    }
+}
+
+fn cause(path: Path<'_>, message: String) -> Cause {
+    Cause {
+        field: path.to_string(),
+        message,
+    }
+}
+
+/// Returns the start of a value as text, for a message.
+fn shown(value: &Value) -> String {
+    const MAX_CHARS: usize = 60;
+    let mut text = value.to_string();
+    if let Some((end, _)) = text.char_indices().nth(MAX_CHARS) {
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}

@@ -1,0 +1,66 @@
+//! Secrets.
+use crate::{Causes, Document, FieldValue, Strategy, config_map};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::service_account;
+use sampan_printers::columns::{AGE, NAME, or_else, standard};
+
+pub(crate) const SECRET: Strategy = Strategy {
+    kinds: &["Secret"],
+    schema: include_str!("schema.txt"),
+    validate,
+    normalize,
+    check_immutable,
+    columns: &[
+        NAME,
+        standard("TYPE", |o, _| or_else(o["type"].text(), "Opaque")),
+        standard("DATA", |o, _| o["data"].entries().count().to_string()),
+        AGE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(secret: &Document, causes: &mut Causes) {
+    causes.data_keys(secret, ["data", "stringData"]);
+    let account = secret.metadata.annotations.get(service_account::NAME_ANNOTATION);
+    if secret["type"] == service_account::SECRET_TYPE && account.is_none_or(String::is_empty) {
+        let field = format!("metadata.annotations[{}]", service_account::NAME_ANNOTATION);
+        causes.add(field, "required: the name of the ServiceAccount");
+    }
+}
+
+/// Moves `stringData` to `data`.
+fn normalize(secret: &mut Document) {
+    config_map::join_lines(secret, "data");
+    if secret["stringData"].is_object() {
+        let mut data = secret["data"].as_object().cloned().unwrap_or_default();
+        for (name, text) in secret["stringData"].entries() {
+            data.insert(name.clone(), STANDARD.encode(text.text()).into());
+        }
+        secret.remove("stringData");
+        secret.set("data", data);
+    }
+}
+
+fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
+    config_map::check_immutable(stored, next, causes);
+    if stored["type"] != next["type"] {
+        causes.immutable("type", "");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config_map::tests::wrong;
+    use serde_json::json;
+
+    #[test]
+    fn a_secret_for_a_token_names_its_account() {
+        let of = |kind: &str| wrong("Secret", &json!({ "type": kind }));
+        assert_eq!(of("example.com/token"), []);
+        let refused = of("kubernetes.io/service-account-token");
+        assert!(
+            refused[0].0 == "metadata.annotations[kubernetes.io/service-account.name]",
+            "{refused:?}"
+        );
+    }
+}

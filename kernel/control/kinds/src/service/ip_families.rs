@@ -1,0 +1,262 @@
+//! Determines a Service's IP families and its address in each, from `ipFamilyPolicy`, `ipFamilies`, `clusterIPs` and the
+//! cluster's ranges. The rules are those of Kubernetes:
+//! <https://kubernetes.io/docs/concepts/services-networking/dual-stack/#services>.
+use super::addresses::ServiceRanges;
+use crate::{Causes, FieldValue};
+use sampan_api::{ApiError, ranges};
+use sampan_state::Snapshot;
+use serde_json::{Map, Value, json};
+use std::net::IpAddr;
+
+const SINGLE: &str = "SingleStack";
+const PREFER: &str = "PreferDualStack";
+const REQUIRE: &str = "RequireDualStack";
+
+/// The `clusterIP` of a headless Service.
+const NONE: &str = "None";
+
+/// The families and addresses of a Service.
+#[derive(Debug)]
+pub struct Wanted {
+    policy: &'static str,
+    /// For each family whether it is IPv6, the primary one first.
+    families: Vec<bool>,
+    /// The requested addresses, in the order of the families. None for a headless Service.
+    addresses: Option<Vec<IpAddr>>,
+}
+
+fn name(is_v6: bool) -> &'static str {
+    if is_v6 { "IPv6" } else { "IPv4" }
+}
+
+/// Returns the non-empty strings of a list.
+fn texts(value: &Value) -> Vec<&str> {
+    let all = value.items().iter().filter_map(Value::as_str);
+    all.filter(|text| !text.is_empty()).collect()
+}
+
+/// Returns the addresses in a spec: `clusterIPs`, with `clusterIP` as the first.
+fn named(spec: &Value) -> Vec<&str> {
+    let first = spec["clusterIP"].as_str().filter(|text| !text.is_empty());
+    let mut all = texts(&spec["clusterIPs"]);
+    if let Some(first) = first {
+        match all.first_mut() {
+            Some(known) => *known = first,
+            None => all.push(first),
+        }
+    }
+    all
+}
+
+/// The requested spec and the previous one, while they are evaluated.
+struct Reading<'a> {
+    spec: &'a Value,
+    before: &'a Value,
+    ranges: &'a ServiceRanges,
+    causes: &'a mut Causes,
+}
+
+/// Determines the families and addresses of a Service from its spec and the previous one.
+pub fn wanted(spec: &Value, before: &Value, ranges: &ServiceRanges, causes: &mut Causes) -> Wanted {
+    Reading {
+        spec,
+        before,
+        ranges,
+        causes,
+    }
+    .read()
+}
+
+impl Reading<'_> {
+    fn cause(&mut self, field: &str, message: String) {
+        self.causes.add(format!("spec.{field}"), message);
+    }
+
+    fn read(&mut self) -> Wanted {
+        let (spec, before) = (self.spec, self.before);
+        let is_dual = self.ranges.addresses.is_dual();
+        let (mut named, had) = (named(spec), named(before));
+        if named.is_empty() {
+            named.clone_from(&had);
+        }
+        let is_headless = named.first() == Some(&NONE);
+        let mut addresses = if is_headless {
+            Vec::new()
+        } else {
+            self.addresses(&named)
+        };
+        let (mut families, has_requested_families) = self.families(&addresses);
+        let asked = self.policy(families.len().max(addresses.len()));
+        if families.is_empty() {
+            families.push(false);
+        }
+        // A request for a single family drops the second one if that was assigned automatically, and is an error if it names
+        // two itself.
+        if asked == SINGLE && families.len().max(addresses.len()) > 1 {
+            let kept = texts(&before["ipFamilies"]).starts_with(&texts(&spec["ipFamilies"])) && had.starts_with(&named);
+            if !kept {
+                let field = if families.len() > 1 { "ipFamilies" } else { "clusterIPs" };
+                let message = format!("may have one value only unless ipFamilyPolicy is {PREFER} or {REQUIRE}");
+                self.cause(field, message);
+            }
+            families.truncate(1);
+            addresses.truncate(1);
+        }
+        // As in Kubernetes, the endpoints of a headless Service without a selector may be of any family.
+        let anything = is_headless && !has_requested_families && texts(&before["ipFamilies"]).is_empty();
+        let no_selector = spec["selector"].as_object().is_none_or(Map::is_empty);
+        let policy = match asked {
+            "" if anything && no_selector && is_dual => REQUIRE,
+            "" => SINGLE,
+            policy => policy,
+        };
+        if policy == REQUIRE && !is_dual {
+            self.cause(
+                "ipFamilyPolicy",
+                format!("this cluster only has {}: use {PREFER} instead", name(false)),
+            );
+        } else if policy != SINGLE && is_dual && families.len() == 1 {
+            families.push(!families[0]);
+        }
+        self.check(&families, &addresses);
+        Wanted {
+            policy,
+            families,
+            addresses: (!is_headless).then_some(addresses),
+        }
+    }
+
+    /// Returns the requested addresses, and reports those outside the cluster's ranges.
+    fn addresses(&mut self, named: &[&str]) -> Vec<IpAddr> {
+        let mut found = Vec::new();
+        for (at, text) in named.iter().enumerate() {
+            match text.parse::<IpAddr>() {
+                Ok(address) if self.ranges.contains(address) => found.push(address),
+                parsed => {
+                    let is_v6 = parsed.is_ok_and(|address| address.is_ipv6());
+                    let all = self.ranges.of_family(is_v6).map(ranges::text);
+                    let message = match all {
+                        Some(range) => {
+                            format!("\"{text}\" is not an address in {range}: leave it out to get a free one")
+                        }
+                        None => format!(
+                            "\"{text}\" is an {} address, and this cluster has no such range",
+                            name(is_v6)
+                        ),
+                    };
+                    match at {
+                        0 => self.cause("clusterIP", message),
+                        _ => self.cause(&format!("clusterIPs[{at}]"), message),
+                    }
+                }
+            }
+        }
+        if named.len() > 2 {
+            self.cause("clusterIPs", "at most one of each family".to_owned());
+        }
+        found
+    }
+
+    /// Returns the families, requested or implied by addresses, and whether any were requested.
+    fn families(&mut self, addresses: &[IpAddr]) -> (Vec<bool>, bool) {
+        let mut requested_families = texts(&self.spec["ipFamilies"]);
+        if requested_families.is_empty() {
+            requested_families = texts(&self.before["ipFamilies"]);
+        }
+        let mut families = Vec::new();
+        for (at, text) in requested_families.iter().enumerate() {
+            let field = format!("ipFamilies[{at}]");
+            let is_v6 = *text == name(true);
+            if !is_v6 && *text != name(false) {
+                self.cause(&field, format!("\"{text}\" is not an IP family: expected IPv4 or IPv6"));
+            } else if families.contains(&is_v6) {
+                self.cause(&field, format!("duplicate value {text}"));
+            } else {
+                families.push(is_v6);
+            }
+        }
+        let is_requested = !families.is_empty();
+        for address in addresses.iter().skip(families.len()) {
+            if !families.contains(&address.is_ipv6()) {
+                families.push(address.is_ipv6());
+            }
+        }
+        (families, is_requested)
+    }
+
+    /// Returns the requested policy; empty if there is none. Two families or addresses imply that both are required.
+    fn policy(&mut self, count: usize) -> &'static str {
+        let policy_of = |spec: &Value| spec["ipFamilyPolicy"].as_str().map(str::to_owned);
+        let Some(text) = policy_of(self.spec).or_else(|| policy_of(self.before)) else {
+            return if count > 1 { REQUIRE } else { "" };
+        };
+        let known = [SINGLE, PREFER, REQUIRE].into_iter().find(|known| *known == text);
+        known.unwrap_or_else(|| {
+            let message = format!("\"{text}\" is not a policy: expected {SINGLE}, {PREFER} or {REQUIRE}");
+            self.cause("ipFamilyPolicy", message);
+            SINGLE
+        })
+    }
+
+    fn check(&mut self, families: &[bool], addresses: &[IpAddr]) {
+        for (at, is_v6) in families.iter().enumerate() {
+            if self.ranges.of_family(*is_v6).is_none() {
+                let message = format!("this cluster has no {} range", name(*is_v6));
+                self.cause(&format!("ipFamilies[{at}]"), message);
+            }
+        }
+        for (at, (is_v6, address)) in families.iter().zip(addresses).enumerate() {
+            if address.is_ipv6() != *is_v6 {
+                let message = format!(
+                    "{address} is not an {} address, as ipFamilies[{at}] requires",
+                    name(*is_v6)
+                );
+                self.cause(&format!("clusterIPs[{at}]"), message);
+            }
+        }
+        let primary = texts(&self.before["ipFamilies"])
+            .first()
+            .map(|text| *text == name(true));
+        let had_address = !named(self.before).is_empty();
+        if had_address && primary.is_some_and(|primary| Some(&primary) != families.first()) {
+            let message = "field is immutable: delete the Service and create it again".to_owned();
+            self.cause("ipFamilies[0]", message);
+        }
+    }
+}
+
+impl Wanted {
+    /// Writes the families and addresses into a spec, with free addresses for those not requested.
+    ///
+    /// # Errors
+    /// `Forbidden` if no address is free.
+    pub fn assign_to(
+        self,
+        spec: &mut Map<String, Value>,
+        ranges: &ServiceRanges,
+        state: &Snapshot,
+    ) -> Result<(), ApiError> {
+        let mut given: Vec<String> = Vec::new();
+        match &self.addresses {
+            None => given.push(NONE.to_owned()),
+            Some(addresses) => {
+                for (at, is_v6) in self.families.iter().enumerate() {
+                    let requested_address = addresses.get(at).copied().map(Ok);
+                    let free = || {
+                        let range = ranges.of_family(*is_v6);
+                        range.map(|range| ranges.free_address(range, state))
+                    };
+                    if let Some(address) = requested_address.or_else(free) {
+                        given.push(address?.to_string());
+                    }
+                }
+            }
+        }
+        spec.insert("clusterIP".to_owned(), json!(given.first()));
+        spec.insert("clusterIPs".to_owned(), json!(given));
+        let families: Vec<&str> = self.families.iter().map(|is_v6| name(*is_v6)).collect();
+        spec.insert("ipFamilies".to_owned(), json!(families));
+        spec.insert("ipFamilyPolicy".to_owned(), json!(self.policy));
+        Ok(())
+    }
+}

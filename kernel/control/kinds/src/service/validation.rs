@@ -1,0 +1,309 @@
+//! Kubernetes' rules of Services that depend on the Service alone. Admission checks addresses and node ports when it assigns them.
+use crate::{
+    Causes, Document, FieldValue,
+    names::{bad_dns_label, bad_name, bad_port_name, is_dns_label, is_letter_label, is_port_name},
+};
+use sampan_api::{is_name, ranges};
+use serde_json::Value;
+use std::net::IpAddr;
+
+/// Limit of the session affinity in seconds: one day.
+const MAX_AFFINITY_SECONDS: i64 = 86_400;
+
+pub fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    name(object, causes);
+    for (field, known) in [
+        ("type", &["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"][..]),
+        ("sessionAffinity", &["None", "ClientIP"]),
+        ("externalTrafficPolicy", &["Cluster", "Local"]),
+        ("internalTrafficPolicy", &["Cluster", "Local"]),
+        (
+            "trafficDistribution",
+            &["PreferSameZone", "PreferSameNode", "PreferClose"],
+        ),
+    ] {
+        causes.one_of(format_args!("spec.{field}"), &spec[field], known);
+    }
+    for (at, one) in spec["ports"].indexed() {
+        port(&format!("spec.ports[{at}]"), one, causes);
+    }
+    let host = spec["externalName"].text();
+    if spec["type"] == "ExternalName" && !host.is_empty() && !is_name(host) {
+        causes.add("spec.externalName", bad_name(host));
+    }
+    let timeout = &spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"];
+    if timeout
+        .as_i64()
+        .is_some_and(|seconds| !(1..=MAX_AFFINITY_SECONDS).contains(&seconds))
+    {
+        let field = "spec.sessionAffinityConfig.clientIP.timeoutSeconds".to_owned();
+        let message = format!("{timeout} is not a valid timeout: expected 1 to {MAX_AFFINITY_SECONDS} seconds");
+        causes.add(field, message);
+    }
+    for (at, address) in spec["externalIPs"].indexed() {
+        external(format!("spec.externalIPs[{at}]"), address.text(), causes);
+    }
+    sources(spec, causes);
+}
+
+/// Checks a Service's name, which must start with a letter since it becomes a DNS label of RFC 1035.
+fn name(object: &Document, causes: &mut Causes) {
+    let meta = &object.metadata;
+    let (field, text) = match meta.name.as_str() {
+        "" => ("generateName", meta.generate_name.trim_end_matches('-')),
+        name => ("name", name),
+    };
+    // Names that are invalid for all kinds have an error already.
+    if is_name(text) && !is_letter_label(text) {
+        let message = format!(
+            "\"{text}\" is not a valid name of a Service: lower-case letters, digits and '-', starting with a letter and ending with a \
+             letter or digit, 63 at most"
+        );
+        causes.add(format!("metadata.{field}"), message);
+    }
+}
+
+fn port(at: &str, port: &Value, causes: &mut Causes) {
+    causes.protocol(at, port);
+    let name = port["name"].text();
+    if !name.is_empty() && !is_dns_label(name) {
+        causes.add(format!("{at}.name"), bad_dns_label(name, "name of a port"));
+    }
+    // 0 and "" stand for the port itself.
+    match &port["targetPort"] {
+        Value::String(name) if !name.is_empty() && !is_port_name(name) => {
+            causes.add(format!("{at}.targetPort"), bad_port_name(name))
+        }
+        target if target.number() != 0 => causes.port_number(format!("{at}.targetPort"), target.number()),
+        _ => {}
+    }
+}
+
+/// Checks an entry of `externalIPs`. Nodes take all packets to it, so it must be an address that other machines can
+/// send to.
+fn external(field: String, text: &str, causes: &mut Causes) {
+    let Ok(address) = text.parse::<IpAddr>() else {
+        let message = format!("\"{text}\" is not an address: expected one such as 192.0.2.1");
+        return causes.add(field, message);
+    };
+    let is_local = match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    let what = match address {
+        _ if address.is_unspecified() => "the unspecified address",
+        _ if address.is_loopback() => "an address of the loopback",
+        _ if is_local => "a link-local address",
+        _ if address.is_multicast() => "a multicast address",
+        _ => return,
+    };
+    let message = format!("{text} is {what}: expected one that other machines reach, such as 192.0.2.1");
+    causes.add(field, message);
+}
+
+/// Checks `loadBalancerSourceRanges`.
+fn sources(spec: &Value, causes: &mut Causes) {
+    let field = "spec.loadBalancerSourceRanges";
+    let mut found = spec["loadBalancerSourceRanges"].indexed().peekable();
+    if found.peek().is_some() && spec["type"] != "LoadBalancer" {
+        let message = "has no effect without a load balancer: set type: LoadBalancer, or leave it out";
+        return causes.add(field, message);
+    }
+    for (at, range) in found {
+        let range = range.text();
+        if ranges::any(range.trim()).is_none() {
+            let message = format!("\"{range}\" is not a range of addresses: expected one such as 192.0.2.0/24");
+            causes.add(format!("{field}[{at}]"), message);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use sampan_api::Cause;
+    use serde_json::{Value, json};
+
+    fn of(name: &str, spec: &Value) -> Vec<Cause> {
+        let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
+        manifest(service.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new())
+    }
+
+    /// Checks that each value is wrong in one field, with this message.
+    fn all(cases: &[(Value, &str, &str)]) {
+        for (spec, field, expected) in cases {
+            let causes = of("web", spec);
+            let [Cause { field: at, message }] = &causes[..] else {
+                panic!("{spec}: {causes:?}")
+            };
+            assert!(at == field && message.contains(expected), "{spec}: {at}: {message}");
+        }
+    }
+
+    #[test]
+    fn valid_specs_are_accepted() {
+        for spec in [
+            json!({"ports": [{"port": 80}]}),
+            json!({"ports": [{"port": 53, "name": "dns", "protocol": "UDP", "targetPort": "dns-tcp"}, {"port": 53, "name": "t",
+                "targetPort": 65_535}]}),
+            json!({"ports": [{"port": 80, "targetPort": 0}]}),
+            json!({"ports": [{"port": 80, "targetPort": ""}]}),
+            json!({"clusterIP": "None", "selector": {"a": "b"}}),
+            json!({"type": "ExternalName", "externalName": "db.example.org"}),
+            json!({"type": "ClusterIP", "externalIPs": ["192.0.2.7", "2001:db8::7"], "externalTrafficPolicy": "Local"}),
+            json!({"sessionAffinity": "ClientIP", "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 86_400}}}),
+            json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["198.51.100.0/24", " 2001:db8::/32 "],
+                "internalTrafficPolicy": "Local"}),
+            json!({"type": "ClusterIP", "loadBalancerSourceRanges": []}),
+        ] {
+            assert_eq!(of("web", &spec), [], "{spec}");
+        }
+    }
+
+    #[test]
+    fn names_begin_with_letters() {
+        let longest = "a".repeat(63);
+        for name in ["web", "web-2", "w", &longest] {
+            assert_eq!(of(name, &json!({})), [], "{name}");
+        }
+        let longer = "a".repeat(64);
+        for (name, expected) in [
+            ("9bad", "\"9bad\" is not a valid name of a Service"),
+            ("a.b", "is not a valid name of a Service"),
+            (longer.as_str(), "63 at most"),
+            ("UPPER", "\"UPPER\" is not a valid name"),
+        ] {
+            let causes = of(name, &json!({}));
+            let [Cause { field, message }] = &causes[..] else {
+                panic!("{name}: {causes:?}")
+            };
+            assert!(
+                field == "metadata.name" && message.contains(expected),
+                "{name}: {message}"
+            );
+        }
+        let made = |prefix: &str| {
+            let service =
+                json!({"apiVersion": "v1", "kind": "Service", "metadata": {"generateName": prefix}, "spec": {}});
+            manifest(service.to_string().as_bytes()).map_err(|error| error.causes[0].field.clone())
+        };
+        assert!(made("web-").is_ok());
+        assert_eq!(made("9-").unwrap_err(), "metadata.generateName");
+    }
+
+    #[test]
+    fn ports_have_protocols_names_and_targets() {
+        let port = |mut port: Value| {
+            port["port"] = json!(80);
+            json!({ "ports": [port] })
+        };
+        all(&[
+            (
+                port(json!({"protocol": "ICMP"})),
+                "spec.ports[0].protocol",
+                "\"ICMP\" is not one of TCP, UDP, SCTP",
+            ),
+            (
+                port(json!({"targetPort": 99_999})),
+                "spec.ports[0].targetPort",
+                "99999 is not a valid port: expected 1 to 65535",
+            ),
+            (
+                port(json!({"targetPort": -1})),
+                "spec.ports[0].targetPort",
+                "-1 is not a valid port",
+            ),
+            (
+                port(json!({"targetPort": "Http"})),
+                "spec.ports[0].targetPort",
+                "\"Http\" is not a valid name of a port",
+            ),
+            (
+                port(json!({"targetPort": "8080"})),
+                "spec.ports[0].targetPort",
+                "with a letter",
+            ),
+            (
+                port(json!({"targetPort": "a-name-that-is-long"})),
+                "spec.ports[0].targetPort",
+                "15 at most",
+            ),
+            (
+                port(json!({"name": "UPPER"})),
+                "spec.ports[0].name",
+                "\"UPPER\" is not a valid name of a port",
+            ),
+            (port(json!({"name": "a.b"})), "spec.ports[0].name", "63 at most"),
+        ]);
+    }
+
+    #[test]
+    fn policies_and_affinity_are_known() {
+        let kept = |seconds: i64| json!({"sessionAffinity": "ClientIP", "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": seconds}}});
+        let seconds = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
+        all(&[
+            (json!({"type": "Clusterip"}), "spec.type", "did you mean \"ClusterIP\"?"),
+            (
+                json!({"sessionAffinity": "Cookie"}),
+                "spec.sessionAffinity",
+                "\"Cookie\" is not one of None, ClientIP",
+            ),
+            (kept(0), seconds, "0 is not a valid timeout: expected 1 to 86400"),
+            (kept(86_401), seconds, "86401 is not a valid timeout"),
+            (
+                json!({"externalTrafficPolicy": "Far"}),
+                "spec.externalTrafficPolicy",
+                "is not one of Cluster, Local",
+            ),
+            (
+                json!({"internalTrafficPolicy": "Far"}),
+                "spec.internalTrafficPolicy",
+                "\"Far\" is not one of Cluster, Local",
+            ),
+            (
+                json!({"type": "ExternalName", "externalName": "not a name!"}),
+                "spec.externalName",
+                "\"not a name!\" is not a valid name",
+            ),
+        ]);
+    }
+
+    #[test]
+    fn external_addresses_must_be_reachable_from_outside() {
+        let at = |address: &str| json!({ "externalIPs": ["192.0.2.1", address] });
+        let field = "spec.externalIPs[1]";
+        let from = |kind: &str, range: &str| json!({"type": kind, "loadBalancerSourceRanges": ["10.0.0.0/8", range]});
+        all(&[
+            (
+                at("300.1.1.1"),
+                field,
+                "\"300.1.1.1\" is not an address: expected one such as",
+            ),
+            (at(""), field, "not an address"),
+            (at("0.0.0.0"), field, "the unspecified address"),
+            (at("::"), field, "the unspecified address"),
+            (at("127.0.0.2"), field, "of the loopback"),
+            (at("::1"), field, "of the loopback"),
+            (at("169.254.169.254"), field, "link-local"),
+            (at("fe80::1"), field, "link-local"),
+            (at("224.0.0.1"), field, "multicast"),
+            (at("ff02::1"), field, "multicast"),
+            (
+                from("LoadBalancer", "10.0.0.0/99"),
+                "spec.loadBalancerSourceRanges[1]",
+                "\"10.0.0.0/99\" is not a range of addresses",
+            ),
+            (
+                from("LoadBalancer", "10.0.0.1"),
+                "spec.loadBalancerSourceRanges[1]",
+                "not a range",
+            ),
+            (
+                from("NodePort", "10.0.0.0/8"),
+                "spec.loadBalancerSourceRanges",
+                "set type: LoadBalancer",
+            ),
+        ]);
+    }
+}

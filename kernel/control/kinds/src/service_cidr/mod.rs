@@ -1,0 +1,76 @@
+//! ServiceCIDRs and IPAddresses. The server checks them against the cluster's ranges.
+use crate::{Causes, Document, FieldValue, Strategy};
+use sampan_api::ranges;
+use sampan_printers::columns::{AGE, NAME, standard};
+use std::net::IpAddr;
+
+pub(crate) const SERVICE_CIDR: Strategy = Strategy {
+    kinds: &["ServiceCIDR"],
+    schema: include_str!("schema.txt"),
+    validate: validate_ranges,
+    immutable: &["spec.cidrs"],
+    columns: &[NAME, standard("CIDRS", |o, _| o["spec"]["cidrs"].joined()), AGE],
+    ..Strategy::DEFAULT
+};
+
+pub(crate) const IP_ADDRESS: Strategy = Strategy {
+    kinds: &["IPAddress"],
+    is_freely_named: true,
+    validate: validate_address,
+    immutable: &["spec.parentRef"],
+    columns: &[
+        NAME,
+        standard("PARENTREF", |o, _| {
+            let part = |name: &str| o["spec"]["parentRef"][name].text();
+            let resource = [part("resource"), part("group")].join(".");
+            let parts = [resource.trim_end_matches('.'), part("namespace"), part("name")];
+            Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("/")
+        }),
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate_ranges(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    if spec["cidrs"][0].is_null() {
+        causes.add("spec.cidrs", "required: one range, or one of each family");
+    }
+    let mut families = Vec::new();
+    for (at, text) in spec["cidrs"].indexed().take(3) {
+        let message = match ranges::any(text.text()) {
+            None => format!("{text} is not a range such as 10.96.0.0/16"),
+            Some(range) if ranges::base(range) != range.0 => {
+                format!(
+                    "{text} has bits after its prefix: write {}/{}",
+                    ranges::base(range),
+                    range.1
+                )
+            }
+            Some(range) if families.contains(&range.0.is_ipv4()) => format!("{text} is a second range of its family"),
+            Some(range) => {
+                families.push(range.0.is_ipv4());
+                continue;
+            }
+        };
+        causes.add(format!("spec.cidrs[{at}]"), message);
+    }
+}
+
+fn validate_address(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    let name = &object.metadata.name;
+    let canonical = name
+        .parse::<IpAddr>()
+        .ok()
+        .map(|address| address.to_canonical().to_string());
+    if canonical.as_ref() != Some(name) {
+        let message =
+            format!("\"{name}\" is not an IP address in its canonical form, such as 192.0.2.1 or 2001:db8::1");
+        causes.add("metadata.name", message);
+    }
+    for field in ["resource", "name"] {
+        if spec["parentRef"][field].text().is_empty() {
+            causes.add(format!("spec.parentRef.{field}"), "required");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The rules that a kind can have, in the order in which a write meets them.
+use crate::{Causes, Document};
+use sampan_api::{ApiError, Key, time::Timestamp};
+use sampan_printers::columns::{AGE, Column, NAME};
+use sampan_state::Snapshot;
+use serde_json::{Map, Value};
+
+/// The fields that a value gets if it lacks them.
+pub type Defaults = Vec<(&'static str, Value)>;
+
+/// Removes the fields of a value that do not fit the others, and returns the defaults of those that may be missing.
+pub type Defaulter = fn(&mut Map<String, Value>) -> Defaults;
+
+/// The circumstances of a write.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    pub key: &'a Key,
+    /// `None` for a creation.
+    pub stored: Option<&'a Document>,
+    pub state: &'a Snapshot,
+    pub now: Timestamp,
+}
+
+impl<'a> Request<'a> {
+    /// Returns the same request, with another stored object.
+    pub(crate) fn against(&self, stored: Option<&'a Document>) -> Self {
+        Request { stored, ..*self }
+    }
+}
+
+/// All that is specific to a kind. A kind names what it has, and takes the rest from [`Strategy::DEFAULT`].
+pub struct Strategy {
+    /// Several kinds may have the same rules.
+    pub kinds: &'static [&'static str],
+    /// The types of the kind's module, in the format of `schema/README.md`. One strategy of a module has them.
+    pub schema: &'static str,
+    /// True if a name only has to be a segment of a path, and not a DNS subdomain.
+    pub is_freely_named: bool,
+    /// True if controllers copy the labels from a stored template, which may predate their validation. Then `validate_manifest`
+    /// has to check them.
+    pub is_labelled_by_template: bool,
+    /// Checks the rules beyond types. The fields have their types, but may lack their defaults.
+    pub validate: fn(&Document, &mut Causes),
+    /// Checks the rules that the new objects of plans need not keep, since their templates may be older than these rules.
+    pub validate_manifest: fn(&Document, &mut Causes),
+    /// Adds warnings about a valid manifest.
+    pub warn: fn(&Document, &mut Vec<String>),
+    /// Gives a manifest the one form in which it is stored.
+    pub normalize: fn(&mut Document),
+    /// Sets the status, finalizers and labels with which an object begins.
+    pub prepare_creation: fn(&mut Document),
+    /// Changes or refuses a write before it gets its defaults.
+    pub prepare: fn(&Request<'_>, &mut Document) -> Result<(), ApiError>,
+    /// Defaults that depend on other fields, by the name of their type. The schema has the constant ones.
+    pub defaults: &'static [(&'static str, Defaulter)],
+    /// Sets defaults that the spec has in this kind, but not in templates. Returns whether any were missing.
+    pub spec_defaults: fn(&mut Value) -> bool,
+    /// True if a controller replaces all pods when `spec.template` changes, so defaults alone must not change it.
+    pub rolls_out_template: bool,
+    /// Compares the stored object with the next one. Both have their defaults.
+    pub check_immutable: fn(&Document, &Document, &mut Causes),
+    /// Paths of the fields that only a new object can change.
+    pub immutable: &'static [&'static str],
+    /// Checks a write against the stored object with its defaults.
+    pub check_change: fn(&Request<'_>, &Document) -> Result<(), ApiError>,
+    /// Completes and checks a valid object against the state, and against the stored object as it is.
+    pub admit: fn(&Request<'_>, &mut Document) -> Result<(), ApiError>,
+    /// Returns a warning if an admitted object will not have the effect that it has in Kubernetes.
+    pub lacks_effect: fn(&Document) -> Option<String>,
+    pub check_deletion: fn(&Key) -> Result<(), ApiError>,
+    /// The columns of `get`, as in kubectl.
+    pub columns: &'static [Column],
+}
+
+impl Strategy {
+    pub const DEFAULT: Strategy = Strategy {
+        kinds: &[],
+        schema: "",
+        is_freely_named: false,
+        is_labelled_by_template: false,
+        validate: |_, _| {},
+        validate_manifest: |_, _| {},
+        warn: |_, _| {},
+        normalize: |_| {},
+        prepare_creation: |_| {},
+        prepare: |_, _| Ok(()),
+        defaults: &[],
+        spec_defaults: |_| false,
+        rolls_out_template: false,
+        check_immutable: |_, _, _| {},
+        immutable: &[],
+        check_change: |_, _| Ok(()),
+        admit: |_, _| Ok(()),
+        lacks_effect: |_| None,
+        check_deletion: |_| Ok(()),
+        columns: &[NAME, AGE],
+    };
+}
+
+/// Returns the warning about a kind that nothing in Sampan acts on.
+pub fn stored_only(object: &Document, why: &str) -> Option<String> {
+    Some(format!("the {} is stored, but has no effect: {why}", object.kind))
+}
+
+/// Returns a string among the fields of a value; empty if there is none.
+pub fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
+    fields.get(name).and_then(Value::as_str).unwrap_or_default()
+}

@@ -1,0 +1,193 @@
+//! Rules and columns that volumes, claims, their classes and snapshots share.
+use crate::{Causes, Document, FieldValue, names::bad_name};
+use sampan_api::{ApiError, Key, is_name, storage};
+use sampan_printers::{
+    columns::{Column, or_none, standard, wide},
+    json::plain,
+};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
+use serde_json::{Value, json};
+
+const ACCESS_MODES: [&str; 4] = ["ReadWriteOnce", "ReadWriteOncePod", "ReadOnlyMany", "ReadWriteMany"];
+
+pub(crate) const RECLAIM_POLICIES: [&str; 2] = ["Delete", "Retain"];
+
+pub(crate) const CSI_WARNING: &str =
+    "pods with a volume of a CSI driver will not start: use a claim of a storage plugin";
+
+pub(crate) const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
+
+pub(crate) const STATUS: Column = standard("STATUS", |o, _| phase(o).to_owned());
+pub(crate) const CLASS: Column = standard("STORAGECLASS", |o, _| o["spec"]["storageClassName"].text().to_owned());
+pub(crate) const ATTRIBUTES: Column =
+    standard(
+        "VOLUMEATTRIBUTESCLASS",
+        |o, _| match o["spec"]["volumeAttributesClassName"].text() {
+            "" => "<unset>".to_owned(),
+            name => name.to_owned(),
+        },
+    );
+pub(crate) const MODE: Column = wide("VOLUMEMODE", |o, _| o["spec"]["volumeMode"].text().to_owned());
+pub(crate) const NODE: Column = wide("NODE", |o, _| {
+    or_none(&plain(&o["metadata"]["labels"][storage::NODE_LABEL]))
+});
+
+/// Checks the spec of a claim; `at` is its position in the object.
+pub(crate) fn claim_spec(at: &str, spec: &Value, causes: &mut Causes) {
+    modes(at, spec, causes);
+    size(
+        &format!("{at}.resources.requests"),
+        &spec["resources"]["requests"],
+        causes,
+    );
+    causes.selector(format_args!("{at}.selector"), &spec["selector"]);
+    for field in ["storageClassName", "volumeAttributesClassName", "volumeName"] {
+        if spec[field].as_str().is_some_and(|name| !name.is_empty()) {
+            name(format!("{at}.{field}"), &spec[field], causes);
+        }
+    }
+    for field in ["dataSource", "dataSourceRef"]
+        .into_iter()
+        .filter(|field| !spec[field].is_null())
+    {
+        let text = |name: &str| spec[field][name].text();
+        name(format!("{at}.{field}.name"), &spec[field]["name"], causes);
+        if !matches!(
+            (text("apiGroup"), text("kind")),
+            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
+        ) {
+            let message =
+                "expected a PersistentVolumeClaim, or a VolumeSnapshot with the apiGroup snapshot.storage.k8s.io";
+            causes.add(format!("{at}.{field}"), message);
+        }
+    }
+    let (source, other) = (&spec["dataSource"], &spec["dataSourceRef"]);
+    if !source.is_null() && !other.is_null() && ["kind", "name"].iter().any(|field| source[field] != other[field]) {
+        causes.add(
+            format!("{at}.dataSourceRef"),
+            "differs from dataSource: leave one of them out",
+        );
+    }
+}
+
+pub(crate) fn modes(at: &str, spec: &Value, causes: &mut Causes) {
+    let (field, modes) = (format!("{at}.accessModes"), storage::access_modes(spec));
+    for (number, mode) in spec["accessModes"].indexed() {
+        causes.one_of(format_args!("{field}[{number}]"), mode, &ACCESS_MODES);
+    }
+    if modes.is_empty() {
+        causes.add(field, format!("required: at least one of {}", ACCESS_MODES.join(", ")));
+    } else if modes.len() > 1 && modes.contains(&"ReadWriteOncePod") {
+        causes.add(field, "may not use ReadWriteOncePod with other access modes");
+    }
+    if let Some(mode) = spec["volumeMode"]
+        .as_str()
+        .filter(|mode| !["", "Filesystem"].contains(mode))
+    {
+        let message = format!("\"{mode}\" is not supported: containers get no block devices; use Filesystem");
+        causes.add(format!("{at}.volumeMode"), message);
+    }
+}
+
+pub(crate) fn size(at: &str, resources: &Value, causes: &mut Causes) {
+    if storage::bytes(resources).is_none_or(|bytes| bytes == 0) {
+        causes.add(format!("{at}.storage"), "required: a size above 0, such as 10Gi");
+    }
+}
+
+pub(crate) fn name(field: String, value: &Value, causes: &mut Causes) {
+    let name = value.text();
+    if !is_name(name) {
+        causes.add(field, bad_name(name));
+    }
+}
+
+/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used.
+pub(crate) fn protect(object: &mut Document, finalizer: &str) {
+    if !object.metadata.finalizers.iter().any(|known| known == finalizer) {
+        object.metadata.finalizers.push(finalizer.to_owned());
+    }
+    object.set("status", json!({"phase": "Pending"}));
+}
+
+/// Returns the changes of the fields that never change, and of those that can be set `once`.
+pub(crate) fn changes(stored: &Document, next: &Document, fixed: &[&str], once: &[&str]) -> Causes {
+    let mut causes = Causes::default();
+    for field in fixed.iter().chain(once) {
+        let old = stored.at(field);
+        let was_unset = old.is_null() || (*field == "spec.volumeName" && old == "");
+        if old != next.at(field) && !(was_unset && once.contains(field)) {
+            causes.immutable(field, ": delete the object and create it again");
+        }
+    }
+    causes
+}
+
+/// Checks that an object keeps the label with the node of its data.
+pub(crate) fn keep_node(stored: &Document, next: &Document, causes: &mut Causes) {
+    let [old, new] = [stored, next].map(|object| object.metadata.labels.get(storage::NODE_LABEL));
+    if old.is_some() && old != new && !(new.is_some() && storage::is_remote(&stored.to_object())) {
+        let message = format!(
+            "{} is immutable: `sampan volume move` moves the data",
+            storage::NODE_LABEL
+        );
+        causes.add("metadata.labels", message);
+    }
+}
+
+/// Ends the check of an update with that of a new request to move the object's data.
+pub(crate) fn conclude(
+    stored: &Document,
+    next: &Document,
+    state: &Snapshot,
+    mut causes: Causes,
+) -> Result<(), ApiError> {
+    let [old, new] = [stored, next].map(|object| object.metadata.annotations.get(storage::MOVE_TO));
+    if let Some(target) = new.filter(|_| old != new) {
+        features::require(state, Feature::VolumeMoves)?;
+        if let Some(message) = why_not_move(stored, target, state) {
+            causes.add(format!("metadata.annotations.{}", storage::MOVE_TO), message);
+        }
+    }
+    causes.conclude(stored)
+}
+
+/// Returns why an object's data cannot move to the node `target`.
+fn why_not_move(volume: &Document, target: &str, state: &Snapshot) -> Option<String> {
+    let spec = &volume["spec"];
+    if spec["csi"].is_null() || !volume["status"]["data"]["bytes"].is_u64() {
+        let why = "only a PersistentVolume whose data a driver has created can move: export its files, and import them \
+                   into another claim";
+        return Some(why.to_owned());
+    }
+    if storage::is_remote(&volume.to_object()) {
+        return Some("the volume is on a file server, so pods on other nodes can use it without a move".to_owned());
+    }
+    let Some(node) = state.get(&Key::new("nodes", "", target)) else {
+        return Some(format!("there is no node \"{target}\": `sampan get nodes` lists them"));
+    };
+    let class = state.get(&Key::new(storage::CLASSES, "", spec["storageClassName"].as_str()?))?;
+    let is_outside = !storage::Topology::of_class(&class).contains(&node);
+    is_outside.then(|| format!("the node {target} is not within the allowedTopologies of the volume's class"))
+}
+
+pub fn phase(object: &Value) -> &str {
+    if object["metadata"]["deletionTimestamp"].is_null() {
+        object["status"]["phase"].text()
+    } else {
+        "Terminating"
+    }
+}
+
+/// Formats the access modes of a spec or status: `RWO,ROX`.
+pub fn access_modes(of: &Value) -> String {
+    let initials = |mode: &str| mode.replace("Many", "X").replace(char::is_lowercase, "");
+    storage::access_modes(of)
+        .into_iter()
+        .map(initials)
+        .collect::<Vec<_>>()
+        .join(",")
+}

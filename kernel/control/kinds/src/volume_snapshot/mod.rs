@@ -1,0 +1,103 @@
+//! VolumeSnapshots.
+use crate::{Causes, Document, FieldValue, Request, Strategy, volume};
+use sampan_api::{ApiError, Key, storage};
+use sampan_printers::columns::{AGE, NAME, standard};
+use sampan_state::Snapshot;
+
+pub(crate) const SNAPSHOT: Strategy = Strategy {
+    kinds: &["VolumeSnapshot"],
+    schema: include_str!("schema.txt"),
+    validate,
+    prepare_creation,
+    admit,
+    columns: &[
+        NAME,
+        standard("READYTOUSE", |o, _| (o["status"]["readyToUse"] == true).to_string()),
+        standard("SOURCEPVC", |o, _| {
+            o["spec"]["source"]["persistentVolumeClaimName"].text().to_owned()
+        }),
+        standard("RESTORESIZE", |o, _| o["status"]["restoreSize"].text().to_owned()),
+        AGE,
+        volume::NODE,
+    ],
+    ..Strategy::DEFAULT
+};
+
+fn validate(object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    let claim = &spec["source"]["persistentVolumeClaimName"];
+    volume::name("spec.source.persistentVolumeClaimName".to_owned(), claim, causes);
+}
+
+/// A manifest may be an export of another snapshot, so the place of its data is removed.
+fn prepare_creation(snapshot: &mut Document) {
+    snapshot.metadata.labels.remove(storage::NODE_LABEL);
+    snapshot.metadata.annotations.remove(storage::SOURCE);
+    snapshot.metadata.annotations.remove(storage::DELETE_DATA);
+}
+
+fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    let Some(stored) = request.stored else { return Ok(()) };
+    let mut causes = volume::changes(stored, next, &["spec.source"], &[]);
+    volume::keep_node(stored, next, &mut causes);
+    if data_source(stored) != data_source(next) && !names_own_volume(next, request.state) {
+        let message =
+            "only the volume of the snapshot's claim, on its node, can be the source: leave this to the cluster";
+        causes.add(format!("metadata.annotations.{}", storage::SOURCE), message);
+    }
+    volume::conclude(stored, next, request.state, causes)
+}
+
+/// Returns the volume that a snapshot copies, and its node.
+fn data_source(snapshot: &Document) -> [Option<&String>; 2] {
+    let meta = &snapshot.metadata;
+    [
+        meta.annotations.get(storage::SOURCE),
+        meta.labels.get(storage::NODE_LABEL),
+    ]
+}
+
+/// Returns whether a snapshot names the volume of its claim, and that volume's node.
+fn names_own_volume(snapshot: &Document, state: &Snapshot) -> bool {
+    let [name, node] = data_source(snapshot);
+    let volume = name.and_then(|name| state.get(&Key::new(storage::VOLUMES, "", name)));
+    volume.is_some_and(|volume| {
+        let claim = volume.field_value("spec")["claimRef"].take();
+        claim["namespace"] == snapshot.metadata.namespace
+            && claim["name"] == snapshot["spec"]["source"]["persistentVolumeClaimName"]
+            && node == volume.metadata.labels.get(storage::NODE_LABEL)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use serde_json::json;
+
+    #[test]
+    fn an_exported_snapshot_does_not_keep_its_source() {
+        let metadata = json!({"name": "s", "labels": {storage::NODE_LABEL: "n1"},
+            "annotations": {storage::SOURCE: "pvc-1", storage::DELETE_DATA: "true"}});
+        let json = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": metadata});
+        let mut snapshot = Document::from_value(json).unwrap();
+        prepare_creation(&mut snapshot);
+        assert!(snapshot.metadata.labels.is_empty() && snapshot.metadata.annotations.is_empty());
+    }
+
+    #[test]
+    fn a_snapshot_cannot_be_given_another_source() {
+        let json = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+            "metadata": {"name": "s", "namespace": "mine"}, "spec": {"source": {"persistentVolumeClaimName": "data"}}});
+        let (stored, state) = (Document::from_value(json).unwrap(), Snapshot::default());
+        let key = Key::new(storage::SNAPSHOTS, "mine", "s");
+        let (request, mut next) = (testing::request(&key, Some(&stored), &state), stored.clone());
+        next.metadata.annotations.insert("note".to_owned(), "any".to_owned());
+        admit(&request, &mut next).unwrap();
+        next.metadata
+            .annotations
+            .insert(storage::SOURCE.to_owned(), "pvc-1".to_owned());
+        let error = admit(&request, &mut next).unwrap_err();
+        assert!(error.causes[0].field.ends_with(storage::SOURCE), "{error:?}");
+    }
+}
