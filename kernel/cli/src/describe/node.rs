@@ -2,12 +2,13 @@
 use super::{Related, page::Page};
 use crate::{
     doc::{Doc, entries, list, plain, text, texts},
-    print::{Moment, age, columns::roles},
+    print::{Moment, age},
 };
 use sampan_api::{
     pod_model::is_finished,
     quantity::{self, Resources, format_bytes, format_millis},
 };
+use sampan_kinds::node::roles;
 use serde_json::Value;
 
 pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {

@@ -2,13 +2,13 @@
 //!
 //! Keeps the invariant S15 of `docs/state.md`.
 use crate::{new_object, ranges};
-use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges,
-    validate::scheduling::SYSTEM_CLASSES,
-};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges};
 use sampan_replica::peers::{self, Peer};
 pub use sampan_state::features::*;
-use sampan_state::{Snapshot, priority};
+use sampan_state::{
+    Snapshot,
+    priority::{self, SYSTEM_CLASSES},
+};
 use serde_json::json;
 
 /// The field of the Cluster object's status that says that the objects of older servers have got their defaults.

@@ -5,7 +5,8 @@
 //! A version is uid and generation: a digest of the content would let every reader of pods test guesses of a password. The
 //! controller `restart-on-change` updates the list in the same format.
 use crate::pod_references;
-use sampan_api::{ApiError, Cause, Key, Object, validate};
+use sampan_api::{ApiError, Cause, Key, Object};
+use sampan_kinds::validate;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

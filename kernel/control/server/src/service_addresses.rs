@@ -6,7 +6,8 @@ use crate::{
     features::{self, Feature},
     new_object, ranges,
 };
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Write, ranges::covers, validate};
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Write, ranges::covers};
+use sampan_kinds::validate;
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},

@@ -4,7 +4,8 @@
 //! replace all pods. So a Deployment gets its defaults in one plan with its ReplicaSets, and until then the API server keeps
 //! the form of their templates. Policies decide all the while, and an object that cannot be written stays as it is.
 use crate::features::{self, Feature};
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds, schema};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds};
+use sampan_kinds::schema;
 use sampan_replica::{ReplicaHandle, leads};
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, time::Duration};

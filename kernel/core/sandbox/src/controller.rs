@@ -15,7 +15,10 @@ use additions::{
     Additions, AdditionsPre,
     sampan::controller0_2_0::{label_reader, logging},
 };
-use bindings::beside::{Beside, BesidePre};
+use bindings::{
+    beside::{Beside, BesidePre},
+    sampan::controller::types,
+};
 use sampan_api::{
     ApiError, FieldSelector, Key, LabelSelector, Selection, kinds,
     plugin::access::{Access, AccessRequest, AccessVerb, check_grant},
@@ -44,7 +47,6 @@ mod bindings {
         });
     }
 }
-use bindings::sampan::controller::types;
 
 /// The additions of contract 0.2, which a controller of 0.1 may use.
 mod additions {

@@ -9,8 +9,8 @@ use sampan_api::{
     rpc::{self, PluginFigures},
 };
 use sampan_plugin_host::{
-    AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder, LoadFailure,
-    PluginRegistry, PolicyHandler, PolicyLoop,
+    AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder,
+    LoadFailure, PluginRegistry, PolicyHandler, PolicyLoop,
 };
 use sampan_replica::{Batch, ReplicaHandle};
 use sampan_sandbox::{PluginEngine, controller::LogLine};
