@@ -1,16 +1,14 @@
 //! Command line: the commands, their global flags, and dispatch.
 use crate::{
-    command_line,
     commands::{self, label},
-    contexts::{self, Access, Contexts},
-    demo, doctor, failure, install,
-    print::age,
-    session::{Impersonation, Session},
-    terminal, up,
+    demo,
 };
 use anyhow::Result;
-use clap::{Args, CommandFactory, Parser, Subcommand};
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use clap::{CommandFactory, Parser, Subcommand};
+use sampan_daemon::{doctor, install, up};
+use sampan_output::terminal;
+use sampan_session::{Global, Session};
+use std::process::ExitCode;
 
 /// sampan runs and controls clusters of containers and Wasm workloads
 #[derive(Debug, Parser)]
@@ -26,32 +24,6 @@ pub struct Cli {
     pub global: Global,
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// Flags of every command.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Global options")]
-pub struct Global {
-    /// Namespace of this request
-    #[arg(short = 'n', long, global = true, value_name = "NAME")]
-    pub namespace: Option<String>,
-    /// Name of the context to use
-    #[arg(long, global = true, value_name = "NAME")]
-    pub context: Option<String>,
-    /// Address of the server, in place of the context's
-    #[arg(short = 's', long, global = true, value_name = "URL")]
-    pub server: Option<String>,
-    /// Path to the config file [default: $SAMPAN_CONFIG or ~/.sampan/config]
-    #[arg(long, global = true, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    #[command(flatten)]
-    pub impersonation: Impersonation,
-    /// Time to wait for the response to a single request
-    #[arg(long, global = true, value_name = "TIME", default_value = "30s", value_parser = age::parse_duration)]
-    pub request_timeout: Duration,
-    /// Log more to stderr: -v for info, -vv for debug, -vvv for trace
-    #[arg(short = 'v', long, global = true, action = clap::ArgAction::Count)]
-    pub verbose: u8,
 }
 
 #[derive(Debug, Subcommand)]
@@ -178,52 +150,11 @@ pub enum Command {
     Wasm(commands::wasm::WasmArgs),
     /// Compile one Wasm module or component; started by servers and nodes
     #[command(name = "__compile", hide = true)]
-    Compile(commands::compile::CompileArgs),
-}
-
-/// Parses the command line and runs the command.
-pub fn main() -> ExitCode {
-    let words: Vec<_> = std::env::args_os().collect();
-    if let Some(args) = commands::wasm::WasmArgs::of_node(&words) {
-        return commands::wasm::run(&args);
-    }
-    let cli = match command_line::parse(words) {
-        Ok(cli) => cli,
-        Err(error) => return command_line::refuse(&error),
-    };
-    // These commands must outlive the reader of their output.
-    let outlives_reader = matches!(
-        cli.command,
-        Command::Up(_) | Command::Join(_) | Command::Demo(_) | Command::Wasm(_) | Command::Compile(_)
-    );
-    let failed = match cli.command {
-        Command::Diff(_) => commands::diff::FAILED,
-        _ => 1,
-    };
-    if !outlives_reader {
-        terminal::restore_sigpipe();
-        terminal::end_if_stdout_fails(failed);
-    }
-    let result = match cli.command {
-        Command::Wasm(args) => return commands::wasm::run(&args),
-        Command::Compile(args) => return commands::compile::run(&args),
-        command => run(command, &cli.global),
-    };
-    let code = result.unwrap_or_else(|error| {
-        failure::print_error(&error);
-        ExitCode::FAILURE
-    });
-    match terminal::finish() {
-        Err(error) if !outlives_reader => {
-            failure::print_error(&error);
-            ExitCode::from(failed)
-        }
-        _ => code,
-    }
+    Compile(sampan_daemon::compile::CompileArgs),
 }
 
 /// Runs a command in a tokio runtime: a multi-threaded one for servers, else one of a single thread.
-fn run(command: Command, global: &Global) -> Result<ExitCode> {
+pub(crate) fn run(command: Command, global: &Global) -> Result<ExitCode> {
     log(global.verbose, matches!(command, Command::Up(_) | Command::Join(_)));
     if let Command::Demo(args) = &command {
         demo::enter_own_network(args);
@@ -231,7 +162,7 @@ fn run(command: Command, global: &Global) -> Result<ExitCode> {
     let server = matches!(command, Command::Up(_) | Command::Join(_) | Command::Demo(_));
     // A completion takes the cluster from the line that it completes.
     if !matches!(command, Command::Complete(_)) {
-        crate::custom_kinds::use_cluster(global);
+        sampan_session::discovery::use_cluster(global);
     }
     let mut builder = if server {
         tokio::runtime::Builder::new_multi_thread()
@@ -280,9 +211,9 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Snapshot(args) => done(commands::snapshot::run(args, global).await),
         Command::Doctor(args) => doctor::run(&args),
         Command::Config(args) => done(commands::config::run(args, global).await),
-        Command::Completion(args) => done(commands::version::completion(&args)),
-        Command::Complete(args) => done(commands::complete::run(args).await),
-        Command::Manual(args) => done(commands::manual::run(&args)),
+        Command::Completion(args) => done(commands::version::completion(&args, &self::command())),
+        Command::Complete(args) => done(commands::complete::run(args, &self::command()).await),
+        Command::Manual(args) => done(commands::manual::run(&args, self::command())),
         Command::ApiResources(args) => done(commands::version::api_resources(&args)),
         Command::ApiVersions(args) => Ok(commands::api_versions::run(&args)),
         Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
@@ -328,79 +259,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
             done(global.run_and_update_servers(command).await)
         }
         Command::Wasm(args) => Ok(commands::wasm::run(&args)),
-        Command::Compile(args) => Ok(commands::compile::run(&args)),
-    }
-}
-
-impl Global {
-    /// Address and credentials of the cluster that the flags select.
-    ///
-    /// # Errors
-    /// If the config file cannot be read, or has no such context.
-    pub fn access(&self) -> Result<Access> {
-        let mut access = Contexts::load(&contexts::path(self.config.as_deref())?)?.access(self.context.as_deref())?;
-        if let Some(server) = &self.server {
-            access.server = if server.contains("://") {
-                server.clone()
-            } else {
-                format!("https://{server}")
-            };
-        }
-        Ok(access)
-    }
-
-    /// Opens a session with the cluster that the flags select. Warns if the context's certificate expires soon.
-    ///
-    /// # Errors
-    /// As [`Global::access`], if the context's certificates are invalid, or if a server is too old for `--as`.
-    pub fn session(&self) -> Result<Session> {
-        let access = self.access()?;
-        let mut session = Session::open(&access, self.request_timeout)?;
-        self.impersonation.check_servers(&access, self.request_timeout)?;
-        session.impersonation = self.impersonation.clone();
-        if let Some(warning) = session.certificate().warning(jiff::Timestamp::now()) {
-            terminal::warn(&warning);
-        }
-        if let Some(namespace) = self.given_namespace() {
-            namespace.clone_into(&mut session.namespace);
-            session.namespace_given = true;
-        }
-        Ok(session)
-    }
-
-    /// Returns the namespace of the command line. As in kubectl, an empty one counts as none: requests without a namespace
-    /// are about all of them, and `delete pods --all -n "$TEAM"` must not be one if the variable is empty.
-    pub fn given_namespace(&self) -> Option<&str> {
-        self.namespace.as_deref().filter(|namespace| !namespace.is_empty())
-    }
-
-    /// Runs a command about the servers, and then stores their addresses.
-    async fn run_and_update_servers(&self, command: impl AsyncFnOnce(&Session) -> Result<()>) -> Result<()> {
-        let session = self.session()?;
-        command(&session).await?;
-        self.update_servers(&session).await;
-        Ok(())
-    }
-
-    /// Writes the addresses of all servers into the context, so that later commands can fail over. Errors are only
-    /// logged.
-    async fn update_servers(&self, session: &Session) {
-        let learned = async {
-            let members = commands::status::ask(session).await?.members;
-            let servers: Vec<String> = members.into_iter().map(|member| member.address).collect();
-            let path = contexts::path(self.config.as_deref())?;
-            let mut contexts = Contexts::load(&path)?;
-            if contexts.update_servers(session.context(), &servers) {
-                contexts.save(&path)
-            } else {
-                Ok(())
-            }
-        };
-        if self.server.is_none()
-            && let Err(error) = learned.await
-        {
-            tracing::debug!(%error, "cannot write the servers' addresses into the context");
-        }
+        Command::Compile(args) => Ok(sampan_daemon::compile::run(&args)),
     }
 }
 

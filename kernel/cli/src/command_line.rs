@@ -1,21 +1,65 @@
-//! Parses the command line, and reports errors in it.
+//! The entry of the binary: parses the command line, reports errors in it, and sets the exit code.
 use crate::{
     cli::{self, Cli, Command},
-    commands::{diff, unsupported},
-    terminal,
-    up::config_file::ConfigFile,
+    commands::{diff, unsupported, wasm},
 };
+use anyhow::Context;
 use clap::{
     ArgMatches, FromArgMatches,
     error::{ContextKind, ErrorKind},
 };
-use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+use sampan_daemon::{compile, up::config_file::ConfigFile};
+use sampan_output::terminal;
+use sampan_session::failure;
+use std::{ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
+
+/// Parses the command line and runs the command.
+pub fn main() -> ExitCode {
+    let words: Vec<_> = std::env::args_os().collect();
+    if let Some(args) = wasm::WasmArgs::of_node(&words) {
+        return wasm::run(&args);
+    }
+    let cli = match parse(words) {
+        Ok(cli) => cli,
+        Err(error) => return refuse(&error),
+    };
+    // These commands must outlive the reader of their output.
+    let outlives_reader = matches!(
+        cli.command,
+        Command::Up(_) | Command::Join(_) | Command::Demo(_) | Command::Wasm(_) | Command::Compile(_)
+    );
+    let failed = match cli.command {
+        Command::Diff(_) => diff::FAILED,
+        _ => 1,
+    };
+    if !outlives_reader {
+        terminal::restore_sigpipe();
+        terminal::end_if_stdout_fails(failed);
+    }
+    let result = match cli.command {
+        Command::Wasm(args) => return wasm::run(&args),
+        Command::Compile(args) => return compile::run(&args),
+        command => cli::run(command, &cli.global),
+    };
+    let code = result.unwrap_or_else(|error| {
+        failure::print_error(&error);
+        ExitCode::FAILURE
+    });
+    // stdout buffers the output after the last line break.
+    match std::io::stdout().flush().context("cannot write to stdout") {
+        Err(error) if !outlives_reader => {
+            failure::print_error(&error);
+            ExitCode::from(failed)
+        }
+        _ => code,
+    }
+}
 
 /// Parses arguments, the program first. `up` and `join` also get the flags of their configuration file.
 ///
 /// # Errors
 /// The first mistake, or the help or the version if the arguments ask for it.
-pub fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
+fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut all = matches(&mut args)?;
     if let Some(("up" | "join", given)) = all.subcommand()
         && let Some(path) = given.get_one::<PathBuf>("config_file")
@@ -60,7 +104,7 @@ fn switch(args: &[OsString], error: &clap::Error) -> Option<(usize, String, bool
 }
 
 /// Prints an error in the arguments, or the help that they ask for, and returns the exit code.
-pub fn refuse(error: &clap::Error) -> ExitCode {
+fn refuse(error: &clap::Error) -> ExitCode {
     let args = std::env::args_os().skip(1);
     let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     let root = cli::command();

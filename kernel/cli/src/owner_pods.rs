@@ -1,12 +1,12 @@
 //! Pods and ports of workloads and Services.
 use crate::{
-    doc::{Doc, list},
     print::columns,
-    session::Session,
     targets::{self, Scope},
 };
 use anyhow::{Result, bail};
 use sampan_api::LabelSelector;
+use sampan_manifests::doc::{Doc, list};
+use sampan_session::Session;
 use serde_json::Value;
 
 /// Returns the pods of an object, ready ones first.

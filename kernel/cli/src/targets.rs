@@ -1,13 +1,12 @@
 //! Resource arguments of commands: `pods`, `po,deploy`, `deploy/web`, `pod a b`, `-l app=web`, `-f file`.
-use crate::{
-    custom_kinds,
-    doc::Doc,
-    failure,
-    manifest::{Files, Manifest},
-    session::Session,
-};
 use anyhow::{Result, anyhow, bail};
 use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, rpc};
+use sampan_manifests::{
+    custom_kinds,
+    doc::Doc,
+    manifest::{Files, Manifest},
+};
+use sampan_session::{Session, failure};
 use serde_json::{Map, Value};
 
 /// Kinds that `all` stands for.

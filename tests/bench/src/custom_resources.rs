@@ -42,7 +42,7 @@ pub async fn run() -> Result<Vec<Figure>> {
     for number in 1..=DEFINITIONS {
         let (created, elapsed) = create(definition(number)).await?;
         ensure!(
-            sampan_cli::doc::condition(&created, "Established")["status"] == "True",
+            sampan_manifests::doc::condition(&created, "Established")["status"] == "True",
             "not established: {created}"
         );
         established.push(elapsed);

@@ -6,10 +6,7 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use sampan_api::rpc::Selection;
-use sampan_cli::{
-    contexts::Contexts,
-    session::{Session, WatchEvent, WriteOptions},
-};
+use sampan_session::{Session, WatchEvent, WriteOptions, contexts::Contexts};
 use serde_json::json;
 use std::{
     fs,

@@ -6,10 +6,8 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt};
-use sampan_cli::{
-    session::{Session, WriteOptions},
-    up::{Cluster, Settings},
-};
+use sampan_daemon::up::{Cluster, Settings};
+use sampan_session::{Session, WriteOptions};
 use serde_json::{Value, json};
 use std::{
     fs,

@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use sampan_api::{Key, Operation, Plan, Write};
-use sampan_cli::session::Session;
+use sampan_session::Session;
 use serde_json::{Value, json};
 use std::{
     io::{Read, Write as _},

@@ -3,11 +3,9 @@
 use crate::figure::{Figure, beside, missing, percentile};
 use anyhow::{Context, Result, bail, ensure};
 use sampan_api::rpc::Selection;
-use sampan_cli::{
-    session::{Session, WatchEvent, WriteOptions},
-    up::{Cluster, Settings},
-};
 use sampan_container::{BuildConfig, BuildSource, Reference, build_archive};
+use sampan_daemon::up::{Cluster, Settings};
+use sampan_session::{Session, WatchEvent, WriteOptions};
 use sampan_shim::{Client, ContainerSpec, DEFAULT_CAPABILITIES, Limits, PodSpec, Request, Rootfs, launch};
 use serde_json::{Value, json};
 use std::{
@@ -265,7 +263,7 @@ async fn measure_applies(cluster: &Cluster, home: &Path) -> Result<Vec<f64>> {
     Ok(samples)
 }
 
-pub async fn until_runs(watcher: &mut sampan_cli::session::Watcher, name: &str) -> Result<()> {
+pub async fn until_runs(watcher: &mut sampan_session::Watcher, name: &str) -> Result<()> {
     loop {
         match watcher.next().await? {
             WatchEvent::Added(pod) | WatchEvent::Modified(pod) if pod.value["metadata"]["name"] == name => {

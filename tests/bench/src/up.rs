@@ -1,7 +1,7 @@
 //! Benchmark of the time from an empty directory to a ready single-node cluster, in this process.
 use crate::figure::{Figure, missing, percentile};
 use anyhow::Result;
-use sampan_cli::up::{Cluster, Settings};
+use sampan_daemon::up::{Cluster, Settings};
 use std::time::Instant;
 
 const RUNS: usize = 9;

@@ -14,7 +14,9 @@ pub fn run(_: &ApiVersionsArgs) -> ExitCode {
 
 /// Returns the versions of all kinds, sorted.
 fn versions() -> BTreeSet<&'static str> {
-    let custom = crate::custom_kinds::served_or_warn().iter().map(|kind| &kind.info);
+    let custom = sampan_manifests::custom_kinds::served_or_warn()
+        .iter()
+        .map(|kind| &kind.info);
     kinds::all().iter().chain(custom).map(|kind| kind.api_version).collect()
 }
 

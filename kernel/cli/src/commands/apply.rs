@@ -6,19 +6,21 @@ mod server_side;
 pub use server_side::ServerSideArgs;
 
 use super::write_args::{Validate, WriteArgs, word};
-use crate::{
-    custom_kinds,
-    doc::{Doc, text_map},
-    failure::{self, ErrorTracker},
-    kustomize,
-    manifest::{Files, Manifest},
-    session::{Session, WriteOptions, Written},
-    targets, terminal,
-};
+use crate::targets;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use prune::Pruning;
 use sampan_api::{Key, LabelSelector, Reason, rpc::write_response::Outcome};
+use sampan_manifests::{
+    custom_kinds,
+    doc::{Doc, text_map},
+    manifest::{Files, Manifest},
+};
+use sampan_output::terminal;
+use sampan_session::{
+    Session, WriteOptions, Written,
+    failure::{self, ErrorTracker},
+};
 use std::{collections::BTreeSet, path::PathBuf};
 
 const APPLY_EXAMPLES: &str = "Examples:
@@ -99,7 +101,7 @@ pub fn read_files(files: &Files) -> Result<Vec<Manifest>> {
     if files.filename.is_empty() {
         bail!("must specify one of -f FILE, -f DIRECTORY or -f - for stdin");
     }
-    files.read()
+    Ok(files.read()?)
 }
 
 /// Selects manifests by their labels, and separates those of unknown kinds. The others get their namespaces.
@@ -130,7 +132,7 @@ pub fn sort(mut manifests: Vec<Manifest>, selector: Option<&str>, session: &Sess
         let mut doc = match manifest.doc() {
             Ok(doc) => doc,
             Err(error) => {
-                sorted.unknown.push(error);
+                sorted.unknown.push(error.into());
                 continue;
             }
         };
@@ -169,7 +171,7 @@ pub fn conclude(
             let doc = written.object.as_ref().unwrap_or(&ready.doc);
             errors.note(write_flags.print_result(doc, done.unwrap_or(word(written.outcome))));
         }
-        Err(error) => errors.fail(&ready.manifest.locate_any(error)),
+        Err(error) => errors.fail(&failure::locate(&ready.manifest, error)),
     }
 }
 
@@ -191,7 +193,7 @@ pub async fn run(args: ApplyArgs, session: &Session) -> Result<()> {
         None
     };
     let manifests = match &args.kustomize {
-        Some(directory) => kustomize::build(directory)?,
+        Some(directory) => sampan_kustomize::build(directory)?,
         None => read_files(&args.files)?,
     };
     let sorted = sort(manifests, args.selector.as_deref(), session)?;

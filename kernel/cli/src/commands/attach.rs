@@ -1,16 +1,17 @@
 //! `attach`: connects to the first process of a container. `run` and `debug` do the same with their new containers.
 use crate::{
-    doc::{Doc, at, number, text},
-    failure,
-    manifest::Files,
     print::age,
     remote::{Connection, DetachKeys, End, Streams, pods},
-    session::Session,
-    terminal,
 };
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{Reason, rpc};
+use sampan_manifests::{
+    doc::{Doc, at, number, text},
+    manifest::Files,
+};
+use sampan_output::terminal;
+use sampan_session::{Session, failure};
 use serde_json::{Value, json};
 use std::{io::Write, process::ExitCode, time::Duration};
 

@@ -1,21 +1,18 @@
 //! `auth`: asks the servers who the user is, and what the user may do.
-use crate::{
-    commands::version::print,
-    doc::{entries, list, plain},
-    failure,
-    print::{Format, Table},
-    session::Session,
-    targets, terminal,
-};
+use crate::{commands::version::print, print::Format, targets};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::{
     Key, Reason,
-    rbac::{ALL, Action, ResourceAction, Rule},
+    rbac::{ALL, ResourceAction},
     rpc,
 };
+use sampan_describe::{RULE_HEADERS, bracketed, rule_rows};
+use sampan_manifests::doc::{entries, list, plain};
+use sampan_output::{Table, terminal};
+use sampan_session::{Session, failure};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, process::ExitCode};
+use std::process::ExitCode;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  sampan auth whoami\n  sampan auth can-i delete pods")]
@@ -36,9 +33,6 @@ enum AuthCommand {
     /// Check whether an action is allowed; the exit code is 1 if it is not
     CanI(CanIArgs),
 }
-
-/// The headers of [`rule_rows`].
-pub const RULE_HEADERS: [&str; 4] = ["Resources", "Non-Resource URLs", "Resource Names", "Verbs"];
 
 const CAN_I_EXAMPLES: &str = "Examples:
   sampan auth can-i create deployments
@@ -86,10 +80,7 @@ async fn review(review: &Value, session: &Session) -> Result<Value> {
         json: review.to_string().into(),
         ..rpc::CreateRequest::default()
     };
-    let answer = session
-        .retry(|| async { session.objects().create(request.clone()).await })
-        .await?;
-    Ok(serde_json::from_slice(&answer.object.unwrap_or_default().json)?)
+    session.evaluate(request).await
 }
 
 async fn whoami(output: Option<&Format>, session: &Session) -> Result<()> {
@@ -115,13 +106,6 @@ async fn whoami(output: Option<&Format>, session: &Session) -> Result<()> {
         }
         table.to_text(true)
     })
-}
-
-fn bracketed(words: impl IntoIterator<Item = impl Into<String>>) -> String {
-    format!(
-        "[{}]",
-        Vec::<String>::from_iter(words.into_iter().map(Into::into)).join(" ")
-    )
 }
 
 /// Returns the full name of a resource, and whether it has namespaces. Roles may name resources that the cluster lacks, such as
@@ -194,31 +178,4 @@ async fn list_rules(session: &Session) -> Result<()> {
     }
     print!("{}", table.to_text(true));
     Ok(())
-}
-
-/// Returns a row for each resource, named object and path in some rules, with all its verbs.
-pub fn rule_rows<'a>(rules: impl Iterator<Item = &'a Value>) -> Vec<Vec<String>> {
-    let rules: Vec<Rule> = rules
-        .filter_map(|rule| serde_json::from_value(rule.clone()).ok())
-        .collect();
-    let mut verbs: BTreeMap<(&str, String, &str), Vec<&str>> = BTreeMap::new();
-    for action in rules.iter().flat_map(Rule::actions) {
-        let (target, verb) = match action {
-            Action::Path { verb, path } => ((path, String::new(), ""), verb),
-            Action::Resource(on) if on.subresource.is_empty() => (("", on.full_resource(), on.name), on.verb),
-            Action::Resource(on) => (
-                ("", format!("{}/{}", on.full_resource(), on.subresource), on.name),
-                on.verb,
-            ),
-        };
-        let known = verbs.entry(target).or_default();
-        if !known.contains(&verb) {
-            known.push(verb);
-        }
-    }
-    let rows = verbs.into_iter();
-    rows.map(|((path, resource, name), verbs)| {
-        vec![resource, format!("[{path}]"), format!("[{name}]"), bracketed(verbs)]
-    })
-    .collect()
 }

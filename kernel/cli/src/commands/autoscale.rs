@@ -1,15 +1,10 @@
 //! `autoscale`: creates a HorizontalPodAutoscaler for a workload.
 use super::{create, write_args::WriteArgs};
-use crate::{
-    doc::Doc,
-    failure::ErrorTracker,
-    manifest::Files,
-    session::{Session, WriteOptions},
-    targets::TargetArgs,
-};
 use anyhow::{Result, bail};
 use clap::{Args, value_parser};
 use sampan_api::{quantity, validate::autoscaling::SCALABLE};
+use sampan_manifests::{doc::Doc, manifest::Files};
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "Examples:
@@ -60,19 +55,12 @@ pub async fn run(args: AutoscaleArgs, session: &Session) -> Result<()> {
     if let Some(min) = flags.min.filter(|min| *min > flags.max) {
         bail!("--max={} is less than --min={min}", flags.max);
     }
-    let which = TargetArgs {
-        args: args.args,
-        files: args.files,
-        selector: None,
-    };
-    let mut errors = ErrorTracker::default();
-    for doc in which.objects(session, &which.scope(false), false, &mut errors).await? {
-        errors.note(autoscale(&doc, flags, &args.write_flags, session).await);
-    }
-    errors.finish()
+    let derive = |doc: &Doc| autoscaler(doc, flags);
+    create::derived(args.args, args.files, &args.write_flags, "autoscaled", session, derive).await
 }
 
-async fn autoscale(doc: &Doc, flags: &AutoscalerFlags, write_flags: &WriteArgs, session: &Session) -> Result<()> {
+/// Returns the manifest of the autoscaler.
+fn autoscaler(doc: &Doc, flags: &AutoscalerFlags) -> Result<Value> {
     if !SCALABLE.contains(&doc.kind.kind) {
         bail!(
             "cannot autoscale {}: expected one of {}",
@@ -98,13 +86,10 @@ async fn autoscale(doc: &Doc, flags: &AutoscalerFlags, write_flags: &WriteArgs, 
     if !metrics.is_empty() {
         spec["metrics"] = metrics.into();
     }
-    let manifest = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
-        "metadata": {"name": flags.name.as_deref().unwrap_or(doc.name())}, "spec": spec});
-    let options = WriteOptions {
-        dry_run: write_flags.on_server(),
-        ..WriteOptions::default()
-    };
-    create::create(manifest, doc.namespace(), options, write_flags, "autoscaled", session).await
+    Ok(
+        json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        "metadata": {"name": flags.name.as_deref().unwrap_or(doc.name())}, "spec": spec}),
+    )
 }
 
 /// Parses the target of a metric. `unit` is that of a plain number.

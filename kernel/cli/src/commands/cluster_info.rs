@@ -1,12 +1,9 @@
 //! `cluster-info`: the addresses of the servers, and of Services that are part of the cluster.
-use super::status;
-use crate::{
-    doc::{Doc, list},
-    session::Session,
-};
 use anyhow::Result;
 use clap::Args;
 use sampan_api::rpc;
+use sampan_manifests::doc::{Doc, list};
+use sampan_session::Session;
 use std::net::{IpAddr, SocketAddr};
 
 /// Label of Services that are part of the cluster, as in Kubernetes.
@@ -17,7 +14,7 @@ const CLUSTER_SERVICE: &str = "kubernetes.io/cluster-service=true";
 pub struct ClusterInfoArgs {}
 
 pub async fn run(_: ClusterInfoArgs, session: &Session) -> Result<()> {
-    let members = status::ask(session).await?.members;
+    let members = session.status().await?.members;
     for member in members.iter().filter(|member| member.away.is_empty()) {
         println!("Sampan control plane is running at https://{}", member.address);
     }

@@ -2,16 +2,16 @@
 //! of `sampan completion` call it, and complete everything else themselves.
 mod line;
 
-use crate::{
-    cli::{self, Global},
-    contexts::{self, Contexts},
-    targets,
-};
+use crate::targets;
 use anyhow::Result;
 use clap::{Args, Parser};
 use clap_complete::Shell;
 use line::{Line, Wanted};
 use sampan_api::{kinds, rpc};
+use sampan_session::{
+    Global,
+    contexts::{self, Contexts},
+};
 
 /// Maximum number of names. A shell asks before it shows more than that.
 const MAX_NAMES: u32 = 500;
@@ -63,8 +63,7 @@ pub struct CompleteArgs {
 }
 
 /// Returns the completion script for a shell.
-pub fn script(shell: Shell) -> String {
-    let all = cli::command();
+pub fn script(shell: Shell, all: &clap::Command) -> String {
     // clap would offer hidden commands, too.
     let offered = all.get_subcommands().filter(|command| !command.is_hide_set());
     let mut offered = clap::Command::new("sampan")
@@ -94,8 +93,8 @@ fn add_values(shell: Shell, script: &str) -> String {
 ///
 /// # Errors
 /// If no server answers in time. The scripts ignore it.
-pub async fn run(args: CompleteArgs) -> Result<()> {
-    let Some(line) = Line::read(&cli::command(), &args.words) else {
+pub async fn run(args: CompleteArgs, root: &clap::Command) -> Result<()> {
+    let Some(line) = Line::read(root, &args.words) else {
         return Ok(());
     };
     let start = format!("{}{}", line.prefix, line.word);
@@ -117,7 +116,7 @@ struct Flags {
 async fn values(line: &Line) -> Result<Vec<String>> {
     let flags = std::iter::once("sampan").chain([TIMEOUT]);
     let global = Flags::try_parse_from(flags.chain(line.flags.iter().map(String::as_str)))?.global;
-    crate::custom_kinds::use_cluster(&global);
+    sampan_session::discovery::use_cluster(&global);
     Ok(match &line.wanted {
         Wanted::Types => kinds::all().iter().map(|kind| kind.plural.to_owned()).collect(),
         Wanted::Contexts => {
@@ -148,22 +147,22 @@ mod tests {
 
     #[test]
     fn scripts_ask_for_values_first() {
-        let bash = script(Shell::Bash);
+        let bash = script(Shell::Bash, &crate::cli::command());
         assert!(
             bash.starts_with("_sampan() {\n")
                 && bash.ends_with("complete -F _sampan_values -o bashdefault -o default sampan\n")
         );
-        let zsh = script(Shell::Zsh);
+        let zsh = script(Shell::Zsh, &crate::cli::command());
         let count = |text: &str| zsh.matches(text).count();
         assert_eq!((count("\n_sampan() {\n"), count("\n_sampan_words() {\n")), (1, 1));
-        assert!(script(Shell::Fish).contains("__complete"));
-        assert!(!script(Shell::Elvish).contains("__sampan"));
+        assert!(script(Shell::Fish, &crate::cli::command()).contains("__complete"));
+        assert!(!script(Shell::Elvish, &crate::cli::command()).contains("__sampan"));
     }
 
     #[test]
     fn hidden_commands_are_not_offered() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::Elvish] {
-            let script = script(shell);
+            let script = script(shell, &crate::cli::command());
             assert!(script.contains("cluster-info") && !script.contains("__wasm"), "{shell}");
         }
     }

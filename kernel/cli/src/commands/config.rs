@@ -1,13 +1,14 @@
 //! `config`: views and modifies the config file, with kubectl's subcommands.
 mod kubeconfig;
 
-use crate::{
-    cli::Global,
-    contexts::{self, Context, Contexts, NamedContext},
-    print::{Table, yaml},
-};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
+use sampan_manifests::yaml;
+use sampan_output::Table;
+use sampan_session::{
+    Global,
+    contexts::{self, Context, Contexts, NamedContext},
+};
 use serde_json::Value;
 
 const EXAMPLES: &str = "Examples:
@@ -177,7 +178,7 @@ fn table(contexts: &Contexts) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::contexts::Access;
+    use sampan_session::contexts::Access;
 
     #[test]
     fn keys_are_shown_only_raw() {

@@ -1,13 +1,10 @@
 //! `cordon` and `uncordon`.
 use super::write_args::{DryRun, WriteArgs};
-use crate::{
-    doc::Doc,
-    failure::ErrorTracker,
-    session::Session,
-    targets::{self, Scope, kind},
-};
+use crate::targets::{self, Scope, kind};
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::doc::Doc;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "Examples:

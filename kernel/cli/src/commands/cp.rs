@@ -2,15 +2,14 @@
 mod unpack;
 
 use crate::{
-    doc::{Doc, text},
-    failure,
     remote::{self, End, Streams, pods},
-    session::Session,
     targets,
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::Reason;
+use sampan_manifests::doc::{Doc, text};
+use sampan_session::{Session, failure};
 use std::{
     io::{self, BufWriter, Write},
     os::unix::net::UnixStream,

@@ -3,17 +3,17 @@ mod copy;
 mod profile;
 
 use super::{attach::NewContainerArgs, run};
-use crate::{
-    doc::{Doc, list},
-    manifest::Files,
-    remote::pods,
-    session::Session,
-    terminal,
-};
+use crate::remote::pods;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use profile::ProfileArgs;
 use sampan_api::rpc;
+use sampan_manifests::{
+    doc::{Doc, list},
+    manifest::Files,
+};
+use sampan_output::terminal;
+use sampan_session::Session;
 use serde_json::{Value, json};
 use std::{io::IsTerminal, process::ExitCode, time::Duration};
 

@@ -1,18 +1,18 @@
 //! `delete`: deletes objects, and waits until they are gone.
 use super::write_args::DryRun;
 use crate::{
-    doc::{Doc, typed},
-    failure::{self, ErrorTracker},
-    kustomize,
     print::age,
-    progress,
-    session::{Session, WatchEvent},
     targets::{self, Scope, Target, TargetArgs},
-    terminal,
 };
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{self, write_response::Outcome};
+use sampan_manifests::doc::{Doc, typed};
+use sampan_output::{progress, terminal};
+use sampan_session::{
+    Session, WatchEvent,
+    failure::{self, ErrorTracker},
+};
 use std::{path::PathBuf, time::Duration};
 
 const EXAMPLES: &str = "Examples:
@@ -92,7 +92,7 @@ pub async fn run(args: DeleteArgs, session: &Session) -> Result<()> {
     let (targets, unknown) = args.targets(session)?;
     let mut docs = objects(&args, targets, session, &scope, &mut errors).await?;
     // Definitions go last: deleting one deletes its objects, whose own deletion would then fail.
-    docs.sort_by_key(|doc| crate::custom_kinds::is_definition(&doc.value));
+    docs.sort_by_key(|doc| sampan_manifests::custom_kinds::is_definition(&doc.value));
     if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.built_in_kind() == "Pod") {
         terminal::warn(
             "Immediate deletion does not wait for confirmation that the running resource has been terminated. \
@@ -170,7 +170,7 @@ impl DeleteArgs {
     /// Returns the targets with their namespaces, and an error for each manifest of an unknown kind.
     fn targets(&self, session: &Session) -> Result<(Vec<NamespacedTarget>, Vec<anyhow::Error>)> {
         let manifests = match &self.kustomize {
-            Some(directory) => kustomize::build(directory)?,
+            Some(directory) => sampan_kustomize::build(directory)?,
             None if self.which.files.filename.is_empty() || !self.which.args.is_empty() => {
                 return Ok((self.which.targets(session)?, Vec::new()));
             }
@@ -181,7 +181,7 @@ impl DeleteArgs {
             let doc = match manifest.doc() {
                 Ok(doc) => doc,
                 Err(error) => {
-                    unknown.push(error);
+                    unknown.push(error.into());
                     continue;
                 }
             };
@@ -256,13 +256,7 @@ impl DeleteArgs {
 /// # Errors
 /// If the server cannot be reached.
 pub async fn until_gone(doc: &Doc, session: &Session) -> Result<()> {
-    let selection = rpc::Selection {
-        resource: doc.kind.resource.to_owned(),
-        namespace: doc.namespace().to_owned(),
-        field_selector: format!("metadata.name={}", doc.name()),
-        ..rpc::Selection::default()
-    };
-    let mut watcher = session.watch(selection, 0);
+    let mut watcher = session.watch_object(&doc.key(), 0);
     let mut there = false;
     loop {
         match watcher.next().await? {

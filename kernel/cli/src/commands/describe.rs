@@ -1,14 +1,17 @@
 //! `describe`: shows objects in detail, with their events.
 use crate::{
-    describe::{self, Related},
-    doc::Doc,
-    failure::{self, ErrorTracker},
     print::Moment,
-    session::Session,
     targets::{self, Scope, TargetArgs},
 };
 use anyhow::Result;
 use clap::Args;
+use sampan_api::rpc;
+use sampan_describe::Related;
+use sampan_manifests::doc::{Doc, list};
+use sampan_session::{
+    Session,
+    failure::{self, ErrorTracker},
+};
 
 const EXAMPLES: &str = "Examples:
   sampan describe deploy/web
@@ -62,8 +65,71 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
         if index > 0 {
             println!("\n");
         }
-        let related = Related::of(doc, args.show_events, session).await?;
-        print!("{}", describe::describe(doc, &related, Moment::now()));
+        let related = related(doc, args.show_events, session).await?;
+        print!("{}", sampan_describe::describe(doc, &related, Moment::now()));
     }
     errors.finish()
+}
+
+/// Gets the related objects of an object.
+///
+/// # Errors
+/// If a request fails.
+pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Related> {
+    let mut related = Related::default();
+    let all = |resource: &str, fields: String| rpc::Selection {
+        resource: resource.to_owned(),
+        namespace: doc.namespace().to_owned(),
+        field_selector: fields,
+        ..rpc::Selection::default()
+    };
+    let owned = |other: &Doc| {
+        list(&other.value, "/metadata/ownerReferences")
+            .iter()
+            .any(|o| o["uid"] == doc.uid())
+    };
+    match doc.built_in_kind() {
+        "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
+            related.pods = session.list(&all("pods", String::new())).await?.objects;
+            related.pods.retain(owned);
+        }
+        "Deployment" => {
+            related.sets = session.list(&all("replicasets.apps", String::new())).await?.objects;
+            related.sets.retain(owned);
+        }
+        "Service" | "Ingress" => {
+            let mut slices = all("endpointslices.discovery.k8s.io", String::new());
+            if doc.kind.kind == "Service" {
+                slices.label_selector = format!("kubernetes.io/service-name={}", doc.name());
+            } else {
+                related.services = session.list(&all("services", String::new())).await?.objects;
+            }
+            related.slices = session.list(&slices).await?.objects;
+        }
+        "PersistentVolumeClaim" => {
+            related.pods = session
+                .list(&all("pods", "spec.hasClaims=true".to_owned()))
+                .await?
+                .objects
+        }
+        "Node" => {
+            related.pods = session
+                .list(&all("pods", format!("spec.nodeName={}", doc.name())))
+                .await?
+                .objects
+        }
+        _ => {}
+    }
+    if events {
+        let mut found = session
+            .list(&super::events::selection(doc.kind, doc.namespace(), doc.name()))
+            .await?
+            .objects;
+        // Excludes events of earlier objects with the same name.
+        found.retain(|event| {
+            matches!(event.text("/involvedObject/uid"), "") || event.text("/involvedObject/uid") == doc.uid()
+        });
+        related.events = Some(found);
+    }
+    Ok(related)
 }

@@ -1,15 +1,15 @@
 //! `drain`: cordons a node, evicts its pods as their disruption budgets allow, and waits until they are gone.
 use super::{cordon, delete::until_gone, write_args::DryRun};
-use crate::{
-    doc::{Doc, list},
-    failure::{self, AlreadyReported, ErrorTracker},
-    print::age,
-    session::Session,
-    terminal,
-};
+use crate::print::age;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{Reason, rpc};
+use sampan_manifests::doc::{Doc, list};
+use sampan_output::terminal;
+use sampan_session::{
+    Session,
+    failure::{self, AlreadyReported, ErrorTracker},
+};
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:

@@ -1,16 +1,14 @@
 //! `edit`: opens objects in the user's editor. If the server rejects a change, the file is reopened with the errors as
 //! comments.
 use super::write_args::{Validate, WriteArgs};
-use crate::{
-    doc::Doc,
-    failure::{self, ErrorTracker},
-    manifest,
-    print::yaml,
-    session::Session,
-    targets::TargetArgs,
-};
+use crate::targets::TargetArgs;
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use sampan_manifests::{doc::Doc, manifest, yaml};
+use sampan_session::{
+    Session,
+    failure::{self, ErrorTracker},
+};
 use serde_json::{Value, json};
 use std::{io::Write, path::Path, process::Command};
 

@@ -1,17 +1,18 @@
 //! `events`: lists events, oldest first, and watches for new ones.
 use crate::{
-    doc::Doc,
     print::{
         Format, Moment,
         columns::{self, chronology},
-        table::{self, Table, TableOptions},
+        table::{self, TableOptions},
     },
-    session::{Session, WatchEvent},
-    targets, terminal,
+    targets,
 };
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::rpc;
+use sampan_manifests::doc::Doc;
+use sampan_output::{Table, terminal};
+use sampan_session::{Session, WatchEvent};
 
 const EXAMPLES: &str = "Examples:
   sampan events

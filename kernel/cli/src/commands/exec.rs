@@ -1,14 +1,11 @@
 //! `exec`: runs a command in a container.
 use super::attach::SessionArgs;
-use crate::{
-    doc::text,
-    manifest::Files,
-    remote::{self, End, Streams, pods},
-    session::Session,
-    terminal,
-};
+use crate::remote::{self, End, Streams, pods};
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::{doc::text, manifest::Files};
+use sampan_output::terminal;
+use sampan_session::Session;
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "Examples:

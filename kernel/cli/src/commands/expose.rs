@@ -1,14 +1,13 @@
 //! `expose`: creates a Service for the pods of a deployment, a replica set, a pod or another Service.
 use super::{create, write_args::WriteArgs};
-use crate::{
-    doc::{Doc, list},
-    failure::ErrorTracker,
-    manifest::Files,
-    session::{Session, WriteOptions},
-    targets::{self, TargetArgs},
-};
+use crate::targets;
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::{
+    doc::{Doc, list},
+    manifest::Files,
+};
+use sampan_session::Session;
 use serde_json::{Map, Value, json};
 
 const EXAMPLES: &str = "Examples:
@@ -73,25 +72,8 @@ struct ServiceFlags {
 }
 
 pub async fn run(args: ExposeArgs, session: &Session) -> Result<()> {
-    let which = TargetArgs {
-        args: args.args,
-        files: args.files,
-        selector: None,
-    };
-    let mut errors = ErrorTracker::default();
-    for doc in which.objects(session, &which.scope(false), false, &mut errors).await? {
-        errors.note(expose(&doc, &args.service, &args.write_flags, session).await);
-    }
-    errors.finish()
-}
-
-async fn expose(doc: &Doc, flags: &ServiceFlags, write_flags: &WriteArgs, session: &Session) -> Result<()> {
-    let options = WriteOptions {
-        dry_run: write_flags.on_server(),
-        ..WriteOptions::default()
-    };
-    let service = service(doc, flags)?;
-    create::create(service, doc.namespace(), options, write_flags, "exposed", session).await
+    let derive = |doc: &Doc| service(doc, &args.service);
+    create::derived(args.args, args.files, &args.write_flags, "exposed", session, derive).await
 }
 
 /// Returns the manifest of the Service.

@@ -1,19 +1,18 @@
 //! `get`: lists objects, and watches them with `-w`.
 use crate::{
-    doc::Doc,
-    failure::ErrorTracker,
-    jsonpath,
     print::{
-        Format, Moment, Table,
+        Format, Moment,
         table::{self, TableOptions},
     },
-    session::{Session, WatchEvent},
     targets::{self, Scope, Target, TargetArgs},
-    terminal,
 };
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::KindInfo;
+use sampan_manifests::doc::Doc;
+use sampan_output::{Table, terminal};
+use sampan_printers::jsonpath;
+use sampan_session::{Session, WatchEvent, failure::ErrorTracker};
 use serde_json::Value;
 use std::cmp::Ordering;
 
@@ -101,7 +100,7 @@ pub async fn run(args: GetArgs, session: &Session) -> Result<()> {
             }
             Some(name) => match session.get(&targets::key(target.kind, namespace, name)).await {
                 Ok(doc) => vec![doc],
-                Err(error) if args.ignore_not_found && crate::failure::is_not_found(&error) => Vec::new(),
+                Err(error) if args.ignore_not_found && sampan_session::failure::is_not_found(&error) => Vec::new(),
                 Err(error) => {
                     errors.fail(&error);
                     Vec::new()
@@ -189,7 +188,7 @@ impl GetArgs {
 }
 
 /// Formats a table of objects of one kind.
-pub fn listing(kind: &KindInfo, docs: &[Doc], table_options: &TableOptions, now: Moment) -> String {
+fn listing(kind: &KindInfo, docs: &[Doc], table_options: &TableOptions, now: Moment) -> String {
     let mut table = table::for_kind(kind, table_options);
     for doc in docs {
         table.row(table::cells(doc, "", table_options, now));
@@ -327,6 +326,9 @@ impl Lines {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod table_tests;
 
 #[cfg(test)]
 mod tests {

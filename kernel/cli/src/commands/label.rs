@@ -1,15 +1,14 @@
 //! `label` and `annotate`.
 use super::write_args::WriteArgs;
-use crate::{
-    doc::{Doc, entries, plain},
-    failure::ErrorTracker,
-    manifest::Files,
-    session::Session,
-    targets::TargetArgs,
-    terminal,
-};
+use crate::targets::TargetArgs;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use sampan_manifests::{
+    doc::{Doc, entries, plain},
+    manifest::Files,
+};
+use sampan_output::terminal;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Map, Value, json};
 
 const EXAMPLES: &str = "Examples:

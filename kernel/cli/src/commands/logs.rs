@@ -2,14 +2,10 @@
 mod lines;
 
 use crate::{
-    doc::{Doc, list, text},
-    failure::ErrorTracker,
     owner_pods,
     print::age,
     remote,
-    session::Session,
     targets::{self, Scope},
-    terminal,
 };
 use anyhow::{Result, bail};
 use clap::Args;
@@ -17,6 +13,9 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use lines::{LogWriter, SinceFilter};
 use sampan_api::rpc;
+use sampan_manifests::doc::{Doc, list, text};
+use sampan_output::terminal;
+use sampan_session::{Session, failure::ErrorTracker};
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:

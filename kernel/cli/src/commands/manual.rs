@@ -13,9 +13,9 @@ pub struct ManualArgs {
 ///
 /// # Errors
 /// If the directory cannot be written.
-pub fn run(args: &ManualArgs) -> Result<()> {
+pub fn run(args: &ManualArgs, root: clap::Command) -> Result<()> {
     std::fs::create_dir_all(&args.directory)
-        .and_then(|()| clap_mangen::generate_to(crate::cli::command(), &args.directory))
+        .and_then(|()| clap_mangen::generate_to(root, &args.directory))
         .with_context(|| format!("cannot write to {}", args.directory.display()))
 }
 
@@ -27,9 +27,12 @@ mod tests {
     fn each_visible_command_has_a_page_with_its_flags() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("man1");
-        run(&ManualArgs {
-            directory: directory.clone(),
-        })
+        run(
+            &ManualArgs {
+                directory: directory.clone(),
+            },
+            crate::cli::command(),
+        )
         .unwrap();
         let page = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap_or_default();
         assert!(page("sampan.1").contains(r"sampan\-install(1)"));

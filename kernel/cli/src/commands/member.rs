@@ -2,11 +2,11 @@
 use crate::{
     commands::{status, version},
     print::Format,
-    session::Session,
 };
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use sampan_api::rpc;
+use sampan_session::Session;
 
 const EXAMPLES: &str = "Examples:
   sampan member list -o wide       # also disk usage and versions
@@ -84,7 +84,7 @@ pub async fn run(args: MemberArgs, session: &Session) -> Result<()> {
 }
 
 async fn list(output: Option<&Format>, session: &Session) -> Result<()> {
-    let members = status::ask(session).await?.members;
+    let members = session.status().await?.members;
     let wide = output == Some(&Format::Wide);
     let value = members.iter().map(status::to_json).collect::<Vec<_>>().into();
     let output = output.filter(|output| !output.is_table());

@@ -6,7 +6,6 @@ pub mod auth;
 pub mod autoscale;
 pub mod certificate;
 pub mod cluster_info;
-pub mod compile;
 pub mod complete;
 pub mod config;
 pub mod cordon;

@@ -1,9 +1,11 @@
 //! `patch`: updates fields of an object.
 use super::write_args::WriteArgs;
-use crate::{failure::ErrorTracker, manifest, session::Session, targets::TargetArgs};
-use anyhow::{Context, Result, anyhow, bail};
+use crate::targets::TargetArgs;
+use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{self, write_response::Outcome};
+use sampan_manifests::manifest;
+use sampan_session::{Session, failure::ErrorTracker};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "Examples:
@@ -107,7 +109,7 @@ impl PatchArgs {
             }
             (None, None) => bail!("must specify --patch or --patch-file"),
         };
-        let mut documents = manifest::parse(&text).map_err(|error| anyhow!("{name}:{error}"))?;
+        let mut documents = manifest::parse_file(&name, &text)?;
         let (Some(document), true) = (documents.pop(), documents.is_empty()) else {
             bail!("{name} must contain exactly one document");
         };

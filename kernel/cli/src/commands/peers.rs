@@ -1,11 +1,10 @@
 //! `get peers` and `net peers`: connections between nodes.
-use crate::{
-    print::{Format, Table, age, format::pretty},
-    session::Session,
-    terminal::warn_of,
-};
+use crate::print::{Format, age};
 use anyhow::{Result, bail};
 use sampan_api::rpc::{self, Peer};
+use sampan_manifests::json::pretty;
+use sampan_output::{Table, terminal::warn_of};
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 /// Lists the peers of all nodes.
@@ -18,7 +17,7 @@ pub async fn run(format: &Format, no_headers: bool, session: &Session) -> Result
     peers.sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));
     match format {
         Format::Json => println!("{}", pretty(&list(&peers))),
-        Format::Yaml => print!("{}", crate::print::yaml::to_text(&list(&peers))?),
+        Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&list(&peers))?),
         Format::Table | Format::Wide if peers.is_empty() && answer.problems.is_empty() => {
             eprintln!("No peers found: this is the only node, or the others are not known yet");
         }

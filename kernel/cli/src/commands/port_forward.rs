@@ -1,15 +1,13 @@
 //! `port-forward`: forwards local ports to a pod.
-use crate::{
-    doc::{Doc, list},
-    owner_pods,
-    session::Session,
-    targets, terminal,
-};
+use crate::{owner_pods, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures::StreamExt;
 use rustix::io::Errno;
 use sampan_api::rpc::PortForwardRequest;
+use sampan_manifests::doc::{Doc, list};
+use sampan_output::terminal;
+use sampan_session::Session;
 use serde_json::Value;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -202,7 +200,7 @@ async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Re
         let way = way.clone();
         tokio::spawn(async move {
             if let Err(error) = carry(stream, port, &way).await {
-                crate::failure::print_error(&error);
+                sampan_session::failure::print_error(&error);
             }
         });
     }

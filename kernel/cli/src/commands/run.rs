@@ -5,18 +5,20 @@ use super::{
     write_args::{DryRun, WriteArgs},
 };
 use crate::{
-    cli::Global,
-    doc::{Doc, text},
-    failure::{self, ErrorTracker},
     print::age,
     remote::{End, Interrupts, pods},
-    session::{Session, WriteOptions},
-    targets, terminal,
+    targets,
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_api::rpc::{self, PatchType};
-use sampan_server::api_server::merge::Patch;
+use sampan_manifests::doc::{Doc, text};
+use sampan_output::terminal;
+use sampan_patch::Patch;
+use sampan_session::{
+    Global, Session, WriteOptions,
+    failure::{self, ErrorTracker},
+};
 use serde_json::{Value, json};
 use std::{io, process::ExitCode, time::Duration};
 use tokio::signal::unix::{self, SignalKind};

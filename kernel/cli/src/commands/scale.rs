@@ -1,9 +1,11 @@
 //! `scale`: sets the number of replicas.
 use super::write_args::WriteArgs;
-use crate::{doc::Doc, failure::ErrorTracker, session::Session, targets::TargetArgs};
+use crate::targets::TargetArgs;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use sampan_api::rpc;
+use sampan_manifests::doc::Doc;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::json;
 
 const EXAMPLES: &str = "Examples:
@@ -70,7 +72,7 @@ pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
         .objects(session, &args.which.scope(false), args.all, &mut errors)
         .await?
     {
-        if crate::custom_kinds::is_custom(doc.kind) {
+        if sampan_manifests::custom_kinds::is_custom(doc.kind) {
             errors.note(scale_custom(&args, &doc, session).await);
             continue;
         }

@@ -1,17 +1,18 @@
 //! `snapshot`: saves the cluster's state to a file, inspects such files, and restores them as a new cluster.
 use super::version;
-use crate::{
-    atomic_file::AtomicFile,
-    cli::Global,
-    print::{Format, tabwriter},
-    progress::{self, size},
-    session::Session,
-    terminal, up,
-};
+use crate::print::Format;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use sampan_api::rpc;
-use sampan_server::backup::{self, ChecksumVerifier, Contents, Names};
+use sampan_daemon::{
+    backup::{self, ChecksumVerifier, Contents, Names},
+    up,
+};
+use sampan_output::{
+    progress::{self, size},
+    tabwriter, terminal,
+};
+use sampan_session::{Global, Session, atomic_file::AtomicFile};
 use serde_json::json;
 use std::{
     io::{IsTerminal, Write},

@@ -1,15 +1,15 @@
 //! `status`: shows the state of the cluster and of each server.
 use crate::{
     commands::version::print,
-    doc::{Doc, is_true},
-    print::{Format, Table, age, tabwriter},
-    progress::size,
-    session::Session,
+    print::{Format, age},
     targets::{self, Scope},
 };
 use anyhow::Result;
 use clap::Args;
 use sampan_api::{rpc, time::Timestamp};
+use sampan_manifests::doc::{Doc, is_true};
+use sampan_output::{Table, progress::size, tabwriter};
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 /// A clock that differs less from the cluster's time is not named. Some of the difference is the time that answers take.
@@ -24,7 +24,7 @@ pub struct StatusArgs {
 }
 
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
-    let found = ask(session).await?;
+    let found = session.status().await?;
     let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
     // A stale read, since the status must also be available without a leader.
     let request = rpc::ListRequest {
@@ -98,16 +98,6 @@ fn time(found: &rpc::StatusResponse, own_ms: i64) -> Option<(String, Vec<String>
         Timestamp::from_millis(time_ms).to_string(),
         jump.into_iter().chain(differing).collect(),
     ))
-}
-
-/// Requests the status from a server.
-///
-/// # Errors
-/// If no server responds.
-pub async fn ask(session: &Session) -> Result<rpc::StatusResponse> {
-    session
-        .retry(|| async { session.cluster().status(rpc::StatusRequest::default()).await })
-        .await
 }
 
 /// Formats the servers as a table. With `wide`, it has columns for disk usage and version.

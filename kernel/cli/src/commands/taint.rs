@@ -1,13 +1,10 @@
 //! `taint`: updates the taints of nodes.
 use super::write_args::WriteArgs;
-use crate::{
-    doc::{Doc, list, text},
-    failure::ErrorTracker,
-    session::Session,
-    targets::{self, TargetArgs},
-};
+use crate::targets::{self, TargetArgs};
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::doc::{Doc, list, text};
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 use std::fmt;
 

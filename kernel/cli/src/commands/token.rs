@@ -1,13 +1,13 @@
 //! `token`: manages join tokens.
 use crate::{
-    print::{Moment, Table, age},
-    session::Session,
+    print::{Moment, age},
     targets::{self, Scope},
 };
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use sampan_api::{Key, rpc};
-use sampan_server::token::RESOURCE;
+use sampan_output::Table;
+use sampan_session::Session;
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:
@@ -89,7 +89,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
             for id in ids {
                 // Accepts a whole token in place of its ID.
                 let id = id.split('.').nth(1).unwrap_or(&id);
-                let key = Key::new(RESOURCE, "", id);
+                let key = Key::new(targets::kind("tokens")?.resource, "", id);
                 let request = rpc::DeleteRequest {
                     key: Some((&key).into()),
                     ..rpc::DeleteRequest::default()

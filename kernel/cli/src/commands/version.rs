@@ -1,12 +1,12 @@
 //! `version`, `api-resources` and `completion`.
-use crate::{
-    cli::Global,
-    print::{Format, Table, format, yaml},
-};
+use crate::print::Format;
 use anyhow::{Result, bail};
 use clap::Args;
 use clap_complete::Shell;
 use sampan_api::{kinds, rpc};
+use sampan_manifests::{json::pretty, yaml};
+use sampan_output::Table;
+use sampan_session::Global;
 use serde_json::{Value, json};
 
 /// Version of this binary.
@@ -54,7 +54,7 @@ pub struct CompletionArgs {
 pub fn print(output: Option<&Format>, value: &Value, text: impl FnOnce() -> String) -> Result<()> {
     match output {
         None => print!("{}", text()),
-        Some(Format::Json) => print!("{}", format::pretty(value)),
+        Some(Format::Json) => print!("{}", pretty(value)),
         Some(Format::Yaml) => print!("{}", yaml::to_text(value)?),
         Some(Format::Template(template)) => print!("{}", template.render(value)?),
         Some(_) => bail!("unsupported output format: use yaml, json or jsonpath=…"),
@@ -95,7 +95,7 @@ async fn server_version(global: &Global) -> Result<String> {
 pub fn api_resources(args: &ApiResourcesArgs) -> Result<()> {
     let wanted = kinds::all()
         .iter()
-        .chain(crate::custom_kinds::preferred())
+        .chain(sampan_manifests::custom_kinds::preferred())
         .filter(|kind| args.namespaced.is_none_or(|namespaced| kind.namespaced == namespaced));
     if args.output.as_deref() == Some("name") {
         wanted.for_each(|kind| println!("{}", [kind.plural, kind.group()].join(".").trim_end_matches('.')));
@@ -116,8 +116,8 @@ pub fn api_resources(args: &ApiResourcesArgs) -> Result<()> {
     Ok(())
 }
 
-pub fn completion(args: &CompletionArgs) -> Result<()> {
-    let script = super::complete::script(args.shell);
+pub fn completion(args: &CompletionArgs, root: &clap::Command) -> Result<()> {
+    let script = super::complete::script(args.shell, root);
     std::io::Write::write_all(&mut std::io::stdout(), script.as_bytes())?;
     Ok(())
 }

@@ -1,16 +1,17 @@
 //! `wait`: waits until objects meet a condition, or are deleted.
 use crate::{
-    doc::Doc,
-    failure::{self, ErrorTracker},
-    jsonpath,
     print::age,
-    progress,
-    session::{Session, WatchEvent},
     targets::{self, Target, TargetArgs},
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_api::rpc;
+use sampan_manifests::doc::Doc;
+use sampan_output::progress;
+use sampan_printers::jsonpath;
+use sampan_session::{
+    Session, WatchEvent,
+    failure::{self, ErrorTracker},
+};
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:
@@ -82,14 +83,15 @@ impl Goal {
     fn reached(&self, doc: &Doc) -> bool {
         match self {
             Goal::Condition(name, value) => {
-                let conditions = crate::doc::list(&doc.value, "/status/conditions").iter();
-                let mut named = conditions.filter(|c| crate::doc::text(c, "/type").eq_ignore_ascii_case(name));
+                let conditions = sampan_manifests::doc::list(&doc.value, "/status/conditions").iter();
+                let mut named =
+                    conditions.filter(|c| sampan_manifests::doc::text(c, "/type").eq_ignore_ascii_case(name));
                 let generation = doc.at("/metadata/generation").as_i64();
                 let observed = doc.at("/status/observedGeneration").as_i64();
                 let stale = generation
                     .zip(observed)
                     .is_some_and(|(generation, observed)| observed < generation);
-                !stale && named.any(|c| crate::doc::text(c, "/status").eq_ignore_ascii_case(value))
+                !stale && named.any(|c| sampan_manifests::doc::text(c, "/status").eq_ignore_ascii_case(value))
             }
             Goal::Path(path, value) => {
                 let found = path.find(&doc.value);
@@ -156,7 +158,7 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
         match result {
             Ok(true) => println!(
                 "{}/{} condition met",
-                crate::doc::typed(target.kind),
+                sampan_manifests::doc::typed(target.kind),
                 target.name.as_deref().unwrap_or_default()
             ),
             Ok(false) => errors.fail(&anyhow::anyhow!("timed out waiting for the condition on {name}")),
@@ -178,13 +180,7 @@ async fn once(goal: &Goal, target: &Target, namespace: &str, session: &Session) 
 
 async fn until(goal: &Goal, target: &Target, namespace: &str, session: &Session) -> Result<()> {
     let key = targets::key(target.kind, namespace, target.name.as_deref().unwrap_or_default());
-    let selection = rpc::Selection {
-        resource: key.resource.to_string(),
-        namespace: key.namespace.to_string(),
-        field_selector: format!("metadata.name={}", key.name),
-        ..rpc::Selection::default()
-    };
-    let mut watcher = session.watch(selection, 0);
+    let mut watcher = session.watch_object(&key, 0);
     let mut there = false;
     loop {
         match watcher.next().await? {

@@ -1,13 +1,11 @@
 //! Flags and output of commands that write: `deployment.apps/web created`, or the object in the format of `-o`.
-use crate::{
-    doc::Doc,
-    print::Format,
-    session::{Session, WriteOptions, Written},
-};
+use crate::print::Format;
 use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{FieldValidation, PatchRequest, PatchType, write_response::Outcome};
-use sampan_server::api_server::merge::Patch;
+use sampan_manifests::doc::Doc;
+use sampan_patch::Patch;
+use sampan_session::{Session, WriteOptions, Written};
 use serde_json::Value;
 
 /// Dry-run strategy.
@@ -121,7 +119,7 @@ impl WriteArgs {
         let value = Patch::read(request.r#type(), &request.patch)
             .and_then(|patch| {
                 patch.apply(
-                    Some(doc.kind).filter(|kind| !crate::custom_kinds::is_custom(kind)),
+                    Some(doc.kind).filter(|kind| !sampan_manifests::custom_kinds::is_custom(kind)),
                     doc.value.clone(),
                 )
             })

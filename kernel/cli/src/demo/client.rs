@@ -1,10 +1,11 @@
 //! The demo's gRPC client.
 use super::pod_history::PodHistory;
+use crate::commands::plugin;
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     Key, Object,
     rpc::{
-        self, EventType, PluginChunk, PluginHeader, PluginRequest, Selection, objects_client::ObjectsClient,
+        self, EventType, PluginHeader, PluginRequest, Selection, objects_client::ObjectsClient,
         plugins_client::PluginsClient, runtime_client::RuntimeClient,
     },
 };
@@ -165,16 +166,7 @@ impl Client {
             slot: slot.to_owned(),
             ..PluginHeader::default()
         };
-        let first = PluginChunk {
-            header: Some(header),
-            data: Default::default(),
-        };
-        let rest = bytes.chunks(CHUNK).map(|data| PluginChunk {
-            header: None,
-            data: data.to_vec().into(),
-        });
-        let chunks: Vec<_> = std::iter::once(first).chain(rest).collect();
-        self.plugins().load(futures::stream::iter(chunks)).await?;
+        self.plugins().load(plugin::chunks(header, bytes)).await?;
         Ok(())
     }
 

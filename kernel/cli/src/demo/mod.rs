@@ -7,16 +7,17 @@ mod report;
 mod steps;
 mod swaps;
 
-use crate::{
-    commands::{compile, image::demo_images},
-    session::channel,
-    up::{Cluster, Settings},
-};
+use crate::commands::image::demo_images;
 use anyhow::{Context, Error, Result};
 use client::Client;
 use pod_history::PodHistory;
 use report::{Point, Report};
 use sampan_api::dual_stack::ClusterRanges;
+use sampan_daemon::{
+    compile,
+    up::{Cluster, Settings},
+};
+use sampan_session::channel;
 use std::{fs, path::Path, process::ExitCode, sync::Arc, time::Instant};
 use steps::{App, DemoSteps};
 use tokio::sync::{Mutex, watch};

@@ -1,7 +1,9 @@
 //! The output formats of `-o`.
-use super::{go_template, template::Template, yaml};
-use crate::{doc::Doc, jsonpath};
+use super::template::Template;
 use anyhow::{Context, Result, anyhow, bail};
+use sampan_manifests::{doc::Doc, json::pretty, yaml};
+use sampan_output::Table;
+use sampan_printers::jsonpath;
 use serde_json::{Value, json};
 
 /// An output format.
@@ -79,7 +81,9 @@ impl Format {
     }
 
     fn go_template(text: &str) -> Result<Self> {
-        Ok(Format::Template(Template::Go(go_template::Template::parse(text)?)))
+        Ok(Format::Template(Template::Go(sampan_go_template::Template::parse(
+            text,
+        )?)))
     }
 
     /// Reports whether the format is a table with the columns of the kind.
@@ -118,17 +122,6 @@ impl Format {
             _ => docs.iter().map(|doc| format!("{}\n", doc.full_name())).collect(),
         })
     }
-}
-
-/// Formats JSON with kubectl's indentation.
-pub fn pretty(value: &Value) -> String {
-    let mut out = Vec::new();
-    let mut writer =
-        serde_json::Serializer::with_formatter(&mut out, serde_json::ser::PrettyFormatter::with_indent(b"    "));
-    // Serializing a JSON tree into memory cannot fail.
-    let _ = serde::Serialize::serialize(value, &mut writer);
-    out.push(b'\n');
-    String::from_utf8_lossy(&out).into_owned()
 }
 
 fn read(path: &str) -> Result<String> {
@@ -187,7 +180,7 @@ fn columns_of_file(text: &str) -> Result<Vec<(String, jsonpath::Path)>> {
 }
 
 fn custom(columns: &[(String, jsonpath::Path)], docs: &[Doc], headers: bool) -> String {
-    let mut table = super::Table::new(columns.iter().map(|(header, _)| header.as_str()));
+    let mut table = Table::new(columns.iter().map(|(header, _)| header.as_str()));
     for doc in docs {
         table.row(columns.iter().map(|(_, path)| {
             let found: Vec<String> = path.find(&doc.value).into_iter().map(jsonpath::show).collect();

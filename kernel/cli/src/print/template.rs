@@ -1,13 +1,12 @@
 //! The templates of `-o`: kubectl's JSONPath and Go's.
-use super::go_template;
-use crate::jsonpath;
+use sampan_printers::jsonpath;
 use serde_json::Value;
 
 /// A parsed template.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Template {
     JsonPath(jsonpath::Template),
-    Go(go_template::Template),
+    Go(sampan_go_template::Template),
 }
 
 impl Template {
@@ -15,7 +14,7 @@ impl Template {
     ///
     /// # Errors
     /// If a Go template does not fit the value.
-    pub fn render(&self, value: &Value) -> Result<String, go_template::Failed> {
+    pub fn render(&self, value: &Value) -> Result<String, sampan_go_template::Failed> {
         match self {
             Template::JsonPath(template) => Ok(template.render(value)),
             Template::Go(template) => template.render(value),

@@ -7,10 +7,12 @@ mod tty;
 
 pub use input::DetachKeys;
 
-use crate::{doc::Doc, session::Session, terminal};
 use anyhow::{Context, Result, bail};
 use futures::future::select_all;
 use sampan_api::rpc::{self, exec_request::Input, exec_response::Output, exec_start::Process};
+use sampan_manifests::doc::Doc;
+use sampan_output::terminal;
+use sampan_session::Session;
 use std::{
     fs::File,
     io::{self, IsTerminal, Write},

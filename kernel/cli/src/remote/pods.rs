@@ -1,14 +1,15 @@
 //! Finds the pod and the container that a command means, and waits for containers.
 use crate::{
-    doc::{Doc, list, text},
-    manifest::Files,
     owner_pods,
-    session::{Session, WatchEvent},
     targets::{self, TargetArgs},
-    terminal,
 };
 use anyhow::{Context, Result, bail};
-use sampan_api::rpc;
+use sampan_manifests::{
+    doc::{Doc, list, text},
+    manifest::Files,
+};
+use sampan_output::terminal;
+use sampan_session::{Session, WatchEvent};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -133,13 +134,7 @@ pub async fn wait(
         return Ok(pod.clone());
     }
     let name = pod.name();
-    let selection = rpc::Selection {
-        resource: pod.kind.resource.to_owned(),
-        namespace: pod.namespace().to_owned(),
-        field_selector: format!("metadata.name={name}"),
-        ..rpc::Selection::default()
-    };
-    let mut watcher = session.watch(selection, pod.revision());
+    let mut watcher = session.watch_object(&pod.key(), pod.revision());
     let met = async {
         loop {
             match watcher.next().await? {

@@ -1,7 +1,7 @@
 //! Test of many concurrent writers that share one connection.
 use crate::test_server::{TIMEOUT, TestServer};
 use sampan_api::{Reason, rpc};
-use sampan_cli::{contexts::Contexts, session::Session};
+use sampan_session::{Session, contexts::Contexts};
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -5,7 +5,7 @@ use crate::{
     helm::DEFINITION,
     test_server::{TestServer, sampan},
 };
-use sampan_cli::contexts::Contexts;
+use sampan_session::contexts::Contexts;
 use serde_json::json;
 use std::{
     fs, io,

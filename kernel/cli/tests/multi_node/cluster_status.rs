@@ -4,9 +4,9 @@ use crate::{
     load::read,
 };
 use sampan_api::rpc;
-use sampan_cli::{
+use sampan_session::{
+    Session,
     contexts::{Access, Contexts},
-    session::Session,
 };
 use std::time::{Duration, Instant};
 

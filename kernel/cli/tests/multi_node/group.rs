@@ -3,7 +3,7 @@ mod processes;
 
 use crate::network::{Network, ip, possible};
 use rustix::mount::UnmountFlags;
-use sampan_cli::contexts::{Access, Contexts};
+use sampan_session::contexts::{Access, Contexts};
 use std::{
     fs,
     path::{Path, PathBuf},

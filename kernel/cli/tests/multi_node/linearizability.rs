@@ -4,7 +4,7 @@ use crate::{
     load::{change, commit, create, read},
 };
 use sampan_api::Reason;
-use sampan_cli::session::Session;
+use sampan_session::Session;
 use serde_json::json;
 use sim::history::{CellInput, CellOutput, CellWrite, Cells, Operation, Refusal, Verdict, check};
 use std::{

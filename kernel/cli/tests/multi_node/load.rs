@@ -5,7 +5,7 @@ use crate::{
     linearizability::{self, History},
 };
 use sampan_api::{Reason, rpc};
-use sampan_cli::{failure, session::Session};
+use sampan_session::{Session, failure};
 use serde_json::json;
 use std::{
     collections::BTreeMap,

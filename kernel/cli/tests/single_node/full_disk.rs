@@ -6,7 +6,7 @@ use crate::{
     tools::have,
 };
 use sampan_api::rpc::MetricsRequest;
-use sampan_cli::{contexts::Contexts, session::Session};
+use sampan_session::{Session, contexts::Contexts};
 use std::{
     fs,
     io::Write,

@@ -2,9 +2,10 @@
 use super::{Client, Process, Store, TIMEOUT, ports, until};
 use anyhow::{Result, bail, ensure};
 use sampan_api::rpc::{self, objects_client::ObjectsClient};
-use sampan_cli::{
+use sampan_session::{
+    PAGE, Session, Writer,
     contexts::{Access, Contexts},
-    session::{PAGE, Session, Writer, credentials},
+    credentials,
 };
 use sampan_tls::Tcp;
 use std::{path::PathBuf, process::Command, sync::Arc, time::Duration};
@@ -222,7 +223,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    fn objects(&self) -> ObjectsClient<sampan_cli::session::Connection> {
+    fn objects(&self) -> ObjectsClient<sampan_session::Connection> {
         self.session.objects()
     }
 }

@@ -7,7 +7,7 @@ use crate::baseline::{Store, sampan::Sampan};
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use sampan_api::rpc::{self, write::Operation};
-use sampan_cli::session::{Session, Writer};
+use sampan_session::{Session, Writer};
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,

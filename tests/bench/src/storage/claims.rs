@@ -4,7 +4,7 @@ use crate::figure::{Figure, percentile};
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use sampan_api::storage::{CLAIMS, SNAPSHOTS};
-use sampan_cli::session::{Session, WriteOptions};
+use sampan_session::{Session, WriteOptions};
 use serde_json::json;
 use std::{
     collections::HashSet,

@@ -9,10 +9,8 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use sampan_api::{DEFAULT_NAMESPACE, Key, rpc};
-use sampan_cli::{
-    session::{Session, WatchEvent, Watcher},
-    up::{Cluster, Settings},
-};
+use sampan_daemon::up::{Cluster, Settings};
+use sampan_session::{Session, WatchEvent, Watcher};
 use serde_json::{Value, json};
 use std::{fs, path::Path, time::Duration};
 

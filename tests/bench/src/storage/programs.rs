@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use sampan_api::rpc;
-use sampan_cli::session::{Session, WriteOptions};
+use sampan_session::{Session, WriteOptions};
 use serde_json::json;
 use std::{
     fs,

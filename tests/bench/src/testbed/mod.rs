@@ -5,7 +5,7 @@ pub mod iperf;
 use crate::baseline::Process;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use sampan_cli::contexts::{Access, Contexts};
+use sampan_session::contexts::{Access, Contexts};
 use serde_json::Value;
 use std::{
     fs,

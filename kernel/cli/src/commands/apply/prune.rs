@@ -1,12 +1,12 @@
 //! `apply --prune`: deletes the objects that an earlier `apply` created and that the manifests no longer have.
-use crate::{
-    commands::write_args::WriteArgs,
-    doc::{Doc, LAST_APPLIED},
-    failure::{ErrorTracker, is_not_found},
-    session::Session,
-};
+use crate::commands::write_args::WriteArgs;
 use anyhow::{Result, anyhow, bail};
 use sampan_api::{Key, KindInfo, kinds, rpc};
+use sampan_manifests::doc::{Doc, LAST_APPLIED};
+use sampan_session::{
+    Session,
+    failure::{ErrorTracker, is_not_found},
+};
 use std::collections::BTreeSet;
 
 /// Resources that are pruned without `--prune-allowlist`: those of kubectl that Sampan has, except for namespaces. With
@@ -95,7 +95,7 @@ fn parse(entry: &str) -> Result<&'static KindInfo> {
         "" | "core" => (*version).to_owned(),
         group => format!("{group}/{version}"),
     };
-    crate::custom_kinds::of_manifest(&api_version, kind)
+    sampan_manifests::custom_kinds::of_manifest(&api_version, kind)
         .map_err(|error| anyhow!("--prune-allowlist: {}", error.message))
 }
 

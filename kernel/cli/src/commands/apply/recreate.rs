@@ -1,15 +1,13 @@
 //! `apply --force`: deletes an object and creates it again if an immutable field differs.
-use crate::{
-    commands::delete::until_gone,
-    doc::Doc,
-    session::{Session, WriteOptions, Written},
-    terminal,
-};
+use crate::commands::delete::until_gone;
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     ApiError, Reason,
     rpc::{self, write_response::Outcome},
 };
+use sampan_manifests::doc::Doc;
+use sampan_output::terminal;
+use sampan_session::{Session, WriteOptions, Written};
 use std::time::Duration;
 
 /// Time for the deletion of the old object. Its finalizers and the grace period of a pod delay it.

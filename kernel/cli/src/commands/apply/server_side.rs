@@ -1,11 +1,9 @@
 //! The flags with which `apply` and `diff` select server-side apply.
-use crate::{
-    doc::Doc,
-    session::{Session, WriteOptions, Written},
-};
 use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
 use sampan_api::rpc::{FieldValidation, ServerSideApplyRequest};
+use sampan_manifests::doc::Doc;
+use sampan_session::{Session, WriteOptions, Written};
 
 /// The field manager without `--field-manager`.
 const DEFAULT_MANAGER: &str = "sampan";

@@ -1,13 +1,12 @@
 //! `certificate approve` and `certificate deny`: decide about CertificateSigningRequests.
 use crate::{
     commands::write_args::WriteArgs,
-    failure::ErrorTracker,
-    session::Session,
     targets::{self, kind},
 };
 use anyhow::Result;
 use clap::Args;
 use sampan_api::rpc::{PatchRequest, PatchType};
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -3,14 +3,7 @@ mod decide;
 mod renew;
 mod rows;
 
-use crate::{
-    cli::Global,
-    commands::version,
-    failure,
-    print::Format,
-    session::{ContextCertificate, Session},
-    terminal,
-};
+use crate::{commands::version, print::Format};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use decide::DecideArgs;
@@ -18,6 +11,8 @@ use jiff::Timestamp;
 use renew::RenewArgs;
 use rows::Row;
 use sampan_api::{Reason, rpc};
+use sampan_output::terminal;
+use sampan_session::{ContextCertificate, Global, Session, failure};
 use serde_json::json;
 
 const EXAMPLES: &str = "Examples:

@@ -1,13 +1,13 @@
 //! `certificate renew`: renews the certificate of the context, with a new key, or has a server or node renew its own.
-use crate::{
-    cli::Global,
-    contexts::{self, Access, Contexts},
-    session::{ContextCertificate, Session, credentials},
-};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc;
-use sampan_server::{Authority, pki::Identity};
+use sampan_daemon::renewal;
+use sampan_session::{
+    Global, Session,
+    contexts::{self, Access, Contexts},
+    credentials,
+};
 use sampan_tls::{Certificate, KeyPair, Request};
 use std::path::{Path, PathBuf};
 
@@ -60,7 +60,7 @@ pub async fn run(args: RenewArgs, global: &Global) -> Result<()> {
     let access = global.access()?;
     let request = Request::new()?;
     let cert_pem = match &args.data_dir {
-        Some(data) => sign_here(data, &access, &request)?,
+        Some(data) => renewal::sign(data, &access, &request)?,
         None => {
             // Not `Global::session`, which would warn that the certificate expires soon.
             let session = Session::open(&access, global.request_timeout)?;
@@ -74,25 +74,6 @@ pub async fn run(args: RenewArgs, global: &Global) -> Result<()> {
     };
     let pair = request.answered(cert_pem);
     keep(&contexts::path(global.config.as_deref())?, &access, &pair)
-}
-
-/// Signs the request with the CA in a server's data directory.
-fn sign_here(data: &Path, access: &Access, request: &Request) -> Result<String> {
-    let server = data.join("server");
-    if !server.join("ca.key").exists() {
-        bail!("{} has no CA key: specify the --data-dir of a server", server.display());
-    }
-    let authority = Authority::open(&server, "")?;
-    let certificate = ContextCertificate::of(access)?.certificate;
-    if authority.ca_pem() != access.ca_pem {
-        bail!(
-            "the CA in {} did not issue the certificate of context \"{}\": it belongs to another cluster",
-            server.display(),
-            access.context
-        );
-    }
-    let who = Identity::new(certificate.user, certificate.groups);
-    Ok(authority.sign_client(&who, &request.csr_pem)?)
 }
 
 /// Writes the new certificate and key into the context.

@@ -1,11 +1,12 @@
 //! Certificates as table rows, as a page and as JSON.
-use crate::{
-    print::{Table, age, tabwriter},
-    session::ContextCertificate,
-    terminal::{self, Color, paint},
-};
+use crate::print::age;
 use jiff::Timestamp;
 use sampan_api::rpc;
+use sampan_output::{
+    Table, tabwriter,
+    terminal::{self, Color, paint},
+};
+use sampan_session::ContextCertificate;
 use sampan_tls::{Certificate, Validity, lifetimes};
 use serde_json::{Value, json};
 

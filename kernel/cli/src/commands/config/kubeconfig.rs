@@ -1,9 +1,10 @@
 //! `config kubeconfig`: writes the context into kubectl's config file, with the address of the Kubernetes API.
-use crate::{atomic_file::AtomicFile, cli::Global, contexts::Access, manifest, print::yaml};
 use anyhow::{Context, Result, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use sampan_api::rpc;
+use sampan_manifests::{manifest, yaml};
+use sampan_session::{Global, atomic_file::AtomicFile, contexts::Access};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -74,7 +75,7 @@ fn load(path: &Path) -> Result<Value> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Value::Null),
         text => text.with_context(|| format!("cannot read {}", path.display()))?,
     };
-    let documents = manifest::yaml::parse(&text).with_context(|| format!("{} is not valid YAML", path.display()))?;
+    let documents = manifest::parse(&text).with_context(|| format!("{} is not valid YAML", path.display()))?;
     Ok(documents
         .into_iter()
         .next()

@@ -1,11 +1,11 @@
 //! Unpacks the archive that a container sends. The container is not trusted: only files and directories are created, and the
 //! kernel resolves each path beneath the destination, without following links.
-use crate::terminal;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::{
     fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2, renameat, statat, unlinkat},
     io::Errno,
 };
+use sampan_output::terminal;
 use std::{
     cell::Cell,
     fs::{self, File},

@@ -2,7 +2,6 @@
 use crate::{
     commands::{auth::resource_named, version::print, write_args::WriteArgs},
     print::{Format, age},
-    session::Session,
     targets,
 };
 use anyhow::{Context, Result, bail};
@@ -12,6 +11,7 @@ use sampan_api::{
     rbac::{GROUP, ResourceAction, Rule},
     rpc, service_account,
 };
+use sampan_session::Session;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -180,10 +180,7 @@ pub async fn token(args: &TokenArgs, session: &Session) -> Result<()> {
         key: Some((&Key::new(service_account::RESOURCE, &session.namespace, &args.name)).into()),
         ..rpc::CreateRequest::default()
     };
-    let answer = session
-        .retry(|| async { session.objects().create(request.clone()).await })
-        .await?;
-    let answer: Value = serde_json::from_slice(&answer.object.unwrap_or_default().json)?;
+    let answer = session.evaluate(request).await?;
     print(args.output.as_ref(), &answer, || {
         format!("{}\n", answer["status"]["token"].as_str().unwrap_or_default())
     })

@@ -1,9 +1,9 @@
 //! `create job` and `create cronjob`.
 use super::WriteArgs;
-use crate::session::Session;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{Key, kinds};
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]

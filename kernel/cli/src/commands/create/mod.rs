@@ -14,13 +14,7 @@ use super::{
     apply::{conclude, read_files, sort, untried, with_server},
     write_args::{Validate, WriteArgs},
 };
-use crate::{
-    cli::Global,
-    doc::Doc,
-    failure::ErrorTracker,
-    manifest::Files,
-    session::{Session, WriteOptions},
-};
+use crate::targets::TargetArgs;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use data::{DataArgs, SecretArgs};
@@ -28,6 +22,8 @@ use ingress::IngressArgs;
 use jobs::{CronJobArgs, JobArgs};
 use quota::QuotaArgs;
 use sampan_api::rpc::write_response::Outcome;
+use sampan_manifests::{doc::Doc, manifest::Files};
+use sampan_session::{Global, Session, WriteOptions, failure::ErrorTracker};
 use scheduling::{DisruptionBudgetArgs, PriorityClassArgs};
 use serde_json::{Value, json};
 use service::ServiceArgs;
@@ -231,6 +227,33 @@ pub async fn create(
     let written = session.create(&doc.value, options).await?;
     written.warn();
     write_flags.print_result(written.object.as_ref().unwrap_or(&doc), done)
+}
+
+/// Creates an object for each of the named ones, in its namespace. `derive` returns the manifest.
+///
+/// # Errors
+/// If one could not be read, derived or created. The others are created all the same.
+pub async fn derived(
+    args: Vec<String>,
+    files: Files,
+    write_flags: &WriteArgs,
+    done: &str,
+    session: &Session,
+    derive: impl Fn(&Doc) -> Result<Value>,
+) -> Result<()> {
+    let selector = None;
+    let which = TargetArgs { args, files, selector };
+    let options = WriteOptions {
+        dry_run: write_flags.on_server(),
+        ..WriteOptions::default()
+    };
+    let mut errors = ErrorTracker::default();
+    for doc in which.objects(session, &which.scope(false), false, &mut errors).await? {
+        if let Some(value) = errors.note(derive(&doc)) {
+            errors.note(create(value, doc.namespace(), options, write_flags, done, session).await);
+        }
+    }
+    errors.finish()
 }
 
 /// Prints a manifest in place of creating the object. As in kubectl, it has a namespace only with `--namespace`.

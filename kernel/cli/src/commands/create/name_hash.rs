@@ -2,7 +2,8 @@
 //!
 //! Source: `pkg/util/hash/hash.go` in kubernetes/kubectl. The names that kustomize generates have another hash, without
 //! the object's own name in it.
-use crate::{doc::text, kustomize::short_hash};
+use sampan_kustomize::short_hash;
+use sampan_manifests::doc::text;
 use serde_json::{Value, json};
 
 /// Appends the hash to the name of an object.

@@ -2,12 +2,12 @@
 use super::{DebugArgs, push, remove};
 use crate::{
     commands::{attach::pair, run},
-    doc::Doc,
     remote::pods,
-    session::Session,
 };
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::doc::Doc;
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]

@@ -1,10 +1,11 @@
 //! The privileges of a debug container: kubectl's profiles, and the fields of `--custom`.
 use super::{push, remove};
-use crate::{manifest, targets};
+use crate::targets;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::PatchType;
-use sampan_server::api_server::merge::Patch;
+use sampan_manifests::manifest;
+use sampan_patch::Patch;
 use serde_json::{Value, json};
 use std::{fs::File, path::PathBuf};
 
@@ -76,8 +77,7 @@ impl ProfileArgs {
         let Some(path) = &self.custom else { return Ok(()) };
         let name = path.display().to_string();
         let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-        let documents =
-            manifest::parse(&manifest::read_text(file, &name)?).map_err(|error| anyhow!("{name}:{error}"))?;
+        let documents = manifest::parse_file(&name, &manifest::read_text(file, &name)?)?;
         let mut fields = match &documents[..] {
             [only] if only.value.is_object() => only.value.clone(),
             _ => bail!("{name} must contain one object with fields of a container"),

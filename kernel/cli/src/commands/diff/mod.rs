@@ -2,18 +2,18 @@
 mod unified;
 
 use super::apply::{Ready, ServerSideArgs, sort};
-use crate::{
-    cli::Global,
-    doc::{Doc, LAST_APPLIED},
-    failure::{self, ErrorTracker},
-    kustomize,
-    manifest::Files,
-    print::yaml,
-    session::{Session, WriteOptions},
-};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::rpc::FieldValidation;
+use sampan_manifests::{
+    doc::{Doc, LAST_APPLIED},
+    manifest::Files,
+    yaml,
+};
+use sampan_session::{
+    Global, Session, WriteOptions,
+    failure::{self, ErrorTracker},
+};
 use serde_json::{Map, Value};
 use std::{
     path::PathBuf,
@@ -77,7 +77,7 @@ async fn differs(args: &DiffArgs, global: &Global) -> Result<bool> {
     args.mode.check(FieldValidation::Strict)?;
     let session = global.session()?;
     let manifests = match &args.kustomize {
-        Some(directory) => kustomize::build(directory)?,
+        Some(directory) => sampan_kustomize::build(directory)?,
         None if args.files.filename.is_empty() => bail!("must specify -f FILE, -f - for stdin or -k DIRECTORY"),
         None => args.files.read()?,
     };
@@ -86,7 +86,7 @@ async fn differs(args: &DiffArgs, global: &Global) -> Result<bool> {
     let mut objects = Vec::new();
     for ready in &sorted.ready {
         let compared = compare(ready, &args.mode, &session).await;
-        objects.extend(errors.note(compared.map_err(|error| ready.manifest.locate_any(error))));
+        objects.extend(errors.note(compared.map_err(|error| failure::locate(&ready.manifest, error))));
     }
     sorted.unknown.iter().for_each(|error| errors.fail(error));
     let mut differs = false;
@@ -153,7 +153,7 @@ fn shown(doc: Doc) -> Result<String> {
             metadata.remove("annotations");
         }
     }
-    yaml::to_text(&doc.value)
+    Ok(yaml::to_text(&doc.value)?)
 }
 
 /// Replaces the values of a Secret by asterisks, which still say which of them differ.

@@ -1,11 +1,8 @@
 //! `explain TYPE[.FIELD]` for a custom kind: describes it from the schema of its definition.
-use super::fields::{header, wrap};
-use crate::{
-    custom_kinds,
-    doc::{entries, list, plain, text},
-};
-use anyhow::{Result, bail};
-use sampan_api::{KindInfo, kinds};
+use super::fields::{header, unknown_field, wrap};
+use anyhow::Result;
+use sampan_api::KindInfo;
+use sampan_manifests::doc::{entries, list, plain, text};
 use serde_json::Value;
 
 /// Describes a custom kind, or the field that the names lead to.
@@ -13,18 +10,15 @@ use serde_json::Value;
 /// # Errors
 /// If the server cannot be asked, or there is no such field.
 pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<String> {
-    let root = custom_kinds::schema(kind)?;
+    let root = sampan_session::discovery::schema(kind)?;
     let (mut schema, mut path, mut out) = (&root, kind.singular.to_owned(), header(kind));
     let mut heading = String::new();
     for name in names {
         let parent = element(schema);
         schema = &parent["properties"][name];
         if schema.is_null() {
-            let hint = match kinds::nearest(name, entries(parent, "/properties").map(|(name, _)| name.as_str())) {
-                Some(near) => format!("did you mean \"{near}\"?"),
-                None => format!("`sampan explain {path}` lists the fields"),
-            };
-            bail!("field \"{name}\" does not exist in {path}: {hint}");
+            let known = entries(parent, "/properties").map(|(name, _)| name.as_str());
+            return Err(unknown_field(name, &path, known));
         }
         path = format!("{path}.{name}");
         heading = format!("FIELD: {name} {}\n\n", type_of(parent, name));

@@ -1,11 +1,12 @@
 //! `explain TYPE[.FIELD]`: describes a type or field from the table of types and fields, in kubectl's format. The table is
 //! part of the binary, so this needs no server.
-use crate::{custom_kinds, targets};
+use crate::targets;
 use anyhow::{Context, Result, anyhow, bail};
 use sampan_api::{
     KindInfo, kinds,
     schema::{Field, FieldType, Schema, Support, Type},
 };
+use sampan_manifests::custom_kinds;
 
 /// Maximum width of descriptions, with their indentation.
 const WIDTH: usize = 80;
@@ -115,11 +116,7 @@ fn find<'a>(schema: &'a Schema, root: &'a Type, singular: &str, names: &[&str]) 
             }
         };
         let Some(field) = parent.field(name) else {
-            let hint = match kinds::nearest(name, parent.fields.iter().map(|field| field.name)) {
-                Some(near) => format!("did you mean \"{near}\"?"),
-                None => format!("`sampan explain {path}` lists the fields"),
-            };
-            bail!("field \"{name}\" does not exist in {path}: {hint}");
+            return Err(unknown_field(name, &path, parent.fields.iter().map(|field| field.name)));
         };
         path = format!("{path}.{name}");
         found = Some(field);
@@ -189,6 +186,15 @@ pub(super) fn wrap(paragraph: &str, text: &mut String) {
         text.push_str(word);
     }
     text.push('\n');
+}
+
+/// Returns the error about a field that is not among the known ones.
+pub(super) fn unknown_field<'a>(name: &str, path: &str, known: impl Iterator<Item = &'a str>) -> anyhow::Error {
+    let hint = match kinds::nearest(name, known) {
+        Some(near) => format!("did you mean \"{near}\"?"),
+        None => format!("`sampan explain {path}` lists the fields"),
+    };
+    anyhow!("field \"{name}\" does not exist in {path}: {hint}")
 }
 
 #[cfg(test)]

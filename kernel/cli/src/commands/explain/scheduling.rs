@@ -1,12 +1,11 @@
 //! `explain --scheduling`: shows how the scheduling policy rates each node for a pod.
 use super::ExplainArgs;
-use crate::{
-    print::{Format, Table, format::pretty},
-    session::Session,
-    targets,
-};
+use crate::{print::Format, targets};
 use anyhow::{Result, bail};
 use sampan_api::rpc::{ExplainSchedulingRequest, NodeVerdict, SchedulingExplanation};
+use sampan_manifests::json::pretty;
+use sampan_output::Table;
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 pub async fn run(args: ExplainArgs, session: &Session) -> Result<()> {
@@ -27,7 +26,7 @@ pub async fn run(args: ExplainArgs, session: &Session) -> Result<()> {
         .await?;
     match args.output.unwrap_or_default() {
         Format::Json => println!("{}", pretty(&value(&explained))),
-        Format::Yaml => print!("{}", crate::print::yaml::to_text(&value(&explained))?),
+        Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&value(&explained))?),
         format @ (Format::Table | Format::Wide) => {
             println!("{}", headline(&name, &explained));
             print!(

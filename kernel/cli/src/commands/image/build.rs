@@ -1,13 +1,12 @@
 //! `image build`: builds an image from a Dockerfile, a root filesystem or a Wasm component, and loads it onto the nodes
 //! or writes an archive.
-use super::{
-    dockerfile::{self, Images},
-    load, temporary,
-};
-use crate::{cli::Global, progress};
+use super::{load, temporary};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_container::{BuildConfig, BuildSource, Reference, build_archive};
+use sampan_dockerfile::Images;
+use sampan_output::progress;
+use sampan_session::Global;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -153,7 +152,7 @@ impl BuildArgs {
         let dockerfile = match &self.file {
             Some(file) => Some(file.clone()),
             None if self.rootfs => None,
-            None => dockerfile::find(&self.path),
+            None => sampan_dockerfile::find(&self.path),
         };
         let Some(dockerfile) = dockerfile else {
             if !self.build_arg.is_empty() {
@@ -164,7 +163,7 @@ impl BuildArgs {
             let config = Box::new(config);
             return Ok((BuildSource::Folder { path, config }, None));
         };
-        let built = dockerfile::build(&dockerfile, &self.path, &self.build_arg).await?;
+        let built = sampan_dockerfile::build(&dockerfile, &self.path, &self.build_arg).await?;
         let config = merge(built.config, config);
         warn_without_program(&config);
         let source = BuildSource::Files {
@@ -197,7 +196,7 @@ impl BuildArgs {
 
 fn warn_without_program(config: &BuildConfig) {
     if config.entrypoint.is_empty() && config.cmd.is_empty() {
-        crate::terminal::warn("the image has no entrypoint: specify --entrypoint, or a command in each pod");
+        sampan_output::terminal::warn("the image has no entrypoint: specify --entrypoint, or a command in each pod");
     }
 }
 
@@ -213,7 +212,7 @@ fn merge(mut config: BuildConfig, flags: BuildConfig) -> BuildConfig {
     }
     for entry in flags.env {
         match entry.split_once('=') {
-            Some((name, value)) => dockerfile::set_variable(&mut config.env, name, value),
+            Some((name, value)) => sampan_dockerfile::set_variable(&mut config.env, name, value),
             // Packing the image reports the malformed entry.
             None => config.env.push(entry),
         }

@@ -1,11 +1,12 @@
 //! `image load`: streams an image archive to the nodes.
 use super::{demo_images, temporary};
-use crate::{progress, session::Session};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures::{Stream, stream};
 use indicatif::ProgressBar;
 use sampan_api::rpc::LoadImageRequest;
+use sampan_output::progress;
+use sampan_session::Session;
 use std::{
     io::IsTerminal,
     os::fd::AsFd,

@@ -1,22 +1,21 @@
 //! `image`: manages the images on the nodes.
 mod build;
-mod credentials;
 pub mod demo_images;
-mod dockerfile;
 mod load;
 mod temporary;
 
-use crate::{
-    cli::Global,
-    print::{Format, Moment, Table, columns::short_digest, format, yaml},
-    progress::{self, size},
-    session::Session,
-    terminal::{warn, warn_of},
-};
+use crate::print::{Format, Moment, columns::short_digest};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use indicatif::{MultiProgress, ProgressBar};
 use sampan_api::rpc::{self, ImageProgress};
+use sampan_manifests::{json::pretty, yaml};
+use sampan_output::{
+    Table,
+    progress::{self, size},
+    terminal::{warn, warn_of},
+};
+use sampan_session::{Global, Session};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tonic::{Response, metadata::MetadataMap};
@@ -109,7 +108,7 @@ pub async fn run(args: ImageArgs, global: &Global) -> Result<()> {
 
 async fn pull(args: PullArgs, session: &Session) -> Result<()> {
     let reference: sampan_container::Reference = args.image.parse().context("invalid image name")?;
-    let (auth, helper_failure) = credentials::of_user().entry(&reference).await?;
+    let (auth, helper_failure) = sampan_dockerfile::credentials::of_user().entry(&reference).await?;
     let pulled = pull_with(args, auth.unwrap_or_default(), session).await;
     // A credential helper also fails for a public registry, for which it has no entry.
     if pulled.is_err()
@@ -193,7 +192,7 @@ async fn list(args: ListArgs, session: &Session) -> Result<()> {
         json!({"images": images.iter().map(item).collect::<Vec<_>>()})
     };
     match args.output.unwrap_or_default() {
-        Format::Json => print!("{}", format::pretty(&value())),
+        Format::Json => print!("{}", pretty(&value())),
         Format::Yaml => print!("{}", yaml::to_text(&value())?),
         Format::Template(template) => print!("{}", template.render(&value())?),
         Format::Name => images.iter().for_each(|image| println!("{}", image.name)),
@@ -235,7 +234,7 @@ fn rows(images: &[rpc::Image], wide: bool, now: Moment) -> String {
 }
 
 async fn remove(args: RemoveArgs, session: &Session) -> Result<()> {
-    let mut errors = crate::failure::ErrorTracker::default();
+    let mut errors = sampan_session::failure::ErrorTracker::default();
     for image in args.images {
         let request = rpc::RemoveImageRequest {
             image: image.clone(),

@@ -1,7 +1,7 @@
 //! Writes a log to stdout: unchanged, or line by line with a prefix or only since a time.
-use crate::terminal;
 use anyhow::Result;
 use jiff::Timestamp;
+use sampan_output::terminal;
 use std::io::Write;
 
 /// Longer lines are written in pieces. Bytes.

@@ -1,11 +1,11 @@
 //! Destination of a traced packet: a Service, a pod or an address, with a port.
 use crate::{
-    doc::{Doc, list},
     owner_pods,
-    session::Session,
     targets::{self, Scope},
 };
 use anyhow::{Context, Result, anyhow, bail};
+use sampan_manifests::doc::{Doc, list};
+use sampan_session::Session;
 use serde_json::Value;
 use std::net::IpAddr;
 

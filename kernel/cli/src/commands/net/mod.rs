@@ -2,14 +2,12 @@
 mod destination;
 
 use super::peers;
-use crate::{
-    print::{Format, Table},
-    session::Session,
-    terminal,
-};
+use crate::print::Format;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::rpc::{self, TraceStep, TraceVerdict};
+use sampan_output::{Table, terminal};
+use sampan_session::Session;
 use serde_json::Value;
 
 const EXAMPLES: &str = "Examples:
@@ -92,8 +90,8 @@ fn show(steps: &[TraceStep], format: &Format) -> Result<()> {
         let items: Vec<Value> = steps.iter().map(item).collect();
         let all = serde_json::json!({"kind": "Trace", "steps": items});
         match format {
-            Format::Json => println!("{}", crate::print::format::pretty(&all)),
-            _ => print!("{}", crate::print::yaml::to_text(&all)?),
+            Format::Json => println!("{}", sampan_manifests::json::pretty(&all)),
+            _ => print!("{}", sampan_manifests::yaml::to_text(&all)?),
         }
     } else {
         let mut table = Table::new(["PATH", "NODE", "STEP", "VERDICT", "WHAT"]);

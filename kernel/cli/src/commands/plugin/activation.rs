@@ -1,17 +1,14 @@
 //! Waits until the servers or nodes use an activated plugin. Until then, the previous plugin makes the decisions.
-use crate::{
-    doc::{Doc, number},
-    print::age,
-    progress,
-    session::{Session, WatchEvent},
-    terminal,
-};
+use crate::print::age;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
     plugin::World,
     rpc::{self, Activation, NodeActivation},
 };
+use sampan_manifests::doc::{Doc, number};
+use sampan_output::{progress, terminal};
+use sampan_session::{Session, WatchEvent};
 use std::time::Duration;
 
 /// The first and the longest delay between two questions to the nodes.
@@ -70,12 +67,7 @@ async fn until_decides(plugin: &Doc, session: &Session) -> Result<Doc> {
     if decides(plugin)? {
         return Ok(plugin.clone());
     }
-    let selection = rpc::Selection {
-        resource: plugin.kind.resource.to_owned(),
-        field_selector: format!("metadata.name={}", plugin.name()),
-        ..rpc::Selection::default()
-    };
-    let mut watcher = session.watch(selection, 0);
+    let mut watcher = session.watch_object(&plugin.key(), 0);
     loop {
         match watcher.next().await? {
             WatchEvent::Added(now) | WatchEvent::Modified(now) => {

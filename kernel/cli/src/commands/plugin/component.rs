@@ -1,6 +1,6 @@
 //! Plugin files. Core modules, which Rust and C compilers produce, are converted to components.
-use crate::progress::size;
 use anyhow::{Context, Result, bail};
+use sampan_output::progress::size;
 use std::{fs::File, io::Read, path::Path};
 
 /// Maximum size of a component. Bytes.

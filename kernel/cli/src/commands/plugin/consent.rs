@@ -1,8 +1,8 @@
 //! Asks before a controller is loaded that reads or writes Secrets, or writes roles or bindings.
 use super::chunks;
-use crate::session::Session;
 use anyhow::{Context, Result, bail};
 use sampan_api::rpc::PluginHeader;
+use sampan_session::Session;
 use std::io::IsTerminal;
 
 /// The export of controllers, without its version. Plugins of other worlds have no grants.

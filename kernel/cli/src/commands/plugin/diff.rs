@@ -4,16 +4,16 @@
 mod nodes;
 
 use super::figures::{self, micros};
-use crate::{
-    print::{Format, Table, columns::short_digest, format::pretty, tabwriter},
-    session::Session,
-};
+use crate::print::{Format, columns::short_digest};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
     rpc::{PluginDiff, PluginDiffRequest, PluginDiffSide, PluginDifference},
     time::Timestamp,
 };
+use sampan_manifests::json::pretty;
+use sampan_output::{Table, tabwriter};
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 /// Maximum number of decisions without `-o wide`.
@@ -62,7 +62,7 @@ pub async fn run(args: DiffArgs, session: &Session) -> Result<()> {
     let diff = session.once(async { session.plugins().diff(request).await }).await?;
     match args.output.unwrap_or_default() {
         Format::Json => println!("{}", pretty(&value(&diff))),
-        Format::Yaml => print!("{}", crate::print::yaml::to_text(&value(&diff))?),
+        Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&value(&diff))?),
         format @ (Format::Table | Format::Wide) => print!("{}", text(&diff, format == Format::Wide)),
         _ => bail!("unsupported output format: use wide, json or yaml"),
     }

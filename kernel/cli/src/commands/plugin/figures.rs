@@ -1,6 +1,6 @@
 //! Placement statistics: the current placement of pods beside that of one or two policies.
-use crate::{print::Table, progress::size};
 use sampan_api::rpc::{PlacedAnew, PlacementFigures};
+use sampan_output::{Table, progress::size};
 use serde_json::{Value, json};
 
 /// Meaning of the figures, for `--help`.

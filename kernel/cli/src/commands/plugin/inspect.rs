@@ -1,12 +1,10 @@
 //! `plugin inspect`: shows the server's inspection of a component.
 use super::{chunks, component};
-use crate::{
-    print::{Format, tabwriter},
-    progress::size,
-    session::Session,
-};
+use crate::print::Format;
 use anyhow::{Result, bail};
 use sampan_api::rpc::{InspectResponse, PluginHeader};
+use sampan_output::{progress::size, tabwriter};
+use sampan_session::Session;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -32,9 +30,9 @@ pub async fn run(file: &Path, output: Option<Format>, session: &Session) -> Resu
 /// Formats a value that is not an API object.
 fn value_text(format: &Format, value: &Value) -> Result<String> {
     Ok(match format {
-        Format::Json => crate::print::format::pretty(value),
+        Format::Json => sampan_manifests::json::pretty(value),
         Format::Template(template) => template.render(value)?,
-        Format::Yaml => crate::print::yaml::to_text(value)?,
+        Format::Yaml => sampan_manifests::yaml::to_text(value)?,
         _ => bail!("unsupported output format: use yaml, json or jsonpath=…"),
     })
 }

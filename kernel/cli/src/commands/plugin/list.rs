@@ -1,14 +1,11 @@
 //! `plugin list` and `plugin describe`.
 use crate::{
-    describe,
-    doc::{Doc, text},
     print::{
         Format, Moment,
         columns::last_seen,
         table::{self, TableOptions},
     },
-    session::Session,
-    targets, terminal,
+    targets,
 };
 use anyhow::Result;
 use sampan_api::{
@@ -16,6 +13,9 @@ use sampan_api::{
     plugin::{self, World},
     rpc,
 };
+use sampan_manifests::doc::{Doc, text};
+use sampan_output::terminal;
+use sampan_session::Session;
 use std::collections::BTreeMap;
 
 /// Reason of the events that nodes report when a plugin fails.
@@ -96,13 +96,13 @@ pub async fn describe(name: &str, session: &Session) -> Result<()> {
         Some(object) => Doc::from_message(object)?,
         None => session.get(&Key::new(plugin::RESOURCE, "", name)).await?,
     };
-    let mut related = describe::Related::of(&doc, true, session).await?;
+    let mut related = crate::commands::describe::related(&doc, true, session).await?;
     // Servers have no statistics of plugins that run on nodes; their failures are in the events.
     let on_nodes = World::ALL
         .iter()
         .any(|world| world.runs_on_nodes() && doc.text("/spec/world") == world.as_str());
     related.figures = (!on_nodes).then_some(figures);
-    print!("{}", describe::describe(&doc, &related, Moment::now()));
+    print!("{}", sampan_describe::describe(&doc, &related, Moment::now()));
     Ok(())
 }
 

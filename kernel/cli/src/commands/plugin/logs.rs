@@ -1,11 +1,12 @@
 //! `plugin logs`: prints what a controller has logged.
-use crate::{session::Session, terminal};
 use anyhow::Result;
 use clap::Args;
 use sampan_api::{
     rpc::{PluginLogLine, PluginLogsRequest},
     time::Timestamp,
 };
+use sampan_output::terminal;
+use sampan_session::Session;
 use std::time::Duration;
 
 /// Interval between two requests with `--follow`.

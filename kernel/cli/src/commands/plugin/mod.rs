@@ -13,17 +13,14 @@ mod replay;
 mod test_command;
 
 use super::write_args::WriteArgs;
-use crate::{
-    cli::Global,
-    doc::Doc,
-    print::{Format, columns::short_digest},
-    progress::{self, size},
-    session::Session,
-};
+use crate::print::{Format, columns::short_digest};
 use activation::ActivationArgs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::rpc::{self, PluginChunk, PluginHeader};
+use sampan_manifests::doc::Doc;
+use sampan_output::progress::{self, size};
+use sampan_session::{Global, Session};
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
@@ -257,7 +254,7 @@ fn print_result(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
 }
 
 /// Streams a component: the header, then the bytes in chunks.
-fn chunks(header: PluginHeader, bytes: &[u8]) -> impl futures::Stream<Item = PluginChunk> + Send + 'static {
+pub(crate) fn chunks(header: PluginHeader, bytes: &[u8]) -> impl futures::Stream<Item = PluginChunk> + Send + 'static {
     let first = PluginChunk {
         header: Some(header),
         data: Default::default(),

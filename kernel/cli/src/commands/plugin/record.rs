@@ -1,14 +1,11 @@
 //! `plugin record`: records the input and decisions of a scheduler for `plugin replay`.
-use crate::{
-    atomic_file::AtomicFile,
-    print::age,
-    progress::{self, size},
-    session::Session,
-};
+use crate::print::age;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::RecordRequest};
+use sampan_output::progress::{self, size};
 use sampan_server::policies::replay::Writer;
+use sampan_session::{Session, atomic_file::AtomicFile};
 use std::{
     io::{self, Write},
     path::PathBuf,
@@ -65,7 +62,7 @@ pub async fn run(args: RecordArgs, session: &Session) -> Result<()> {
         size(bytes)
     );
     if !why.is_empty() {
-        crate::terminal::warn(&format!("the recording ended early: {why}"));
+        sampan_output::terminal::warn(&format!("the recording ended early: {why}"));
     }
     Ok(())
 }

@@ -5,11 +5,13 @@ use super::{
 };
 use crate::{
     harness::Component,
-    print::{Format, Table, columns::short_digest, format::pretty},
+    print::{Format, columns::short_digest},
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::PlacedAnew};
+use sampan_manifests::json::pretty;
+use sampan_output::Table;
 use sampan_server::policies::replay::{self, Compared, Difference, Recording, Scenario, SimulationResult, Source};
 use serde_json::{Value, json};
 use std::{
@@ -120,7 +122,7 @@ pub fn run(args: &ReplayArgs) -> Result<ExitCode> {
         Format::Json => println!("{}", pretty(&report.value(args, recording, &replayed))),
         Format::Yaml => print!(
             "{}",
-            crate::print::yaml::to_text(&report.value(args, recording, &replayed))?
+            sampan_manifests::yaml::to_text(&report.value(args, recording, &replayed))?
         ),
         format @ (Format::Table | Format::Wide) => {
             print!("{}", report.text(args, recording, &replayed, format == Format::Wide));

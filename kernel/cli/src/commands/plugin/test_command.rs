@@ -1,8 +1,9 @@
 //! `plugin test`: tests a scheduler plugin on a simulated cluster, without a server.
 use super::component;
-use crate::{harness::Component, progress::size};
+use crate::harness::Component;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
+use sampan_output::progress::size;
 use sampan_sdk::testing::placing::{Report, Trace, fuzz, run as put_through};
 use std::{
     fs,

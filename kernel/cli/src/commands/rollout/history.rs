@@ -1,14 +1,11 @@
 //! `rollout history` and `rollout undo`. Each replica set of a deployment has the pod template of one revision, as has
 //! each ControllerRevision of a stateful set or daemon set.
 use super::{WriteArgs, is_paused};
-use crate::{
-    describe,
-    doc::{Doc, list, plain},
-    print::Table,
-    session::Session,
-};
 use anyhow::{Context, Result, anyhow, bail};
 use sampan_api::rpc;
+use sampan_manifests::doc::{Doc, list, plain};
+use sampan_output::Table;
+use sampan_session::Session;
 use serde_json::{Value, json};
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
@@ -65,7 +62,7 @@ pub async fn show(doc: &Doc, wanted: i64, session: &Session) -> Result<()> {
         let set =
             set.with_context(|| format!("unable to find the specified revision {wanted} of {}", doc.full_name()))?;
         println!("{} with revision #{wanted}", doc.full_name());
-        print!("{}", describe::template(set));
+        print!("{}", sampan_describe::template(set));
         return Ok(());
     }
     println!("{} ", doc.full_name());

@@ -6,9 +6,11 @@ mod status;
 pub use status::verdict;
 
 use super::write_args::WriteArgs;
-use crate::{doc::Doc, failure::ErrorTracker, print::age, session::Session, targets::TargetArgs};
+use crate::{print::age, targets::TargetArgs};
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use sampan_manifests::doc::Doc;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! `rollout status` of stateful sets and daemon sets.
-use crate::doc::{Doc, number};
 use anyhow::{Result, bail};
+use sampan_manifests::doc::{Doc, number};
 
 /// Returns the status message, and whether the rollout is complete.
 ///

@@ -1,12 +1,8 @@
 //! `rollout status`, with kubectl's messages.
-use crate::{
-    doc::{Doc, condition, number, text},
-    progress,
-    session::{Session, WatchEvent},
-    terminal,
-};
 use anyhow::{Result, anyhow, bail};
-use sampan_api::rpc;
+use sampan_manifests::doc::{Doc, condition, number, text};
+use sampan_output::{progress, terminal};
+use sampan_session::{Session, WatchEvent};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -74,13 +70,7 @@ pub async fn follow(doc: &Doc, watch: bool, timeout: Duration, revision: i64, se
 }
 
 async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()> {
-    let selection = rpc::Selection {
-        resource: doc.kind.resource.to_owned(),
-        namespace: doc.namespace().to_owned(),
-        field_selector: format!("metadata.name={}", doc.name()),
-        ..rpc::Selection::default()
-    };
-    let mut watcher = session.watch(selection, 0);
+    let mut watcher = session.watch_object(&doc.key(), 0);
     let mut last = String::new();
     let spinner = progress::spinner("rolling out");
     loop {

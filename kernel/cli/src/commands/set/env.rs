@@ -3,16 +3,15 @@ use super::{
     Selected, changed_containers, containers, matches, merge, split,
     variables::{Changes, shown},
 };
-use crate::{
-    commands::write_args::WriteArgs,
-    doc::{Doc, entries, list, plain, text},
-    failure::ErrorTracker,
-    manifest::MAX_BYTES,
-    session::Session,
-    targets, terminal,
-};
+use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use sampan_manifests::{
+    doc::{Doc, entries, list, plain, text},
+    manifest::MAX_BYTES,
+};
+use sampan_output::terminal;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 use std::io::Read;
 

@@ -1,8 +1,10 @@
 //! `set image`.
 use super::{Selected, changed_containers, containers, merge, split};
-use crate::{commands::write_args::WriteArgs, doc::Doc, failure::ErrorTracker, session::Session};
+use crate::commands::write_args::WriteArgs;
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::doc::Doc;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "Examples:

@@ -6,16 +6,15 @@ mod single;
 mod variables;
 
 use super::write_args::WriteArgs;
-use crate::{
-    doc::{Doc, list},
-    failure::ErrorTracker,
-    manifest::Files,
-    session::Session,
-    targets::TargetArgs,
-};
+use crate::targets::TargetArgs;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::rpc::{PatchRequest, PatchType, write_response::Outcome};
+use sampan_manifests::{
+    doc::{Doc, list},
+    manifest::Files,
+};
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Map, Value};
 
 const EXAMPLES: &str = "Examples:

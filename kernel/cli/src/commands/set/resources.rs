@@ -1,8 +1,10 @@
 //! `set resources`.
 use super::{Selected, changed_containers, containers, matches, merge};
-use crate::{commands::write_args::WriteArgs, doc::Doc, failure::ErrorTracker, session::Session, targets};
+use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_manifests::doc::Doc;
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "Examples:

@@ -1,14 +1,10 @@
 //! `set selector` and `set serviceaccount`, whose last argument is the new value.
 use super::{Selected, merge};
-use crate::{
-    commands::write_args::WriteArgs,
-    doc::{Doc, entries},
-    failure::ErrorTracker,
-    session::Session,
-    targets,
-};
+use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use sampan_manifests::doc::{Doc, entries};
+use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Map, Value, json};
 
 #[derive(Debug, Args)]

@@ -1,6 +1,6 @@
 //! Changes of environment variables: read from the command line, made in a container's list, and sent as a patch.
-use crate::doc::{entries, text};
 use anyhow::{Result, bail};
+use sampan_manifests::doc::{entries, text};
 use serde_json::{Map, Value, json};
 
 /// Changes of the environment.

@@ -1,8 +1,9 @@
 //! Load of nodes and containers: the difference between two samples of their counters.
 use super::details::Details;
-use crate::{session::Session, terminal::warn_of};
 use anyhow::Result;
 use sampan_api::rpc;
+use sampan_output::terminal::warn_of;
+use sampan_session::Session;
 use std::time::Duration;
 
 /// Time between the two samples.

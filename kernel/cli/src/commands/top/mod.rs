@@ -2,17 +2,14 @@
 mod details;
 mod load;
 
-use crate::{
-    doc::Doc,
-    print::Table,
-    session::Session,
-    targets::{self, Scope},
-    terminal,
-};
+use crate::targets::{self, Scope};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use load::{Load, NodeLoad, PodLoad, measure};
 use sampan_api::quantity;
+use sampan_manifests::doc::Doc;
+use sampan_output::{Table, terminal};
+use sampan_session::Session;
 use std::{cmp::Reverse, collections::HashSet};
 
 #[derive(Debug, Args)]

@@ -1,16 +1,15 @@
 //! `volume browse`, `export` and `import`: the files of a claim, without a pod.
 use super::{POLL_INTERVAL, claim_key, selection};
-use crate::{
-    atomic_file::AtomicFile,
-    print::Table,
-    progress::{self, size},
-    session::Session,
-    terminal,
-};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use rustix::fs::FileType;
 use sampan_api::{rpc, storage};
+use sampan_output::{
+    Table,
+    progress::{self, size},
+    terminal,
+};
+use sampan_session::{Session, atomic_file::AtomicFile};
 use serde_json::json;
 use std::{
     fs::File,

@@ -1,15 +1,15 @@
 //! `volume ls`: claims with their volumes, and what the nodes measure of these.
 use super::selection;
-use crate::{
-    doc::{Doc, plain},
-    print::{Format, Table, columns::storage::phase, format::pretty},
-    progress::size,
-    session::Session,
-    terminal,
-};
+use crate::print::{Format, columns::storage::phase};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{rpc, storage};
+use sampan_manifests::{
+    doc::{Doc, plain},
+    json::pretty,
+};
+use sampan_output::{Table, progress::size, terminal};
+use sampan_session::Session;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 
@@ -69,7 +69,7 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
         Format::Json => println!("{}", pretty(&json!({"kind": "VolumeList", "items": items}))),
         Format::Yaml => print!(
             "{}",
-            crate::print::yaml::to_text(&json!({"kind": "VolumeList", "items": items}))?
+            sampan_manifests::yaml::to_text(&json!({"kind": "VolumeList", "items": items}))?
         ),
         Format::Table | Format::Wide if items.is_empty() => terminal::note_no_resources(namespace),
         Format::Table | Format::Wide => print_table(&items, args, matches!(format, Format::Wide)),

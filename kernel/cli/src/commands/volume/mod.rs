@@ -3,10 +3,10 @@ mod files;
 mod list;
 mod moving;
 
-use crate::session::Session;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use sampan_api::{Key, rpc, storage};
+use sampan_session::Session;
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:

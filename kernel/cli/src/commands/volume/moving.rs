@@ -1,12 +1,14 @@
 //! `volume move`: asks the servers to move a volume, and follows the move. It goes on without this command.
 use super::{POLL_INTERVAL, claim_key, selection};
-use crate::{doc::Doc, failure, session::Session, terminal};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use sampan_api::{
     Key, Reason, rpc,
     storage::{self, PodClaim},
 };
+use sampan_manifests::doc::Doc;
+use sampan_output::terminal;
+use sampan_session::{Session, failure};
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -2,10 +2,8 @@
 //! another server when theirs is away.
 use crate::group::{Group, TIMEOUT};
 use sampan_api::rpc;
-use sampan_cli::{
-    doc::{Doc, is_true, list},
-    session::{WatchEvent, Watcher},
-};
+use sampan_manifests::doc::{Doc, is_true, list};
+use sampan_session::{WatchEvent, Watcher};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard},

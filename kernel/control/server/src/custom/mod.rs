@@ -11,6 +11,7 @@ use sampan_api::{
     ApiError, Object, Reason,
     definition::{self, Definition, ScalePaths, Version},
 };
+use sampan_patch::field_manager::{CustomSchema, CustomVersion};
 use sampan_state::{CustomKind, Snapshot};
 use schema::Node;
 use std::sync::{Arc, OnceLock};
@@ -214,5 +215,19 @@ impl KindVersion {
                 None => compile(),
             }
         })
+    }
+}
+
+impl CustomVersion for KindVersion {
+    fn schema(&self) -> &dyn CustomSchema {
+        self.schema()
+    }
+
+    fn has_status(&self) -> bool {
+        self.has_status()
+    }
+
+    fn replicas_path(&self) -> Option<&str> {
+        Some(&self.scale()?.spec_replicas_path)
     }
 }

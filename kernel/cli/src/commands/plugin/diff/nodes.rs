@@ -1,6 +1,6 @@
 //! `plugin diff` for plugins that run on nodes: the entries that would change on each node.
-use crate::print::Table;
 use sampan_api::rpc::{EntryDiff, NodeDiff, PluginDiff, TableDiff};
+use sampan_output::Table;
 use serde_json::{Value, json};
 
 /// Maximum number of entries without `-o wide`.

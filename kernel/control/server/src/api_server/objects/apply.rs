@@ -1,15 +1,16 @@
 //! Apply: creates an object, or merges the manifest with the stored object and the last applied one.
 use super::{
-    super::{
-        authorization::{self, Verb},
-        field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},
-        merge::{Lists, three_way},
-    },
+    super::authorization::{self, Verb},
     ATTEMPTS, ApiServer, admission,
     change::Change,
 };
 use crate::pki::Identity;
 use sampan_api::{ApiError, Key, Object, Reason, rpc};
+use sampan_patch::{
+    Lists,
+    field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},
+    three_way,
+};
 use serde_json::Value;
 
 pub const NEEDS_NAME: &str = "apply needs metadata.name: with generateName there is nothing to merge with; use create";

@@ -12,12 +12,12 @@ use super::{
     ephemeral, pod_specs, scheduling, service_accounts,
 };
 use crate::{
-    api_server::{field_manager, merge::difference},
     clock,
     custom::KindVersion,
     features::{self, Feature},
 };
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp, validate};
+use sampan_patch::{difference, field_manager};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{

@@ -1,16 +1,14 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
 use super::{ATTEMPTS, ApiServer, admission, apply, change::Change, custom, subresources::Subresource};
 use crate::{
-    api_server::{
-        authorization::{self, Verb},
-        field_manager::Apply,
-    },
+    api_server::authorization::{self, Verb},
     custom::KindVersion,
     features::{self, Feature},
     pki::Identity,
 };
 use futures::FutureExt;
 use sampan_api::{ApiError, Object, Reason, rpc, schema, time::Timestamp, validate};
+use sampan_patch::field_manager::Apply;
 
 /// Limit of a manager's name in bytes, as in Kubernetes.
 const MAX_MANAGER_BYTES: usize = 128;

@@ -7,10 +7,7 @@ use super::{
     write::response,
 };
 use crate::{
-    api_server::{
-        authorization::{self, Verb},
-        merge::Patch,
-    },
+    api_server::authorization::{self, Verb},
     custom::KindVersion,
     pki::Identity,
 };
@@ -23,6 +20,7 @@ use sampan_api::{
     rpc::{self, write_response::Outcome},
     validate,
 };
+use sampan_patch::Patch;
 use serde_json::{Value, json};
 
 /// A subresource that is a view of the stored object.

@@ -2,8 +2,6 @@
 use super::{
     super::{
         authorization::{self, Verb},
-        field_manager,
-        merge::Patch,
         offload::offload,
     },
     ATTEMPTS, ApiServer, admission,
@@ -19,6 +17,7 @@ use sampan_api::{
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
+use sampan_patch::{Patch, field_manager};
 use sampan_state::{Committed, would_admit};
 use std::sync::Arc;
 

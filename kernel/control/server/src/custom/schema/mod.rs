@@ -13,6 +13,7 @@ use pattern::Pattern;
 use report::{Path, Report};
 use rules::{Place, Rules};
 use sampan_api::{ApiError, Object};
+use sampan_patch::field_manager::{CustomSchema, ListType};
 use serde_json::{Map, Value, json};
 
 /// The fields that the root and each embedded resource have, whatever their schema says.
@@ -25,15 +26,15 @@ const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "st
 pub struct Node {
     /// One of [`TYPES`]; empty for any.
     of: &'static str,
-    pub is_nullable: bool,
+    is_nullable: bool,
     is_int_or_string: bool,
     /// True if fields without a schema are kept.
     preserves: bool,
     /// True for the root, and for an embedded resource.
     is_resource: bool,
     /// True for a map or struct that has one owner as a whole.
-    pub is_atomic: bool,
-    pub list: ListType,
+    is_atomic: bool,
+    list: ListType,
     /// Sorted by name.
     properties: Vec<(String, Node)>,
     /// The positions of the properties that have a default.
@@ -47,16 +48,6 @@ pub struct Node {
     rules: Option<Box<Rules>>,
     /// The estimated cost of the rules here and below; 0 if there are none.
     rules_cost: u64,
-}
-
-/// The value of `x-kubernetes-list-type`.
-#[derive(Default)]
-pub enum ListType {
-    #[default]
-    Atomic,
-    Set,
-    /// The items are identified by these fields.
-    Map(Vec<String>),
 }
 
 /// A validation of OpenAPI.
@@ -179,6 +170,32 @@ impl Node {
             Some((name.clone(), item.get(name).or_else(default)?.clone()))
         };
         Some(Value::Object(keys.iter().filter_map(with_value).collect()))
+    }
+}
+
+impl CustomSchema for Node {
+    fn field(&self, name: &str) -> Option<&dyn CustomSchema> {
+        Some(self.field(name)?)
+    }
+
+    fn items(&self) -> Option<&dyn CustomSchema> {
+        Some(self.items.as_deref()?)
+    }
+
+    fn list_type(&self) -> &ListType {
+        &self.list
+    }
+
+    fn key_of(&self, item: &Value) -> Option<Value> {
+        self.key_of(item)
+    }
+
+    fn is_nullable(&self) -> bool {
+        self.is_nullable
+    }
+
+    fn is_atomic(&self) -> bool {
+        self.is_atomic
     }
 }
 

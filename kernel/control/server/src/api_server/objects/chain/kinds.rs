@@ -1,7 +1,8 @@
 //! The resources and versions of kinds, as the chain needs them.
 use super::review::Review;
-use crate::{api_server::field_manager::Apply, clock, custom::KindVersion};
+use crate::{clock, custom::KindVersion};
 use sampan_api::{ApiError, Key, Object, definition, kinds, time::Timestamp};
+use sampan_patch::field_manager::Apply;
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::sync::Arc;

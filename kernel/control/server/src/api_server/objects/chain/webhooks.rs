@@ -6,9 +6,10 @@ use super::{
     matching::{MatchSpec, Matched, Matcher},
     review::{Review, View},
 };
-use crate::{api_server::merge::json_patch, webhooks::ClientConfig};
+use crate::webhooks::ClientConfig;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{ApiError, Object, Reason, validate};
+use sampan_patch::json_patch;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

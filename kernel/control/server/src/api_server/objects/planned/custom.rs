@@ -2,17 +2,15 @@
 //! pruned, defaulted and validated.
 use super::{PlanAdmission, check_depths, patched, record_update};
 use crate::{
-    api_server::{
-        merge::difference,
-        objects::{
-            admission::{as_new, check_depth, unless_known},
-            apply::check_uid,
-            custom::{check, reset_protected_fields},
-        },
+    api_server::objects::{
+        admission::{as_new, check_depth, unless_known},
+        apply::check_uid,
+        custom::{check, reset_protected_fields},
     },
     custom::KindVersion,
 };
 use sampan_api::{ApiError, Key, Object, Operation, Write, validate};
+use sampan_patch::difference;
 use sampan_state::{CustomKind, merge_patch};
 use serde_json::{Value, json};
 

@@ -1,0 +1,135 @@
+//! `uninstall`: removes the service, and everything of its pods, from this machine. Each step can be repeated.
+use super::{
+    require_root,
+    systemd::{self, UNIT, Unit, systemctl},
+};
+use crate::up::{self, Settings, config_file::ConfigFile};
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use sampan_agent::AgentConfig;
+use sampan_output::progress;
+use sampan_server::replica::Lock;
+use sampan_session::{
+    Global,
+    contexts::{self, Contexts},
+};
+use serde_json::{Map, Value};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+const EXAMPLES: &str = "Examples:
+  sudo sampan uninstall                       # a later `sampan install` continues with the data
+  sudo sampan uninstall --purge               # also deletes the cluster's state, volumes and images
+  sudo sampan uninstall --data-dir /srv/lab   # the pods that `sampan up` has left running";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct UninstallArgs {
+    /// Also delete the configuration file, the context, and the data: state, volumes, images and backups
+    #[arg(long)]
+    purge: bool,
+    /// Configuration file [default: that of the service, else /etc/sampan/config.yaml]
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<PathBuf>,
+    /// Data directory; if it is not that of the service, the service stays [default: that of the configuration file]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+/// Removes the service and its pods.
+///
+/// # Errors
+/// If the unit is not ours, a server or node still runs in the foreground, or something cannot be removed.
+pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
+    require_root("uninstall")?;
+    let unit = Unit::read()?;
+    let path = unit.config_file(args.config_file.as_deref());
+    let mut flags = ConfigFile::read_or(&path, "")?.flags()?;
+    let mut settings = flags.up.settings()?;
+    let other = args.data_dir.map(std::path::absolute).transpose()?;
+    let other = other.filter(|dir| *dir != settings.data);
+    if let Some(dir) = &other {
+        let keys = Map::from_iter([("data-dir".to_owned(), Value::from(dir.to_string_lossy()))]);
+        flags = ConfigFile::parse(&path, String::new())?.with(keys)?.flags()?;
+        settings = flags.up.settings()?;
+    } else {
+        stop_service(&unit).await?;
+    }
+    let _server = remove_pods(&settings).await?;
+    println!("no pod of {} runs", settings.data.display());
+    if args.purge {
+        let contexts = contexts::path(global.config.as_deref().or(flags.global.config.as_deref()))?;
+        remove_context(&settings, &contexts)?;
+        up::purge(&settings.data)?;
+        println!("deleted the data in {}", settings.data.display());
+    } else {
+        println!("the data stays there; `sampan uninstall --purge` deletes it");
+    }
+    // These files are removed last: a repeated call needs them to find the data directory.
+    if other.is_none() {
+        if args.purge {
+            remove_file(&path)?;
+            // The directory stays if it has other files.
+            let _ = path.parent().filter(|dir| dir.ends_with("sampan")).map(fs::remove_dir);
+        }
+        if unit != Unit::Missing {
+            remove_file(&systemd::unit_path())?;
+            systemctl(&["daemon-reload"]).await?;
+            println!("removed {}", systemd::unit_path().display());
+        }
+    }
+    Ok(())
+}
+
+async fn stop_service(unit: &Unit) -> Result<()> {
+    match unit {
+        Unit::Missing => Ok(()),
+        Unit::Foreign => bail!(
+            "`sampan install` has not written {}: stop that service and remove the file, then repeat this command",
+            systemd::unit_path().display()
+        ),
+        Unit::Installed { .. } => {
+            systemctl(&["disable", UNIT]).await?;
+            systemctl(&["stop", UNIT]).await
+        }
+    }
+}
+
+/// Stops the pods and removes them. Returns a lock that keeps a server from starting.
+async fn remove_pods(settings: &Settings) -> Result<Option<Lock>> {
+    let server = Some(settings.data.join("server")).filter(|dir| dir.is_dir());
+    let server = server.map(|dir| Lock::take(&dir)).transpose();
+    let server = server.context("stop `sampan up` first")?;
+    let mut config = AgentConfig::new(settings.data.join("node"), &settings.name, "");
+    config.cgroup.clone_from(&settings.cgroup);
+    config.rootless = settings.rootless;
+    config.shutdown_grace = settings.shutdown_grace;
+    let spinner = progress::spinner("stopping the pods");
+    let removed = sampan_agent::remove_node(config).await;
+    spinner.finish_and_clear();
+    removed?;
+    Ok(server)
+}
+
+/// Removes the context that the server has written, unless it belongs to another cluster by now.
+fn remove_context(settings: &Settings, path: &Path) -> Result<()> {
+    let mut contexts = Contexts::load(path)?;
+    let authority = fs::read_to_string(settings.data.join("server/ca.crt")).unwrap_or_default();
+    let access = contexts.access(Some(&settings.cluster_name));
+    if access.is_ok_and(|access| access.ca_pem.trim() == authority.trim()) {
+        contexts.remove(&settings.cluster_name);
+        contexts.save(path)?;
+    }
+    Ok(())
+}
+
+fn remove_file(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("cannot remove {}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,9 @@
+//! The commands that run a machine: `up`, `join`, `install`, `uninstall` and `doctor`. They start the server, the gateway and
+//! the agent. Other commands reach a server's data directory through [`backup`] and [`renewal`].
+pub mod compile;
+pub mod doctor;
+pub mod install;
+pub mod renewal;
+pub mod up;
+
+pub use sampan_server::backup;

@@ -1,0 +1,28 @@
+//! Renews a user's certificate without a running server.
+use anyhow::{Result, bail};
+use sampan_server::{Authority, pki::Identity};
+use sampan_session::{ContextCertificate, contexts::Access};
+use sampan_tls::Request;
+use std::path::Path;
+
+/// Signs the request with the CA in a server's data directory.
+///
+/// # Errors
+/// If the directory has no CA, or that of another cluster.
+pub fn sign(data: &Path, access: &Access, request: &Request) -> Result<String> {
+    let server = data.join("server");
+    if !server.join("ca.key").exists() {
+        bail!("{} has no CA key: specify the --data-dir of a server", server.display());
+    }
+    let authority = Authority::open(&server, "")?;
+    let certificate = ContextCertificate::of(access)?.certificate;
+    if authority.ca_pem() != access.ca_pem {
+        bail!(
+            "the CA in {} did not issue the certificate of context \"{}\": it belongs to another cluster",
+            server.display(),
+            access.context
+        );
+    }
+    let who = Identity::new(certificate.user, certificate.groups);
+    Ok(authority.sign_client(&who, &request.csr_pem)?)
+}

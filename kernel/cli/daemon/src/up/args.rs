@@ -1,0 +1,247 @@
+//! Flags of `up`, which `join` also has.
+use super::{Settings, access::AccessArgs, data_dir, kube_api::KubeApi, ranges, saved_flags::SavedFlags};
+use anyhow::Result;
+use clap::Args;
+use sampan_agent::pressure::{PressureConfig, Thresholds};
+use sampan_network::dns::IpNet;
+use sampan_printers::age;
+use sampan_server::{enroll::enrolled, snapshot_schedule::SnapshotSchedule};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
+
+/// Default address of the server.
+pub const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7443);
+
+/// Minimum time between two automatic snapshots.
+const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Minimum quota: the built-in plugins alone need almost this much. Bytes.
+const MIN_QUOTA: u64 = 64 << 20;
+
+const EXAMPLES: &str = "Examples:
+  sudo sampan up
+  sampan up                                   # without root: Wasm workloads only
+  sudo sampan up --data-dir /srv/sampan --listen 127.0.0.1:7444 --cluster-name lab
+  sudo sampan up --cluster-cidr 10.42.0.0/16,fd42::/56 --service-cidr 10.96.0.0/12,fd96::/112
+  sudo sampan up --config-file /etc/sampan/config.yaml
+  sudo sampan up --insecure-registry 127.0.0.1:5000
+  sudo sampan up --snapshot-every 6h --snapshot-keep 8     # automatic backups
+  sudo sampan up --server 10.0.0.9:7443       # on a node whose server has a new address
+  sudo sampan up --force-new-cluster          # all other servers are lost: continue with this one";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct UpArgs {
+    /// YAML file with further flags as its keys; the command line overrides them
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config_file: Option<PathBuf>,
+    /// Data directory [default: /var/lib/sampan as root, else ~/.local/share/sampan]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Address the server listens on [default: as at the last start, else 127.0.0.1:7443]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+    /// Address of the Kubernetes API for kubectl, Helm and operators, or `off` [default: as at the last start, else port
+    /// 6443 at the IP of --listen, or a free port if that is taken]
+    #[arg(long, value_name = "ADDRESS")]
+    kube_api: Option<KubeApi>,
+    /// Address at which other machines reach the server [default: as at the last start, else that of --listen; for a
+    /// node that joins, its local address toward the server]
+    #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
+    advertise: String,
+    /// Port of the node's agent, at which the servers fetch logs and open sessions; 0 for any [default: as at the last
+    /// start, else 10250, or a free port if that is taken]
+    #[arg(long, value_name = "PORT", conflicts_with = "no_agent")]
+    agent_port: Option<u16>,
+    /// Name of this machine as node and as server, which it keeps in its cluster [default: the host name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Name of the cluster and of its context [default: as at the last start, else sampan, or with `join` the name of the
+    /// joined cluster]
+    #[arg(long)]
+    cluster_name: Option<String>,
+    /// Range of the pod IPs of a new cluster; with an IPv6 range after a comma it is dual-stack [default: 10.42.0.0/16]
+    #[arg(long, value_name = "CIDR[,CIDR]", default_value = "", hide_default_value = true)]
+    cluster_cidr: String,
+    /// Range of the Service IPs of a new cluster, with an IPv6 range for dual-stack [default: 10.96.0.0/12]
+    #[arg(long, value_name = "CIDR[,CIDR]", default_value = "", hide_default_value = true)]
+    service_cidr: String,
+    /// Range of the pod IPs of this node, within --cluster-cidr (`up` only) [default: the range that the node already has,
+    /// else the first free /24 (and /64) of --cluster-cidr]
+    #[arg(long, value_name = "CIDR[,CIDR]", default_value = "", hide_default_value = true, value_parser = pod_cidr)]
+    pub(super) pod_cidr: String,
+    /// Image registry to access without TLS, as HOST:PORT
+    #[arg(long, value_name = "REGISTRY", value_delimiter = ',')]
+    insecure_registry: Vec<String>,
+    /// Mirror to ask before an image registry, or before all with `*`; repeat it for several, which are asked in order
+    #[arg(long, value_name = "REGISTRY=HOST[:PORT][/PREFIX]")]
+    registry_mirror: Vec<sampan_container::Mirror>,
+    /// File with CA certificates of image registries, in PEM
+    #[arg(long, value_name = "FILE")]
+    registry_ca: Vec<PathBuf>,
+    /// Docker config file with credentials for image registries
+    #[arg(long, value_name = "FILE")]
+    registry_auth: Option<PathBuf>,
+    /// Port of the node for HTTP to Ingresses, opened once there is an Ingress; 0 disables it
+    #[arg(long, value_name = "PORT", default_value_t = 80)]
+    ingress_http: u16,
+    /// Port of the node for HTTPS to Ingresses; 0 disables it
+    #[arg(long, value_name = "PORT", default_value_t = 443)]
+    ingress_https: u16,
+    /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    ingress_trusted_proxies: Vec<IpNet>,
+    /// Serve Prometheus metrics of the node at http://ADDRESS/metrics; must be a loopback address
+    #[arg(long, value_name = "ADDRESS", value_parser = loopback_address)]
+    metrics: Option<SocketAddr>,
+    /// Evict pods below these thresholds, as in 'memory.available<500Mi,nodefs.available<10%'; further signals are
+    /// nodefs.inodesFree and pid.available. An empty list turns eviction off [default: the smaller of 10% and 100Mi
+    /// for memory, 10% and 1Gi for the disk, 5% and 50000 for inodes, 5% and 1000 for PIDs]
+    #[arg(long, value_name = "THRESHOLDS")]
+    eviction_hard: Option<Thresholds>,
+    /// Time that a pressure condition of the node stays true after the shortage
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = age::parse_duration)]
+    eviction_pressure_transition_period: Duration,
+    /// Disk usage above which unused pulled images are removed [default: 85, and only while less than 5Gi are free]
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
+    image_gc_high_threshold: Option<u8>,
+    /// Use rootless mode, which runs only Wasm workloads, even when started as root
+    #[arg(long)]
+    rootless: bool,
+    /// Run only the server, without a node
+    #[arg(long)]
+    no_agent: bool,
+    /// Size of the cluster's state at which the server rejects new objects [default: 8Gi]
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    quota: Option<u64>,
+    /// Interval of automatic backups, at least 1m, aligned to UTC: 6h means 00:00, 06:00, …
+    #[arg(long, value_name = "TIME", value_parser = snapshot_interval)]
+    snapshot_every: Option<Duration>,
+    /// Number of automatic backups to keep
+    #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    snapshot_keep: u16,
+    /// Directory of the automatic backups [default: `snapshots` in the data directory]
+    #[arg(long, value_name = "DIR")]
+    snapshot_dir: Option<PathBuf>,
+    /// Seconds that a node may be unresponsive before it is marked unhealthy
+    #[arg(long, value_name = "SECONDS", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    node_monitor_grace_period: u64,
+    /// Number of terminated pods above which the oldest are deleted; 0 keeps all
+    #[arg(long, value_name = "COUNT", default_value_t = sampan_server::PodGcConfig::default().threshold)]
+    terminated_pod_gc_threshold: usize,
+    /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
+    #[arg(long)]
+    pub(crate) force_new_cluster: bool,
+    /// Terminate the pods when this process ends
+    #[arg(long)]
+    pub(super) stop_pods: bool,
+    /// Longest grace period of pods at a shutdown of the host, and with --stop-pods [default: each pod's own]
+    #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
+    shutdown_grace_period: Option<Duration>,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+/// Parses the time between two snapshots.
+fn snapshot_interval(text: &str) -> Result<Duration, String> {
+    let time = age::parse_duration(text)?;
+    if time >= MIN_SNAPSHOT_INTERVAL {
+        Ok(time)
+    } else {
+        Err("must be at least one minute".to_owned())
+    }
+}
+
+/// Parses a loopback address.
+fn loopback_address(text: &str) -> Result<SocketAddr, String> {
+    let address: SocketAddr = text
+        .parse()
+        .map_err(|_| "expected an address as in 127.0.0.1:9444".to_owned())?;
+    if address.ip().is_loopback() {
+        Ok(address)
+    } else {
+        Err("metrics are served without TLS, so only on loopback addresses: choose one as in 127.0.0.1:9444".to_owned())
+    }
+}
+
+/// Checks the pod range of a node.
+fn pod_cidr(text: &str) -> Result<String, String> {
+    if !text.is_empty() {
+        sampan_api::dual_stack::of_node(text)?;
+    }
+    Ok(text.to_owned())
+}
+
+/// Parses a size in Kubernetes' notation.
+fn size(text: &str) -> Result<u64, String> {
+    let bytes = sampan_api::quantity::units(text).map_err(|error| error.to_string())?;
+    let bytes = u64::try_from(bytes).ok().filter(|bytes| *bytes >= MIN_QUOTA);
+    bytes.ok_or_else(|| format!("must be at least {}Mi", MIN_QUOTA >> 20))
+}
+
+impl UpArgs {
+    pub(crate) fn settings(self) -> Result<Settings> {
+        let data = data_dir::data_dir(self.data_dir.as_deref())?;
+        // A restored cluster has the names given to `snapshot restore`.
+        let restored = sampan_server::backup::names(&data)?;
+        let is_named = self.name.is_some();
+        let name = self.name.or(restored.name).unwrap_or_else(data_dir::host_name);
+        let saved = match SavedFlags::load(&data)? {
+            Some(saved) => saved,
+            None => enrolled(&data)?.as_ref().map(SavedFlags::of_join).unwrap_or_default(),
+        };
+        let given = SavedFlags {
+            listen: self.listen,
+            kube_api: self.kube_api,
+            agent_port: self.agent_port,
+            advertise: self.advertise,
+            cluster_name: self.cluster_name,
+        };
+        let flags = given.or(saved);
+        let cluster_name = flags.cluster_name.clone().or(restored.cluster_name);
+        let dir = self.snapshot_dir.unwrap_or_else(|| data.join("snapshots"));
+        let snapshots = self.snapshot_every.map(|every| SnapshotSchedule {
+            every,
+            keep: usize::from(self.snapshot_keep),
+            dir,
+        });
+        Ok(Settings {
+            listen: flags.listen.unwrap_or(LISTEN),
+            kube_api: flags.kube_api.unwrap_or_default(),
+            agent_port: flags.agent_port,
+            advertise: flags.advertise.clone(),
+            flags: Some(flags),
+            name: data_dir::node_name(&name)?,
+            is_named,
+            cluster_name: data_dir::node_name(cluster_name.as_deref().unwrap_or("sampan"))?,
+            ranges: ranges::parse(&self.cluster_cidr, &self.service_cidr)?,
+            pod_cidr: self.pod_cidr,
+            insecure_registries: self.insecure_registry,
+            registry_mirrors: self.registry_mirror,
+            registry_ca: self.registry_ca,
+            registry_auth: self.registry_auth,
+            rootless: self.rootless || !rustix::process::geteuid().is_root(),
+            ingress_ports: (self.ingress_http, self.ingress_https),
+            trusted_proxies: self.ingress_trusted_proxies,
+            metrics: self.metrics,
+            pressure: PressureConfig {
+                thresholds: self.eviction_hard.unwrap_or_default(),
+                transition_period: self.eviction_pressure_transition_period,
+                image_gc_threshold: self.image_gc_high_threshold,
+            },
+            audit: self.access.audit(),
+            oidc: self.access.oidc()?,
+            agent: !self.no_agent,
+            quota_bytes: self.quota.unwrap_or(sampan_server::QUOTA),
+            node_grace: Duration::from_secs(self.node_monitor_grace_period),
+            terminated_pods: self.terminated_pod_gc_threshold,
+            shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),
+            snapshots,
+            force_new_cluster: self.force_new_cluster,
+            ..Settings::new(data)
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! The listeners of the Kubernetes API, and the gateway that serves them.
+use super::{Settings, addresses};
+use anyhow::{Context, Result};
+use sampan_gateway::{Gateway, GatewayConfig, Services};
+use sampan_output::terminal;
+use sampan_server::Server;
+use serde::{Deserialize, Serialize};
+use std::{io, net::SocketAddr, str::FromStr};
+use tokio::net::{TcpListener, TcpSocket};
+
+const DEFAULT_PORT: u16 = 6443;
+const BACKLOG: u32 = 1024;
+
+/// The value of `--kube-api`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum KubeApi {
+    /// Port 6443 at the address of `--listen`.
+    #[default]
+    Default,
+    At(SocketAddr),
+    Off,
+}
+
+impl FromStr for KubeApi {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "off" => Ok(KubeApi::Off),
+            _ => (text.parse().map(KubeApi::At)).map_err(|_| "expected an address as in 0.0.0.0:6443, or off"),
+        }
+    }
+}
+
+/// Binds the listener. If the default port is taken, it is another one: the cluster must start nevertheless.
+pub async fn bind(settings: &Settings) -> Result<Option<TcpListener>> {
+    let any_port = SocketAddr::new(settings.listen.ip(), 0);
+    match settings.kube_api {
+        KubeApi::Off => Ok(None),
+        KubeApi::At(address) => TcpListener::bind(address).await.map(Some).with_context(|| {
+            format!("the Kubernetes API cannot listen on {address}: choose another address with --kube-api, or `off`")
+        }),
+        // If no port can be had at this address, the server says why when it binds its own.
+        KubeApi::Default if settings.listen.port() == 0 => Ok(TcpListener::bind(any_port).await.ok()),
+        KubeApi::Default => match TcpListener::bind((any_port.ip(), DEFAULT_PORT)).await {
+            Ok(listener) => Ok(Some(listener)),
+            Err(_) => Ok(TcpListener::bind(any_port).await.ok()),
+        },
+    }
+}
+
+/// Binds an address that the machine gets only when the network of its pods is set up.
+fn bind_early(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    rustix::net::sockopt::set_ip_freebind(&socket, true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// Starts the gateway. Pods cannot reach a loopback address, so it then listens at the address of their gateway, too.
+pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Result<Gateway> {
+    let address = listener.local_addr()?;
+    let mut listeners = vec![listener];
+    let needs_second = address.ip().is_loopback() && settings.agent && !settings.rootless;
+    if let Some(ip) = addresses::of_node_ports(&settings.pod_cidr).filter(|_| needs_second) {
+        match bind_early((ip, address.port()).into()) {
+            Ok(second) => listeners.push(second),
+            Err(error) => terminal::warn(&format!("pods cannot reach the Kubernetes API at {ip}: {error}")),
+        }
+    }
+    let replica = server.replica().clone();
+    let config = GatewayConfig {
+        services: Services::new(server.local_service()),
+        credentials: server.credentials().clone(),
+        is_ready: Box::new(move || replica.status().leader != 0),
+    };
+    Gateway::start(listeners, config).context("the Kubernetes API cannot start")
+}

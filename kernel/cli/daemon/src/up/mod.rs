@@ -1,0 +1,172 @@
+//! `up`: runs a server and a node in this process, in the foreground, until SIGINT or SIGTERM.
+mod access;
+mod addresses;
+mod args;
+mod clock;
+mod cluster;
+pub mod config_file;
+mod context;
+mod data_dir;
+mod full_disk;
+mod join;
+mod kube_api;
+mod memory;
+mod notify;
+mod ports;
+mod purge;
+mod quorum;
+mod ranges;
+mod readiness;
+mod rejoin;
+mod saved_flags;
+mod servers;
+mod settings;
+mod stop;
+
+pub use args::{LISTEN, UpArgs};
+pub use clock::behind as clock_behind;
+pub use cluster::Cluster;
+pub use data_dir::{data_dir, install_shim, node_name};
+pub use join::{JoinArgs, JoinFlags, enroll_machine, join};
+pub use purge::purge;
+pub use readiness::is_node_ready;
+pub use servers::{node_access, replace as replace_servers};
+pub use settings::Settings;
+
+use crate::compile;
+use anyhow::Result;
+use sampan_output::terminal;
+use sampan_session::{
+    Global,
+    contexts::{self, Contexts},
+};
+use std::{io::Write, path::Path, time::Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Warning before a server continues alone.
+const FORCE_NEW_CLUSTER_WARNING: &str = "--force-new-cluster: this server continues as the only one of the cluster, \
+    with the state that it has. Writes that only the other servers had are lost, even if they were acknowledged. Never \
+    start the other servers again with their data: together they could form a second cluster. Let them join again \
+    with --rejoin. Omit this flag at the next start";
+
+pub async fn run(args: UpArgs, global: &Global) -> Result<()> {
+    let stop_pods = args.stop_pods;
+    let settings = args.settings()?;
+    if let Some(given) = &global.server {
+        servers::replace(&settings.data, given).await?;
+    }
+    serve(settings, stop_pods, global).await
+}
+
+/// Runs this machine's server and node until SIGINT or SIGTERM.
+async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Result<()> {
+    let started = Instant::now();
+    raise_file_limit();
+    // Installed first, so that an early signal does not kill the process during the start.
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let config = contexts::path(global.config.as_deref())?;
+    // Fails early if the config file is malformed, which must not be overwritten.
+    Contexts::load(&config)?;
+    if settings.force_new_cluster {
+        terminal::warn(FORCE_NEW_CLUSTER_WARNING);
+    }
+    settings.compiler = compile::in_child_process();
+    let data = settings.data.clone();
+    tokio::select! {
+        () = clock::wait(&data) => {}
+        _ = terminate.recv() => return Ok(()),
+        _ = interrupt.recv() => return Ok(()),
+    }
+    let Some(cluster) = full_disk::launch(settings, &mut terminate, &mut interrupt).await? else {
+        return Ok(());
+    };
+    let ready = tokio::select! {
+        ready = cluster.wait_until_ready() => Some(ready),
+        _ = terminate.recv() => None,
+        _ = interrupt.recv() => None,
+    };
+    if let Some(ready) = ready {
+        clock::record(&data);
+        if let Err(error) = ready.and_then(|()| announce(&cluster, &config, started)) {
+            cluster.stop(false).await;
+            return Err(error);
+        }
+        let releasing = tokio::spawn(memory::release_after_start());
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            () = context::keep_servers(&cluster, &config), if cluster.has_server() => {}
+            () = clock::follow(&cluster, &data, &config) => {}
+        }
+        releasing.abort();
+    }
+    tokio::select! {
+        () = stop::stop(cluster, stop_pods) => {}
+        // A second signal exits at once. No acknowledged write is lost.
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    Ok(())
+}
+
+/// Writes the context, and reports that the cluster is ready.
+fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
+    let access = cluster.access();
+    // Written before the message, so that scripts that wait for the message have a context.
+    if cluster.has_server() {
+        match context::write(cluster, config) {
+            Err(error) if full_disk::is_cause_of(&error) => {
+                terminal::warn(&format!("the context is not renewed: {error:#}"))
+            }
+            written => written?,
+        }
+    }
+    print_line(&format!(
+        "sampan v{VERSION}: cluster \"{}\" is ready on {} after {:.0} ms{}",
+        access.context,
+        cluster.address(),
+        started.elapsed().as_secs_f64() * 1000.0,
+        cluster.describe_node(),
+    ));
+    if cluster.has_server() {
+        print_line(&format!(
+            "context \"{}\" is in {}: try `sampan get nodes`, `sampan apply -f FILE`",
+            access.context,
+            config.display()
+        ));
+    }
+    if let Some(address) = cluster.kube_api() {
+        print_line(&format!(
+            "the Kubernetes API is on https://{address}: `sampan config kubeconfig` sets up kubectl"
+        ));
+    }
+    if let Some(services) = cluster.describe_services() {
+        print_line(&services);
+    }
+    notify::ready();
+    Ok(())
+}
+
+/// Prints a line at once. Unlike `println!`, it does not panic if the reader of stdout is gone, as in `sampan up |
+/// head`.
+fn print_line(line: &str) {
+    let mut stdout = std::io::stdout();
+    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
+}
+
+/// Raises the limit of open files to its maximum, since each watch and each pod needs some.
+fn raise_file_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let limit = getrlimit(Resource::Nofile);
+    // With the old limit, fewer watches and pods are possible.
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            maximum: limit.maximum,
+        },
+    );
+}

@@ -1,0 +1,188 @@
+//! The servers of a machine that has joined as a node: finds one that answers, and stores the addresses of `up --server`.
+use super::notify;
+use anyhow::{Result, bail};
+use futures::{StreamExt, stream::FuturesUnordered};
+use sampan_agent::UNREACHABLE_ADVICE;
+use sampan_api::{
+    ApiError, DEFAULT_NAMESPACE, Key, Reason, SERVERS_HOST,
+    rpc::{self, objects_client::ObjectsClient},
+};
+use sampan_client::{Backoff, Servers};
+use sampan_output::terminal;
+use sampan_server::{
+    KeyPair,
+    enroll::{Enrolled, enrolled, node_identity},
+    token::Role,
+};
+use sampan_session::{channel, contexts::Access};
+use std::{
+    error::Error,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+/// Timeout of a request to one server. One without a leader says so after three seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time without a server after which a starting node warns. Running servers elect a leader in it.
+const WARNING_DELAY: Duration = Duration::from_secs(3);
+
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The answer of a server about an object.
+pub struct Lookup {
+    /// `HOST:PORT`
+    pub server: String,
+    pub exists: bool,
+}
+
+/// Returns the addresses of all servers that the machine knows: `first`, then those that its agent has learned.
+pub fn known(data: &Path, first: &[String]) -> Vec<String> {
+    sampan_agent::known_servers(&data.join("node"), first)
+}
+
+/// Returns the access to these servers with a certificate.
+pub fn access(cluster_name: &str, servers: &[String], ca_pem: &str, keys: &KeyPair) -> Access {
+    Access {
+        context: cluster_name.to_owned(),
+        server: servers.join(","),
+        tls_server_name: SERVERS_HOST.to_owned(),
+        namespace: DEFAULT_NAMESPACE.to_owned(),
+        ca_pem: ca_pem.to_owned(),
+        cert_pem: keys.cert_pem.clone(),
+        key_pem: keys.key_pem.clone(),
+    }
+}
+
+/// Returns the access of a machine that has joined as a node.
+///
+/// # Errors
+/// If its certificate cannot be read.
+pub fn node_access(data: &Path, node: &Enrolled) -> Result<Access> {
+    let (ca_pem, keys) = node_identity(data)?;
+    Ok(access(&node.cluster_name, &known(data, &node.servers), &ca_pem, &keys))
+}
+
+/// Asks all servers at once for an object, and returns the first answer.
+///
+/// # Errors
+/// Each address with the reason why it gave no answer.
+pub async fn look_up(access: &Access, key: &Key) -> Result<Lookup, String> {
+    let servers = Servers::parse(&access.server).all().into_iter();
+    let ask = |server: String| async move {
+        match exists(access, &server, key).await {
+            Ok(exists) => Ok(Lookup { server, exists }),
+            Err(why) => Err(format!("{server}: {why}")),
+        }
+    };
+    let mut requests: FuturesUnordered<_> = servers.map(ask).collect();
+    let mut failures = Vec::new();
+    while let Some(result) = requests.next().await {
+        match result {
+            Ok(lookup) => return Ok(lookup),
+            Err(why) => failures.push(why),
+        }
+    }
+    Err(failures.join("; "))
+}
+
+async fn exists(access: &Access, server: &str, key: &Key) -> Result<bool, String> {
+    let access = Access {
+        server: server.to_owned(),
+        ..access.clone()
+    };
+    let mut client = ObjectsClient::new(channel(&access).map_err(|error| format!("{error:#}"))?);
+    let request = rpc::GetRequest {
+        key: Some(key.into()),
+        ..rpc::GetRequest::default()
+    };
+    let status = match tokio::time::timeout(REQUEST_TIMEOUT, client.get(request)).await {
+        Ok(Ok(_)) => return Ok(true),
+        Ok(Err(status)) => status,
+        Err(_) => return Err(format!("no answer within {REQUEST_TIMEOUT:?}")),
+    };
+    if status.details().is_empty()
+        && let Some(source) = status.source()
+    {
+        return Err(sampan_tls::refused(source).map_or_else(|| sampan_tls::origin(source), ToString::to_string));
+    }
+    match ApiError::from(status) {
+        error if error.reason == Reason::NotFound => Ok(false),
+        error => Err(error.message),
+    }
+}
+
+/// Returns the address of a server that serves this node now.
+async fn reach(access: &Access) -> Result<String, String> {
+    let lookup = look_up(access, &Key::new("namespaces", "", DEFAULT_NAMESPACE)).await?;
+    // Every cluster has this namespace. Another service of a server's machine may answer "not found", too.
+    if lookup.exists {
+        Ok(lookup.server)
+    } else {
+        Err(format!(
+            "{}: this is not the port of a server's --listen",
+            lookup.server
+        ))
+    }
+}
+
+/// Waits without limit until a server answers, and returns its address. Warns once if that takes long, unless `is_quiet`.
+pub async fn wait_for_one(access: &Access, is_quiet: bool) -> String {
+    let (began, mut is_reported) = (Instant::now(), false);
+    let mut retry = Backoff::default();
+    retry.limit(MAX_RETRY_DELAY);
+    loop {
+        match reach(access).await {
+            Ok(server) => return server,
+            Err(why) if !is_reported && began.elapsed() >= WARNING_DELAY => {
+                is_reported = true;
+                if !is_quiet {
+                    terminal::warn(&format!("no server answers ({why}). {UNREACHABLE_ADVICE}"));
+                }
+                // The agent manages its pods, so systemd must not end it for a start that takes too long.
+                notify::ready();
+            }
+            Err(_) => {}
+        }
+        retry.wait().await;
+    }
+}
+
+/// Stores the addresses of `--server` as those of the node's servers, for this start and later ones.
+///
+/// # Errors
+/// If the machine is not a node without a server, or no server of its cluster answers there. Nothing is changed then.
+pub async fn replace(data: &Path, given: &str) -> Result<()> {
+    let Some(before) = enrolled(data)?.filter(|enrolled| enrolled.role == Role::Node.as_str()) else {
+        bail!(
+            "--server gives a node the new address of its servers, and {} is not the directory of a machine that has \
+             joined as a node: a server's own address is set with --listen or --advertise, and a new node needs \
+             `sampan join`",
+            data.display()
+        );
+    };
+    let servers = Servers::parse(given).all();
+    if servers.is_empty() {
+        bail!("--server is empty: expected HOST:PORT, or several with commas between them");
+    }
+    // A systemd service may pass the same flag at every start, even while the servers are down.
+    if servers == before.servers {
+        return Ok(());
+    }
+    let (ca_pem, keys) = node_identity(data)?;
+    if let Err(why) = reach(&access(&before.cluster_name, &servers, &ca_pem, &keys)).await {
+        bail!(
+            "--server: no server of this node's cluster answers ({why}). The node keeps its addresses ({}). Check the \
+             address; if the cluster was restored from a snapshot, run `sampan join HOST:PORT --token TOKEN --rejoin`",
+            before.servers.join(", ")
+        );
+    }
+    let after = Enrolled { servers, ..before };
+    after.save(data)?;
+    terminal::note(&format!(
+        "node \"{}\" uses the server at {}, also at later starts",
+        after.name,
+        after.servers.join(", ")
+    ));
+    Ok(())
+}

@@ -1,0 +1,221 @@
+//! Settings of this machine's server and node, and the configurations made from them.
+use super::{data_dir, kube_api::KubeApi, saved_flags::SavedFlags};
+use crate::compile;
+use anyhow::{Context, Result};
+use sampan_agent::{AgentConfig, pressure::PressureConfig};
+use sampan_api::dual_stack::ClusterRanges;
+use sampan_network::{IngressAddresses, dns::IpNet};
+use sampan_output::terminal;
+use sampan_sandbox::Compiler;
+use sampan_server::{
+    BuiltinPlugin, KeyPair, Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule,
+};
+use sampan_session::contexts::Access;
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
+
+/// Settings of this machine's server and node.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub data: PathBuf,
+    pub listen: SocketAddr,
+    pub kube_api: KubeApi,
+    /// Port of the node's agent; 0 for any. `None`: the default one, or another if that is taken.
+    pub agent_port: Option<u16>,
+    /// Address at which other machines reach the server, `HOST:PORT`; if empty, that of `listen`.
+    pub advertise: String,
+    /// Flags to save for the next start.
+    pub flags: Option<SavedFlags>,
+    /// Name of the machine as node and as server. One that is in a cluster keeps its name there.
+    pub name: String,
+    /// Whether the name is from the command line.
+    pub is_named: bool,
+    pub cluster_name: String,
+    /// Ranges of a new cluster; an existing one must have the same.
+    pub ranges: Option<ClusterRanges>,
+    /// `10.42.0.0/24`, or one range per IP family; if empty, the machine's own in the cluster, else a free one.
+    pub pod_cidr: String,
+    /// Parent cgroup of the pods.
+    pub cgroup: String,
+    pub insecure_registries: Vec<String>,
+    pub registry_mirrors: Vec<sampan_container::Mirror>,
+    pub registry_ca: Vec<PathBuf>,
+    pub registry_auth: Option<PathBuf>,
+    pub rootless: bool,
+    /// Ports of the node for HTTP and HTTPS to Ingresses; 0 disables them.
+    pub ingress_ports: (u16, u16),
+    /// Proxies in front of the ingress, which may name the client of a request.
+    pub trusted_proxies: Vec<IpNet>,
+    /// Address of the node's Prometheus metrics.
+    pub metrics: Option<SocketAddr>,
+    pub pressure: PressureConfig,
+    /// Whether to run a node.
+    pub agent: bool,
+    /// Maximum size of the state. Bytes.
+    pub quota_bytes: u64,
+    /// Time that a node may be unresponsive before it is marked unhealthy.
+    pub node_grace: Duration,
+    /// Number of terminated pods that are kept; 0 keeps all.
+    pub terminated_pods: usize,
+    /// Longest grace period of pods that are stopped with the node or with the host. It is short by default, for the
+    /// temporary clusters of the demo and the benchmarks.
+    pub shutdown_grace: Duration,
+    /// Schedule of automatic snapshots.
+    pub snapshots: Option<SnapshotSchedule>,
+    /// Continue with this server alone, after the loss of the others.
+    pub force_new_cluster: bool,
+    pub audit: Option<sampan_server::api_server::AuditConfig>,
+    pub oidc: Option<sampan_server::api_server::OidcConfig>,
+    /// Lifetimes of the certificates that the server issues.
+    pub lifetimes: Lifetimes,
+    /// Compiler of Wasm: in this process by default, since only the `sampan` binary has the `__compile` subcommand.
+    pub compiler: Compiler,
+}
+
+impl Settings {
+    /// Returns default settings for a data directory, with a random port on the loopback address.
+    pub fn new(data: PathBuf) -> Self {
+        Settings {
+            data,
+            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+            kube_api: KubeApi::Default,
+            agent_port: None,
+            advertise: String::new(),
+            flags: None,
+            name: "local".to_owned(),
+            is_named: false,
+            cluster_name: "sampan".to_owned(),
+            ranges: None,
+            pod_cidr: String::new(),
+            cgroup: "sampan".to_owned(),
+            insecure_registries: Vec::new(),
+            registry_mirrors: Vec::new(),
+            registry_ca: Vec::new(),
+            registry_auth: None,
+            rootless: !rustix::process::geteuid().is_root(),
+            ingress_ports: (0, 0),
+            trusted_proxies: Vec::new(),
+            metrics: None,
+            pressure: PressureConfig::default(),
+            agent: true,
+            quota_bytes: sampan_server::QUOTA,
+            node_grace: sampan_server::NODE_GRACE,
+            terminated_pods: sampan_server::PodGcConfig::default().threshold,
+            shutdown_grace: Duration::from_secs(2),
+            snapshots: None,
+            force_new_cluster: false,
+            audit: None,
+            oidc: None,
+            lifetimes: Lifetimes::default(),
+            compiler: Compiler::Here(compile::precompiled()),
+        }
+    }
+
+    pub(super) fn server_config(&self, enrolled: Option<Enrolled>) -> ServerConfig {
+        let mut config = ServerConfig::new(self.data.join("server"), self.data.join("cache"), self.listen);
+        let (cluster_name, name) = match &enrolled {
+            Some(enrolled) => (&enrolled.cluster_name, &enrolled.name),
+            None => (&self.cluster_name, &self.name),
+        };
+        config.cluster_name.clone_from(cluster_name);
+        config.name.clone_from(name);
+        config.enrolled = enrolled;
+        config.alone = self.force_new_cluster;
+        config.quota_bytes = self.quota_bytes;
+        config.node_grace = self.node_grace;
+        config.pod_gc.threshold = self.terminated_pods;
+        config.snapshots.clone_from(&self.snapshots);
+        config.advertise.clone_from(&self.advertise);
+        config.runs_pods = self.agent && !self.rootless;
+        if config.runs_pods {
+            config.pod_cidr.clone_from(&self.pod_cidr);
+        }
+        config.audit.clone_from(&self.audit);
+        config.oidc.clone_from(&self.oidc);
+        config.ranges = self.ranges;
+        config.lifetimes = self.lifetimes;
+        config.compiler = self.compiler.clone();
+        let builtins = sampan_builtin::PLUGINS.iter();
+        config.builtin_plugins = builtins
+            .filter_map(|(name, bytes)| BuiltinPlugin::named(name, bytes))
+            .collect();
+        config
+    }
+
+    /// Returns the flags that are set and have no effect on a node without a server.
+    pub(super) fn flags_of_servers(&self) -> Vec<&'static str> {
+        let flags = [
+            ("--no-agent", !self.agent),
+            ("--kube-api", self.kube_api != KubeApi::Default),
+            ("--quota", self.quota_bytes != sampan_server::QUOTA),
+            ("--audit-log", self.audit.is_some()),
+            ("--oidc-issuer-url", self.oidc.is_some()),
+            ("--snapshot-every", self.snapshots.is_some()),
+        ];
+        flags
+            .into_iter()
+            .filter(|(_, is_set)| *is_set)
+            .map(|(flag, _)| flag)
+            .collect()
+    }
+
+    /// Returns the configuration of a node that listens on the loopback address. `keys` is the node's certificate.
+    pub(super) fn agent_config(&self, access: &Access, keys: KeyPair) -> Result<AgentConfig> {
+        let mut config = AgentConfig::new(self.data.join("node"), &self.name, &access.server);
+        config.cache = self.data.join("cache/wasm");
+        config.ca_pem.clone_from(&access.ca_pem);
+        config.cert_pem = keys.cert_pem;
+        config.key_pem = keys.key_pem;
+        config.shim = data_dir::install_shim(&self.data)?;
+        config.sampan = std::env::current_exe().context("the path of this binary is not known")?;
+        config.pod_cidr.clone_from(&self.pod_cidr);
+        config.ranges = self.ranges.unwrap_or_default();
+        config.cgroup.clone_from(&self.cgroup);
+        config.trusted_proxies.clone_from(&self.trusted_proxies);
+        config.rootless = self.rootless;
+        config.shutdown_grace = self.shutdown_grace;
+        config.compiler = self.compiler.clone();
+        config.pressure = self.pressure.clone();
+        config.metrics = self.metrics;
+        config.insecure_registries.clone_from(&self.insecure_registries);
+        config.registry_ca.clone_from(&self.registry_ca);
+        config.registry_mirrors.clone_from(&self.registry_mirrors);
+        config.registry_auth.clone_from(&self.registry_auth);
+        Ok(config)
+    }
+
+    /// Saves the flags for the next start. Without them a server could come back at another address.
+    pub(super) fn save_flags(&self) {
+        let saved = self.flags.as_ref().map(|flags| flags.save(&self.data));
+        if let Some(Err(error)) = saved {
+            terminal::warn(&format!("the next start needs the same flags again: {error:#}"));
+        }
+    }
+
+    /// Returns the addresses on which a node at `address` accepts requests to Ingresses.
+    pub(super) fn ingress(&self, address: IpAddr) -> IngressAddresses {
+        let (http, https) = self.ingress_ports;
+        let at = |port: u16| (port > 0).then(|| SocketAddr::new(address, port)).into_iter().collect();
+        IngressAddresses {
+            http: at(http),
+            https: at(https),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_of_servers_are_known() {
+        let mut settings = Settings::new(PathBuf::new());
+        assert_eq!(settings.flags_of_servers(), Vec::<&str>::new());
+        settings.agent = false;
+        settings.quota_bytes = 1 << 30;
+        assert_eq!(settings.flags_of_servers(), ["--no-agent", "--quota"]);
+    }
+}

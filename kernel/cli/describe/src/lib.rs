@@ -1,0 +1,88 @@
+//! Descriptions of objects for `describe`, in kubectl's layout, with the events at the end.
+mod access;
+mod autoscaling;
+mod configuration;
+mod events;
+mod limits;
+mod network;
+mod node;
+mod page;
+mod plugin;
+mod pod;
+mod scheduling;
+mod storage;
+mod template;
+mod workload;
+
+pub use access::{RULE_HEADERS, bracketed, rule_rows};
+
+use page::Page;
+use sampan_api::rpc::PluginFigures;
+use sampan_manifests::doc::Doc;
+use sampan_printers::Moment;
+
+/// Related objects that a description includes.
+#[derive(Default)]
+pub struct Related {
+    /// `None` if events are not requested.
+    pub events: Option<Vec<Doc>>,
+    /// The pods of a replica set, a job, a deployment or a node.
+    pub pods: Vec<Doc>,
+    /// The replica sets of a deployment.
+    pub sets: Vec<Doc>,
+    /// The Services of an Ingress' namespace.
+    pub services: Vec<Doc>,
+    /// The EndpointSlices of a Service, or of the Ingress' Services.
+    pub slices: Vec<Doc>,
+    pub figures: Option<PluginFigures>,
+}
+
+/// Formats the description of an object.
+pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
+    let mut page = Page::default();
+    match doc.built_in_kind() {
+        "Pod" => pod::describe(doc, now, &mut page),
+        "Deployment" => workload::deployment(doc, related, &mut page),
+        "ReplicaSet" | "ReplicationController" => workload::replica_set(doc, related, &mut page),
+        "StatefulSet" => workload::stateful_set(doc, related, &mut page),
+        "DaemonSet" => workload::daemon_set(doc, related, &mut page),
+        "CronJob" => workload::cron_job(doc, &mut page),
+        "LimitRange" => limits::limit_range(doc, &mut page),
+        "ResourceQuota" => limits::quota(doc, &mut page),
+        "Job" => workload::job(doc, related, &mut page),
+        "Node" => node::describe(doc, related, now, &mut page),
+        "Service" => network::service(doc, related, &mut page),
+        "Ingress" => network::ingress(doc, related, &mut page),
+        "NetworkPolicy" => network::policy(doc, &mut page),
+        "ConfigMap" => configuration::config_map(doc, &mut page),
+        "Secret" => configuration::secret(doc, &mut page),
+        "Namespace" => configuration::namespace(doc, &mut page),
+        "Role" | "ClusterRole" => access::role(doc, &mut page),
+        "RoleBinding" | "ClusterRoleBinding" => access::binding(doc, &mut page),
+        "PriorityClass" => scheduling::priority_class(doc, &mut page),
+        "HorizontalPodAutoscaler" => autoscaling::describe(doc, &mut page),
+        "PodDisruptionBudget" => scheduling::disruption_budget(doc, &mut page),
+        "PersistentVolume" => storage::volume(doc, &mut page),
+        "PersistentVolumeClaim" => storage::claim(doc, related, &mut page),
+        "StorageClass" => storage::class(doc, &mut page),
+        "VolumeAttributesClass" => storage::attributes_class(doc, &mut page),
+        "Plugin" => plugin::describe(doc, related, &mut page),
+        _ => configuration::other(doc, &mut page),
+    }
+    if let Some(events) = &related.events
+        && !matches!(doc.built_in_kind(), "Event" | "Secret")
+    {
+        events::describe(events, now, &mut page);
+    }
+    page.to_text()
+}
+
+/// Formats the pod template of an object, for `rollout history`.
+pub fn template(doc: &Doc) -> String {
+    let mut page = Page::default();
+    template::describe(doc.at("/spec/template"), &mut page);
+    page.to_text()
+}
+
+#[cfg(test)]
+mod tests;

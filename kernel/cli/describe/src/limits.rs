@@ -1,0 +1,48 @@
+//! Descriptions of LimitRanges and ResourceQuotas.
+use super::page::Page;
+use sampan_manifests::doc::{Doc, entries, list, plain, text, texts};
+use sampan_printers::columns::or_else;
+use std::collections::BTreeSet;
+
+pub fn limit_range(doc: &Doc, page: &mut Page) {
+    const FIELDS: [&str; 5] = ["min", "max", "defaultRequest", "default", "maxLimitRequestRatio"];
+    page.field(0, "Name", doc.name());
+    page.field(0, "Namespace", doc.namespace());
+    let mut rows = Vec::new();
+    for item in list(&doc.value, "/spec/limits") {
+        let amounts = FIELDS.iter().flat_map(|field| entries(&item[*field], ""));
+        for name in BTreeSet::from_iter(amounts.map(|(name, _)| name)) {
+            let mut row = vec![plain(&item["type"]), name.clone()];
+            row.extend(FIELDS.map(|field| or_else(&plain(&item[field][name]), "-")));
+            rows.push(row);
+        }
+    }
+    let headers = [
+        "Type",
+        "Resource",
+        "Min",
+        "Max",
+        "Default Request",
+        "Default Limit",
+        "Max Limit/Request Ratio",
+    ];
+    page.table(0, &headers, rows);
+}
+
+pub fn quota(doc: &Doc, page: &mut Page) {
+    page.field(0, "Name", doc.name());
+    page.field(0, "Namespace", doc.namespace());
+    page.field_if(0, "Scopes", &texts(&doc.value, "/spec/scopes"));
+    for scope in list(&doc.value, "/spec/scopeSelector/matchExpressions") {
+        let (name, operator) = (text(scope, "/scopeName"), text(scope, "/operator"));
+        page.field(
+            0,
+            "Scope",
+            format_args!("{name} {operator} {}", texts(scope, "/values")),
+        );
+    }
+    let used = doc.at("/status/used");
+    let rows =
+        entries(&doc.value, "/status/hard").map(|(name, hard)| vec![name.clone(), plain(&used[name]), plain(hard)]);
+    page.table(0, &["Resource", "Used", "Hard"], rows);
+}

@@ -1,0 +1,106 @@
+//! Builder for descriptions: indented lines of fields, aligned at the end.
+use sampan_manifests::doc::{Doc, LAST_APPLIED, entries, plain};
+use sampan_output::tabwriter;
+use sampan_printers::{age, columns::or_none};
+use serde_json::Value;
+use std::fmt::Display;
+
+/// Maximum length of an annotation's value on the line of its key.
+const LONG: usize = 140;
+
+/// A description in progress. Cells end in tabs, which [`tabwriter::align`] turns into columns.
+#[derive(Default)]
+pub struct Page {
+    text: String,
+}
+
+impl Page {
+    /// Adds a field: `Name:  value`.
+    pub fn field(&mut self, level: usize, name: &str, value: impl Display) {
+        self.line(level, format_args!("{name}:\t{value}"));
+    }
+
+    /// Adds a field unless the value is empty.
+    pub fn field_if(&mut self, level: usize, name: &str, value: &str) {
+        if !value.is_empty() {
+            self.field(level, name, value);
+        }
+    }
+
+    /// Adds the head of a block, `Name:`; the block's lines follow.
+    pub fn head(&mut self, level: usize, name: &str) {
+        self.line(level, format_args!("{name}:"));
+    }
+
+    pub fn line(&mut self, level: usize, text: impl Display) {
+        self.text.extend(std::iter::repeat_n(' ', level * 2));
+        // Replaces control characters, which could move the terminal's cursor.
+        self.text.extend(text.to_string().chars().map(|c| {
+            if c.is_control() && c != '\t' && c != '\n' {
+                '\u{fffd}'
+            } else {
+                c
+            }
+        }));
+        self.text.push('\n');
+    }
+
+    /// Adds a map, with one entry per line.
+    pub fn map(&mut self, level: usize, name: &str, map: &Value) {
+        let pairs = entries(map, "").map(|(key, value)| format!("{key}={}", plain(value)));
+        self.list(level, name, pairs);
+    }
+
+    /// Adds annotations. Long values are on the lines below their keys.
+    pub fn annotations(&mut self, level: usize, name: &str, map: &Value) {
+        let pairs = entries(map, "").filter(|(key, _)| *key != LAST_APPLIED);
+        let pairs = pairs
+            .filter(|(key, _)| !key.ends_with("/last-applied"))
+            .map(|(key, value)| {
+                let value = plain(value);
+                let short = value.len() <= LONG && !value.contains('\n');
+                if short {
+                    format!("{key}: {value}")
+                } else {
+                    format!("{key}:\n\t  {}", value.replace('\n', "\n\t  "))
+                }
+            });
+        self.list(level, name, pairs);
+    }
+
+    /// Adds the labels, the annotations and the time of creation.
+    pub fn metadata(&mut self, doc: &Doc) {
+        self.map(0, "Labels", doc.at("/metadata/labels"));
+        self.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+        let created = age::long(doc.text("/metadata/creationTimestamp"));
+        self.field(0, "CreationTimestamp", created);
+    }
+
+    /// Adds a list, with one value per line.
+    pub fn list(&mut self, level: usize, name: &str, values: impl IntoIterator<Item = String>) {
+        let values: Vec<String> = values.into_iter().collect();
+        let indent = " ".repeat(level * 2);
+        self.field(level, name, or_none(&values.join(&format!("\n{indent}\t"))));
+    }
+
+    /// Adds a table with underlined headers.
+    pub fn table(&mut self, level: usize, headers: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
+        self.line(level, headers.join("\t"));
+        self.line(
+            level,
+            headers
+                .iter()
+                .map(|header| "-".repeat(header.len()))
+                .collect::<Vec<_>>()
+                .join("\t"),
+        );
+        for row in rows {
+            let row: Vec<String> = row.into_iter().map(|cell| cell.replace('\t', " ")).collect();
+            self.line(level, row.join("\t"));
+        }
+    }
+
+    pub fn to_text(&self) -> String {
+        tabwriter::align(&self.text, 2)
+    }
+}

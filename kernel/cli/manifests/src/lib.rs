@@ -1,0 +1,6 @@
+//! Objects on the client: reads manifests as people save them, finds their kinds, and writes them as YAML and JSON.
+pub mod custom_kinds;
+pub mod doc;
+pub mod json;
+pub mod manifest;
+pub mod yaml;

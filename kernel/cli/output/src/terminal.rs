@@ -1,0 +1,140 @@
+//! Terminal output: colours, warnings, errors, and closed pipes.
+#![allow(unsafe_code)] // signal(2) and sigaction(2) have no safe wrappers.
+use sampan_api::rpc::NodeProblem;
+use std::io::{IsTerminal, Write};
+
+/// Meaning of a text, shown as a colour on terminals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Color {
+    Plain,
+    Good,
+    Doubtful,
+    Bad,
+    Dim,
+}
+
+/// Reports whether stdout shows colours.
+pub fn colours() -> bool {
+    coloured(&std::io::stdout())
+}
+
+fn coloured(stream: &impl IsTerminal) -> bool {
+    let off = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    stream.is_terminal() && !off && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
+}
+
+/// Reports whether progress can be drawn on stderr.
+pub fn draws_progress() -> bool {
+    std::io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
+}
+
+/// Wraps a text in the escape codes of its colour.
+pub fn paint(tone: Color, text: &str) -> String {
+    let code = match tone {
+        Color::Plain => return text.to_owned(),
+        Color::Good => "32",
+        Color::Doubtful => "33",
+        Color::Bad => "31",
+        Color::Dim => "2",
+    };
+    format!("\u{1b}[{code}m{text}\u{1b}[0m")
+}
+
+/// Replaces control characters, which could move the terminal's cursor. Line breaks and tabs are kept.
+pub fn printable(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), " ")
+}
+
+/// Prints `Warning: …` to stderr.
+pub fn warn(text: &str) {
+    let word = "Warning:";
+    let word = if coloured(&std::io::stderr()) {
+        paint(Color::Doubtful, word)
+    } else {
+        word.to_owned()
+    };
+    note(&format!("{word} {}", printable(text)));
+}
+
+/// Prints a line to stderr. Unlike `eprintln!`, it does not panic if the reader of stderr is gone.
+pub fn note(line: &str) {
+    let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());
+}
+
+/// Says on stderr that a list is empty; `None` stands for all namespaces.
+pub fn note_no_resources(namespace: Option<&str>) {
+    match namespace {
+        Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
+        None => eprintln!("No resources found"),
+    }
+}
+
+/// Warns about nodes that are missing in a response.
+pub fn warn_of(problems: &[NodeProblem]) {
+    for NodeProblem { node, message } in problems {
+        warn(&format!("no response from node \"{node}\": {message}"));
+    }
+}
+
+/// Prints an error to stderr.
+pub fn error_line(text: &str) {
+    let red = coloured(&std::io::stderr());
+    let text = printable(text);
+    match text.split_once(':') {
+        Some((word, rest)) if red => note(&format!("{}:{rest}", paint(Color::Bad, word))),
+        _ => note(&text),
+    }
+}
+
+/// Restores the default action of SIGPIPE, so that `sampan get pods | head -1` ends quietly. Not for servers, which
+/// must survive a closed pipe.
+pub fn restore_sigpipe() {
+    // SAFETY: called from `main` while the process has one thread; SIG_DFL is a valid disposition.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+}
+
+/// Ignores SIGPIPE again, for a command that must clean up. A write to a closed pipe then returns an error.
+pub fn ignore_sigpipe() {
+    // SAFETY: SIG_IGN is a valid disposition, and runs no code.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
+}
+
+/// Returns whether SIGHUP is ignored, as under `nohup`.
+pub fn is_sighup_ignored() -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the current one there.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// Ends the process with this code if stdout cannot be written, as on a full disk: `print!` panics then.
+pub fn end_if_stdout_fails(code: u8) {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let message = panic.payload().downcast_ref::<String>();
+        match message.and_then(|message| message.strip_prefix("failed printing to ")) {
+            Some(reason) => {
+                error_line(&format!("error: cannot write to {reason}"));
+                std::process::exit(code.into());
+            }
+            None => report(panic),
+        }
+    }));
+}
+
+/// Flushes stdout, so that the reader of a watch sees each line at once.
+pub fn flush() {
+    // If the reader is gone, SIGPIPE ends the process.
+    let _ = std::io::stdout().flush();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::printable;
+
+    #[test]
+    fn texts_of_users_cannot_move_the_cursor() {
+        assert_eq!(printable("a\u{1b}[2Jb\r\u{9b}1mc\n\td"), "a [2Jb  1mc\n\td");
+    }
+}

@@ -1,0 +1,13 @@
+//! A command's access to a cluster: the contexts, the flags that select one, the gRPC calls, and the report of their errors.
+pub mod atomic_file;
+pub mod contexts;
+pub mod discovery;
+pub mod failure;
+mod global;
+mod session;
+
+pub use global::Global;
+pub use session::{
+    Connection, ContextCertificate, Impersonation, Listing, PAGE, Session, WatchEvent, Watcher, WriteOptions, Writer,
+    Written, channel, credentials,
+};

@@ -1,0 +1,184 @@
+//! Server-side apply: records which manager owns which fields of an object, in `metadata.managedFields`.
+//!
+//! The record begins with a creation that names a manager, or with the first server-side apply, so that the objects of
+//! controllers pay nothing for it. The rules are those of Kubernetes:
+//! - an apply owns the fields of its manifest, and conflicts if it changes a field that another manager owns;
+//! - a field that an apply no longer has is removed, unless another manager owns it;
+//! - any other write takes over the fields that it changes.
+mod custom;
+mod field_set;
+mod merge;
+mod owners;
+mod scale;
+mod shape;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use custom::{CustomSchema, CustomVersion, ListType};
+
+use field_set::FieldSet;
+use owners::Owners;
+use sampan_api::{
+    ApiError, MAX_OBJECT_BYTES, Object,
+    meta::ManagedOperation,
+    schema::{self, Schema},
+    time::Timestamp,
+};
+use shape::Shape;
+
+/// Annotation with the manifest of the last client-side apply; kubectl's, so that both can be used on one object.
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The manager of a client-side apply.
+pub const CLIENT_SIDE_APPLY: &str = "sampan-client-side-apply";
+
+/// The default managers of the command line tools, which inherit the fields of a client-side apply.
+const COMMAND_LINE_MANAGERS: [&str; 2] = ["sampan", "kubectl"];
+
+/// A server-side apply.
+pub struct Apply<'a, V> {
+    pub manifest: &'a Object,
+    /// The kind of a custom object.
+    pub custom: Option<&'a V>,
+    pub manager: &'a str,
+    /// Take over the fields of other managers instead of reporting conflicts.
+    pub force: bool,
+    pub now: Timestamp,
+}
+
+impl<V: CustomVersion> Apply<'_, V> {
+    /// Returns the object with the manifest applied, or a new one if there is none.
+    ///
+    /// # Errors
+    /// `Conflict` with the fields that other managers own; `BadRequest` if two items of a list have the same key.
+    pub fn to(&self, stored: Option<&Object>) -> Result<Object, ApiError> {
+        let shape = shape_of(self.custom, self.manifest)?;
+        let manifest = self.manifest.to_value();
+        if let Some(path) = merge::find_duplicate(shape, &manifest) {
+            return Err(ApiError::bad_request(format!("{path}: duplicate entries for this key")));
+        }
+        let claimed = FieldSet::of_manifest(shape, &manifest);
+        let Some(stored) = stored else {
+            let mut object = self.manifest.clone();
+            let mut owners = Owners::default();
+            owners
+                .entry(self.manager, ManagedOperation::Apply)
+                .set(claimed, self.now);
+            owners.store(&mut object);
+            return Ok(object);
+        };
+        let live = completed(stored.clone()).to_value();
+        let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
+        let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
+        let claims_the_same = applied == claimed;
+        let last_applied = stored.metadata.annotations.get(LAST_APPLIED);
+        let last_applied = last_applied.filter(|_| COMMAND_LINE_MANAGERS.contains(&self.manager));
+        if let Some(json) = last_applied {
+            applied.extend(&owners.take_client_side(shape, json, &live));
+        }
+
+        let mut owned = claimed.clone();
+        owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
+        let mut merged = live.clone();
+        merge::merge(shape, &mut merged, &manifest);
+        merge::prune(shape, &mut merged, &applied, &owned);
+        let mut next = completed(Object::from_value(&merged)?);
+        let merged = next.to_value();
+        if !self.force {
+            owners.check(&FieldSet::changed(shape, Some(&live), &merged).intersection(&claimed))?;
+        }
+        owners.release_changed(shape, &live, &merged);
+        let owner = owners.entry(self.manager, ManagedOperation::Apply);
+        // A repeated apply keeps its time, so that it writes nothing.
+        let time = owner.time.filter(|_| claims_the_same && merged == live);
+        owner.set(claimed, time.unwrap_or(self.now));
+        owners.store(&mut next);
+        if last_applied.is_some() {
+            // A later client-side apply removes fields by this annotation.
+            let annotations = &mut next.metadata.annotations;
+            annotations.insert(LAST_APPLIED.to_owned(), manifest.to_string());
+        }
+        Ok(next)
+    }
+}
+
+/// Begins the record of a new object, unless it would make the object too large.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn record_creation(
+    custom: Option<&impl CustomVersion>,
+    object: &mut Object,
+    manager: &str,
+    now: Timestamp,
+) -> Result<(), ApiError> {
+    let fields = FieldSet::all(shape_of(custom, object)?, &object.to_value());
+    let mut owners = Owners::default();
+    owners.entry(manager, ManagedOperation::Update).set(fields, now);
+    owners.store(object);
+    if object.weight() > MAX_OBJECT_BYTES {
+        object.metadata.managed_fields.clear();
+    }
+    Ok(())
+}
+
+/// Records a write other than a server-side apply, if the object has a record. A write may replace the record, and ends it
+/// with `managedFields: [{}]`.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn record_update(
+    custom: Option<&impl CustomVersion>,
+    stored: &Object,
+    next: &mut Object,
+    manager: &str,
+    now: Timestamp,
+) -> Result<(), ApiError> {
+    let given = std::mem::take(&mut next.metadata.managed_fields);
+    let recorded = &stored.metadata.managed_fields;
+    if recorded.is_empty() {
+        return Ok(());
+    }
+    // Fast path: most writes change only the status, and leave the managed fields as they are.
+    if (given.is_empty() || given == *recorded) && has_same_owned_fields(custom, stored, next) {
+        next.metadata.managed_fields.clone_from(recorded);
+        return Ok(());
+    }
+    let mut owners = Owners::of(if given.is_empty() { recorded } else { &given });
+    if owners.0.is_empty() {
+        return Ok(());
+    }
+    let (shape, before, after) = (shape_of(custom, stored)?, stored.to_value(), next.to_value());
+    let mut changed = owners.release_changed(shape, &before, &after);
+    if !changed.is_empty() {
+        let owner = owners.entry(manager, ManagedOperation::Update);
+        changed.extend(&owner.fields);
+        owner.set(changed, now);
+    }
+    owners.store(next);
+    Ok(())
+}
+
+/// Returns whether two versions of an object agree in all that an update can own.
+fn has_same_owned_fields(custom: Option<&impl CustomVersion>, one: &Object, other: &Object) -> bool {
+    let owns_status = custom.is_some_and(|custom| !custom.has_status());
+    let (before, after) = (&one.metadata, &other.metadata);
+    (&before.labels, &before.annotations) == (&after.labels, &after.annotations)
+        && (&before.finalizers, &before.owner_references) == (&after.finalizers, &after.owner_references)
+        && one.fields.same(&other.fields, |name| owns_status || name != "status")
+}
+
+fn shape_of<'a>(custom: Option<&'a impl CustomVersion>, object: &Object) -> Result<Shape<'a>, ApiError> {
+    if let Some(custom) = custom {
+        return Ok(Shape::CustomObject(custom));
+    }
+    let of = Schema::get().of_kind(object.kind_info()?);
+    of.map(Shape::Object)
+        .ok_or_else(|| ApiError::internal(format!("the table of types lacks {}", object.kind)))
+}
+
+fn completed(mut object: Object) -> Object {
+    schema::complete(&mut object);
+    object
+}
