@@ -5,11 +5,13 @@ use super::{
 };
 use crate::{
     harness::Component,
-    print::{Format, Table, columns::short_digest, format::pretty},
+    print::{Format, columns::short_digest},
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::PlacedAnew};
+use sampan_manifests::json::pretty;
+use sampan_output::Table;
 use sampan_scheduling::{
     recording::Recording,
     replay::{self, Compared, Difference, Scenario, SimulationResult, Source},
@@ -123,7 +125,7 @@ pub fn run(args: &ReplayArgs) -> Result<ExitCode> {
         Format::Json => println!("{}", pretty(&report.value(args, recording, &replayed))),
         Format::Yaml => print!(
             "{}",
-            crate::print::yaml::to_text(&report.value(args, recording, &replayed))?
+            sampan_manifests::yaml::to_text(&report.value(args, recording, &replayed))?
         ),
         format @ (Format::Table | Format::Wide) => {
             print!("{}", report.text(args, recording, &replayed, format == Format::Wide));

@@ -1,10 +1,6 @@
 //! Apply: creates an object, or merges the manifest with the stored object and the last applied one.
 use super::{
-    super::{
-        authorization::{self, Verb},
-        field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},
-        merge::{Lists, three_way},
-    },
+    super::authorization::{self, Verb},
     ATTEMPTS, ApiServer,
     admission::{Manifest, document_of},
     change::{Change, check_uid},
@@ -13,6 +9,11 @@ use crate::pki::Identity;
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{ApiError, Key, Object, Reason, rpc};
 use sampan_kinds::{Document, admission};
+use sampan_patch::{
+    Lists,
+    field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},
+    three_way,
+};
 use serde_json::Value;
 use std::sync::Arc;
 

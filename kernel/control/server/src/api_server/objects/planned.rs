@@ -10,12 +10,10 @@ use super::{
     admission::{check, request},
     change::check_uid,
 };
-use crate::{
-    api_server::{field_manager, merge::difference},
-    custom::KindVersion,
-};
+use crate::custom::KindVersion;
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp};
 use sampan_kinds::{Document, admission, check_depth, pod, validate};
+use sampan_patch::{difference, field_manager};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::Value;

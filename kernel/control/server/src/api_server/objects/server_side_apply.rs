@@ -8,16 +8,14 @@ use super::{
     subresources::Subresource,
 };
 use crate::{
-    api_server::{
-        authorization::{self, Verb},
-        field_manager::Apply,
-    },
+    api_server::authorization::{self, Verb},
     features::{self, Feature},
     pki::Identity,
 };
 use futures::FutureExt;
 use sampan_api::{ApiError, Object, rpc, time::Timestamp};
 use sampan_kinds::{Document, admission, schema, validate};
+use sampan_patch::field_manager::Apply;
 use serde_json::Value;
 use std::sync::Arc;
 

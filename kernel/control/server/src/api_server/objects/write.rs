@@ -2,8 +2,6 @@
 use super::{
     super::{
         authorization::{self, Verb},
-        field_manager,
-        merge::Patch,
         offload::offload,
     },
     ATTEMPTS, ApiServer,
@@ -21,6 +19,7 @@ use sampan_api::{
     time::Timestamp,
 };
 use sampan_kinds::{Document, admission, check_depth, namespace, pod, service};
+use sampan_patch::{Patch, field_manager};
 use sampan_state::{Committed, claims, would_admit};
 use std::sync::Arc;
 

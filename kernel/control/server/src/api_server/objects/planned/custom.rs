@@ -2,17 +2,15 @@
 //! pruned, defaulted and validated.
 use super::{PlanAdmission, check_depths, patched, record_update};
 use crate::{
-    api_server::{
-        merge::difference,
-        objects::{
-            change::check_uid,
-            custom::{check, reset_protected_fields},
-        },
+    api_server::objects::{
+        change::check_uid,
+        custom::{check, reset_protected_fields},
     },
     custom::KindVersion,
 };
 use sampan_api::{ApiError, Key, Object, Operation, Write};
 use sampan_kinds::{Document, admission, check_depth, validate};
+use sampan_patch::difference;
 use sampan_state::{CustomKind, merge_patch};
 use serde_json::{Value, json};
 
