@@ -110,6 +110,7 @@ fn main() -> Result<()> {
         "wit",
         "images",
         "kernel/node/shim",
+        "kernel/libraries/atomic-file",
         "Cargo.lock",
         "rust-toolchain.toml",
     ] {

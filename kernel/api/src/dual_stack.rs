@@ -1,9 +1,9 @@
 //! Address ranges in one or two families: the cluster's ranges of pods and Services, and the ranges of a node's pods.
 //! IPv4 is required and primary. With IPv6 beside it a cluster is dual-stack.
-use crate::ranges::{self, Range, RangeV4, RangeV6, host_bits, host_bits_v6};
+use crate::ranges::{self, IpNet, Ipv4Net, Ipv6Net};
 use std::{
     fmt,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{Ipv4Addr, Ipv6Addr},
     ops::RangeInclusive,
 };
 
@@ -16,8 +16,8 @@ const MAX_NODES: u32 = 1 << 16;
 /// A range of IPv4, and in dual-stack clusters one of IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DualStackRange {
-    pub v4: RangeV4,
-    pub v6: Option<RangeV6>,
+    pub v4: Ipv4Net,
+    pub v6: Option<Ipv6Net>,
 }
 
 /// The ranges of a cluster.
@@ -40,7 +40,7 @@ impl Default for ClusterRanges {
 }
 
 impl DualStackRange {
-    pub const fn of_v4(v4: RangeV4) -> Self {
+    pub const fn of_v4(v4: Ipv4Net) -> Self {
         DualStackRange { v4, v6: None }
     }
 
@@ -49,19 +49,17 @@ impl DualStackRange {
     }
 
     /// Returns the ranges, IPv4 first.
-    pub fn iter(self) -> impl Iterator<Item = Range> {
-        let v4 = (IpAddr::V4(self.v4.0), self.v4.1);
-        let v6 = self.v6.map(|(base, prefix)| (IpAddr::V6(base), prefix));
-        std::iter::once(v4).chain(v6)
+    pub fn iter(self) -> impl Iterator<Item = IpNet> {
+        std::iter::once(self.v4.into()).chain(self.v6.map(IpNet::V6))
     }
 
     /// Returns the ranges as text.
     pub fn texts(self) -> Vec<String> {
-        self.iter().map(ranges::text).collect()
+        self.iter().map(|range| range.to_string()).collect()
     }
 
     /// Returns an overlapping pair of ranges, if there is one.
-    pub fn clash(self, other: DualStackRange) -> Option<(Range, Range)> {
+    pub fn clash(self, other: DualStackRange) -> Option<(IpNet, IpNet)> {
         let pairs = self.iter().flat_map(|one| other.iter().map(move |other| (one, other)));
         pairs.into_iter().find(|(one, other)| ranges::overlap(*one, *other))
     }
@@ -112,15 +110,12 @@ impl Kind {
             found.push(self.one(one.trim())?);
         }
         match found[..] {
-            [(IpAddr::V4(base), prefix)] => Ok(DualStackRange::of_v4((base, prefix))),
-            [(IpAddr::V4(v4), prefix), (IpAddr::V6(v6), prefix_v6)] => Ok(DualStackRange {
-                v4: (v4, prefix),
-                v6: Some((v6, prefix_v6)),
-            }),
-            [(IpAddr::V6(_), _)] => Err(wrong("has only a range of IPv6: put a range of IPv4 before it")),
-            [(IpAddr::V6(_), _), (IpAddr::V4(_), _)] => Err(wrong("begins with IPv6: put the range of IPv4 first")),
-            [(one, _), _] => {
-                let family = if one.is_ipv4() { "IPv4" } else { "IPv6" };
+            [IpNet::V4(v4)] => Ok(DualStackRange::of_v4(v4)),
+            [IpNet::V4(v4), IpNet::V6(v6)] => Ok(DualStackRange { v4, v6: Some(v6) }),
+            [IpNet::V6(_)] => Err(wrong("has only a range of IPv6: put a range of IPv4 before it")),
+            [IpNet::V6(_), IpNet::V4(_)] => Err(wrong("begins with IPv6: put the range of IPv4 first")),
+            [one, _] => {
+                let family = if one.addr().is_ipv4() { "IPv4" } else { "IPv6" };
                 Err(wrong(&format!(
                     "has two ranges of {family}: expected one of each family at the most"
                 )))
@@ -131,25 +126,24 @@ impl Kind {
         }
     }
 
-    fn one(&self, text: &str) -> Result<Range, String> {
+    fn one(&self, text: &str) -> Result<IpNet, String> {
         let (name, example) = (self.name, self.example);
         let range = ranges::any(text).ok_or_else(|| {
             format!("the {name} \"{text}\" is invalid: expected a range of addresses, as in {example}")
         })?;
-        let (family, prefixes) = match range.0 {
-            IpAddr::V4(_) => ("IPv4", &self.v4),
-            IpAddr::V6(_) => ("IPv6", &self.v6),
+        let (family, prefixes) = match range {
+            IpNet::V4(_) => ("IPv4", &self.v4),
+            IpNet::V6(_) => ("IPv6", &self.v6),
         };
-        if !prefixes.contains(&range.1) {
+        if !prefixes.contains(&range.prefix_len()) {
             let (least, most) = (prefixes.start(), prefixes.end());
-            let what = if range.1 > *most { "small" } else { "large" };
+            let what = if range.prefix_len() > *most { "small" } else { "large" };
             return Err(format!(
                 "the {name} \"{text}\" is too {what}: expected a range of {family} of /{least} to /{most}, as in {example}"
             ));
         }
-        let base = ranges::base(range);
-        if base != range.0 {
-            let right = ranges::text((base, range.1));
+        let right = range.trunc();
+        if right != range {
             return Err(format!(
                 "the {name} \"{text}\" has bits after its prefix: did you mean {right}?"
             ));
@@ -165,7 +159,7 @@ impl Kind {
 pub fn of_node(text: &str) -> Result<DualStackRange, String> {
     let range = NODE.read(text)?;
     match range.v6 {
-        Some((_, v6)) if 128 - v6 < 32 - range.v4.1 => Err(format!(
+        Some(v6) if 128 - v6.prefix_len() < 32 - range.v4.prefix_len() => Err(format!(
             "the pod CIDR \"{text}\" has fewer addresses of IPv6 than of IPv4, and each pod has one of both: choose a larger \
              range of IPv6, as in {}",
             NODE.example
@@ -200,7 +194,6 @@ impl ClusterRanges {
             ));
         }
         if let Some((one, other)) = pods.clash(services) {
-            let (one, other) = (ranges::text(one), ranges::text(other));
             return Err(format!(
                 "the cluster CIDR {one} overlaps with the service CIDR {other}: choose two that do not overlap"
             ));
@@ -214,19 +207,16 @@ impl ClusterRanges {
 
     /// Returns the ranges that nodes are assigned, in order.
     pub fn nodes(self) -> impl Iterator<Item = DualStackRange> {
-        let (v4, prefix) = self.pods.v4;
-        let mut count = u64::from(host_bits(prefix) >> (32 - OF_NODE.0)) + 1;
-        if let Some((_, prefix)) = self.pods.v6 {
-            let of_v6 = u64::try_from(host_bits_v6(prefix) >> (128 - OF_NODE.1)).unwrap_or(u64::MAX);
-            count = count.min(of_v6.saturating_add(1));
-        }
-        let count = u32::try_from(count).unwrap_or(MAX_NODES).min(MAX_NODES);
-        (0..count).map(move |number| DualStackRange {
-            v4: (Ipv4Addr::from(u32::from(v4) | (number << (32 - OF_NODE.0))), OF_NODE.0),
-            v6: self.pods.v6.map(|(base, _)| {
-                let number = u128::from(number) << (128 - OF_NODE.1);
-                (Ipv6Addr::from(u128::from(base) | number), OF_NODE.1)
-            }),
+        let DualStackRange { v4, v6 } = self.pods;
+        let bits_v6 = v6.map_or(u8::MAX, |v6| OF_NODE.1.saturating_sub(v6.prefix_len()));
+        let bits = OF_NODE.0.saturating_sub(v4.prefix_len()).min(bits_v6);
+        (0..MAX_NODES.min(1 << bits)).map(move |number| {
+            let first = Ipv4Addr::from(v4.addr().to_bits() | (number << (32 - OF_NODE.0)));
+            let first_v6 = v6.map(|v6| Ipv6Addr::from(v6.addr().to_bits() | (u128::from(number) << (128 - OF_NODE.1))));
+            DualStackRange {
+                v4: Ipv4Net::new_assert(first, OF_NODE.0),
+                v6: first_v6.map(|first| Ipv6Net::new_assert(first, OF_NODE.1)),
+            }
         })
     }
 
@@ -236,7 +226,6 @@ impl ClusterRanges {
     /// Why the node cannot have them.
     pub fn admits(self, node: DualStackRange) -> Result<(), String> {
         if let Some((own, services)) = node.clash(self.services) {
-            let (own, services) = (ranges::text(own), ranges::text(services));
             return Err(format!(
                 "the pod CIDR \"{own}\" overlaps with {services}, the range of Services: choose another, as \
                  in {}",
@@ -260,14 +249,11 @@ impl ClusterRanges {
     /// Checks that a node's ranges are within the cluster's, in the same families. Rules for all pods of the cluster
     /// use its ranges, and would not apply to pods outside of them.
     fn covers(self, node: DualStackRange) -> Result<(), String> {
-        let within = |(own, all): &(Range, Range)| own.1 >= all.1 && ranges::overlap(*own, *all);
-        match node.iter().zip(self.pods.iter()).find(|pair| !within(pair)) {
+        match node.iter().zip(self.pods.iter()).find(|(own, all)| !all.contains(own)) {
             None => Ok(()),
             Some((own, all)) => Err(format!(
-                "the pod CIDR \"{}\" lies outside of {}, the cluster CIDR: choose one within, as in \
+                "the pod CIDR \"{own}\" lies outside of {all}, the cluster CIDR: choose one within, as in \
                  {}, or leave it out",
-                ranges::text(own),
-                ranges::text(all),
                 self.nodes().next().unwrap_or(self.pods)
             )),
         }

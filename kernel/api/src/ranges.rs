@@ -1,14 +1,12 @@
 //! Default addresses and ports of a cluster, and functions for address ranges.
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    ops::RangeInclusive,
-};
+pub use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use std::{net::Ipv4Addr, ops::RangeInclusive};
 
 /// Default range of the Services' cluster IPs, as in kubeadm.
-pub const SERVICES: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 96, 0, 0), 12);
+pub const SERVICES: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 96, 0, 0), 12);
 
 /// Default range from which nodes are assigned the ranges of their pods.
-pub const PODS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 42, 0, 0), 16);
+pub const PODS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 42, 0, 0), 16);
 
 /// The range of node ports, as in Kubernetes.
 pub const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
@@ -16,66 +14,29 @@ pub const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
 /// The UDP port of the overlay.
 pub const OVERLAY_PORT: u16 = 7444;
 
-/// A range of IPv4 addresses: its first address and its prefix.
-pub type RangeV4 = (Ipv4Addr, u8);
-
-/// A range of IPv6 addresses.
-pub type RangeV6 = (Ipv6Addr, u8);
-
-/// A range of either family.
-pub type Range = (IpAddr, u8);
-
-/// Returns the mask of an IPv4 address's bits after the prefix.
-pub(crate) fn host_bits(prefix: u8) -> u32 {
-    u32::MAX.checked_shr(prefix.into()).unwrap_or(0)
-}
-
-/// Returns the mask of an IPv6 address's bits after the prefix.
-pub(crate) fn host_bits_v6(prefix: u8) -> u128 {
-    u128::MAX.checked_shr(prefix.into()).unwrap_or(0)
-}
-
-/// Returns the first address of a range.
-pub fn base((address, prefix): Range) -> IpAddr {
-    match address {
-        IpAddr::V4(address) => Ipv4Addr::from(u32::from(address) & !host_bits(prefix)).into(),
-        IpAddr::V6(address) => Ipv6Addr::from(u128::from(address) & !host_bits_v6(prefix)).into(),
-    }
-}
-
 /// Returns true if two ranges have an address in common.
-pub fn overlap(one: Range, other: Range) -> bool {
-    let wider = one.1.min(other.1);
-    one.0.is_ipv4() == other.0.is_ipv4() && base((one.0, wider)) == base((other.0, wider))
-}
-
-/// Formats a range.
-pub fn text((base, prefix): Range) -> String {
-    format!("{base}/{prefix}")
+pub fn overlap(one: IpNet, other: IpNet) -> bool {
+    one.contains(&other) || other.contains(&one)
 }
 
 /// Returns true if `outer` contains all of `inner`. None if either is not a range.
 pub fn covers(outer: &str, inner: &str) -> Option<bool> {
-    let (outer, inner) = (any(outer)?, any(inner)?);
-    let within = outer.0.is_ipv4() == inner.0.is_ipv4() && outer.1 <= inner.1;
-    Some(within && base(outer) == base((inner.0, outer.1)))
+    Some(any(outer)?.contains(&any(inner)?))
 }
 
-/// Parses an address with a prefix, in either family. Bits after the prefix are allowed.
-pub fn any(range: &str) -> Option<(IpAddr, u8)> {
+/// Parses an address with a prefix, in either family. Bits after the prefix are allowed. Unlike `IpNet`'s own parser, this
+/// refuses leading zeros in an IPv4 address, which other programs read as octal.
+pub fn any(range: &str) -> Option<IpNet> {
     let (address, prefix) = range.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    let most = if address.is_ipv4() { 32 } else { 128 };
     let digits = prefix.bytes().all(|byte| byte.is_ascii_digit());
-    let prefix: u8 = prefix.parse().ok().filter(|prefix| digits && *prefix <= most)?;
-    Some((address, prefix))
+    IpNet::new(address.parse().ok()?, prefix.parse().ok().filter(|_| digits)?).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn range(text: &str) -> Range {
+    fn range(text: &str) -> IpNet {
         any(text).unwrap()
     }
 

@@ -1,11 +1,11 @@
 //! Atomic file writes: the data goes to a private temporary file, which is renamed once it is on disk.
 use anyhow::{Context, Result, anyhow, bail};
+use sampan_atomic_file::{Fsync, NamedTempFile, commit, commit_new};
 use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
 };
-use tempfile::NamedTempFile;
 
 /// A file that is being written. Dropping it removes the temporary file.
 pub struct AtomicFile {
@@ -32,7 +32,7 @@ impl AtomicFile {
             Some(dir) if dir != Path::new("") => dir,
             _ => Path::new("."),
         };
-        let temporary = tempfile::Builder::new().prefix(prefix).tempfile_in(dir);
+        let temporary = sampan_atomic_file::create_in(dir, prefix);
         Ok(AtomicFile {
             temporary: temporary.with_context(|| cannot(dir))?,
             dir: dir.to_owned(),
@@ -55,18 +55,11 @@ impl AtomicFile {
     /// # Errors
     /// If the file exists by now and `force` is not set, or the disk fails.
     pub fn keep(self) -> Result<()> {
-        let what = || cannot(&self.dir);
-        self.temporary.as_file().sync_all().with_context(what)?;
-        let kept = if self.force {
-            self.temporary.persist(&self.place)
-        } else {
-            self.temporary.persist_noclobber(&self.place)
-        };
-        kept.map_err(|error| match error.error.kind() {
-            io::ErrorKind::AlreadyExists => taken(&self.place),
-            _ => anyhow!(error.error).context(what()),
-        })?;
-        File::open(&self.dir).and_then(|dir| dir.sync_all()).with_context(what)
+        let rename = if self.force { commit } else { commit_new };
+        match rename(self.temporary, &self.place, Fsync::FileAndDirectory) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(taken(&self.place)),
+            kept => kept.map(drop).with_context(|| cannot(&self.dir)),
+        }
     }
 }
 

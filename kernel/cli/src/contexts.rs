@@ -175,17 +175,12 @@ impl Contexts {
                 .with_context(what)?;
         }
         let text = crate::print::yaml::to_text(&serde_json::to_value(self)?)?;
-        let mut file = tempfile::Builder::new()
-            .prefix(".config-")
-            .tempfile_in(parent)
-            .with_context(what)?;
+        let mut file = sampan_atomic_file::create_in(parent, ".config-").with_context(what)?;
         file.as_file()
             .set_permissions(Permissions::from_mode(0o600))
             .with_context(what)?;
-        file.write_all(text.as_bytes())
-            .and_then(|()| file.as_file().sync_all())
-            .with_context(what)?;
-        file.persist(path).map_err(|error| error.error).with_context(what)?;
+        file.write_all(text.as_bytes()).with_context(what)?;
+        sampan_atomic_file::commit(file, path, sampan_atomic_file::Fsync::File).with_context(what)?;
         Ok(())
     }
 

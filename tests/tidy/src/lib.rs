@@ -73,6 +73,9 @@ pub const IMPORTS: &[(&str, &[&str])] = &[
     ("sim", &["sampan-api", "sampan-state"]),
 ];
 
+/// Crates that depend on no other of ours, and that every crate may import.
+pub const LIBRARIES: &[&str] = &["sampan-atomic-file", "sampan-backoff", "sampan-metrics"];
+
 /// Names of modules and crates that say nothing about the content.
 pub const BANNED: &[&str] = &[
     "manager", "helper", "helpers", "util", "utils", "common", "misc", "core",
@@ -182,7 +185,8 @@ fn walk(dir: &Path, files: &mut Vec<(PathBuf, String)>) {
 pub fn forbidden_imports(metadata: &serde_json::Value) -> Vec<String> {
     let table: BTreeMap<&str, BTreeSet<&str>> = IMPORTS
         .iter()
-        .map(|(name, allowed)| (*name, allowed.iter().copied().collect()))
+        .map(|(name, allowed)| (*name, allowed.iter().chain(LIBRARIES).copied().collect()))
+        .chain(LIBRARIES.iter().map(|name| (*name, BTreeSet::new())))
         .collect();
     let mut found = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {

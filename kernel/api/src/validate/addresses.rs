@@ -16,16 +16,14 @@ pub(super) fn service_cidr(spec: &Value, causes: &mut Vec<Cause>) {
     for (at, text) in list(&spec["cidrs"]).take(3) {
         let message = match ranges::any(text.as_str().unwrap_or_default()) {
             None => format!("{text} is not a range such as 10.96.0.0/16"),
-            Some(range) if ranges::base(range) != range.0 => {
-                format!(
-                    "{text} has bits after its prefix: write {}/{}",
-                    ranges::base(range),
-                    range.1
-                )
+            Some(range) if range.trunc() != range => {
+                format!("{text} has bits after its prefix: write {}", range.trunc())
             }
-            Some(range) if families.contains(&range.0.is_ipv4()) => format!("{text} is a second range of its family"),
+            Some(range) if families.contains(&range.addr().is_ipv4()) => {
+                format!("{text} is a second range of its family")
+            }
             Some(range) => {
-                families.push(range.0.is_ipv4());
+                families.push(range.addr().is_ipv4());
                 continue;
             }
         };

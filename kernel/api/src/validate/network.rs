@@ -124,10 +124,8 @@ pub(super) fn add_warnings(spec: &Value, warnings: &mut Vec<String>) {
     let mut doubt = |field: String, text: &Value| {
         let text = text.as_str().unwrap_or_default();
         let Some(range) = ranges::any(text) else { return };
-        let base = ranges::base(range);
-        if base != range.0 {
-            let (all, one) = (ranges::text((base, range.1)), range.0);
-            let alone = if one.is_ipv4() { 32 } else { 128 };
+        let (all, one, alone) = (range.trunc(), range.addr(), range.max_prefix_len());
+        if all != range {
             warnings.push(format!(
                 "{field}: {text} has bits after its prefix and is read as {all}: write that, or {one}/{alone} for the one address"
             ));

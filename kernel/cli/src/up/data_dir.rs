@@ -1,5 +1,6 @@
 //! The data directory with the shim, and the names of node and cluster.
 use anyhow::{Context, Result, bail};
+use sampan_atomic_file::Fsync;
 use std::{
     fs::{self, DirBuilder, Permissions},
     io::Write,
@@ -81,19 +82,12 @@ pub fn install_shim(data: &Path) -> Result<PathBuf> {
     if fs::metadata(&path).is_ok_and(|file| file.len() == sampan_builtin::SHIM.len() as u64) {
         return Ok(path);
     }
-    let mut file = tempfile::Builder::new()
-        .prefix(".shim-")
-        .tempfile_in(&directory)
-        .with_context(what)?;
+    let mut file = sampan_atomic_file::create_in(&directory, ".shim-").with_context(what)?;
     file.write_all(sampan_builtin::SHIM).with_context(what)?;
     file.as_file()
         .set_permissions(Permissions::from_mode(0o700))
         .with_context(what)?;
-    file.as_file().sync_all().with_context(what)?;
-    file.persist(&path).map_err(|error| error.error).with_context(what)?;
-    fs::File::open(&directory)
-        .and_then(|directory| directory.sync_all())
-        .with_context(what)?;
+    sampan_atomic_file::commit(file, &path, Fsync::FileAndDirectory).with_context(what)?;
     Ok(path)
 }
 

@@ -32,7 +32,10 @@ pub use bindings::{AccessCheck, Bindings};
 pub use budget::Budget;
 pub use compile::Environment;
 pub use error::{CompileError, EvalError};
-pub use library::{formats::has_format, patterns::regex};
+pub use library::{
+    formats::has_format,
+    patterns::{PatternError, regex},
+};
 pub use types::Type;
 
 use serde_json::Value as Json;

@@ -1,8 +1,9 @@
 //! Deletes objects and collections, and evicts pods.
 use crate::{
-    body, query,
+    body,
+    call::Call,
+    query,
     response::{self, Response},
-    router::Call,
     status::Failure,
     write,
 };

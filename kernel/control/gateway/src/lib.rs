@@ -7,6 +7,7 @@
 mod autoscalers;
 mod backend;
 mod body;
+mod call;
 mod delete;
 mod discovery;
 mod duplicates;

@@ -1,8 +1,8 @@
 //! Gets and lists objects.
 use crate::{
+    call::Call,
     query::Query,
     response::{self, Response},
-    router::Call,
     status::Failure,
 };
 use http::StatusCode;

@@ -2,6 +2,7 @@
 use crate::{
     backend::Backend,
     body::{self, RequestBody},
+    call::Call,
     delete, discovery, extensions, openapi,
     output::Output,
     query::Query,
@@ -16,17 +17,7 @@ use http::{Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use sampan_api::{ApiError, Reason, rpc};
 
-/// A request for a resource, with all that its handler needs.
-pub struct Call {
-    pub api: Backend,
-    pub target: Target,
-    pub query: Query,
-    pub output: Output,
-    pub content_type: String,
-    pub user_agent: String,
-}
-
-/// Answers a request. `is_ready` tells whether the server can serve objects.
+/// Answers a request. `is_ready` returns whether the server can serve objects.
 pub async fn route(
     api: Backend,
     is_ready: &(dyn Fn() -> bool + Sync),

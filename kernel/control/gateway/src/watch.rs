@@ -1,9 +1,9 @@
 //! Watches: the events of the gRPC stream as lines of JSON.
 use crate::{
+    call::Call,
     output::Output,
     query::Query,
     response::{self, JSON, Response},
-    router::Call,
     status::Failure,
 };
 use bytes::Bytes;

@@ -1,8 +1,9 @@
 //! Creates, replaces, patches and applies objects.
 use crate::{
-    autoscalers, body, duplicates, events,
+    autoscalers, body,
+    call::Call,
+    duplicates, events,
     response::{self, Response},
-    router::Call,
     status::Failure,
     target::Target,
 };
@@ -245,7 +246,7 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
         ..rpc::PatchRequest::default()
     };
     let written = if autoscalers::is_translated(&target.kind) {
-        Box::pin(autoscalers::patch(call, request)).await?
+        Box::pin(autoscalers::patch(&call.api, request)).await?
     } else {
         call.api.objects().patch(request).await?.into_inner()
     };

@@ -58,7 +58,7 @@ impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
     async fn lead(&self, replica: &ReplicaHandle, term: u64) -> Result<Infallible, ApiError> {
         let resources = self.resources.iter().map(ToString::to_string).collect();
         let mut changes = replica.watch_only(replica.snapshot().revision(), resources)?;
-        let mut delay = RETRY_DELAY;
+        let mut backoff = sampan_backoff::Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             let plans = (self.plans)(&replica.snapshot())?;
             let mut results = Vec::new();
@@ -84,13 +84,13 @@ impl<P: Fn(&Snapshot) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
             };
             if is_forbidden {
                 // A quota may forbid a plan for ever, and each attempt is an entry of the log.
-                if let Ok(result) = tokio::time::timeout(delay, changed).await {
+                if let Ok(result) = tokio::time::timeout(backoff.delay(), changed).await {
                     result?;
                 } else {
-                    delay = MAX_RETRY_DELAY.min(delay * 2);
+                    backoff.failed();
                 }
             } else {
-                delay = RETRY_DELAY;
+                backoff.reset();
                 changed.await?;
             }
             tokio::time::sleep(self.debounce).await;

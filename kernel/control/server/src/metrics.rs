@@ -2,7 +2,8 @@
 //!
 //! The registry is global: a metric is defined where it is first used.
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, fmt::Write as _};
+use sampan_metrics::{Exposition, Histogram, Labels, Value};
+use std::collections::BTreeMap;
 
 /// Maximum number of series, since a label with ever new values would exhaust the memory.
 const MAX_SERIES: usize = 4096;
@@ -12,69 +13,37 @@ const BUCKETS: [f64; 12] = [
     0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 1.0, 5.0, 30.0,
 ];
 
-#[derive(Clone, Copy)]
-enum Series {
-    Counter(f64),
-    Gauge(f64),
-    Histogram {
-        counts: [u64; BUCKETS.len()],
-        count: u64,
-        sum: f64,
-    },
-}
+static SERIES: Mutex<BTreeMap<(&'static str, Labels), Value>> = Mutex::new(BTreeMap::new());
 
-static SERIES: Mutex<BTreeMap<(&'static str, String), Series>> = Mutex::new(BTreeMap::new());
-
-fn change(name: &'static str, labels: &[(&str, &str)], empty: Series, change: impl FnOnce(&mut Series)) {
+fn change(name: &'static str, labels: &[(&'static str, &str)], empty: fn() -> Value, change: impl FnOnce(&mut Value)) {
+    let key = (name, sampan_metrics::labels(labels));
     let mut series = SERIES.lock();
-    let key = (name, label_text(labels));
-    if series.len() >= MAX_SERIES && !series.contains_key(&key) {
-        return;
+    if series.len() < MAX_SERIES || series.contains_key(&key) {
+        change(series.entry(key).or_insert_with(empty));
     }
-    change(series.entry(key).or_insert(empty));
 }
 
-fn label_text(labels: &[(&str, &str)]) -> String {
-    let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let pairs: Vec<String> = labels
-        .iter()
-        .map(|(name, value)| format!("{name}=\"{}\"", escape(value)))
-        .collect();
-    pairs.join(",")
-}
-
-/// Adds to a counter.
-pub fn count(name: &'static str, labels: &[(&str, &str)], more: f64) {
-    change(name, labels, Series::Counter(0.0), |series| {
-        if let Series::Counter(value) = series {
-            *value += more;
+/// Adds to a counter. Its name ends with `_total`.
+pub fn count(name: &'static str, labels: &[(&'static str, &str)], more: u64) {
+    let empty = || Value::Counter(0);
+    change(name, labels, empty, |value| {
+        if let Value::Counter(count) = value {
+            *count += more;
         }
     });
 }
 
 /// Sets a gauge.
-pub fn set(name: &'static str, labels: &[(&str, &str)], now: f64) {
-    change(name, labels, Series::Gauge(0.0), |series| {
-        if let Series::Gauge(value) = series {
-            *value = now;
-        }
-    });
+pub fn set(name: &'static str, labels: &[(&'static str, &str)], now: u64) {
+    change(name, labels, || Value::Gauge(0), |value| *value = Value::Gauge(now));
 }
 
 /// Adds an observation, in seconds, to a histogram.
-pub fn observe(name: &'static str, labels: &[(&str, &str)], seconds: f64) {
-    let empty = Series::Histogram {
-        counts: [0; BUCKETS.len()],
-        count: 0,
-        sum: 0.0,
-    };
-    change(name, labels, empty, |series| {
-        if let Series::Histogram { counts, count, sum } = series {
-            for (bucket, bound) in counts.iter_mut().zip(BUCKETS) {
-                *bucket += u64::from(seconds <= bound);
-            }
-            *count += 1;
-            *sum += seconds;
+pub fn observe(name: &'static str, labels: &[(&'static str, &str)], seconds: f64) {
+    let empty = || Value::Histogram(Histogram::new(BUCKETS));
+    change(name, labels, empty, |value| {
+        if let Value::Histogram(histogram) = value {
+            histogram.observe(seconds);
         }
     });
 }
@@ -82,53 +51,20 @@ pub fn observe(name: &'static str, labels: &[(&str, &str)], seconds: f64) {
 /// Returns all metrics in Prometheus' text format.
 pub fn text() -> String {
     let series = SERIES.lock().clone();
-    let mut text = String::new();
-    let mut last = "";
-    for ((name, labels), series) in &series {
-        let kind = match series {
-            Series::Counter(_) => "counter",
-            Series::Gauge(_) => "gauge",
-            Series::Histogram { .. } => "histogram",
-        };
-        // Writing to a string cannot fail.
-        if *name != last {
-            let _ = writeln!(text, "# TYPE {name} {kind}");
-            last = name;
-        }
-        match series {
-            Series::Counter(value) | Series::Gauge(value) => {
-                let braces = if labels.is_empty() {
-                    String::new()
-                } else {
-                    format!("{{{labels}}}")
-                };
-                let _ = writeln!(text, "{name}{braces} {value}");
-            }
-            Series::Histogram { counts, count, sum } => {
-                let comma = if labels.is_empty() { "" } else { "," };
-                for (bucket, bound) in counts.iter().zip(BUCKETS) {
-                    let _ = writeln!(text, "{name}_bucket{{{labels}{comma}le=\"{bound}\"}} {bucket}");
-                }
-                let _ = writeln!(text, "{name}_bucket{{{labels}{comma}le=\"+Inf\"}} {count}");
-                let braces = if labels.is_empty() {
-                    String::new()
-                } else {
-                    format!("{{{labels}}}")
-                };
-                let _ = writeln!(text, "{name}_sum{braces} {sum}\n{name}_count{braces} {count}");
-            }
-        }
+    let mut exposition = Exposition::default();
+    for ((name, labels), value) in series {
+        exposition.add(name, "", labels, value);
     }
-    text
+    exposition.text()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn figures_become_text() {
-        super::count("t_things_total", &[("what", "a\"b")], 2.0);
-        super::count("t_things_total", &[("what", "a\"b")], 1.0);
-        super::set("t_level", &[], 7.0);
+        super::count("t_things_total", &[("what", "a\"b")], 2);
+        super::count("t_things_total", &[("what", "a\"b")], 1);
+        super::set("t_level", &[], 7);
         super::observe("t_seconds", &[], 0.002);
         let text = super::text();
         assert!(

@@ -121,7 +121,7 @@ fn account(namespace: &str) -> Result<Write, ApiError> {
 }
 
 fn first_address(ranges: &ClusterRanges) -> Ipv4Addr {
-    Ipv4Addr::from(u32::from(ranges.services.v4.0) + 1)
+    Ipv4Addr::from(u32::from(ranges.services.v4.addr()) + 1)
 }
 
 /// Returns the names and addresses by which pods reach the Service.
@@ -155,7 +155,7 @@ fn endpoint_of(member: &Object) -> Option<SocketAddrV4> {
     let direct = host.parse::<Ipv4Addr>().ok().filter(|ip| !ip.is_loopback());
     let ip = direct.or_else(|| {
         let range = dual_stack::of_node(member.field_value("spec")["podCIDR"].as_str()?).ok()?;
-        Some(Ipv4Addr::from(u32::from(range.v4.0) + 1))
+        Some(Ipv4Addr::from(u32::from(range.v4.addr()) + 1))
     })?;
     Some(SocketAddrV4::new(ip, port.parse().ok()?))
 }

@@ -12,13 +12,14 @@ use crate::{
     error::bounded,
 };
 use rustix::process::geteuid;
+use sampan_atomic_file::{Fsync, NamedTempFile};
 use sha2::{Digest, Sha256};
 use std::{
     fmt::Write as _,
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, DirBuilder, File},
     hash::{DefaultHasher, Hash, Hasher},
     io::{self, Read, Seek, SeekFrom},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::SystemTime,
@@ -244,32 +245,20 @@ fn store(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64) -> i
     let aside = path.with_extension(format!("{}-{number}.{ASIDE_EXTENSION}", std::process::id()));
     let size = code.seek(SeekFrom::End(0))?;
     let mut file = set_aside(dir, &aside, most.saturating_sub(size))?;
-    let written = (|| {
-        code.rewind()?;
-        io::copy(code, &mut file)?;
-        file.sync_all()?;
-        fs::rename(&aside, path)?;
-        File::open(dir)?.sync_all()
-    })();
-    if written.is_err() {
-        let _ = fs::remove_file(&aside);
-    }
-    written
+    code.rewind()?;
+    io::copy(code, file.as_file_mut())?;
+    sampan_atomic_file::commit(file, path, Fsync::FileAndDirectory).map(drop)
 }
 
 /// Creates a temporary file, locked against `sweep`, and shrinks the cache to `most` bytes.
-fn set_aside(dir: &Path, aside: &Path, most: u64) -> io::Result<File> {
+fn set_aside(dir: &Path, aside: &Path, most: u64) -> io::Result<NamedTempFile> {
     // The directory's lock keeps other processes from sweeping before the new file is locked.
     let entered = File::open(dir)?;
     entered.lock()?;
     remove_abandoned(dir);
     remove_unused(dir, most);
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(aside)?;
-    file.lock()?;
+    let file = sampan_atomic_file::create_new(aside)?;
+    file.as_file().lock()?;
     Ok(file)
 }
 

@@ -99,7 +99,7 @@ mod tests {
             pair.certified().unwrap_err()
         };
         let long = own.cert_pem.repeat(MAX_CHAIN_LENGTH + 1);
-        for (cert, key, of_key, said) in [
+        for (cert, key, of_key, expected) in [
             (
                 &*own.cert_pem,
                 &*other.key_pem,
@@ -125,7 +125,7 @@ mod tests {
             (&*long, &*own.key_pem, false, "more than 16 certificates"),
         ] {
             let error = wrong(cert, key);
-            assert!(error.to_string().contains(said), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
             assert_eq!(error.is_of_key(), of_key, "{error}");
         }
         let chain = own.cert_pem.clone() + &other.cert_pem;

@@ -2,12 +2,8 @@
 //!
 //! Keeps the invariant C1 of `docs/security.md`.
 use crate::credentials::KeyPair;
-use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::Path,
-};
+use sampan_atomic_file::Fsync;
+use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};
 
 /// Size limit of a file with a key and its certificate.
 const MAX_PAIR: u64 = 64 << 10;
@@ -27,20 +23,8 @@ pub fn private_dir(dir: &Path) -> io::Result<()> {
 /// # Errors
 /// I/O. The file that was there before remains then.
 pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let aside = path.with_extension(format!("new-{}", std::process::id()));
-    let write = || {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&aside)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&aside, path)?;
-        path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&aside)))
+    let temporary = path.with_extension(format!("new-{}", std::process::id()));
+    sampan_atomic_file::write(path, &temporary, bytes, Fsync::FileAndDirectory)
 }
 
 /// Reads a small text file. Returns `None` if it does not exist.

@@ -24,7 +24,7 @@ pub use credentials::{Credentials, CredentialsError, KeyPair};
 pub use dial::{DialError, Dialer, Tcp};
 pub use lifetimes::Lifetimes;
 pub use listen::{ClientCertificate, Clients, TlsIncoming};
-pub use renewal::{RenewalRequests, Renewer, keep_fresh, renewer};
+pub use renewal::{RenewalError, RenewalRequests, Renewer, keep_fresh, renewer};
 pub use request::Request;
 pub use socket::Socket;
 pub use unverified::unverified;

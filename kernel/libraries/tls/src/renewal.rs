@@ -1,6 +1,6 @@
 //! Renews certificates when they are due by the wall clock, or on request.
 use crate::{
-    credentials::{Credentials, KeyPair},
+    credentials::{Credentials, CredentialsError, KeyPair},
     lifetimes::{CHECK_INTERVAL, MAX_RETRY_DELAY, MIN_RETRY_DELAY},
 };
 use jiff::Timestamp;
@@ -11,7 +11,19 @@ use tokio::sync::{mpsc, oneshot};
 /// Number of renewal requests that may wait.
 const QUEUE_CAPACITY: usize = 8;
 
-type RenewalReply = oneshot::Sender<Result<(), String>>;
+type RenewalReply = oneshot::Sender<Result<(), RenewalError>>;
+
+/// Why a certificate was not renewed.
+#[derive(Debug, thiserror::Error)]
+pub enum RenewalError {
+    #[error("this process is shutting down")]
+    ShuttingDown,
+    /// The message of the function that obtains certificates.
+    #[error("{0}")]
+    NotIssued(String),
+    #[error(transparent)]
+    Unusable(#[from] CredentialsError),
+}
 
 /// Requests renewals.
 #[derive(Clone, Debug)]
@@ -32,11 +44,10 @@ impl Renewer {
     ///
     /// # Errors
     /// If the renewal failed, or this process is shutting down.
-    pub async fn now(&self) -> Result<(), String> {
-        let ending = || "this process is shutting down".to_owned();
+    pub async fn now(&self) -> Result<(), RenewalError> {
         let (answer, answered) = oneshot::channel();
-        self.0.send(answer).await.map_err(|_| ending())?;
-        answered.await.map_err(|_| ending())?
+        self.0.send(answer).await.map_err(|_| RenewalError::ShuttingDown)?;
+        answered.await.map_err(|_| RenewalError::ShuttingDown)?
     }
 }
 
@@ -63,8 +74,8 @@ where
             continue;
         }
         let renewed = match renew().await {
-            Ok(own) => credentials.replace(&own).map_err(|error| error.to_string()),
-            Err(error) => Err(error.to_string()),
+            Ok(own) => credentials.replace(&own).map_err(RenewalError::from),
+            Err(error) => Err(RenewalError::NotIssued(error.to_string())),
         };
         let now = Timestamp::now();
         let shown = credentials.certificate();
@@ -102,9 +113,7 @@ fn until(due: Timestamp, now: Timestamp) -> Duration {
 }
 
 fn after_failures(failures: u32) -> Duration {
-    let pause = MIN_RETRY_DELAY
-        .saturating_mul(1 << (failures - 1).min(16))
-        .min(MAX_RETRY_DELAY);
+    let pause = sampan_backoff::delay(MIN_RETRY_DELAY, MAX_RETRY_DELAY, failures - 1);
     pause.mul_f64(rand::rng().random_range(0.75..1.25))
 }
 

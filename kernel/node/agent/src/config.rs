@@ -4,7 +4,11 @@ use crate::{
     reconcile::{Desired, Millis},
 };
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_network::{IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
+use sampan_network::{
+    IngressAddresses, NetworkConfig,
+    dns::IpNet,
+    interfaces::{InvalidPodCidr, PodCidr},
+};
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
 use std::{
@@ -146,7 +150,7 @@ impl AgentConfig {
         }
     }
 
-    pub(crate) fn cidr(&self) -> Result<PodCidr, String> {
+    pub(crate) fn cidr(&self) -> Result<PodCidr, InvalidPodCidr> {
         self.pod_cidr.parse()
     }
 

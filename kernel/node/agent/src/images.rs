@@ -1,5 +1,5 @@
 //! Provides images for containers: pull policy, credentials, and which pod uses which image.
-use crate::{agent::wasm, config::AgentConfig, reconcile};
+use crate::{config::AgentConfig, reconcile};
 use parking_lot::Mutex;
 use sampan_container::{Auth, Digest, Image, ImageError, Kind, Prepared, Progress, PullOptions, Reference, Store};
 use sampan_sandbox::{Compiler, workload};
@@ -198,7 +198,7 @@ impl Images {
     /// Compiles a Wasm module in advance. Errors are only logged, since running the module reports them.
     async fn compile(&self, module: PathBuf) {
         let (compiler, cache) = (self.compiler.clone(), self.cache.clone());
-        let work = move || workload::precompile(&compiler, &module, wasm::digest_of(&module).as_deref(), &cache);
+        let work = move || workload::precompile(&compiler, &module, digest_of(&module).as_deref(), &cache);
         match tokio::task::spawn_blocking(work).await {
             Ok(Err(error)) => tracing::debug!(%error, "cannot compile a Wasm module in advance"),
             Err(error) => tracing::debug!(%error, "cannot compile a Wasm module in advance"),
@@ -266,6 +266,14 @@ fn ensured(reference: &Reference, image: &Image, pulled: Option<(u64, u64)>) -> 
         pulled,
         warning: None,
     }
+}
+
+/// Returns the digest of a file in the image store, whose name is its digest.
+pub fn digest_of(module: &std::path::Path) -> Option<String> {
+    let name = module.file_name()?.to_str()?;
+    let hex = name.len() == 64 && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let in_store = module.parent()?.components().any(|part| part.as_os_str() == "blobs");
+    (hex && in_store).then(|| format!("sha256:{name}"))
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Layer 3: the node agent: pods, runtimes, volumes, logs.
 //!
 //! [`reconcile`] decides and does no I/O: desired state, actual state and the time go in, actions come out. The modules
-//! around it do the I/O: `agent` keeps the table of pods and runs the actions, `runtime` calls the pods' shims,
-//! `images` provides images, `pod` evaluates pod specs, `probing` and `hooks` run probes and lifecycle hooks, `control`
-//! registers the node and sends its heartbeats, `pressure` frees scarce resources, and `serve` answers requests for logs
-//! and images. The network of pods is in the crate `sampan-network`.
+//! around it do the I/O: `agent` keeps the table of pods and runs the actions, `node` is the state that all parts share,
+//! `runtime` calls the pods' shims, `images` provides images, `pod` evaluates pod specs, `probing` runs probes and
+//! lifecycle hooks, `control` registers the node and sends its heartbeats, `eviction` frees scarce resources, and `serve`
+//! answers requests for logs and images. The network of pods is in the crate `sampan-network`.
 //!
 //! Invariants:
 //! - a pod's directory is created before anything else of the pod and removed last, so that after a crash everything
@@ -16,11 +16,12 @@ pub mod apparmor;
 mod clock;
 mod config;
 mod control;
-mod hooks;
+mod eviction;
 mod host;
 mod images;
 mod logs;
 mod metrics;
+mod node;
 mod pod;
 pub mod pressure;
 mod probing;

@@ -1,5 +1,5 @@
 //! Serves the node's metrics to Prometheus over plain HTTP, on the loopback only.
-use crate::agent::Node;
+use crate::node::Node;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body_util::Full;
@@ -16,9 +16,6 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Content type of the text format.
-const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Serves metrics for as long as the future is polled.
 pub async fn serve(node: Arc<Node>, listener: TcpListener) {
@@ -60,9 +57,10 @@ async fn answer(node: Arc<Node>, request: Request<Incoming>) -> Result<Response<
     };
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, http::HeaderValue::from_static(FORMAT));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        http::HeaderValue::from_static(sampan_metrics::CONTENT_TYPE),
+    );
     Ok(response)
 }
 

@@ -12,7 +12,7 @@ mod trace;
 mod usage;
 mod volumes;
 
-use crate::agent::{Node, StartError};
+use crate::node::Node;
 use sampan_api::rpc::{
     self, node_plugins_server::NodePluginsServer, own_certificate_server::OwnCertificateServer,
     runtime_server::RuntimeServer, volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
@@ -73,7 +73,7 @@ impl Serving {
 ///
 /// # Errors
 /// If the authority's certificate cannot be used.
-pub fn serve(node: Arc<Node>, listener: TcpListener) -> Result<Serving, StartError> {
+pub fn serve(node: Arc<Node>, listener: TcpListener) -> Result<Serving, sampan_tls::CredentialsError> {
     Ok(Serving {
         port: listener.local_addr().map_or(0, |address| address.port()),
         serving: on(node.clone(), listener)?,
@@ -81,7 +81,7 @@ pub fn serve(node: Arc<Node>, listener: TcpListener) -> Result<Serving, StartErr
     })
 }
 
-fn on(node: Arc<Node>, listener: TcpListener) -> Result<ServeFuture, StartError> {
+fn on(node: Arc<Node>, listener: TcpListener) -> Result<ServeFuture, sampan_tls::CredentialsError> {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let incoming = TlsIncoming::new(incoming, &node.credentials, Clients::Known)?;
     let router = Server::builder()

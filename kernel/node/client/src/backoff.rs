@@ -32,7 +32,7 @@ impl Backoff {
 
     /// Returns the next delay without jitter.
     fn next_delay(&mut self) -> Duration {
-        let delay = Duration::from_millis(100_u64 << self.attempts.min(6)).min(self.max_delay);
+        let delay = sampan_backoff::delay(Duration::from_millis(100), self.max_delay, self.attempts);
         self.attempts = self.attempts.saturating_add(1);
         delay
     }

@@ -273,7 +273,7 @@ fn matches(key: &str, image: &Reference) -> Option<usize> {
 }
 
 impl Entry {
-    fn secret(&self) -> Result<Option<Secret>, String> {
+    fn secret(&self) -> Result<Option<Secret>, InvalidAuth> {
         if !self.registry_token.is_empty() {
             return Ok(Some(Secret::Bearer(self.registry_token.clone())));
         }
@@ -293,13 +293,16 @@ impl Entry {
     }
 }
 
-fn decode(auth: &str) -> Result<Secret, String> {
-    let bytes = STANDARD
-        .decode(auth.trim())
-        .map_err(|_| "its auth is not base64".to_owned())?;
-    let text = String::from_utf8(bytes).map_err(|_| "its auth is not base64 of text".to_owned())?;
+/// An entry's `auth` that cannot be decoded, with the expected form.
+#[derive(Debug, thiserror::Error)]
+#[error("its auth is not {0}")]
+struct InvalidAuth(&'static str);
+
+fn decode(auth: &str) -> Result<Secret, InvalidAuth> {
+    let bytes = STANDARD.decode(auth.trim()).map_err(|_| InvalidAuth("base64"))?;
+    let text = String::from_utf8(bytes).map_err(|_| InvalidAuth("base64 of text"))?;
     let text = text.trim_end_matches('\0');
-    let (user, password) = text.split_once(':').ok_or("its auth is not base64 of user:password")?;
+    let (user, password) = text.split_once(':').ok_or(InvalidAuth("base64 of user:password"))?;
     Ok(Secret::of(user, password))
 }
 

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use tempfile::NamedTempFile;
 
 use crate::config::{ConfigFile, RootFs, RuntimeConfig};
 use crate::digest::Digest;
@@ -23,7 +23,7 @@ use crate::load::{CONTAINERD_NAME, REF_NAME};
 use crate::manifest::{Descriptor, Index, Manifest, OCI_CONFIG, OCI_INDEX, OCI_MANIFEST, WASM_CONFIG, WASM_LAYER};
 use crate::platform::Platform;
 use crate::reference::Reference;
-use crate::store::{Blobs, Image, Store, sync_dir};
+use crate::store::{Blobs, Image, Store};
 
 pub use base::{BaseImage, BaseLayers};
 pub use owner::resolve_owner;
@@ -112,15 +112,10 @@ pub async fn build_archive(reference: &Reference, source: BuildSource, output: i
             .map_err(failed)?;
         let blobs = Blobs::open(gathered.path())?;
         let manifest = assemble(&blobs, &source, &mut |_| {})?;
-        let file = tempfile::Builder::new()
-            .prefix(TEMPORARY_PREFIX)
-            .tempfile_in(parent)
-            .map_err(failed)?;
+        let file = sampan_atomic_file::create_in(parent, TEMPORARY_PREFIX).map_err(failed)?;
         write_archive(&file, &blobs, &reference, &manifest).map_err(failed)?;
-        file.as_file().sync_all().map_err(failed)?;
         rustix::fs::fchmod(file.as_file(), rustix::fs::Mode::from_raw_mode(0o644)).map_err(|e| failed(e.into()))?;
-        file.persist(&output).map_err(|error| failed(error.error))?;
-        sync_dir(parent)?;
+        sampan_atomic_file::commit(file, &output, Fsync::FileAndDirectory).map_err(failed)?;
         Ok(manifest.digest)
     })
     .await

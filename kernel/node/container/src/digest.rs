@@ -7,8 +7,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
-use crate::error::ImageError;
-
 const PREFIX: &str = "sha256:";
 
 /// A SHA-256 digest, written `sha256:<64 hexadecimal digits>`.
@@ -45,13 +43,18 @@ impl Digest {
     }
 }
 
-impl FromStr for Digest {
-    type Err = ImageError;
+/// A digest that does not parse.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid digest {0:?}: expected sha256: and 64 lower-case hexadecimal digits")]
+pub struct InvalidDigest(String);
 
-    fn from_str(text: &str) -> Result<Self, ImageError> {
+impl FromStr for Digest {
+    type Err = InvalidDigest;
+
+    fn from_str(text: &str) -> Result<Self, InvalidDigest> {
         let hex = text.strip_prefix(PREFIX);
         hex.and_then(Self::from_hex)
-            .ok_or_else(|| ImageError::InvalidDigest { text: text.to_owned() })
+            .ok_or_else(|| InvalidDigest(text.to_owned()))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::digest::Digest;
+use crate::digest::{Digest, InvalidDigest};
 
 pub type Result<T, E = ImageError> = std::result::Result<T, E>;
 
@@ -17,9 +17,8 @@ pub enum ImageError {
         /// What is wrong, and what is expected.
         reason: String,
     },
-    /// A digest that does not parse.
-    #[error("invalid digest {text:?}: expected sha256: and 64 lower-case hexadecimal digits")]
-    InvalidDigest { text: String },
+    #[error(transparent)]
+    InvalidDigest(#[from] InvalidDigest),
     /// The registry or the store does not have the image.
     #[error("image {image} not found {place}")]
     NotFound {

@@ -4,9 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::error::{ImageError, Result};
-use crate::pull::PullOptions;
 use crate::reference::Reference;
-use crate::registry::Registry;
 
 /// A mirror, written as `REGISTRY=HOST[:PORT][/PREFIX]`. The registry `*` stands for all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,8 +22,8 @@ impl Mirror {
             .is_none_or(|registry| registry == image.registry())
     }
 
-    /// Connects to the image's repository in the mirror, which never gets the credentials for the original.
-    pub(crate) async fn connect(&self, image: &Reference, options: &PullOptions) -> Result<Registry> {
+    /// Returns the image's name in the mirror.
+    pub(crate) fn name_of(&self, image: &Reference) -> Result<Reference> {
         let version = image
             .tag()
             .map(|tag| format!(":{tag}"))
@@ -36,11 +34,7 @@ impl Mirror {
             image.repository(),
             version.unwrap_or_default()
         );
-        let options = PullOptions {
-            auth: options.mirror_auth.clone(),
-            ..options.clone()
-        };
-        Ok(Registry::connect(&name.parse()?, &options).await?.mirroring(image))
+        name.parse()
     }
 }
 

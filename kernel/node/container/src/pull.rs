@@ -1,6 +1,5 @@
 //! Pulls images: resolves the name, selects the variant for this node, and fetches missing blobs.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,52 +9,18 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::auth::Auth;
 use crate::config::ConfigFile;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
 use crate::manifest::{Descriptor, Document, Manifest, OCI_MANIFEST, WASM_CONFIG, is_wasm_layer};
-use crate::mirror::Mirror;
 use crate::platform;
+use crate::pull_options::PullOptions;
 use crate::reference::Reference;
 use crate::registry::{Backoff, Registry, RequestFailure};
 use crate::store::{BlobWriter, Image, Store};
 
 /// Downloads that are slower than this are cancelled. Bytes per second.
 const MIN_THROUGHPUT: u64 = 16 << 10;
-
-/// Options of a pull.
-#[derive(Clone, Debug)]
-pub struct PullOptions {
-    pub auth: Auth,
-    /// PEM files of additional certificate authorities.
-    pub extra_ca: Vec<PathBuf>,
-    /// Registries, as `host:port`, that are used without TLS. A registry on the loopback is too, if it answers plain
-    /// HTTP.
-    pub plain_http: Vec<String>,
-    /// Tried in this order before the image's own registry.
-    pub mirrors: Vec<Mirror>,
-    /// Credentials for the mirrors.
-    pub mirror_auth: Auth,
-    /// Concurrent downloads of blobs.
-    pub parallel: usize,
-    /// Size limit of a blob in bytes.
-    pub max_blob: u64,
-}
-
-impl Default for PullOptions {
-    fn default() -> Self {
-        Self {
-            auth: Auth::Anonymous,
-            extra_ca: Vec::new(),
-            plain_http: Vec::new(),
-            mirrors: Vec::new(),
-            mirror_auth: Auth::Anonymous,
-            parallel: 3,
-            max_blob: 32 << 30,
-        }
-    }
-}
 
 /// Progress of a pull.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +65,7 @@ impl Store {
         let mut failures = String::new();
         for mirror in options.mirrors.iter().filter(|mirror| mirror.serves(reference)) {
             let pull = async {
-                let registry = mirror.connect(reference, options).await?;
+                let registry = Registry::connect_mirror(mirror, reference, options).await?;
                 // One attempt only, so that a mirror that is down delays the next source little.
                 let top = registry.document(wanted).await.map_err(|failure| failure.error)?;
                 self.pull_from(&registry, top, reference, options, report).await

@@ -21,7 +21,8 @@ use crate::auth::{Credentials, Secret};
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
 use crate::manifest::{DOCKER_INDEX, DOCKER_MANIFEST, Descriptor, MAX_DOCUMENT, OCI_INDEX, OCI_MANIFEST};
-use crate::pull::PullOptions;
+use crate::mirror::Mirror;
+use crate::pull_options::PullOptions;
 use crate::reference::Reference;
 use challenge::Challenge;
 pub(crate) use failure::{Backoff, RequestFailure};
@@ -49,6 +50,15 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
+    /// Connects to the image's repository in a mirror, which never gets the credentials for the original.
+    pub(crate) async fn connect_mirror(mirror: &Mirror, image: &Reference, options: &PullOptions) -> Result<Self> {
+        let options = PullOptions {
+            auth: options.mirror_auth.clone(),
+            ..options.clone()
+        };
+        Ok(Self::connect(&mirror.name_of(image)?, &options).await?.mirroring(image))
+    }
+
     /// Determines whether the registry uses TLS.
     pub(crate) async fn connect(image: &Reference, options: &PullOptions) -> Result<Self> {
         let credentials = options.auth.find(image).await?;

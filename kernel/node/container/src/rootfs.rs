@@ -8,9 +8,9 @@ use std::sync::Arc;
 use crate::config::ImageConfig;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
-use crate::inspect::{Content, Inspected, Layer, Module, each_item};
 use crate::reference::Reference;
-use crate::store::{Inner, Lease, Store, sync_dir};
+use crate::store::inspect::{Content, Inspected, Layer, Module, each_item};
+use crate::store::{Inner, Lease, Store};
 use crate::unpack::{Item, UnpackLimits, is_opaque_layer, unpack_layer};
 
 /// Limit of a module in bytes.
@@ -155,7 +155,8 @@ fn unpack_once(inner: &Arc<Inner>, layer: &Layer, below: &[PathBuf]) -> Result<(
     let diff_id = unpack_layer(source, &target, below, &UnpackLimits::default(), &what)?;
     check_diff_id(layer, diff_id)?;
     fs::rename(&target, &path).map_err(|error| ImageError::io("placing", &path, error))?;
-    sync_dir(path.parent().unwrap_or(&path))
+    let parent = path.parent().unwrap_or(&path);
+    sampan_atomic_file::sync_dir(parent).map_err(|error| ImageError::io("syncing", parent, error))
 }
 
 fn check_diff_id(layer: &Layer, diff_id: Digest) -> Result<()> {
@@ -171,10 +172,7 @@ fn check_diff_id(layer: &Layer, diff_id: Digest) -> Result<()> {
 
 fn extract_module(inner: &Arc<Inner>, layer: &Layer, path: &[u8], module_path: &Path) -> Result<()> {
     let failed = |error| ImageError::io("writing", module_path, error);
-    let mut file = tempfile::Builder::new()
-        .prefix("module-")
-        .tempfile_in(inner.tmp())
-        .map_err(failed)?;
+    let mut file = sampan_atomic_file::create_in(&inner.tmp(), "module-").map_err(failed)?;
     let mut found = false;
     let diff_id = each_item(&inner.blobs, layer, &mut |name, item| {
         if let Item::File(content) = item
@@ -192,7 +190,6 @@ fn extract_module(inner: &Arc<Inner>, layer: &Layer, path: &[u8], module_path: &
     if let Some(diff_id) = diff_id {
         check_diff_id(layer, diff_id)?;
     }
-    file.as_file().sync_all().map_err(failed)?;
-    file.persist(module_path).map_err(|error| failed(error.error))?;
-    sync_dir(module_path.parent().unwrap_or(module_path))
+    sampan_atomic_file::commit(file, module_path, sampan_atomic_file::Fsync::FileAndDirectory).map_err(failed)?;
+    Ok(())
 }

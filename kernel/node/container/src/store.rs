@@ -11,6 +11,7 @@
 
 mod blobs;
 mod gc;
+pub(crate) mod inspect;
 mod lease;
 mod names;
 mod single_flight;
@@ -28,10 +29,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
-use crate::inspect::{Content, Inspected};
 use crate::manifest::Descriptor;
 use crate::platform;
 use crate::reference::Reference;
+use inspect::{Content, Inspected};
 
 pub(crate) use blobs::{BlobWriter, Blobs};
 pub use gc::Removed;
@@ -248,10 +249,4 @@ fn lock(root: &Path) -> Result<File> {
         Err(rustix::io::Errno::WOULDBLOCK) => Err(ImageError::Busy { path: root.to_owned() }),
         Err(error) => Err(ImageError::io("locking", &path, error)),
     }
-}
-
-/// Syncs a directory, so that a rename in it survives a power failure.
-pub(crate) fn sync_dir(path: &Path) -> Result<()> {
-    let synced = File::open(path).and_then(|dir| dir.sync_all());
-    synced.map_err(|error| ImageError::io("syncing", path, error))
 }

@@ -1,5 +1,4 @@
 //! Configuration of a node's network.
-use crate::IngressAddresses;
 use ipnet::IpNet;
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_sandbox::Compiler;
@@ -22,4 +21,11 @@ pub struct NetworkConfig {
     pub ingress: IngressAddresses,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
+}
+
+/// Addresses that the ingress listens on. If there are none, it does not open.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IngressAddresses {
+    pub http: Vec<SocketAddr>,
+    pub https: Vec<SocketAddr>,
 }

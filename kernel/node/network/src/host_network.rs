@@ -5,9 +5,8 @@ use crate::{
     NetworkConfig,
     datapath::{DatapathError, KernelDatapath, Listener, PodLink, Settings},
     firewall::{Firewall, HostFirewall},
-    host_ports::HostPort,
-    interfaces::{self, Addresses, Gateway, InterfaceError, PodCidr, netlink::Netlink},
-    plugins::peers::cidr,
+    interfaces::{self, Gateway, InterfaceError, PodCidr, netlink::Netlink},
+    local_pod::LocalPod,
 };
 use sampan_api::dual_stack::{ClusterRanges, DualStackRange};
 use sampan_overlay::{Drops, Overlay, OverlayError, Peer, PeerStatus, Reason};
@@ -19,24 +18,6 @@ use std::{
     sync::Arc,
     time::Instant,
 };
-
-/// A pod of this node that has an interface.
-#[derive(Clone, Debug)]
-pub struct LocalPod {
-    pub uid: String,
-    pub namespace: String,
-    pub name: String,
-    /// The node's end of the veth pair.
-    pub interface: String,
-    pub addresses: Addresses,
-    pub host_ports: Vec<HostPort>,
-}
-
-impl LocalPod {
-    pub fn key(&self) -> sampan_api::Key {
-        sampan_api::Key::new("pods", &self.namespace, &self.name)
-    }
-}
 
 /// An error in the setup of the network.
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +80,7 @@ impl HostNetwork {
                 bind: config.overlay,
                 credentials,
                 tun: tun.clone(),
-                ranges: ranges_of(range.ranges()).into_iter().filter_map(cidr).collect(),
+                ranges: range.ranges().iter().collect(),
                 mtu: u16::try_from(interfaces::mtu()).unwrap_or(u16::MAX),
             },
             range,
@@ -288,8 +269,8 @@ impl HostNetwork {
     /// Checks whether other programs have changed our resources, and repairs them.
     pub fn verify(&mut self) {
         self.firewall.allow();
-        match self.kernel.as_mut().map(KernelDatapath::mend) {
-            Some(Ok(done)) if done.mended => {
+        match self.kernel.as_mut().map(KernelDatapath::repair) {
+            Some(Ok(done)) if done.repaired => {
                 tracing::warn!("another program had changed the datapath: it was restored")
             }
             Some(Err(error)) => {
@@ -377,9 +358,9 @@ fn links<'a>(pods: impl Iterator<Item = &'a LocalPod>) -> BTreeMap<PodKey, PodLi
 
 /// Converts ranges to the type of the plugins' contract.
 pub fn ranges_of(ranges: DualStackRange) -> Vec<Range> {
-    let one = |(base, prefix)| Range {
-        address: Address::from(base),
-        prefix,
+    let one = |range: ipnet::IpNet| Range {
+        address: Address::from(range.addr()),
+        prefix: range.prefix_len(),
     };
     ranges.iter().map(one).collect()
 }

@@ -1,25 +1,10 @@
 //! Host ports: a container's `hostPort` is a frontend of the node, which no plugin decides about.
-mod conflicts;
-
-pub use conflicts::HostPortConflicts;
-
-use crate::host_network::LocalPod;
+use crate::local_pod::{HostPort, LocalPod};
 use k8s_openapi::api::core::v1::Pod;
 use sampan_sandbox::network::{
     Address, Backend, Datapath, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope,
 };
 use std::net::IpAddr;
-
-/// A host port of a pod.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostPort {
-    /// The node's address. None: all addresses.
-    pub address: Option<IpAddr>,
-    pub number: u16,
-    pub protocol: Protocol,
-    /// The port of the pod.
-    pub target: u16,
-}
 
 /// Returns the host ports of a pod's containers.
 pub fn of(pod: &Pod) -> Vec<HostPort> {

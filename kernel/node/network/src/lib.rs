@@ -2,10 +2,13 @@
 //! plugins that control them.
 //!
 //! [`PreparedNetwork`] is the network before any server is contacted, [`Network`] the running one. [`interfaces`]
-//! connects pods, [`plugins`] runs the plugins, `host_network` applies their plans to the overlay and the [`datapath`],
-//! [`dns`] resolves names, [`ingress`] serves requests from outside, `waking` holds connections to workloads
-//! without replicas, [`trace`] explains the path of a packet.
+//! connects pods, the `controller` passes `objects` to the `plugins`, `host_network` applies their plans
+//! to the overlay and the [`datapath`], [`dns`] resolves names, [`ingress`] serves requests from outside, `waking` holds
+//! connections to workloads without replicas, [`trace`] explains the path of a packet.
+mod cluster_bounds;
+pub mod compare;
 mod config;
+mod controller;
 pub mod datapath;
 pub mod dns;
 pub mod firewall;
@@ -15,19 +18,22 @@ pub mod ingress;
 pub mod interfaces;
 mod json_file;
 pub mod listening;
+mod local_pod;
 mod metrics;
 mod network;
 mod node_address;
 mod node_ports;
-pub mod plugins;
+mod objects;
+mod plugins;
 pub mod trace;
 mod waking;
 
-pub use config::NetworkConfig;
-pub use host_network::{LocalPod, sweep};
-pub use host_ports::{HostPort, of as host_ports};
-pub use ingress::server::IngressAddresses;
-pub use network::{Network, PreparedNetwork};
+pub use config::{IngressAddresses, NetworkConfig};
+pub use host_network::sweep;
+pub use host_ports::of as host_ports;
+pub use local_pod::{HostPort, LocalPod};
+pub use network::{Network, NetworkError, PreparedNetwork};
 pub use node_address::NodeAddress;
+pub use plugins::ipam::ClaimError;
 pub use sampan_overlay::PeerStatus;
 pub use waking::HeldServices;

@@ -1,7 +1,12 @@
 //! Metrics of this node's network in Prometheus' text format: peers, Services, DNS, Ingresses, and failures of plugins.
+use sampan_metrics::{
+    Exposition, Labels,
+    Value::{Counter, FloatGauge, Gauge},
+    labels,
+};
 use sampan_overlay::{Drops, PeerStatus};
 use sampan_sandbox::network::{Datapath, Entry, Frontend, FrontendKey};
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::collections::BTreeMap;
 
 /// Metrics from the network controller.
 #[derive(Default)]
@@ -59,192 +64,90 @@ fn endpoints(frontend: &Frontend) -> (u64, u64) {
     ((backends.len() - terminating) as u64, terminating as u64)
 }
 
-/// Text in Prometheus' format, which requires that all series of a metric are consecutive.
-#[derive(Default)]
-struct PrometheusText(String);
-
-impl PrometheusText {
-    fn kind(&mut self, name: &str, kind: &str, help: &str) {
-        // Writing to a string cannot fail.
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    }
-
-    fn line(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
-        let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        let pairs: Vec<String> = labels
-            .iter()
-            .map(|(name, value)| format!("{name}=\"{}\"", escape(value)))
-            .collect();
-        let braces = if pairs.is_empty() {
-            String::new()
-        } else {
-            format!("{{{}}}", pairs.join(","))
-        };
-        let _ = writeln!(self.0, "{name}{braces} {value}");
-    }
-
-    fn family<T>(&mut self, (name, kind, help): (&str, &str, &str), of: &[T], lines: impl Fn(&mut Self, &str, &T)) {
-        if !of.is_empty() {
-            self.kind(name, kind, help);
-            of.iter().for_each(|one| lines(self, name, one));
-        }
-    }
-}
-
-type ServiceMetric = (&'static str, &'static str, fn(&Service) -> u64);
-type PeerMetric = (&'static str, &'static str, &'static str, fn(&PeerStatus) -> Option<f64>);
-
-/// Metrics of each peer. Values that are unknown while a peer is disconnected are left out.
-const PEERS: &[PeerMetric] = &[
-    (
-        "sampan_peer_connected",
-        "gauge",
-        "Whether there is a connection to the node.",
-        |peer| Some(f64::from(u8::from(peer.connected.is_some()))),
-    ),
-    (
-        "sampan_peer_rtt_seconds",
-        "gauge",
-        "Round-trip time to the node.",
-        |peer| peer.connected.map(|connected| connected.rtt.as_secs_f64()),
-    ),
-    (
-        "sampan_peer_path_mtu_bytes",
-        "gauge",
-        "Largest UDP payload on the path to the node.",
-        |peer| peer.connected.map(|connected| f64::from(connected.path_mtu)),
-    ),
-    (
-        "sampan_peer_quic_packets_sent_total",
-        "counter",
-        "QUIC packets sent on the current connection.",
-        |peer| peer.connected.map(|connected| connected.sent as f64),
-    ),
-    (
-        "sampan_peer_quic_packets_lost_total",
-        "counter",
-        "QUIC packets lost on the current connection.",
-        |peer| peer.connected.map(|connected| connected.lost as f64),
-    ),
-    (
-        "sampan_peer_received_bytes_total",
-        "counter",
-        "Bytes of pod packets received from the node.",
-        |peer| Some(peer.received.bytes as f64),
-    ),
-    (
-        "sampan_peer_received_packets_total",
-        "counter",
-        "Pod packets received from the node.",
-        |peer| Some(peer.received.packets as f64),
-    ),
-    (
-        "sampan_peer_sent_bytes_total",
-        "counter",
-        "Bytes of pod packets sent to the node.",
-        |peer| Some(peer.sent.bytes as f64),
-    ),
-    (
-        "sampan_peer_sent_packets_total",
-        "counter",
-        "Pod packets sent to the node.",
-        |peer| Some(peer.sent.packets as f64),
-    ),
-];
-
 impl NetworkMetrics {
     /// Returns all metrics. `dns` are the counters of the DNS server, by name.
     pub fn text(&self, dns: &[(&'static str, u64)]) -> String {
-        let mut text = PrometheusText::default();
-        for (name, kind, help, value) in PEERS {
-            text.family((name, kind, help), &self.peers, |text, name, peer| {
-                if let Some(value) = value(peer) {
-                    text.line(name, &[("peer", &peer.name)], value);
-                }
-            });
-        }
-        let name = "sampan_overlay_dropped_packets_total";
-        text.kind(
-            name,
-            "counter",
-            "Dropped pod packets, by reason; the label peer is empty if they belong to no peer.",
-        );
-        for (reason, count) in self.drops.iter() {
-            text.line(name, &[("peer", ""), ("reason", &reason.to_string())], count as f64);
-        }
+        let mut exposition = Exposition::default();
+        add_drops(&mut exposition, "", &self.drops);
         for peer in &self.peers {
-            for (reason, count) in peer.drops.iter() {
-                text.line(
-                    name,
-                    &[("peer", &peer.name), ("reason", &reason.to_string())],
-                    count as f64,
-                );
-            }
+            add_peer(&mut exposition, peer);
+            add_drops(&mut exposition, &peer.name, &peer.drops);
         }
-        self.services_text(&mut text);
-        let failures: Vec<_> = self.failures.iter().collect();
-        let what = (
-            "sampan_network_plugin_failures_total",
-            "counter",
-            "Failures of network plugins on this node.",
-        );
-        text.family(what, &failures, |text, name, (plugin, count)| {
-            text.line(name, &[("plugin", plugin)], **count as f64);
-        });
-        for counters in [dns, &self.ingress] {
-            counted(&mut text, counters);
+        for (name, service) in &self.services {
+            add_service(&mut exposition, name, service);
         }
-        text.0
-    }
-
-    fn services_text(&self, text: &mut PrometheusText) {
-        let services: Vec<_> = self.services.iter().collect();
-        let columns: [ServiceMetric; 3] = [
-            (
-                "sampan_service_frontends",
-                "Addresses and ports at which the datapath serves a Service's port.",
-                |one| one.frontends,
-            ),
-            (
-                "sampan_service_endpoints",
-                "Endpoints of a Service's port that get new connections.",
-                |one| one.endpoints,
-            ),
-            (
-                "sampan_service_terminating_endpoints",
-                "Terminating endpoints of a Service's port.",
-                |one| one.terminating,
-            ),
-        ];
-        for (name, help, value) in columns {
-            text.family((name, "gauge", help), &services, |text, name, (service, one)| {
-                text.line(name, &[("service", service)], value(one) as f64);
-            });
+        for ((service, frontend), count) in &self.connections {
+            let help = "Connections from an address of a Service's port to an endpoint; for UDP, client ports.";
+            let labels = labels(&[("service", service), ("frontend", frontend)]);
+            exposition.add("sampan_service_connections_total", help, labels, Counter(*count));
         }
-        let connections: Vec<_> = self.connections.iter().collect();
-        let what = (
-            "sampan_service_connections_total",
-            "counter",
-            "Connections from an address of a Service's port to an endpoint; for UDP, client ports.",
-        );
-        text.family(what, &connections, |text, name, ((service, frontend), count)| {
-            text.line(name, &[("service", service), ("frontend", frontend)], **count as f64);
-        });
+        for (plugin, count) in &self.failures {
+            let (help, labels) = (
+                "Failures of network plugins on this node.",
+                labels(&[("plugin", plugin)]),
+            );
+            exposition.add("sampan_network_plugin_failures_total", help, labels, Counter(*count));
+        }
+        for &(series, count) in dns.iter().chain(&self.ingress) {
+            let (name, labels) = parse_series(series);
+            let value = if name.ends_with("_total") { Counter } else { Gauge };
+            exposition.add(name, "", labels, value(count));
+        }
+        exposition.text()
     }
 }
 
-/// Writes counters whose names contain their labels.
-fn counted(text: &mut PrometheusText, counters: &[(&'static str, u64)]) {
-    let mut last = "";
-    for (name, value) in counters {
-        let family = name.split('{').next().unwrap_or_default();
-        if family != last {
-            let kind = if family.ends_with("_total") { "counter" } else { "gauge" };
-            let _ = writeln!(text.0, "# TYPE {family} {kind}");
-            last = family;
-        }
-        let _ = writeln!(text.0, "{name} {value}");
+/// Adds the metrics of a peer. Values that are unknown while it is disconnected are left out.
+fn add_peer(exposition: &mut Exposition, peer: &PeerStatus) {
+    let mut add = |name, value, help| exposition.add(name, help, labels(&[("peer", &peer.name)]), value);
+    let help = "Whether there is a connection to the node.";
+    add("sampan_peer_connected", Gauge(peer.connected.is_some().into()), help);
+    let help = "Bytes of pod packets received from the node.";
+    add("sampan_peer_received_bytes_total", Counter(peer.received.bytes), help);
+    let help = "Pod packets received from the node.";
+    add(
+        "sampan_peer_received_packets_total",
+        Counter(peer.received.packets),
+        help,
+    );
+    let help = "Bytes of pod packets sent to the node.";
+    add("sampan_peer_sent_bytes_total", Counter(peer.sent.bytes), help);
+    let help = "Pod packets sent to the node.";
+    add("sampan_peer_sent_packets_total", Counter(peer.sent.packets), help);
+    let Some(connected) = peer.connected else { return };
+    let help = "Round-trip time to the node.";
+    add("sampan_peer_rtt_seconds", FloatGauge(connected.rtt.as_secs_f64()), help);
+    let help = "Largest UDP payload on the path to the node.";
+    add("sampan_peer_path_mtu_bytes", Gauge(connected.path_mtu.into()), help);
+    let help = "QUIC packets sent on the current connection.";
+    add("sampan_peer_quic_packets_sent_total", Counter(connected.sent), help);
+    let help = "QUIC packets lost on the current connection.";
+    add("sampan_peer_quic_packets_lost_total", Counter(connected.lost), help);
+}
+
+fn add_drops(exposition: &mut Exposition, peer: &str, drops: &Drops) {
+    let help = "Dropped pod packets, by reason; the label peer is empty if they belong to no peer.";
+    for (reason, count) in drops.iter() {
+        let labels = labels(&[("peer", peer), ("reason", &reason.to_string())]);
+        exposition.add("sampan_overlay_dropped_packets_total", help, labels, Counter(count));
     }
+}
+
+fn add_service(exposition: &mut Exposition, port: &str, service: &Service) {
+    let mut add = |name, value, help| exposition.add(name, help, labels(&[("service", port)]), Gauge(value));
+    let help = "Addresses and ports at which the datapath serves a Service's port.";
+    add("sampan_service_frontends", service.frontends, help);
+    let help = "Endpoints of a Service's port that get new connections.";
+    add("sampan_service_endpoints", service.endpoints, help);
+    let help = "Terminating endpoints of a Service's port.";
+    add("sampan_service_terminating_endpoints", service.terminating, help);
+}
+
+/// Splits `name` or `name{label="value"}`, as the DNS server and the ingress name their counters.
+fn parse_series(series: &'static str) -> (&'static str, Labels) {
+    let (name, label) = series.split_once('{').unwrap_or((series, ""));
+    let label = label.trim_end_matches("\"}").split_once("=\"");
+    (name, labels(label.as_slice()))
 }
 
 #[cfg(test)]

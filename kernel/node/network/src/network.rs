@@ -1,24 +1,26 @@
 //! The running network of this node: passes events and requests to the network controller's thread.
 use crate::{
     NetworkConfig, NodeAddress,
-    dns::{Dns, DnsConfig, IpNet},
-    host_network::{self, HostNetwork, LocalPod},
-    host_ports::HostPortConflicts,
-    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, ports::IngressPorts, server::IngressServer},
+    cluster_bounds::ClusterBounds,
+    compare::{ComparisonError, PluginComparer, PluginComparison},
+    controller::{ControllerEvent, NetworkController, host_port_conflicts::HostPortConflicts},
+    dns::{Dns, DnsConfig},
+    host_network::{self, HostNetwork},
+    ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer},
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{ListenerOwner, Listening},
+    local_pod::LocalPod,
     node_ports::{HealthChecks, LoopbackPorts},
+    objects::ObjectIndex,
     plugins::{
-        cluster_bounds::ClusterBounds,
-        compare::{PluginComparer, PluginComparison},
-        controller::{ControllerEvent, NetworkController},
+        events::EventSink,
         failures,
+        filters::FilterPlugins,
         informers::{Informers, ServiceIndex, WatchSubscribers},
-        ipam::Ipam,
+        ipam::{ClaimError, Ipam},
         isolation::{Isolation, Rules},
         listeners::Listeners,
         machine_ports::MachinePorts,
-        objects::ObjectIndex,
         persist::{self, NetworkPersister},
         registry::PluginRegistry,
     },
@@ -63,6 +65,20 @@ const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
 
 const DNS_PORT: u16 = 53;
 
+/// Why the network cannot start, or cannot serve a pod.
+#[derive(Debug, thiserror::Error)]
+pub enum NetworkError {
+    /// This machine cannot run plugins.
+    #[error("{0}")]
+    Engine(String),
+    #[error(transparent)]
+    Thread(#[from] std::io::Error),
+    #[error(
+        "the node has not applied the namespace's NetworkPolicies to the pod: `sampan plugin list` and the node's log say why"
+    )]
+    PoliciesMissing,
+}
+
 /// The network before any server is contacted.
 pub struct PreparedNetwork {
     host_network: HostNetwork,
@@ -94,7 +110,7 @@ impl PreparedNetwork {
         let listens = range.gateway().iter().map(|address| SocketAddr::new(address, DNS_PORT));
         let mut wanted = DnsConfig::new(listens.collect());
         let all = [range.ranges(), config.ranges.pods, config.ranges.services];
-        wanted.ranges = all.into_iter().flat_map(DualStackRange::iter).map(ip_net).collect();
+        wanted.ranges = all.into_iter().flat_map(DualStackRange::iter).collect();
         wanted.keep = Some(config.data.join("dns.json"));
         let dns = Dns::start(wanted);
         let dns = dns.map_err(|error| tracing::error!(%error, "cannot start the DNS server for pods"));
@@ -146,14 +162,16 @@ impl PreparedNetwork {
         writer: &BatchWriter,
         node_address: &NodeAddress,
         pool: &Arc<Mutex<AddressPool>>,
-    ) -> Result<Network, String> {
+    ) -> Result<Network, NetworkError> {
         let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.clone()));
-        let engine = engine.map_err(|error| error.to_string())?;
+        let engine = engine.map_err(|error| NetworkError::Engine(error.to_string()))?;
         let (inputs, receiver) = channel();
+        let events = inputs.clone();
+        let events = EventSink(Arc::new(move |event| drop(events.send(ControllerEvent::Plugin(event)))));
         let comparer = PluginComparer::new(engine.clone(), plane.clone(), inputs.clone());
-        let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), inputs.clone()));
+        let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), events.clone()));
         let dns = self.dns.clone();
-        let subscribers = WatchSubscribers::new(&config.name, inputs.clone(), dns.clone());
+        let subscribers = WatchSubscribers::new(&config.name, events.clone(), dns.clone());
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let ready_pods = subscribers.ready_pods.subscribe();
         let informers = Informers::start(plane.clone(), subscribers);
@@ -165,14 +183,14 @@ impl PreparedNetwork {
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
         let filter_plugins = FilterPlugins::new(plane.clone(), writer.clone(), compiler, cache);
         let stored = slots.sums().flat_map(|(_, datapath)| datapath.entries());
-        let waking = Waking::new(plane, inputs.clone());
+        let waking = waking(plane, inputs.clone());
         let controller = NetworkController {
             me: identity(config, self.range),
             cluster: host_network::ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
             cluster_bounds,
-            registry: PluginRegistry::new(engine, plane.clone(), Handle::current(), inputs.clone()),
+            registry: PluginRegistry::new(engine, plane.clone(), Handle::current(), events),
             loopback_ports: LoopbackPorts::new(self.range.gateway(), &config.ingress, stored),
             health_checks: HealthChecks::new(&config.name, config.ranges.is_dual()),
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
@@ -206,7 +224,7 @@ impl PreparedNetwork {
         Ok(Network {
             inputs,
             isolation: controller.isolation.clone(),
-            thread: Mutex::new(Some(controller.spawn().map_err(|error| error.to_string())?)),
+            thread: Mutex::new(Some(controller.spawn()?)),
             comparer,
             ipam,
             services,
@@ -216,6 +234,12 @@ impl PreparedNetwork {
             established: self.established.subscribe(),
         })
     }
+}
+
+fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
+    Waking::new(plane, move |key, backend| {
+        drop(inputs.send(ControllerEvent::Listens(key, backend)))
+    })
 }
 
 /// Returns the node as plugins see it.
@@ -244,7 +268,7 @@ impl Network {
     ///
     /// # Errors
     /// A message for users, if no address is free or the plugin refuses.
-    pub async fn claim(&self, pod: Pod) -> Result<Addresses, String> {
+    pub async fn claim(&self, pod: Pod) -> Result<Addresses, ClaimError> {
         self.ipam.clone().claim(pod, self.plugin_timeout()).await
     }
 
@@ -273,7 +297,7 @@ impl Network {
     ///
     /// # Errors
     /// A message for users, if the plans are not applied in time and the pod's namespace has NetworkPolicies.
-    pub async fn pod_up(&self, pod: LocalPod) -> Result<(), String> {
+    pub async fn pod_up(&self, pod: LocalPod) -> Result<(), NetworkError> {
         let (ready, applied) = oneshot::channel();
         let (key, ready) = (pod.key(), Some(ready));
         // If the controller has stopped, the wait ends at once.
@@ -285,11 +309,7 @@ impl Network {
                 pod = &*key.name,
                 "timed out waiting for the network plugins: the pod starts without their rules"
             ),
-            Rules::Missing => {
-                let message = "the node has not applied the namespace's NetworkPolicies to the pod: \
-                    `sampan plugin list` and the node's log say why";
-                return Err(message.to_owned());
-            }
+            Rules::Missing => return Err(NetworkError::PoliciesMissing),
         }
         Ok(())
     }
@@ -327,7 +347,7 @@ impl Network {
     ///
     /// # Errors
     /// Why the comparison is not possible.
-    pub async fn compare(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, String> {
+    pub async fn compare(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, ComparisonError> {
         self.comparer.compare(spec, most).await
     }
 
@@ -335,7 +355,11 @@ impl Network {
     ///
     /// # Errors
     /// If the network has stopped.
-    pub async fn activation(&self, name: String, revision: u64) -> Result<sampan_api::rpc::Activation, String> {
+    pub async fn activation(
+        &self,
+        name: String,
+        revision: u64,
+    ) -> Result<sampan_api::rpc::Activation, ComparisonError> {
         self.comparer
             .inspect(move |controller| controller.activation(&name, revision))
             .await
@@ -376,8 +400,4 @@ impl Network {
             tracing::error!("the network controller has panicked");
         }
     }
-}
-
-fn ip_net((base, prefix): (IpAddr, u8)) -> IpNet {
-    IpNet::new_assert(base, prefix)
 }

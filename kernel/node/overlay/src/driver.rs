@@ -208,10 +208,10 @@ impl Driver {
                 }
             };
             taken += length;
-            let Some((said, packet)) = self.buffer[..length].split_first_chunk_mut::<OFFLOAD>() else {
+            let Some((stated, packet)) = self.buffer[..length].split_first_chunk_mut::<OFFLOAD>() else {
                 continue;
             };
-            let Some(offload) = Offload::read(said) else { continue };
+            let Some(offload) = Offload::read(stated) else { continue };
             self.mesh
                 .submit(now, &offload, packet, &mut device_sink(&self.tun, &mut refused));
             // Send while the packet is in the processor's cache. A packet that does not fill a call waits for the next

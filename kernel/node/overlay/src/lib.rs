@@ -4,16 +4,15 @@
 //! has its destination, as a datagram of a QUIC connection with mutual TLS, and leaves that peer's device. `mesh` makes
 //! all decisions and does no I/O; `driver` is the thread that does. `packet` segments large packets and joins small
 //! ones.
-mod cidr;
 mod driver;
 mod mesh;
 mod overlay;
 mod packet;
+mod prefix_table;
 mod socket;
 mod status;
 mod tun;
 
-pub use cidr::{Cidr, ParseCidrError};
 pub use mesh::Peer;
 pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError};
 pub use status::{Connected, Drops, PeerStatus, Reason, Traffic};

@@ -1,12 +1,12 @@
 //! The public interface of the overlay.
 use crate::{
-    cidr::Cidr,
     driver::{Command, CommandQueue, Driver},
     mesh::{Mesh, MeshConfig, OVERHEAD, Peer, Transport, payload},
     socket::UdpPort,
     status::{Drops, PeerStatus},
     tun::Tun,
 };
+use ipnet::IpNet;
 use sampan_tls::{Credentials, CredentialsError};
 use std::{
     io,
@@ -33,7 +33,7 @@ pub struct Config {
     /// Name of the interface.
     pub tun: String,
     /// Addresses of this node's pods, and of the node itself towards its peers.
-    pub ranges: Vec<Cidr>,
+    pub ranges: Vec<IpNet>,
     /// MTU of the network between nodes, at least [`LEAST_MTU`]. Smaller MTUs of paths are discovered.
     pub mtu: u16,
 }

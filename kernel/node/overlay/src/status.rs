@@ -19,7 +19,7 @@ pub enum Reason {
     /// From a peer: the source is not an address of that peer.
     Spoofed,
     /// From a peer: neither this node nor another peer has the destination, or the packet's hop limit was reached.
-    Astray,
+    Misrouted,
     /// Linux did not accept it.
     Refused,
     /// The device's queue was full, so the overlay never read it. Linux counts these.
@@ -34,7 +34,7 @@ const REASONS: [(Reason, &str); 10] = [
     (Reason::TooLarge, "too-large"),
     (Reason::Behind, "behind"),
     (Reason::Spoofed, "spoofed"),
-    (Reason::Astray, "astray"),
+    (Reason::Misrouted, "astray"),
     (Reason::Refused, "refused"),
     (Reason::QueueFull, "queue-full"),
 ];

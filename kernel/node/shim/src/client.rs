@@ -74,8 +74,8 @@ pub fn command(shim: &Path, dir: &Path) -> io::Result<Command> {
 /// [`ClientError::Launch`] with the shim's reason.
 pub fn parse_ready(line: &str) -> Result<ShimInfo, ClientError> {
     serde_json::from_str(line).map_err(|_| {
-        let said: Option<serde_json::Value> = serde_json::from_str(line).ok();
-        let why = said.as_ref().and_then(|said| said["error"].as_str());
+        let printed: Option<serde_json::Value> = serde_json::from_str(line).ok();
+        let why = printed.as_ref().and_then(|printed| printed["error"].as_str());
         ClientError::Launch(
             why.unwrap_or("it exited immediately; see shim.log in the pod's directory")
                 .to_owned(),

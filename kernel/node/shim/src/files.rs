@@ -1,10 +1,10 @@
 //! Small JSON files that are replaced atomically.
 use crate::protocol::ContainerState;
+use sampan_atomic_file::Fsync;
 use serde::Serialize;
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
+    fs::File,
+    io::{self, Read},
     path::Path,
 };
 
@@ -16,18 +16,8 @@ const MAX_FILE: u64 = 4 << 20;
 /// With `durable` the data is synced to disk. Without it the file survives a crash of this process but not of the node,
 /// which is enough for files that a reboot invalidates.
 pub fn write_json(path: &Path, value: &impl Serialize, durable: bool) -> io::Result<()> {
-    let aside = path.with_extension("tmp");
-    let mut file = OpenOptions::new()
-        .create(true)
-        .write(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&aside)?;
-    file.write_all(&serde_json::to_vec(value)?)?;
-    if durable {
-        file.sync_data()?;
-    }
-    fs::rename(&aside, path)
+    let fsync = if durable { Fsync::Data } else { Fsync::Nothing };
+    sampan_atomic_file::write(path, &path.with_extension("tmp"), &serde_json::to_vec(value)?, fsync)
 }
 
 /// Reads a file of [`write_json`]. Returns `Ok(None)` if it does not exist.

@@ -109,6 +109,8 @@ fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
     if pod.network_on_stdin {
         let entered = move_into_link_name_space(stdin(), Some(LinkNameSpaceType::Network));
         entered.doing(|| "cannot enter the pod's network namespace".to_owned())?;
+    } else if !pod.host_network {
+        net::loopback_up().doing(|| "cannot bring up the pod's loopback interface".to_owned())?;
     }
     let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     mount_change("/", propagation).doing(|| "cannot separate the pod's mounts".to_owned())?;
@@ -117,7 +119,6 @@ fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
         set.doing(|| format!("cannot set the host name \"{}\"", pod.hostname))?;
     }
     if !pod.host_network {
-        net::loopback_up().doing(|| "cannot bring up the pod's loopback interface".to_owned())?;
         // As with Docker, containers may bind low ports without privileges, since the pod has all ports to itself.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         // As with containerd, every group may send pings without CAP_NET_RAW.

@@ -78,10 +78,10 @@ mod tests {
     fn the_file_comes_before_the_output() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("message");
-        let said = output(&["last ", "words\n"]);
+        let printed = output(&["last ", "words\n"]);
         let of = |fallback_to_logs, code| {
             let path = path.clone();
-            message(&TerminationMessage { path, fallback_to_logs }, Some(code), &said)
+            message(&TerminationMessage { path, fallback_to_logs }, Some(code), &printed)
         };
         assert_eq!(
             (of(false, 4), of(true, 4), of(true, 0)),

@@ -103,8 +103,7 @@ async fn write(args: &BuildArgs, reference: &Reference, output: &Path) -> Result
     let (source, _images) = args.source().await?;
     let archive = place.path().join("image.tar");
     let digest = pack(reference, source, &archive).await?;
-    let replaced = std::fs::rename(&archive, output).and_then(|()| std::fs::File::open(parent)?.sync_all());
-    replaced.with_context(|| format!("cannot write {shown}"))?;
+    sampan_atomic_file::rename(&archive, output).with_context(|| format!("cannot write {shown}"))?;
     Ok(digest)
 }
 

@@ -134,7 +134,8 @@ impl Compiler<'_> {
         if let ("matches" | "find" | "findAll", Some(Node::Constant(constant))) = (name, nodes.get_mut(1))
             && let Constant::String(pattern) = constant
         {
-            *constant = Constant::Pattern(patterns::regex(pattern).map_err(CompileError::Pattern)?);
+            *constant =
+                Constant::Pattern(patterns::regex(pattern).map_err(|error| CompileError::Pattern(error.to_string()))?);
         }
         Ok((Node::Call(name, nodes), result))
     }

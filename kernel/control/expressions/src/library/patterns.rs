@@ -14,15 +14,22 @@ const MAX_CACHE_BYTES: usize = 256 << 10;
 /// The cost of a pattern that is known only at evaluation: compiling it may take a millisecond.
 const COMPILATION_COST: usize = 2_000;
 
+/// Why a regular expression cannot be compiled.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("the regular expression is longer than {MAX_PATTERN_BYTES} bytes")]
+    TooLong,
+    #[error("invalid regular expression: {0}")]
+    Invalid(String),
+}
+
 /// Compiles a pattern as Go reads it, within limits of size.
 ///
 /// # Errors
 /// The reason why the pattern is invalid or too large.
-pub fn regex(pattern: &str) -> Result<Regex, String> {
+pub fn regex(pattern: &str) -> Result<Regex, PatternError> {
     if pattern.len() > MAX_PATTERN_BYTES {
-        return Err(format!(
-            "the regular expression is longer than {MAX_PATTERN_BYTES} bytes"
-        ));
+        return Err(PatternError::TooLong);
     }
     let mut builder = RegexBuilder::new(&translated(pattern));
     builder
@@ -32,7 +39,7 @@ pub fn regex(pattern: &str) -> Result<Regex, String> {
     builder.build().map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("invalid regular expression: {reason}")
+        PatternError::Invalid(reason.to_owned())
     })
 }
 
@@ -118,7 +125,7 @@ pub(super) fn call<'a>(name: &str, arguments: &[V<'a>], budget: &mut Budget) -> 
         V::Pattern(pattern) => Cow::Borrowed(*pattern),
         V::String(pattern) => {
             budget.charge(COMPILATION_COST + pattern.len())?;
-            Cow::Owned(regex(pattern).map_err(EvalError::failed)?)
+            Cow::Owned(regex(pattern).map_err(|error| EvalError::failed(error.to_string()))?)
         }
         _ => return Err(EvalError::NoOverload),
     };

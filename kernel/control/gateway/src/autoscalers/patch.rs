@@ -1,6 +1,6 @@
 //! Converts patches of `autoscaling/v1`. A change of one metric replaces the whole list, so it is made from the stored object.
 use super::{ANNOTATION_PREFIX, FIELDS, STORED_VERSION, StoredField, from_stored, put, refuse_stored_fields, take};
-use crate::{body, router::Call, status::Failure};
+use crate::{backend::Backend, body, status::Failure};
 use sampan_api::{ApiError, Reason, rpc};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ struct Change {
 }
 
 /// Sends a patch of version 1.
-pub async fn send(call: &Call, request: rpc::PatchRequest) -> Result<rpc::WriteResponse, Failure> {
+pub async fn send(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::WriteResponse, Failure> {
     let mut rest = body::parse(&request.patch)?;
     let changes = take_changes(&mut rest)?;
     let mut attempt = 0;
@@ -27,7 +27,7 @@ pub async fn send(call: &Call, request: rpc::PatchRequest) -> Result<rpc::WriteR
                 key: request.key.clone(),
                 ..Default::default()
             };
-            let stored = body::parse(&call.api.objects().get(get).await?.into_inner().json)?;
+            let stored = body::parse(&api.objects().get(get).await?.into_inner().json)?;
             if patch["metadata"]["resourceVersion"].is_null() {
                 let revision = stored["metadata"]["resourceVersion"].as_str();
                 request.expect = revision.and_then(|text| text.parse().ok()).unwrap_or_default();
@@ -36,7 +36,7 @@ pub async fn send(call: &Call, request: rpc::PatchRequest) -> Result<rpc::WriteR
         }
         request.patch = patch.to_string().into();
         let may_repeat = request.expect != 0 && attempt < ATTEMPTS;
-        match call.api.objects().patch(request).await {
+        match api.objects().patch(request).await {
             Err(status) if may_repeat && ApiError::from(status.clone()).reason == Reason::Conflict => {}
             written => return Ok(written?.into_inner()),
         }

@@ -172,7 +172,7 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
         Some(caller) => caller,
         None => Box::pin(api.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
     };
-    let caller = caller.inspect_err(|_| metrics::count("sampan_unauthenticated_calls_total", &[], 1.0))?;
+    let caller = caller.inspect_err(|_| metrics::count("sampan_unauthenticated_calls_total", &[], 1))?;
     let impersonate = || impersonation::requested(&caller, &head.headers, || api.replica.snapshot());
     let other = match recording {
         None => impersonate()?,

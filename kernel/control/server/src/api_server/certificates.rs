@@ -192,7 +192,10 @@ impl ApiServer {
     }
 
     async fn rotate_own(&self) -> Result<rpc::Certificate, ApiError> {
-        self.renewer.now().await.map_err(ApiError::unavailable)?;
+        self.renewer
+            .now()
+            .await
+            .map_err(|error| ApiError::unavailable(error.to_string()))?;
         Ok(self.own_certificate())
     }
 }

@@ -33,7 +33,7 @@ impl rpc::cluster_server::Cluster for Cluster {
             ("sampan_leader", u64::from(status.leader == status.member)),
         ];
         for (name, value) in gauges {
-            metrics::set(name, &[], value as f64);
+            metrics::set(name, &[], value);
         }
         Ok(Response::new(rpc::MetricsResponse { text: metrics::text() }))
     }

@@ -22,7 +22,7 @@ pub async fn distribute(
     while let Some(accepted) = incoming.next().await {
         match accepted {
             Ok(connection) => {
-                metrics::count("sampan_connections_total", &[], 1.0);
+                metrics::count("sampan_connections_total", &[], 1);
                 let queue = if is_of_server(&connection) { &servers } else { &clients };
                 // The queue is closed only when the server stops.
                 let _ = queue.send(connection);

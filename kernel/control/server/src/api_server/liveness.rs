@@ -151,8 +151,8 @@ impl NodeLiveness {
         let selection = Selection::of("nodes");
         let nodes: Vec<(Key, Arc<Object>)> = state.list(&selection).collect();
         let lost = self.lost(&nodes, peers, begins);
-        metrics::set("sampan_nodes", &[], nodes.len() as f64);
-        metrics::set("sampan_nodes_silent", &[], lost.len() as f64);
+        metrics::set("sampan_nodes", &[], nodes.len() as u64);
+        metrics::set("sampan_nodes_silent", &[], lost.len() as u64);
         let update = |(key, node): &(Key, Arc<Object>)| {
             let status = unknown(node, Timestamp::from_millis(replica.now_millis()))?;
             tracing::warn!(node = &*key.name, "a node has stopped sending heartbeats");

@@ -58,7 +58,7 @@ impl Link {
 
     /// Sends messages until the sender's side of the channel is closed. Reports those that are lost.
     pub async fn run(self, mut messages: mpsc::Receiver<Message>) {
-        let mut pause = MIN_RETRY_DELAY;
+        let mut backoff = sampan_backoff::Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         let mut last_error = String::new();
         while let Some(first) = messages.recv().await {
             let Some(peers) = self.peers.upgrade() else { return };
@@ -72,7 +72,7 @@ impl Link {
                 return;
             };
             if began.elapsed() > MIN_REACHABLE {
-                pause = MIN_RETRY_DELAY;
+                backoff.reset();
                 last_error.clear();
             }
             // The same reason is logged only once.
@@ -87,8 +87,7 @@ impl Link {
             peers.absences.lock().insert(self.to, absence(&status));
             drop(peers);
             let jitter = rand::rng().random_range(0.5..1.5);
-            tokio::time::sleep(pause.mul_f64(jitter)).await;
-            pause = (pause * 2).min(MAX_RETRY_DELAY);
+            tokio::time::sleep(backoff.failed().mul_f64(jitter)).await;
             // The messages queued meanwhile are outdated; Raft sends new ones.
             let Some(peers) = self.peers.upgrade() else { return };
             while let Ok(message) = messages.try_recv() {

@@ -1,5 +1,5 @@
 //! Checkpoints on disk: files named by the log index they include, written to a temporary file and renamed.
-use super::{OpenError, dir_sync, io_error};
+use super::{OpenError, io_error};
 use bytes::Bytes;
 use sampan_state::{CheckpointError, Decoder, Header, Store, encode_checkpoint};
 use std::{
@@ -50,7 +50,7 @@ pub fn newest(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
     clean(dir).map_err(io_error(dir))?;
     // An earlier process may have ended between the rename of a checkpoint and its sync. The log goes on from here, so a power
     // failure must not undo the rename.
-    dir_sync::sync_dir(dir).map_err(io_error(dir))?;
+    sampan_atomic_file::sync_dir(dir).map_err(io_error(dir))?;
     let Some(path) = files(dir, CHECKPOINT).map_err(io_error(dir))?.pop() else {
         return Ok(None);
     };
@@ -105,7 +105,7 @@ pub fn write(dir: &Path, header: &Header, store: &Store) -> io::Result<Written> 
 pub fn save(path: &Path, header: &Header, store: &Store) -> io::Result<u64> {
     let aside = path.with_extension(WRITTEN);
     let written = write_file(&aside, encode_checkpoint(header, store).map(Ok::<_, io::Error>));
-    let saved = written.and_then(|bytes| dir_sync::rename(&aside, path).map(|()| bytes));
+    let saved = written.and_then(|bytes| sampan_atomic_file::rename(&aside, path).map(|()| bytes));
     saved.inspect_err(|_| drop(std::fs::remove_file(&aside)))
 }
 
@@ -149,7 +149,7 @@ pub fn receive(dir: &Path, chunks: impl Iterator<Item = Bytes>) -> Result<(Store
 pub fn adopt(dir: &Path, aside: &mut TempFile, index: u64) -> io::Result<Written> {
     // An earlier attempt may have renamed the file, which then must not be removed on drop.
     if !aside.path.as_os_str().is_empty() {
-        dir_sync::rename(&aside.path, &path_of(dir, index))?;
+        sampan_atomic_file::rename(&aside.path, &path_of(dir, index))?;
         aside.path.clear();
     }
     prune(dir, aside.bytes)

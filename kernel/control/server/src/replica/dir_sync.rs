@@ -1,27 +1,6 @@
 //! Names in directories that survive a power failure: a new file or directory is there only once its parent is synced.
-use std::{fs::File, io, path::Path};
-
-/// Syncs the names in a directory.
-///
-/// # Errors
-/// I/O.
-pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    let dir = if dir.as_os_str().is_empty() {
-        Path::new(".")
-    } else {
-        dir
-    };
-    File::open(dir)?.sync_all()
-}
-
-/// Renames a synced file, and syncs the directory.
-///
-/// # Errors
-/// Of the kind `Other` if the file has its new name, but a power failure may undo that.
-pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    std::fs::rename(from, to)?;
-    to.parent().map_or(Ok(()), sync_dir).map_err(io::Error::other)
-}
+use sampan_atomic_file::sync_dir;
+use std::{io, path::Path};
 
 /// Syncs the names in a directory, its own name, and that of its parent: an earlier start may have created them, and ended
 /// before a sync.

@@ -99,7 +99,10 @@ fn only_abandoned_temporary_files_are_removed() {
     let home = tempfile::tempdir().unwrap();
     fs::set_permissions(home.path(), fs::Permissions::from_mode(0o700)).unwrap();
     let written = home.path().join("a.1-0.tmp");
-    let writing = set_aside(home.path(), &written, MAX_CACHE_BYTES).unwrap();
+    let writing = set_aside(home.path(), &written, MAX_CACHE_BYTES)
+        .unwrap()
+        .keep()
+        .unwrap();
     // No process holds a lock on this one.
     fs::write(home.path().join("b.2-0.tmp"), b"half").unwrap();
     get(&Engine::default(), home.path());

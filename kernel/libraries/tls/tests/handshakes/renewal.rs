@@ -100,9 +100,9 @@ async fn a_requested_renewal_returns_its_error() {
     let keeping = tokio::spawn(keep_fresh(credentials.clone(), asks, || async {
         Err::<KeyPair, _>("no paper")
     }));
-    assert_eq!(renewer.now().await.unwrap_err(), "no paper");
+    assert_eq!(renewer.now().await.unwrap_err().to_string(), "no paper");
     assert_eq!(credentials.generation(), 0);
     keeping.abort();
     let _ = keeping.await;
-    assert!(renewer.now().await.unwrap_err().contains("shutting down"));
+    assert!(renewer.now().await.unwrap_err().to_string().contains("shutting down"));
 }

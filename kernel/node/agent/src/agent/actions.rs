@@ -1,13 +1,12 @@
 //! Runs actions: each in its own task, which reports the result.
 use super::{
-    node::Node,
     pod_controller::{PodEntry, key},
     resize, sandbox, start, volumes,
 };
 use crate::{
-    hooks,
+    node::Node,
     pod::sources::SourceNames,
-    probing,
+    probing::{self, hooks},
     reconcile::{Action, Deletion, Desired, Hook, Index, Millis, ProbeKind, Report, StopCause, pull_policy},
     runtime::{self, ShimClient},
 };
@@ -259,7 +258,7 @@ pub async fn run_hook(
             pod = desired.name,
             container = container.name,
             ?hook,
-            error,
+            %error,
             "a lifecycle hook failed"
         );
     }

@@ -1,14 +1,9 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
 //! Keeps the invariant N1 of `docs/node.md`.
-use super::{
-    directory,
-    node::{Node, ipam_pod, is_uid},
-    pod_controller::PodEntry,
-    record::PodRecord,
-    sandbox,
-};
+use super::{directory, pod_controller::PodEntry, sandbox};
 use crate::{
+    node::{Node, ipam_pod, is_uid, record::PodRecord},
     pod::volumes,
     reconcile::{Desired, RestoredContainer, restore},
     runtime, storage,

@@ -1,6 +1,7 @@
 //! Builds a container's spec for the shim from the pod's spec and the image's configuration.
-use super::{actions::stop_signal, node::Node, wasm};
+use super::{actions::stop_signal, wasm};
 use crate::{
+    node::Node,
     pod::{
         ConfigError, DownwardApiContext, Sources, command, env,
         limits::{self, Limits},

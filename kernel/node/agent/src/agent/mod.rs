@@ -4,10 +4,7 @@ mod admission;
 mod adopt;
 mod container_spec;
 mod directory;
-mod node;
-mod objects;
 mod pod_controller;
-mod record;
 mod removal;
 mod resize;
 mod sandbox;
@@ -15,31 +12,28 @@ mod source_watches;
 mod start;
 mod stopped;
 mod tokens;
-mod view;
 mod volumes;
-pub mod wasm;
+mod wasm;
 
 pub use actions::signal_number;
-pub use node::Node;
 pub use removal::{RemovalError, remove_node};
 pub use stopped::StoppedNode;
-pub use view::{ContainerView, PodView};
 
 use crate::{
     apparmor::AppArmor,
     config::AgentConfig,
     control::{NodeInfo, keep_certificate, keep_registered},
-    host,
+    eviction, host,
     images::Images,
-    metrics, pressure,
+    metrics,
+    node::{Node, event::AgentEvent, objects, record::RecordWriter, view},
     reconcile::StopCause,
     serve,
     storage::Storage,
 };
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
-use pod_controller::{AgentEvent, PodController};
-use record::RecordWriter;
+use pod_controller::PodController;
 use sampan_api::rpc;
 use sampan_client::{BatchWriter, ControlPlane, WatchEvent, list_and_watch};
 use sampan_container::{ImageError, Store};
@@ -82,6 +76,12 @@ pub enum StartError {
     Images(#[from] ImageError),
     #[error("the node's certificate: {0}")]
     Certificate(#[from] CredentialsError),
+}
+
+impl StartError {
+    fn config(error: impl std::fmt::Display) -> Self {
+        StartError::Config(error.to_string())
+    }
 }
 
 /// A running agent.
@@ -149,7 +149,7 @@ impl Agent {
             apparmor: AppArmor::default(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
             dns,
-            network: network.transpose().map_err(StartError::Config)?,
+            network: network.transpose().map_err(StartError::config)?,
             object_cache: objects::ObjectCache::default(),
             plane: plane.clone(),
             credentials: credentials.clone(),
@@ -159,7 +159,7 @@ impl Agent {
             inputs,
             config,
         });
-        pressure::measure(&node);
+        eviction::measure(&node);
         let pods = adopt::adopt(&node).await;
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
         tokio::spawn(collect(node.clone()));
@@ -267,13 +267,13 @@ impl Drop for Agent {
 
 /// Returns the address range of the node's pods.
 fn pod_range(config: &AgentConfig) -> Result<PodCidr, StartError> {
-    let range = config.cidr().map_err(StartError::Config)?;
-    config.ranges.admits(range.ranges()).map_err(StartError::Config)?;
+    let range = config.cidr().map_err(StartError::config)?;
+    config.ranges.admits(range.ranges()).map_err(StartError::config)?;
     if !config.rootless {
         if range.ranges().is_dual() {
-            interfaces::has_ipv6().map_err(StartError::Config)?;
+            interfaces::has_ipv6().map_err(StartError::config)?;
         }
-        interfaces::check_host_overlap(range, config.ranges.services).map_err(StartError::Config)?;
+        interfaces::check_host_overlap(range, config.ranges.services).map_err(StartError::config)?;
     }
     Ok(range)
 }
@@ -289,7 +289,7 @@ fn spawn_control_plane_tasks(
     let endpoints = node.network.as_ref().map(Network::ready_pods);
     let endpoints = endpoints.map(|ready| tokio::spawn(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
-        tokio::spawn(pressure::monitor(node.clone())),
+        tokio::spawn(eviction::monitor(node.clone())),
         tokio::spawn(follow_until_deleted(node.clone(), ready)),
         tokio::spawn(node_address.clone().follow(plane.clone())),
         tokio::spawn(keep_certificate(plane, node.credentials.clone(), config, asks)),

@@ -1,15 +1,10 @@
 //! The agent's main loop: takes desired state and reports, and emits actions and statuses, one pod at a time.
-use super::{
-    actions, admission,
-    node::{Node, is_uid},
-    record::PodRecord,
-    source_watches::SourceWatches,
-    view::PodView,
-};
+use super::{actions, admission, source_watches::SourceWatches};
 use crate::{
     clock::{self, Offsets},
+    node::{Node, event::AgentEvent, is_uid, record::PodRecord, view::PodView},
     pod::limits,
-    reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State, StopCause},
+    reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State},
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
@@ -21,37 +16,6 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{mpsc, oneshot};
-
-/// Inputs of the loop.
-pub enum AgentEvent {
-    /// A change of the pods that are bound to this node.
-    Change(WatchEvent),
-    Report {
-        uid: String,
-        report: Report,
-    },
-    /// The agent is connected to a pod's shim.
-    ShimConnected {
-        uid: String,
-        link: ShimClient,
-    },
-    /// An event of a pod's shim.
-    ShimEvent {
-        uid: String,
-        event: runtime::ShimEvent,
-    },
-    /// The uids of the node's pods that EndpointSlices list as ready.
-    Endpoints(Arc<BTreeSet<String>>),
-    /// A ConfigMap or Secret that pods name has changed.
-    SourceChanged(Key),
-    /// Reply with the state of all pods.
-    List(oneshot::Sender<Vec<(Desired, Actual)>>),
-    /// Stop all pods of the node.
-    Shutdown {
-        cause: StopCause,
-        done: oneshot::Sender<()>,
-    },
-}
 
 /// A pod of this node.
 pub struct PodEntry {
@@ -259,8 +223,8 @@ impl PodController {
             return Actual::new(desired, now);
         };
         let (reason, message) = (refusal.reason, refusal.message);
-        let told = event(desired, None, true, reason, message.clone(), self.offsets.wall.of(now));
-        self.node.writer.event(told);
+        let warning = event(desired, None, true, reason, message.clone(), self.offsets.wall.of(now));
+        self.node.writer.event(warning);
         Actual::refused(desired, reason, format!("Pod was rejected: {message}"), now)
     }
 

@@ -1,10 +1,11 @@
 //! Stops the pods of a node whose agent does not run, and removes everything of the node from the machine but its data.
 //!
 //! Keeps the invariant N3 of `docs/node.md`.
-use super::{StartError, actions, adopt, directory, node::is_uid, record::PodRecord, sandbox};
+use super::{StartError, actions, adopt, directory, sandbox};
 use crate::{
     clock::Clock,
     config::{AgentConfig, sweep_network},
+    node::{is_uid, record::PodRecord},
     reconcile::{self, Action, Desired, Report, Sandbox, StopCause},
     runtime::{self, ShimClient, ShimEvent},
     storage,

@@ -1,6 +1,7 @@
 //! Changes the cgroup of a running container.
-use super::{container_spec::shim_limits, node::Node, wasm};
+use super::{container_spec::shim_limits, wasm};
 use crate::{
+    node::Node,
     pod::limits::limits,
     reconcile::{Desired, Index, ResizeResult},
 };

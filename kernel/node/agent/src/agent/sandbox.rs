@@ -1,48 +1,86 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 //!
 //! Keeps the invariant N3 of `docs/node.md`.
-use super::{node::Node, pod_controller::AgentEvent, record::PodRecord, tokens};
+use super::tokens;
 use crate::{
-    pod::{runtime_class, volumes},
+    node::{Node, event::AgentEvent, record::PodRecord},
+    pod::{ConfigError, runtime_class, volumes},
+    pressure::UnderPressure,
     reconcile::{Desired, Report},
     runtime::{self, ShimClient},
 };
 use futures::FutureExt;
 use k8s_openapi::api::core::v1 as core;
-use sampan_network::{dns, interfaces};
+use sampan_network::{ClaimError, NetworkError, dns, interfaces};
 use sampan_shim::{PodSpec, Request};
-use std::{fs, io, net::Ipv4Addr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs, io,
+    net::Ipv4Addr,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{task::spawn_blocking, time::timeout};
 
 /// Longest time that a shim may take to kill its containers.
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Why a sandbox was not created. The message is for users.
+#[derive(Debug, thiserror::Error)]
+enum SandboxError {
+    #[error("hostNetwork needs root")]
+    HostNetworkNeedsRoot,
+    #[error("{}: {}", .0.display(), .1)]
+    Directory(PathBuf, io::Error),
+    #[error("the pod's shim: {0}")]
+    Connect(io::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Pressure(#[from] UnderPressure),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Bandwidth(#[from] interfaces::InvalidBandwidth),
+    #[error(transparent)]
+    Address(#[from] ClaimError),
+    #[error(transparent)]
+    Interface(#[from] interfaces::InterfaceError),
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    #[error(transparent)]
+    Launch(#[from] runtime::LaunchError),
+}
+
 /// Creates the sandbox, and reports the result.
 pub async fn create(node: Arc<Node>, desired: Desired) {
     let report = match try_create(&node, &desired).await {
         Ok(ips) => Report::SandboxReady { ips },
-        Err(message) => {
+        Err(error) => {
             // Remove what was created before the next attempt.
             tear_down(&node, &desired, None).await;
-            Report::SandboxFailed { message }
+            Report::SandboxFailed {
+                message: error.to_string(),
+            }
         }
     };
     node.report(&desired.uid, report);
 }
 
-async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, String> {
+async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, SandboxError> {
     let uid = &desired.uid;
     let dir = node.pod_dir(uid);
     if dir.exists() {
         // The pod existed before, and its processes and mounts may still exist.
-        clear_remains(node, uid).await.map_err(|error| error.to_string())?;
+        clear_remains(node, uid).await?;
     } else {
         node.identity.pressure.borrow().admit(&desired.pod)?;
     }
     runtime_class::handler(&desired.pod)?;
     let host_network = desired.is_on_host();
     if host_network && node.config.rootless {
-        return Err("hostNetwork needs root".to_owned());
+        return Err(SandboxError::HostNetworkNeedsRoot);
     }
     let annotations = desired.pod.metadata.annotations.clone().unwrap_or_default();
     let bandwidth = interfaces::Bandwidth::of(&annotations)?;
@@ -53,9 +91,9 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     } else {
         node.claim(desired).await?
     };
-    prepare_dir(node, desired, addresses).map_err(|error| format!("{}: {error}", dir.display()))?;
+    prepare_dir(node, desired, addresses).map_err(|error| SandboxError::Directory(dir, error))?;
     if !node.config.rootless {
-        volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid)).map_err(|error| error.message)?;
+        volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid))?;
     }
     mount_volumes(node, desired).await?;
     let started = async {
@@ -66,7 +104,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
             bandwidth,
             ..node.veth(uid, addresses)
         };
-        let namespace = namespace.await.map_err(|error| error.to_string())?;
+        let namespace = namespace.await?;
         start_with_network(node, desired, namespace, veth).await
     };
     // The sandbox does not wait for the token, since no server may answer.
@@ -87,16 +125,16 @@ async fn start_with_network(
     desired: &Desired,
     namespace: fs::File,
     veth: interfaces::VethPair,
-) -> Result<ShimClient, String> {
-    let for_shim = namespace.try_clone().map_err(|error| error.to_string())?;
+) -> Result<ShimClient, SandboxError> {
+    let for_shim = namespace.try_clone()?;
     let shim = start_shim(node, desired, Some(for_shim));
     let pod = node.local_pod(desired, veth.addresses);
     let network = async {
-        veth.connect(namespace).await.map_err(|error| error.to_string())?;
-        match &node.network {
-            Some(network) => network.pod_up(pod).await,
-            None => Ok(()),
+        veth.connect(namespace).await?;
+        if let Some(network) = &node.network {
+            network.pod_up(pod).await?;
         }
+        Ok::<_, SandboxError>(())
     };
     if !sysctls(desired).is_empty() {
         // An interface takes the defaults that are set when it is created.
@@ -109,7 +147,11 @@ async fn start_with_network(
 }
 
 /// Starts the pod's shim, and connects to it.
-async fn start_shim(node: &Arc<Node>, desired: &Desired, network: Option<fs::File>) -> Result<ShimClient, String> {
+async fn start_shim(
+    node: &Arc<Node>,
+    desired: &Desired,
+    network: Option<fs::File>,
+) -> Result<ShimClient, SandboxError> {
     let uid = &desired.uid;
     let asks = |asked: fn(&core::PodSpec) -> Option<bool>| desired.pod.spec.as_ref().and_then(asked) == Some(true);
     let spec = PodSpec {
@@ -125,26 +167,25 @@ async fn start_shim(node: &Arc<Node>, desired: &Desired, network: Option<fs::Fil
         grace_period: node.config.grace_of(desired),
     };
     let dir = node.shim_dir(uid);
-    let launched = runtime::launch(&node.config.shim, &dir, &spec, network).await;
-    let pid = launched.map_err(|error| error.to_string())?.pid;
+    let pid = runtime::launch(&node.config.shim, &dir, &spec, network).await?.pid;
     // Before the first container, which inherits the shim's cgroup in the hierarchies without controllers.
     let cgroup = node.runtime_cgroup.clone();
     if let Ok(Err(error)) = spawn_blocking(move || cgroup.add(pid)).await {
         tracing::warn!(pod = desired.name, %error, "the pod ends with the agent's unit, unless KillMode=process");
     }
     let connected = connect(node, uid, &dir).await;
-    Ok(connected.map_err(|error| format!("the pod's shim: {error}"))?.0)
+    Ok(connected.map_err(SandboxError::Connect)?.0)
 }
 
 /// Mounts the pod's images and the volumes of its claims, before its shim copies the node's mounts.
-async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), String> {
+async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), ConfigError> {
     let mounted = async {
         super::volumes::mount_images(node, desired).await?;
         node.storage
             .publish(&desired.pod, &node.volumes_dir(&desired.uid))
             .await
     };
-    mounted.await.map_err(|error| {
+    mounted.await.inspect_err(|error| {
         let note = Report::Note {
             container: None,
             warning: true,
@@ -152,7 +193,6 @@ async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), String> {
             message: error.message.clone(),
         };
         node.report(&desired.uid, note);
-        error.message
     })
 }
 

@@ -1,6 +1,9 @@
 //! Watches the ConfigMaps and Secrets of the node's pods, each by its name: the servers show a node no other Secrets.
-use super::{node::Node, pod_controller::AgentEvent};
-use crate::{pod::sources::SourceNames, reconcile::Desired};
+use crate::{
+    node::{Node, event::AgentEvent},
+    pod::sources::SourceNames,
+    reconcile::Desired,
+};
 use sampan_api::{Key, rpc};
 use sampan_client::{WatchEvent, list_and_watch};
 use std::{

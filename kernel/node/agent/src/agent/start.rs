@@ -1,10 +1,10 @@
 //! Starts a container: builds its spec from the pod and the image, and sends it to the pod's shim.
 use super::{
     container_spec::{ContainerSpecBuilder, not_created},
-    node::Node,
     tokens,
 };
 use crate::{
+    node::Node,
     pod::{ConfigError, sources::SourceNames},
     reconcile::{Desired, Index, Report},
     runtime::{CallError, ShimClient},

@@ -1,8 +1,9 @@
 //! The directory of a node whose agent does not run, while the machine joins a cluster again. The pods and the stored
 //! state of the earlier cluster go; volumes and images stay.
-use super::{StartError, directory, record::PodRecord, removal::stop_pod};
+use super::{StartError, directory, removal::stop_pod};
 use crate::{
     config::{AgentConfig, sweep_network},
+    node::record::PodRecord,
     reconcile::Desired,
 };
 use futures::future::join_all;

@@ -1,7 +1,7 @@
 //! Fetches the tokens of ServiceAccounts for a pod's volumes. The file in the volume is the only copy on the node, and says
 //! itself when it must be replaced.
-use super::node::Node;
 use crate::{
+    node::Node,
     pod::{
         ConfigError, Sources,
         api_access::{self, IMPLICIT_VOLUME},

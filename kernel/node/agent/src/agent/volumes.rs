@@ -2,10 +2,10 @@
 //! compares their size with the pod's limits.
 use super::{
     actions::pull_secrets,
-    node::Node,
     tokens::{self, Tokens},
 };
 use crate::{
+    node::Node,
     pod::{ConfigError, storage, volumes},
     reconcile::{Desired, Report},
 };

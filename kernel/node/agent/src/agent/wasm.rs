@@ -1,12 +1,13 @@
 //! Wasm containers: the pod's shim runs `sampan __wasm`, a separate process for one component.
-use super::{
-    container_spec::{ContainerSpecBuilder, shim_limits},
+use super::container_spec::{ContainerSpecBuilder, shim_limits};
+use crate::{
+    images::digest_of,
     node::Node,
-};
-use crate::pod::{
-    ConfigError, command, env,
-    limits::Limits,
-    volumes::{self, VolumePaths},
+    pod::{
+        ConfigError, command, env,
+        limits::Limits,
+        volumes::{self, VolumePaths},
+    },
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_container::{ImageConfig, Reference};
@@ -17,7 +18,7 @@ use std::{
     collections::BTreeMap,
     fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 /// Memory of the runner itself, in bytes. It is added to the container's limit, which counts for the component alone.
@@ -133,14 +134,6 @@ fn trust_variables() -> BTreeMap<String, String> {
     ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(set).collect()
 }
 
-/// Returns the digest of a file in the image store, whose name is its digest.
-pub fn digest_of(module: &Path) -> Option<String> {
-    let name = module.file_name()?.to_str()?;
-    let hex = name.len() == 64 && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    let in_store = module.parent()?.components().any(|part| part.as_os_str() == "blobs");
-    (hex && in_store).then(|| format!("sha256:{name}"))
-}
-
 /// Returns the component's listen addresses: all addresses of the pod's network, or only the pod's own if it is on the
 /// loopback.
 fn listen(container: &Container, pod_ips: &[String], rootless: bool) -> Vec<SocketAddr> {
@@ -170,6 +163,7 @@ fn listen(container: &Container, pod_ips: &[String], rootless: bool) -> Vec<Sock
 mod tests {
     use super::*;
     use serde_json::json;
+    use std::path::Path;
 
     #[test]
     fn arguments_are_those_of_a_container() {

@@ -7,7 +7,7 @@ use sampan_api::runtime_class::{HANDLER_ANNOTATION, Handler};
 ///
 /// # Errors
 /// If this node does not have it.
-pub fn handler(pod: &Pod) -> Result<Handler, String> {
+pub fn handler(pod: &Pod) -> Result<Handler, ConfigError> {
     let class = pod.spec.as_ref().and_then(|spec| spec.runtime_class_name.as_deref());
     let name = pod
         .metadata
@@ -15,7 +15,9 @@ pub fn handler(pod: &Pod) -> Result<Handler, String> {
         .as_ref()
         .and_then(|all| all.get(HANDLER_ANNOTATION));
     match class.filter(|class| !class.is_empty()).zip(name) {
-        Some((class, name)) => Handler::named(name).map_err(|error| format!("RuntimeClass \"{class}\": {error}")),
+        Some((class, name)) => {
+            Handler::named(name).map_err(|error| ConfigError::config(format!("RuntimeClass \"{class}\": {error}")))
+        }
         None => Ok(Handler::Both),
     }
 }
@@ -30,7 +32,7 @@ pub fn check_image(pod: &Pod, container: &str, is_wasm: bool) -> Result<(), Conf
         .spec
         .iter()
         .flat_map(|spec| spec.ephemeral_containers.iter().flatten());
-    let (is, runs) = match (handler(pod).map_err(ConfigError::config)?, is_wasm) {
+    let (is, runs) = match (handler(pod)?, is_wasm) {
         (Handler::Containers, true) => ("a Wasm module", "containers"),
         (Handler::Wasm, false) => ("no Wasm module", "Wasm modules"),
         _ => return Ok(()),

@@ -1,6 +1,6 @@
 //! Compares a pod's local storage with its limits: `emptyDir` volumes on disk, the writable layers and logs of
 //! containers, and the files of the pod that they can write. The messages are the kubelet's.
-use crate::reconcile::{is_on_disk, storage_limit};
+use super::volumes::is_on_disk;
 use k8s_openapi::{
     api::core::v1::{Container, Pod, PodSpec},
     apimachinery::pkg::api::resource::Quantity,
@@ -165,6 +165,11 @@ fn open_dir(at: BorrowedFd<'_>, name: impl Arg, resolve: ResolveFlags) -> Option
     Dir::new(openat2(at, name, flags, Mode::empty(), resolve).ok()?).ok()
 }
 
+/// Returns the limit of a container's local storage.
+pub fn storage_limit(container: &Container) -> Option<&Quantity> {
+    container.resources.as_ref()?.limits.as_ref()?.get("ephemeral-storage")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,7 +200,7 @@ mod tests {
         Fixture { _dir: dir, dirs }
     }
 
-    fn said(volume: Value, limits: Value) -> Option<String> {
+    fn message_of(volume: Value, limits: Value) -> Option<String> {
         let main = json!({"name": "main", "resources": {"limits": limits}});
         let spec = json!({"containers": [main], "volumes": [{"name": "cache", "emptyDir": volume}]});
         excess(&serde_json::from_value(json!({"spec": spec})).unwrap(), &bench().dirs)
@@ -203,16 +208,19 @@ mod tests {
 
     #[test]
     fn a_volume_that_is_too_large_is_named() {
-        let of = |limit: &str| said(json!({"sizeLimit": limit}), json!({}));
+        let of = |limit: &str| message_of(json!({"sizeLimit": limit}), json!({}));
         assert_eq!(of("128Ki"), None, "a file with two names counts once");
         let message = "Usage of EmptyDir volume \"cache\" exceeds the limit \"60Ki\".";
         assert_eq!(of("60Ki").as_deref(), Some(message));
-        assert_eq!(said(json!({"sizeLimit": "1Ki", "medium": "Memory"}), json!({})), None);
+        assert_eq!(
+            message_of(json!({"sizeLimit": "1Ki", "medium": "Memory"}), json!({})),
+            None
+        );
     }
 
     #[test]
     fn layers_and_volumes_count_for_the_pods_limit() {
-        let of = |limit: &str| said(json!({}), json!({"ephemeral-storage": limit}));
+        let of = |limit: &str| message_of(json!({}), json!({"ephemeral-storage": limit}));
         assert_eq!(of("1Mi"), None);
         let message = "Pod ephemeral local storage usage exceeds the total limit of containers 160Ki.";
         assert_eq!(of("160Ki").as_deref(), Some(message));

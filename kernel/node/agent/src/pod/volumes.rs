@@ -8,7 +8,6 @@ mod mounts;
 pub use mounts::mounts;
 
 use super::{ConfigError, DownwardApiContext, Sources};
-use crate::reconcile::{is_from_api, is_on_disk};
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use std::{
     collections::BTreeMap,
@@ -16,6 +15,19 @@ use std::{
     os::unix::fs::{PermissionsExt, chown},
     path::{Component, Path, PathBuf},
 };
+
+/// Returns whether a volume consists of files of ConfigMaps, Secrets or the downward API.
+pub fn is_from_api(volume: &core::Volume) -> bool {
+    volume.config_map.is_some()
+        || volume.secret.is_some()
+        || volume.downward_api.is_some()
+        || volume.projected.is_some()
+}
+
+/// Returns whether an `emptyDir` is on disk, and not in memory.
+pub fn is_on_disk(source: &core::EmptyDirVolumeSource) -> bool {
+    source.medium.as_deref() != Some("Memory")
+}
 
 /// A volume on the node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The node's conditions `MemoryPressure`, `DiskPressure` and `PIDPressure`, and the pods that they keep from starting.
 use super::{
-    eviction::is_critical,
+    is_critical,
     thresholds::{Shortage, Signal},
 };
 use crate::reconcile::{Millis, WallTime, qos_class};
@@ -35,6 +35,11 @@ impl Condition {
         )
     }
 }
+
+/// A condition that keeps a pod from starting, and its message.
+#[derive(Debug, thiserror::Error)]
+#[error("the pod waits for the end of {0}: {1}")]
+pub(crate) struct UnderPressure(&'static str, String);
 
 /// The three conditions.
 #[derive(Clone, Debug)]
@@ -106,7 +111,7 @@ impl Conditions {
     ///
     /// # Errors
     /// The condition that the pod waits for.
-    pub(crate) fn admit(&self, pod: &Pod) -> Result<(), String> {
+    pub(crate) fn admit(&self, pod: &Pod) -> Result<(), UnderPressure> {
         let tolerates = |toleration: &Toleration| {
             matches!(
                 toleration.key.as_deref(),
@@ -122,11 +127,7 @@ impl Conditions {
             .iter()
             .filter(|condition| condition.shortage.is_some() && !is_critical(pod));
         match holding.find(|condition| condition.signals != [Signal::Memory] || !bears_low_memory()) {
-            Some(condition) => Err(format!(
-                "the pod waits for the end of {}: {}",
-                condition.name,
-                condition.message()
-            )),
+            Some(condition) => Err(UnderPressure(condition.name, condition.message())),
             None => Ok(()),
         }
     }

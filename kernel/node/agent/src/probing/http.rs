@@ -1,11 +1,11 @@
 //! Probes over HTTP and HTTPS.
-use super::{USER_AGENT, authority, connect, host_of};
+use super::{ProbeError, USER_AGENT, authority, connect, host_of};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::Response;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::{HTTPGetAction, HTTPHeader};
 use rustls::pki_types::ServerName;
-use std::{fmt::Display, sync::Arc};
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use url::Url;
@@ -19,15 +19,15 @@ const MAX_REDIRECTS: usize = 10;
 const CREDENTIALS: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];
 
 /// Sends a GET request, which succeeds with a status from 200 to 399. Redirects to other hosts count as success.
-pub async fn get(action: &HTTPGetAction, port: u16, address: &str) -> Result<(), String> {
+pub async fn get(action: &HTTPGetAction, port: u16, address: &str) -> Result<(), ProbeError> {
     match request(action, port, address).await? {
         200..400 => Ok(()),
-        status => Err(format!("HTTP probe failed with statuscode: {status}")),
+        status => Err(ProbeError::HttpStatus(status)),
     }
 }
 
 /// Sends a GET request, and returns the status. Redirects to the same host are followed. Certificates are not checked.
-pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result<u16, String> {
+pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result<u16, ProbeError> {
     let host = host_of(action.host.as_deref(), address);
     let https = action
         .scheme
@@ -37,14 +37,14 @@ pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result
     let path = action.path.as_deref().unwrap_or("/");
     let slash = if path.starts_with('/') { "" } else { "/" };
     let first = format!("{scheme}://{}{slash}{path}", authority(host, port));
-    let failed = |error: &dyn Display| format!("Get \"{first}\": {error}");
-    let mut url = Url::parse(&first).map_err(|error| failed(&error))?;
+    let failed = |error| ProbeError::Get(first.clone(), Box::new(error));
+    let mut url = Url::parse(&first).map_err(ProbeError::client).map_err(failed)?;
     let origin = url.origin();
     for _ in 0..MAX_REDIRECTS {
         let is_credential = |name: &str| CREDENTIALS.iter().any(|known| name.eq_ignore_ascii_case(known));
         let mut headers: Vec<&HTTPHeader> = action.http_headers.iter().flatten().collect();
         headers.retain(|header| url.origin() == origin || !is_credential(&header.name));
-        let response = exchange(&url, &headers).await.map_err(|error| failed(&error))?;
+        let response = exchange(&url, &headers).await.map_err(failed)?;
         let status = response.status();
         let location = response.headers().get("location").filter(|_| status.is_redirection());
         let next = location.and_then(|location| url.join(location.to_str().ok()?).ok());
@@ -53,30 +53,30 @@ pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result
             None => return Ok(status.as_u16()),
         }
     }
-    Err(failed(&format!("stopped after {MAX_REDIRECTS} redirects")))
+    Err(failed(ProbeError::Redirects(MAX_REDIRECTS)))
 }
 
-async fn exchange(url: &Url, headers: &[&HTTPHeader]) -> Result<Response<()>, String> {
+async fn exchange(url: &Url, headers: &[&HTTPHeader]) -> Result<Response<()>, ProbeError> {
     let host = url.host_str().unwrap_or_default();
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let stream = connect(host, url.port_or_known_default().unwrap_or(80)).await?;
     if url.scheme() != "https" {
         return send(stream, url, headers).await;
     }
-    let config = sampan_tls::unverified(&[b"http/1.1"]).map_err(|error| error.to_string())?;
-    let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
+    let config = sampan_tls::unverified(&[b"http/1.1"]).map_err(ProbeError::client)?;
+    let name = ServerName::try_from(host.to_owned()).map_err(ProbeError::client)?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    send(stream.map_err(|error| format!("tls: {error}"))?, url, headers).await
+    send(stream.map_err(ProbeError::Tls)?, url, headers).await
 }
 
 async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     url: &Url,
     headers: &[&HTTPHeader],
-) -> Result<Response<()>, String> {
+) -> Result<Response<()>, ProbeError> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
-        .map_err(|error| error.to_string())?;
+        .map_err(ProbeError::client)?;
     let mut request = http::Request::get(&url[url::Position::BeforePath..url::Position::AfterQuery]);
     let named = |name: &str| headers.iter().any(|header| header.name.eq_ignore_ascii_case(name));
     if !named("host") {
@@ -88,11 +88,9 @@ async fn send(
     for header in headers {
         request = request.header(&header.name, &header.value);
     }
-    let request = request
-        .body(Empty::<bytes::Bytes>::new())
-        .map_err(|error| error.to_string())?;
+    let request = request.body(Empty::<bytes::Bytes>::new()).map_err(ProbeError::client)?;
     let exchange = async {
-        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+        let response = sender.send_request(request).await.map_err(ProbeError::client)?;
         let (head, body) = response.into_parts();
         // Read the body so that the server does not see an aborted response. Longer bodies are cut off.
         let _ = Limited::new(body, MAX_BODY).collect().await;

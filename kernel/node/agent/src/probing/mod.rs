@@ -1,12 +1,15 @@
-//! Runs probes with the kubelet's rules and messages.
+//! Runs probes and lifecycle hooks with the kubelet's rules and messages.
+mod error;
 mod grpc;
-pub mod http;
+pub mod hooks;
+mod http;
 
 use crate::{
     pod::command::expand,
     reconcile::{Probe, ProbeResult, port_number},
     runtime::{CallError, ShimClient},
 };
+use error::ProbeError;
 use k8s_openapi::{
     api::core::v1::{Container, ExecAction},
     apimachinery::pkg::util::intstr::IntOrString,
@@ -38,15 +41,15 @@ pub async fn probe(probe: &Probe, container: &Container, address: &str, shim: Op
             return Ok(grpc::check(address, port, action.service.as_deref().unwrap_or_default()).await);
         }
         let Some(action) = &spec.tcp_socket else {
-            return Err("missing probe handler: expected exec, grpc, httpGet or tcpSocket".to_owned());
+            return Err(ProbeError::NoHandler);
         };
         let host = host_of(action.host.as_deref(), address);
         Ok(connect(host, port(&action.port)?).await.map(drop))
     };
     match timeout(limit, attempt).await {
         Ok(Ok(Ok(()))) => ProbeResult::Success,
-        Ok(Ok(Err(failure))) => ProbeResult::Failure(failure),
-        Ok(Err(unknown)) => ProbeResult::Unknown(unknown),
+        Ok(Ok(Err(failure))) => ProbeResult::Failure(failure.to_string()),
+        Ok(Err(unknown)) => ProbeResult::Unknown(unknown.to_string()),
         Err(_) => ProbeResult::Failure(format!("no answer within {}s", limit.as_secs())),
     }
 }
@@ -67,7 +70,7 @@ async fn exec(action: &ExecAction, container: &Container, shim: Option<&ShimClie
         )),
         Ok(Some(result)) if result.exit_code == 0 => ProbeResult::Success,
         Ok(Some(result)) => ProbeResult::Failure(result.output),
-        Err(why) => ProbeResult::Unknown(why),
+        Err(error) => ProbeResult::Unknown(error.to_string()),
     }
 }
 
@@ -76,13 +79,13 @@ async fn exec(action: &ExecAction, container: &Container, shim: Option<&ShimClie
 ///
 /// # Errors
 /// Why it could not be run.
-pub async fn run_command(
+async fn run_command(
     container: &str,
     args: Vec<String>,
     shim: Option<&ShimClient>,
     limit: Duration,
-) -> Result<Option<ExecResult>, String> {
-    let shim = shim.ok_or("the pod's shim is not connected")?;
+) -> Result<Option<ExecResult>, ProbeError> {
+    let shim = shim.ok_or(ProbeError::Shim("is not connected"))?;
     let request = Request::ExecSync(ExecSync {
         container: container.to_owned(),
         args,
@@ -91,19 +94,18 @@ pub async fn run_command(
     match timeout(limit + SHIM_TIMEOUT, shim.call(request)).await {
         Ok(Ok(Reply::ExecSync(result))) => Ok(Some(result)),
         Ok(Err(CallError::Refused(error))) if error.kind == ErrorKind::Unsupported => Ok(None),
-        Ok(Ok(_)) => Err("the pod's shim sent an unexpected reply".to_owned()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("the pod's shim does not answer".to_owned()),
+        Ok(Ok(_)) => Err(ProbeError::Shim("sent an unexpected reply")),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_) => Err(ProbeError::Shim("does not answer")),
     }
 }
 
-/// Returns the message about a port that the container does not have.
-pub fn no_port(port: &IntOrString) -> String {
-    let port = match port {
+/// Returns the error for a port that the container does not have.
+fn no_port(port: &IntOrString) -> ProbeError {
+    ProbeError::NoPort(match port {
         IntOrString::Int(number) => number.to_string(),
         IntOrString::String(name) => format!("\"{name}\""),
-    };
-    format!("{port} is not a port of the container: expected a number or the name of one of its ports")
+    })
 }
 
 /// Returns the probe's host without brackets around an IPv6 address, or the pod's address.
@@ -122,10 +124,10 @@ fn authority(host: &str, port: u16) -> String {
     }
 }
 
-async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
+async fn connect(host: &str, port: u16) -> Result<TcpStream, ProbeError> {
     TcpStream::connect((host, port))
         .await
-        .map_err(|error| format!("dial tcp {}: {error}", authority(host, port)))
+        .map_err(|error| ProbeError::Dial(authority(host, port), error))
 }
 
 #[cfg(test)]

@@ -254,7 +254,10 @@ async fn a_pod_from_before_an_upgrade_does_not_fail_by_its_commands() {
     let result = super::probe(&probe, &container, "", Some(&shim)).await;
     assert_eq!(result, ProbeResult::Success);
     let hook = serde_json::from_value(json!({"exec": {"command": ["true"]}})).unwrap();
-    assert_eq!(crate::hooks::run(&hook, &container, "", Some(&shim)).await, Ok(()));
+    assert!(matches!(
+        super::hooks::run(&hook, &container, "", Some(&shim)).await,
+        Ok(())
+    ));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Kubernetes' exponential backoff for crashes and image pulls.
 use super::Millis;
+use std::time::Duration;
 
 const INITIAL_DELAY: Millis = 10_000;
 const MAX_DELAY: Millis = 300_000;
@@ -8,8 +9,8 @@ const MAX_DELAY: Millis = 300_000;
 /// after the first failure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
-    /// 0 before the first failure.
-    delay: Millis,
+    /// Attempts since the last reset.
+    attempts: u32,
     /// Time of the last increase.
     since: Millis,
 }
@@ -20,22 +21,21 @@ impl Backoff {
         if self.expired(failed_at) {
             failed_at
         } else {
-            failed_at + self.delay
+            failed_at + self.delay()
         }
     }
 
     /// Returns the current delay in milliseconds.
     pub fn delay(&self) -> Millis {
-        self.delay
+        let [first, max] = [INITIAL_DELAY, MAX_DELAY].map(Duration::from_millis);
+        let earlier = self.attempts.checked_sub(1);
+        earlier.map_or(0, |earlier| sampan_backoff::delay(first, max, earlier).as_secs() * 1000)
     }
 
     /// Records an attempt at `now`, after a failure at `failed_at`. If it fails too, the delay is longer.
     pub fn tried(&mut self, failed_at: Millis, now: Millis) {
-        self.delay = if self.delay == 0 || self.expired(failed_at) {
-            INITIAL_DELAY
-        } else {
-            (self.delay * 2).min(MAX_DELAY)
-        };
+        let earlier = if self.expired(failed_at) { 0 } else { self.attempts };
+        self.attempts = earlier.saturating_add(1);
         self.since = now;
     }
 
@@ -43,7 +43,7 @@ impl Backoff {
     /// failure, too.
     pub fn failed(&mut self, now: Millis) -> Millis {
         self.tried(now, now);
-        now + self.delay
+        now + self.delay()
     }
 
     fn expired(&self, at: Millis) -> bool {

@@ -1,8 +1,12 @@
 //! Desired state of a pod, read once from its object.
 use super::{Millis, resize::Size};
+use crate::pod::{
+    storage::storage_limit,
+    volumes::{is_from_api, is_on_disk},
+};
 use k8s_openapi::{
     api::core::v1::{self as core, Pod},
-    apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
+    apimachinery::pkg::util::intstr::IntOrString,
 };
 use std::sync::Arc;
 
@@ -193,24 +197,6 @@ impl Desired {
     pub fn index_of(&self, name: &str) -> Option<usize> {
         self.containers.iter().position(|container| container.name == name)
     }
-}
-
-/// Returns whether a volume consists of files of ConfigMaps, Secrets or the downward API.
-pub fn is_from_api(volume: &core::Volume) -> bool {
-    volume.config_map.is_some()
-        || volume.secret.is_some()
-        || volume.downward_api.is_some()
-        || volume.projected.is_some()
-}
-
-/// Returns whether an `emptyDir` is on disk, and not in memory.
-pub fn is_on_disk(source: &core::EmptyDirVolumeSource) -> bool {
-    source.medium.as_deref() != Some("Memory")
-}
-
-/// Returns the limit of a container's local storage.
-pub fn storage_limit(container: &core::Container) -> Option<&Quantity> {
-    container.resources.as_ref()?.limits.as_ref()?.get("ephemeral-storage")
 }
 
 /// Returns whether the pod limits an `emptyDir` on disk, or the local storage of a container.

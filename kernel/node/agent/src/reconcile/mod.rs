@@ -22,10 +22,7 @@ mod wall_time;
 pub use actual::{Actual, Container, Image, Pull, Sandbox, State, StopCause, Terminated, Waiting};
 pub use apply_report::apply_report;
 pub use backoff::Backoff;
-pub use desired::{
-    ContainerSpec, Deletion, Desired, Hook, Probe, ProbeKind, Restart, Role, is_from_api, is_on_disk, port_number,
-    pull_policy, storage_limit,
-};
+pub use desired::{ContainerSpec, Deletion, Desired, Hook, Probe, ProbeKind, Restart, Role, port_number, pull_policy};
 pub use resize::ResizeResult;
 pub use restore::{RestoredContainer, restore};
 pub use status::{NodeFacts, qos_class, status};

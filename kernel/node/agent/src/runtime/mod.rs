@@ -6,7 +6,7 @@ mod launch;
 mod session;
 mod shim_client;
 
-pub use launch::{alive, launch};
+pub use launch::{LaunchError, alive, launch};
 pub use session::{Session, SessionControl, SessionEvents};
 pub use shim_client::{CallError, ShimClient, ShimEvent};
 

@@ -1,6 +1,6 @@
 //! Shows the node's certificate, and renews it on request.
 use super::authorization;
-use crate::agent::Node;
+use crate::node::Node;
 use sampan_api::{ApiError, rpc};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};

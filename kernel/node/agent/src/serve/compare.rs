@@ -1,12 +1,12 @@
 //! Reports what a plugin would change on this node, and whether the node has switched to it.
 use super::authorization;
-use crate::agent::Node;
+use crate::node::Node;
 use sampan_api::{
     ApiError,
     plugin::{PluginSpec, World},
     rpc::{self, EntryDiff, NodeDiff, TableDiff},
 };
-use sampan_network::plugins::compare::{Change, ChangedEntry, PluginComparison, TableCounts};
+use sampan_network::compare::{Change, ChangedEntry, ComparisonError, PluginComparison, TableCounts};
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 
@@ -35,12 +35,12 @@ impl rpc::node_plugins_server::NodePlugins for NodePlugins {
         }
         let compared = match &self.node.network {
             Some(network) => network.compare(&spec, most).await,
-            None => Err("the node runs without root, so its pods have no network of their own".to_owned()),
+            None => Err(ComparisonError::NoNetwork),
         };
         let mut diff = match compared {
             Ok(comparison) => message(comparison),
             Err(problem) => NodeDiff {
-                problem,
+                problem: problem.to_string(),
                 ..NodeDiff::default()
             },
         };
@@ -58,7 +58,7 @@ impl rpc::node_plugins_server::NodePlugins for NodePlugins {
             Some(network) => tokio::time::timeout(ACTIVATION_TIMEOUT, network.activation(name, revision))
                 .await
                 .unwrap_or(Ok(rpc::Activation::Pending))
-                .map_err(ApiError::unavailable)?,
+                .map_err(|error| ApiError::unavailable(error.to_string()))?,
             None => rpc::Activation::Active,
         };
         Ok(Response::new(rpc::NodeActivation {
@@ -79,7 +79,7 @@ fn message(comparison: PluginComparison) -> NodeDiff {
             diff.tables = difference.tables.into_iter().map(table).collect();
             diff.entries = difference.rows.into_iter().map(entry).collect();
         }
-        Err(why) => diff.refused = why,
+        Err(why) => diff.refused = why.to_string(),
     }
     diff
 }

@@ -4,7 +4,7 @@ mod output;
 
 use super::ResponseStream;
 use crate::{
-    agent::Node,
+    node::Node,
     runtime::{CallError, Session},
 };
 use sampan_api::{

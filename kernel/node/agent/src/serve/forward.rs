@@ -1,7 +1,7 @@
 //! Port forwarding. The connection is made from inside the pod, so it also reaches ports that listen only on the pod's
 //! loopback. Those of a proxy go to the address of the pod or node instead.
 use super::ResponseStream;
-use crate::{agent::Node, runtime};
+use crate::{node::Node, runtime};
 use bytes::Bytes;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_api::{ApiError, Key, Reason, rpc};

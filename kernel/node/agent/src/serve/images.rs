@@ -1,6 +1,6 @@
 //! Requests about the node's images: pull, load, list, remove.
 use super::ResponseStream;
-use crate::agent::Node;
+use crate::node::Node;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_container::{Auth, ImageError, Kind, Progress, Reference};
 use std::{io::Write, sync::Arc};
@@ -55,19 +55,19 @@ pub fn pull(node: Arc<Node>, request: rpc::PullImageRequest) -> Result<ResponseS
             )));
             return;
         }
-        let told = progress.clone();
-        let tell = |at: Progress| {
+        let sender = progress.clone();
+        let report = |at: Progress| {
             let message = match at {
                 Progress::Resolving => step("resolving".into(), 0, 0, String::new()),
                 Progress::Blob { digest, done, total } => step(format!("pulling {digest}"), done, total, String::new()),
                 // Sent below, after the layers are unpacked.
                 Progress::Done { .. } => step("unpacking".into(), 0, 0, String::new()),
             };
-            let _ = told.send(Ok(message));
+            let _ = sender.send(Ok(message));
         };
         let work = async {
             let image = tokio::select! {
-                image = node.images.pull_for(&reference, auth, tell) => image?,
+                image = node.images.pull_for(&reference, auth, report) => image?,
                 // The client is gone.
                 () = progress.closed() => return Ok(()),
             };

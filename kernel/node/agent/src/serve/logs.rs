@@ -1,8 +1,11 @@
 //! Requests for logs of the node's pods.
 use super::ResponseStream;
 use crate::{
-    agent::{ContainerView, Node, PodView},
     logs::{LogOptions, Reader, send},
+    node::{
+        Node,
+        view::{ContainerView, PodView},
+    },
 };
 use jiff::{SignedDuration, Timestamp};
 use sampan_api::{ApiError, Key, Reason, rpc};

@@ -1,5 +1,5 @@
 //! Lists the node's overlay peers, and how they are connected.
-use crate::agent::Node;
+use crate::node::Node;
 use sampan_api::rpc;
 use sampan_network::PeerStatus;
 

@@ -1,5 +1,5 @@
 //! Traces the path of packets through the node's network.
-use crate::agent::Node;
+use crate::node::Node;
 use sampan_api::{ApiError, Key, rpc};
 use sampan_network::trace::{Packet, PacketLocation, TraceStep, Verdict};
 use sampan_sandbox::network::Protocol;

@@ -1,7 +1,7 @@
 //! Reads the processor time and the memory that the node and its pods use.
 mod details;
 
-use crate::agent::Node;
+use crate::node::Node;
 use sampan_api::{ApiError, rpc};
 use std::{fs, sync::Arc};
 

@@ -114,7 +114,7 @@ impl Drivers {
                 _ => driver.plugins.len(),
             };
             let loaded = match self.loaded(&plugin).await {
-                Err(StorageError::Driver(why)) => Err(why),
+                Err(StorageError::Driver(why)) => Err(calls::LoadFailure(why)),
                 loaded => Ok(loaded?),
             };
             driver.plugins.insert(position, (plugin, loaded));

@@ -1,6 +1,7 @@
 //! Size and use of the volumes that pods have mounted, under the kubelet's names.
 use super::{Storage, StorageError, usage::used_bytes};
 use rustix::fs::statvfs;
+use sampan_metrics::{Exposition, Labels, Value};
 use sampan_sandbox::storage::Backing;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,39 +13,40 @@ struct Stats {
     inodes_used: u64,
 }
 
-/// The end of the name, the help, and the value.
-type Gauge = (&'static str, &'static str, fn(&Stats) -> u64);
-
-const GAUGES: [Gauge; 6] = [
-    ("capacity_bytes", "Size of the volume.", |of| of.capacity),
-    ("available_bytes", "Free space in the volume.", |of| of.available),
-    ("used_bytes", "Used space in the volume.", |of| of.used),
-    ("inodes", "Most inodes in the volume.", |of| {
-        of.inodes_used + of.inodes_free
-    }),
-    ("inodes_free", "Free inodes in the volume.", |of| of.inodes_free),
-    ("inodes_used", "Used inodes in the volume.", |of| of.inodes_used),
-];
-
 impl Storage {
     /// Returns the metrics in Prometheus' text format.
     pub async fn metrics(self: &Arc<Self>) -> String {
         let volumes = self.blocking(Storage::measure).await.unwrap_or_default();
-        let mut text = String::new();
-        for (name, help, value) in GAUGES.iter().filter(|_| !volumes.is_empty()) {
-            let name = format!("kubelet_volume_stats_{name}");
-            text += &format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
-            text.extend(
-                volumes
-                    .iter()
-                    .map(|(labels, usage)| format!("{name}{{{labels}}} {}\n", value(usage))),
+        let mut exposition = Exposition::default();
+        for (labels, stats) in volumes {
+            let mut add = |name, help, value| exposition.add(name, help, labels.clone(), Value::Gauge(value));
+            let Stats {
+                capacity,
+                available,
+                used,
+                inodes_free: free,
+                inodes_used: taken,
+            } = stats;
+            add("kubelet_volume_stats_capacity_bytes", "Size of the volume.", capacity);
+            add(
+                "kubelet_volume_stats_available_bytes",
+                "Free space in the volume.",
+                available,
             );
+            add("kubelet_volume_stats_used_bytes", "Used space in the volume.", used);
+            add(
+                "kubelet_volume_stats_inodes",
+                "Most inodes in the volume.",
+                taken + free,
+            );
+            add("kubelet_volume_stats_inodes_free", "Free inodes in the volume.", free);
+            add("kubelet_volume_stats_inodes_used", "Used inodes in the volume.", taken);
         }
-        text
+        exposition.text()
     }
 
     /// Returns the volumes of drivers by their labels.
-    fn measure(&self) -> Result<BTreeMap<String, Stats>, StorageError> {
+    fn measure(&self) -> Result<BTreeMap<Labels, Stats>, StorageError> {
         let uses = self.store.uses()?.into_iter();
         let volumes: Vec<_> = uses
             .filter_map(|(used, _)| Some((self.store.layout(&used.volume).ok()??, used)))
@@ -72,7 +74,8 @@ impl Storage {
                 stats.capacity = layout.bytes;
                 stats.available = stats.available.min(layout.bytes.saturating_sub(stats.used));
             }
-            let labels = format!("namespace={:?},persistentvolumeclaim={:?}", used.namespace, used.claim);
+            let labels =
+                sampan_metrics::labels(&[("namespace", &used.namespace), ("persistentvolumeclaim", &used.claim)]);
             Some((labels, stats))
         });
         Ok(stats.collect())

@@ -25,14 +25,15 @@ use rustix::{
     fs::{Mode, OFlags, ResolveFlags, openat2},
     io::Errno,
 };
+use sampan_atomic_file::Fsync;
 use sampan_sandbox::storage::{Backing, Image, Layout, MountFlag};
 use sampan_shim::RuntimeCgroup;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{HashMap, HashSet},
     fs::{self, File},
-    io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
+    io,
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -298,17 +299,8 @@ impl Entry<'_> {
 
     /// Replaces a small file of the entry, durably and at once.
     fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        let aside = self.dir.join(name).with_extension("new");
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&aside)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(aside, self.dir.join(name))?;
-        File::open(&self.dir)?.sync_all()
+        let path = self.dir.join(name);
+        sampan_atomic_file::write(&path, &path.with_extension("new"), content, Fsync::FileAndDirectory)
     }
 
     pub fn expand(&self, layout: &Layout, flags: &[MountFlag]) -> io::Result<()> {

@@ -8,9 +8,9 @@ use crate::config::{ConfigFile, ImageConfig};
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
 use crate::files::{Files, LocalFile};
-use crate::inspect::{Content, Inspected};
 use crate::manifest::{Descriptor, OCI_LAYER_GZIP};
 use crate::reference::Reference;
+use crate::store::inspect::{Content, Inspected};
 use crate::store::{Blobs, Store};
 use crate::unpack;
 

@@ -66,7 +66,7 @@ impl Backoff {
         if !failure.transient || self.failed >= MAX_ATTEMPTS {
             return Err(failure.error);
         }
-        let pause = INITIAL_RETRY_DELAY * 2u32.pow(self.failed - 1);
+        let pause = sampan_backoff::delay(INITIAL_RETRY_DELAY, MAX_RETRY_DELAY, self.failed - 1);
         tracing::debug!(error = %failure.error, tries = self.failed, "trying again");
         tokio::time::sleep(failure.after.unwrap_or(pause).min(MAX_RETRY_DELAY)).await;
         Ok(())
@@ -119,7 +119,7 @@ pub(super) fn of_status(
     body: &[u8],
 ) -> RequestFailure {
     let registry = image.registry().to_owned();
-    let said = registry_message(body);
+    let message = registry_message(body);
     match status {
         StatusCode::NOT_FOUND => {
             let place = format!("in registry {registry}");
@@ -130,8 +130,8 @@ pub(super) fn of_status(
             .into()
         }
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            let said = said.map(|said| format!(" ({said})")).unwrap_or_default();
-            let detail = format!("{}{said}; or there is no such repository", credentials.origin);
+            let message = message.map(|message| format!(" ({message})")).unwrap_or_default();
+            let detail = format!("{}{message}; or there is no such repository", credentials.origin);
             ImageError::Unauthorized {
                 registry,
                 image: image.familiar(),
@@ -140,10 +140,10 @@ pub(super) fn of_status(
             .into()
         }
         status => {
-            let said = said.map(|said| format!(": {said}")).unwrap_or_default();
+            let message = message.map(|message| format!(": {message}")).unwrap_or_default();
             let error = ImageError::Unreachable {
                 registry,
-                reason: format!("it answered {status}{said}"),
+                reason: format!("it answered {status}{message}"),
             };
             let busy = status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::REQUEST_TIMEOUT;
             let after = headers

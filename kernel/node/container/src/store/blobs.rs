@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use tempfile::{NamedTempFile, TempDir};
+use sampan_atomic_file::{Fsync, NamedTempFile};
+use tempfile::TempDir;
 
-use super::{make_private_dir, sync_dir};
+use super::make_private_dir;
 use crate::digest::{Digest, Hasher};
 use crate::error::{ImageError, Result};
 use crate::manifest::{Descriptor, check_document_size};
@@ -93,7 +94,7 @@ impl Blobs {
     }
 
     pub(crate) fn writer(&self) -> Result<BlobWriter> {
-        let file = tempfile::Builder::new().prefix("blob-").tempfile_in(&self.tmp);
+        let file = sampan_atomic_file::create_in(&self.tmp, "blob-");
         let file = file.map_err(|error| ImageError::io("creating a file in", &self.tmp, error))?;
         Ok(BlobWriter {
             file,
@@ -192,10 +193,8 @@ impl Write for BlobWriter {
 
 fn place(file: NamedTempFile, dir: &Path, digest: &Digest) -> Result<()> {
     let path = dir.join(digest.hex());
-    file.as_file()
-        .sync_all()
-        .map_err(|error| ImageError::io("syncing", file.path(), error))?;
-    file.persist(&path)
-        .map_err(|error| ImageError::io("placing", &path, error.error))?;
-    sync_dir(dir)
+    let placed = sampan_atomic_file::commit(file, &path, Fsync::FileAndDirectory);
+    placed
+        .map(drop)
+        .map_err(|error| ImageError::io("placing", &path, error))
 }

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use super::Inner;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result};
-use crate::inspect::Inspected;
 use crate::reference::Reference;
+use crate::store::inspect::Inspected;
 
 /// Result of a removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,9 +5,10 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
+use sampan_atomic_file::Fsync;
 use serde::{Deserialize, Serialize};
 
-use super::{Image, sync_dir};
+use super::Image;
 use crate::error::{ImageError, Result};
 use crate::reference::Reference;
 
@@ -111,12 +112,10 @@ impl Names {
         let bytes =
             serde_json::to_vec_pretty(&contents).map_err(|error| ImageError::malformed("image index", error))?;
         let write = || {
-            let mut file = tempfile::Builder::new().prefix("index-").tempfile_in(&self.tmp)?;
+            let mut file = sampan_atomic_file::create_in(&self.tmp, "index-")?;
             file.write_all(&bytes)?;
-            file.as_file().sync_all()?;
-            file.persist(&self.path).map_err(|error| error.error)
+            sampan_atomic_file::commit(file, &self.path, Fsync::FileAndDirectory).map(drop)
         };
-        write().map_err(|error| ImageError::io("writing", &self.path, error))?;
-        sync_dir(self.path.parent().unwrap_or(&self.path))
+        write().map_err(|error| ImageError::io("writing", &self.path, error))
     }
 }

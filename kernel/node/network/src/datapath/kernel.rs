@@ -31,7 +31,7 @@ pub struct ChangeResult {
     /// Bytes sent to nf_tables; 0 if nothing differed.
     pub bytes: usize,
     /// Another program had changed or removed our table or routes, so everything was recreated.
-    pub mended: bool,
+    pub repaired: bool,
 }
 
 /// The datapath of a node, in the network namespace of the thread that opened it. Only this thread may use it.
@@ -155,14 +155,14 @@ impl KernelDatapath {
     ///
     /// # Errors
     /// If the kernel refuses.
-    pub fn mend(&mut self) -> Result<ChangeResult, DatapathError> {
-        let mended = forwarding::enable(self.settings.forwards())?;
+    pub fn repair(&mut self) -> Result<ChangeResult, DatapathError> {
+        let repaired = forwarding::enable(self.settings.forwards())?;
         if self.known.is_none() || self.is_intact()? {
-            return Ok(ChangeResult { bytes: 0, mended });
+            return Ok(ChangeResult { bytes: 0, repaired });
         }
         let (next, changes) = self.state.rebuild(&self.settings)?;
         let done = self.replace_all(next, changes)?;
-        Ok(ChangeResult { mended: true, ..done })
+        Ok(ChangeResult { repaired: true, ..done })
     }
 
     /// Returns the time at which [`KernelDatapath::forget`] has work to do.
@@ -205,7 +205,7 @@ impl KernelDatapath {
         match self.submit_change(known, &changes) {
             Ok(Some(bytes)) => {
                 self.take(next, changes);
-                Ok(ChangeResult { bytes, mended: false })
+                Ok(ChangeResult { bytes, repaired: false })
             }
             Ok(None) => self.rebuild_or_undo(&next, undo, None),
             // The table differs from the known state, or the change is invalid.
@@ -231,7 +231,7 @@ impl KernelDatapath {
             .rebuild(&self.settings)
             .and_then(|(next, changes)| self.replace_all(next, changes));
         match made {
-            Ok(done) => Ok(ChangeResult { mended: true, ..done }),
+            Ok(done) => Ok(ChangeResult { repaired: true, ..done }),
             Err(error) => {
                 self.routes.undo(undo);
                 Err(first.unwrap_or(error))
@@ -272,7 +272,7 @@ impl KernelDatapath {
         match self.submit_whole(&changes, replaces) {
             Ok(bytes) => {
                 self.take(next, changes);
-                Ok(ChangeResult { bytes, mended: false })
+                Ok(ChangeResult { bytes, repaired: false })
             }
             Err(error) => {
                 self.routes.undo(undo);

@@ -122,7 +122,7 @@ fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
 }
 
 /// Adds everything that does not depend on entries.
-pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), String> {
+pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), super::settings::InvalidInterface> {
     sets().into_iter().for_each(|set| changes.set(set));
     let point = |hook, priority, is_nat| Some(HookPoint { hook, priority, is_nat });
     changes.chain(

@@ -32,7 +32,7 @@ fn elements(pods: &Pods, policies: &Policies) -> Result<Elements, (PodKey, Strin
         found.insert((name, element.key.clone()), element);
     };
     for (key, link) in pods {
-        let name = interface(&link.interface).map_err(|why| (key.clone(), why))?;
+        let name = interface(&link.interface).map_err(|error| (key.clone(), error.to_string()))?;
         let (ingress, egress) = policies.chains(key);
         let addresses: BTreeSet<IpAddr> = link.addresses.iter().copied().collect();
         for address in addresses {

@@ -52,6 +52,15 @@ impl PodPolicies {
 /// An invalid entry, and the reason.
 pub(super) type InvalidRules = (EntryKey, String);
 
+/// Why a pod's rules cannot be compiled.
+#[derive(Debug, thiserror::Error)]
+enum RulesError {
+    #[error("there is no peer set {}", .0.escape_debug())]
+    NoPeerSet(String),
+    #[error("its rules need more than {MOST_RULES} rules in the kernel: use fewer port ranges")]
+    TooMany,
+}
+
 #[derive(Clone, Default)]
 pub(super) struct Policies {
     peers: OrdMap<String, Arc<Peers>>,
@@ -159,7 +168,9 @@ impl Policies {
                 (Some((chain, ..)), None) => changes.delete_chain(chain),
                 (Some((.., had)), Some((.., has))) if had == has => {}
                 (had, Some((chain, name, rules))) => {
-                    let rules = self.compile(&rules, name == "in").map_err(|why| (key.clone(), why))?;
+                    let rules = self
+                        .compile(&rules, name == "in")
+                        .map_err(|error| (key.clone(), error.to_string()))?;
                     if had.is_some() {
                         changes.refill(&chain, rules);
                     } else {
@@ -190,7 +201,7 @@ impl Policies {
 
     /// Compiles rules into those of a chain: allowed packets return from it, and packets that reach its end are
     /// dropped.
-    fn compile(&self, rules: &[Rule], is_ingress: bool) -> Result<Vec<Vec<Expression>>, String> {
+    fn compile(&self, rules: &[Rule], is_ingress: bool) -> Result<Vec<Vec<Expression>>, RulesError> {
         let mut compiled = Vec::new();
         for allowed in rules {
             let peers = match &allowed.peers {
@@ -199,7 +210,7 @@ impl Policies {
                     let peers = self
                         .peers
                         .get(name)
-                        .ok_or_else(|| format!("there is no peer set {}", name.escape_debug()))?;
+                        .ok_or_else(|| RulesError::NoPeerSet(name.to_string()))?;
                     FAMILIES.map(|family| among(peers.id, family, is_ingress)).into()
                 }
             };
@@ -208,9 +219,7 @@ impl Policies {
                 Some(ports) => merged(ports).into_iter().map(within).collect(),
             };
             if compiled.len() + peers.len() * ports.len() > MOST_RULES {
-                return Err(format!(
-                    "its rules need more than {MOST_RULES} rules in the kernel: use fewer port ranges"
-                ));
+                return Err(RulesError::TooMany);
             }
             for of_peers in &peers {
                 for of_ports in &ports {

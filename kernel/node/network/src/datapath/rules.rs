@@ -4,7 +4,7 @@
 use super::{
     nft::{Expression, Register, Verdict, expression::*},
     registers::{FAMILIES, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},
-    settings::{Settings, interface, octets},
+    settings::{InvalidInterface, Settings, interface, octets},
 };
 use sampan_sandbox::network::{Family, Range};
 
@@ -18,7 +18,7 @@ fn answers_pass() -> Vec<Expression> {
 }
 /// Checks source addresses: packets from a pod must have one of its addresses, and packets from elsewhere must not have
 /// an address of this node's pods.
-pub(super) fn spoofing(settings: &Settings) -> Result<Vec<Vec<Expression>>, String> {
+pub(super) fn spoofing(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
     let from = |name: Vec<u8>| {
         vec![
             Expression::Meta(Meta::InputName, Register(0)),
@@ -270,7 +270,7 @@ fn entering_overlay(overlay: &[u8], pods: &Range) -> Vec<Expression> {
 }
 
 /// Returns the rules for packets that leave with an address of this node (masquerading).
-pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, String> {
+pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
     let bit = settings.masquerade_mark;
     let marked = bits(Expression::Meta(Meta::Mark, SCRATCH), bit, false);
     let unmark = vec![

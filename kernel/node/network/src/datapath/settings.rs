@@ -64,7 +64,7 @@ impl Settings {
             ));
         }
         if let Some(overlay) = &self.overlay_interface {
-            interface(overlay).map_err(DatapathError::Settings)?;
+            interface(overlay)?;
             if overlay.starts_with(prefix.as_str()) {
                 return wrong(format!(
                     "the name of the overlay's interface {overlay} begins like those of pods' interfaces"
@@ -93,10 +93,21 @@ impl Settings {
     }
 }
 
+/// A name that no interface can have.
+#[derive(Debug, thiserror::Error)]
+#[error("an interface name must have 1 to 15 bytes: {0:?}")]
+pub(super) struct InvalidInterface(String);
+
+impl From<InvalidInterface> for DatapathError {
+    fn from(error: InvalidInterface) -> Self {
+        DatapathError::Settings(error.to_string())
+    }
+}
+
 /// Returns an interface name as nf_tables stores it: sixteen bytes.
-pub(super) fn interface(name: &str) -> Result<Vec<u8>, String> {
+pub(super) fn interface(name: &str) -> Result<Vec<u8>, InvalidInterface> {
     if name.is_empty() || name.len() >= MAX_INTERFACE_NAME || name.contains('\0') {
-        return Err(format!("an interface name must have 1 to 15 bytes: {name:?}"));
+        return Err(InvalidInterface(name.to_owned()));
     }
     let mut bytes = name.as_bytes().to_vec();
     bytes.resize(MAX_INTERFACE_NAME, 0);

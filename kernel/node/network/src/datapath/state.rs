@@ -45,7 +45,7 @@ impl State {
     pub(super) fn begin(settings: &Settings) -> Result<(State, Changes), DatapathError> {
         let (state, mut changes) = (State::default(), Changes::default());
         changes.left.any = true;
-        layout::begin(settings, &mut changes).map_err(DatapathError::Settings)?;
+        layout::begin(settings, &mut changes)?;
         for family in FAMILIES {
             let (_, elements) = intervals::changes(&Vec::new(), &state.cluster(settings, family), family);
             changes.add_all(&named("cluster", family), elements);

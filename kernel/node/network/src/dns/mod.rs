@@ -68,7 +68,7 @@ impl DnsConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error("{0}")]
-    Domain(String),
+    Domain(zone::InvalidDomain),
     #[error(
         "DNS cannot listen on {address}: {source}: if another name server uses that port on all addresses, restrict it to \
          its own address"

@@ -14,7 +14,6 @@ mod body;
 mod certificates;
 mod error_response;
 mod filter;
-pub(crate) mod filter_plugins;
 mod h2c;
 mod headers;
 mod listener;

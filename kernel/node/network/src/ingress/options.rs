@@ -1,6 +1,6 @@
 //! Reads the annotations of Ingresses about the proxy's own behaviour: redirects to HTTPS, and timeouts. The routes
 //! of plugins have no such fields, so a route has the options of the oldest Ingress with its host and path.
-use crate::plugins::objects::ObjectChange;
+use crate::objects::ObjectChange;
 use k8s_openapi::api::networking::v1::Ingress;
 use sampan_api::{
     Key, Object,

@@ -5,11 +5,13 @@
 //! That record also wins against an ingress that took the port at the same time.
 //!
 //! Keeps the invariant N13 of `docs/networking.md`.
-use super::{options::IngressOptions, server::IngressAddresses};
+use super::options::IngressOptions;
 use crate::{
+    config::IngressAddresses,
     datapath::Listener,
     host_ports,
-    plugins::objects::{ObjectChange, ObjectIndex},
+    local_pod::HostPort,
+    objects::{ObjectChange, ObjectIndex},
 };
 use sampan_api::{Key, Object};
 use sampan_client::{NodeEvent, ObjectReference, unix_millis};
@@ -217,7 +219,7 @@ fn of_pod(pod: &Object) -> Vec<Claim> {
     let ports = ports
         .into_iter()
         .filter(|port| port.protocol == Protocol::Tcp && !has_ended);
-    let claim = |port: host_ports::HostPort| Claim {
+    let claim = |port: HostPort| Claim {
         port: port.number,
         address: port.address,
         is_recorded: false,

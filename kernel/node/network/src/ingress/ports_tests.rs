@@ -1,6 +1,6 @@
 //! Tests of who holds the ports of the ingress.
 use super::*;
-use crate::plugins::cluster_bounds::ClusterBounds;
+use crate::cluster_bounds::ClusterBounds;
 use sampan_api::{dual_stack::DualStackRange, ranges};
 use sampan_client::WatchEvent;
 use serde_json::json;

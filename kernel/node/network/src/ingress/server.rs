@@ -1,6 +1,10 @@
 //! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
 use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions};
-use crate::{NetworkConfig, NodeAddress, waking::Waking};
+use crate::{
+    NodeAddress,
+    config::{IngressAddresses, NetworkConfig},
+    waking::Waking,
+};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
@@ -21,13 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval at which Secrets are fetched again.
 const CERTIFICATE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Addresses that the ingress listens on. If there are none, it does not open.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IngressAddresses {
-    pub http: Vec<SocketAddr>,
-    pub https: Vec<SocketAddr>,
-}
 
 impl IngressAddresses {
     /// Adds the same ports at the node's addresses of the other family. Loopback and wildcard addresses remain as they

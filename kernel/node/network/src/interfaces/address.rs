@@ -44,26 +44,22 @@ impl From<Ipv4Addr> for Addresses {
 
 /// The addresses of a node's pods: `10.42.0.0/24`, or that and `fd42::/64`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PodCidr {
-    base: u32,
-    prefix: u8,
-    ranges: DualStackRange,
-}
+pub struct PodCidr(DualStackRange);
 
 impl PodCidr {
     /// The node's own addresses towards its pods: the first of each range.
     pub fn gateway(self) -> Addresses {
-        self.both(Ipv4Addr::from(self.base + 1))
+        self.both(Ipv4Addr::from(self.base() + 1))
     }
 
     /// Returns its ranges, one of each family.
     pub fn ranges(self) -> DualStackRange {
-        self.ranges
+        self.0
     }
 
     /// Returns the addresses that no pod gets: the first one, the node's, and the last one.
     pub fn reserved(self) -> [Ipv4Addr; 3] {
-        [0, 1, self.size() - 1].map(|offset| Ipv4Addr::from(self.base + offset))
+        [0, 1, self.size() - 1].map(|offset| Ipv4Addr::from(self.base() + offset))
     }
 
     /// Returns the number of addresses for pods.
@@ -71,39 +67,39 @@ impl PodCidr {
         self.size() - 3
     }
 
-    fn contains(self, address: Ipv4Addr) -> bool {
-        u32::from(address).wrapping_sub(self.base) < self.size()
+    fn base(self) -> u32 {
+        self.0.v4.addr().into()
     }
 
     fn size(self) -> u32 {
-        1 << (32 - u32::from(self.prefix))
+        1 << (32 - self.0.v4.prefix_len())
     }
 
     /// Returns an IPv4 address and the IPv6 address that belongs to it, which has the same offset in its range.
     fn both(self, v4: Ipv4Addr) -> Addresses {
-        let offset = u128::from(u32::from(v4).wrapping_sub(self.base));
-        let v6 = self
-            .ranges
-            .v6
-            .map(|(base, _)| Ipv6Addr::from(u128::from(base) + offset));
+        let offset = u128::from(u32::from(v4).wrapping_sub(self.base()));
+        let v6 = self.0.v6.map(|v6| Ipv6Addr::from(u128::from(v6.addr()) + offset));
         Addresses { v4, v6 }
     }
 }
 
-impl FromStr for PodCidr {
-    type Err = String;
+/// A text that is not the range of a node's pods, with what is expected.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidPodCidr(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let ranges = dual_stack::of_node(text)?;
-        let (base, prefix) = ranges.v4;
-        let base = base.into();
-        Ok(PodCidr { base, prefix, ranges })
+impl FromStr for PodCidr {
+    type Err = InvalidPodCidr;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPodCidr> {
+        let ranges = dual_stack::of_node(text);
+        ranges.map(PodCidr).map_err(|error| InvalidPodCidr(error.to_string()))
     }
 }
 
 impl std::fmt::Display for PodCidr {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.ranges.fmt(f)
+        self.0.fmt(f)
     }
 }
 
@@ -111,6 +107,19 @@ impl std::fmt::Display for PodCidr {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no address is free in {0}: remove pods, or give the node a larger pod CIDR")]
 pub struct AddressPoolExhausted(String);
+
+/// Why an address that a plugin has chosen cannot be assigned.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnusableAddress {
+    #[error("{0} cannot be assigned: pods use addresses of the loopback")]
+    NoRange(Ipv4Addr),
+    #[error("{0} is not in {1}")]
+    Outside(Ipv4Addr, PodCidr),
+    #[error("{0} is the node's own, or the first or last of {1}")]
+    Reserved(Ipv4Addr, PodCidr),
+    #[error("{0} belongs to the pod with the uid {1}")]
+    Taken(Ipv4Addr, String),
+}
 
 /// Assigns addresses to pods.
 #[derive(Debug)]
@@ -171,7 +180,7 @@ impl AddressPool {
         if let Some(cidr) = self.cidr {
             self.next = self
                 .next
-                .max(u32::from(address).wrapping_sub(cidr.base))
+                .max(u32::from(address).wrapping_sub(cidr.base()))
                 .min(cidr.size());
         }
     }
@@ -180,20 +189,16 @@ impl AddressPool {
     ///
     /// # Errors
     /// Why it cannot be assigned.
-    pub fn check(&self, address: Ipv4Addr) -> Result<(), String> {
-        let Some(cidr) = self.cidr else {
-            return Err(format!(
-                "{address} cannot be assigned: pods use addresses of the loopback"
-            ));
-        };
-        if !cidr.contains(address) {
-            return Err(format!("{address} is not in {cidr}"));
+    pub fn check(&self, address: Ipv4Addr) -> Result<(), UnusableAddress> {
+        let cidr = self.cidr.ok_or(UnusableAddress::NoRange(address))?;
+        if !cidr.0.v4.contains(&address) {
+            return Err(UnusableAddress::Outside(address, cidr));
         }
         if cidr.reserved().contains(&address) {
-            return Err(format!("{address} is the node's own, or the first or last of {cidr}"));
+            return Err(UnusableAddress::Reserved(address, cidr));
         }
         match self.used.get(&address) {
-            Some(uid) => Err(format!("{address} belongs to the pod with the uid {uid}")),
+            Some(uid) => Err(UnusableAddress::Taken(address, uid.clone())),
             None => Ok(()),
         }
     }
@@ -210,7 +215,7 @@ impl AddressPool {
         let usable = cidr.room();
         for step in 0..usable {
             let offset = 2 + (self.next.saturating_sub(1) + step) % usable;
-            let address = Ipv4Addr::from(cidr.base + offset);
+            let address = Ipv4Addr::from(cidr.base() + offset);
             if !self.used.contains_key(&address) {
                 self.next = if offset + 1 >= cidr.size() - 1 { 0 } else { offset };
                 return Some(address);
@@ -293,8 +298,8 @@ mod tests {
             ("10.42.0.255", "the node's own"),
             ("10.42.0.9", "the pod with the uid old"),
         ] {
-            let said = check(&pool, wrong).unwrap_err();
-            assert!(said.contains(why), "{said}");
+            let error = check(&pool, wrong).unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
         }
         for good in ["10.42.0.2", "10.42.0.254"] {
             assert_eq!(check(&pool, good), Ok(()), "{good}");
@@ -320,11 +325,16 @@ mod tests {
             "10.42.0.1/24"
                 .parse::<PodCidr>()
                 .unwrap_err()
+                .to_string()
                 .contains("did you mean 10.42.0.0/24?")
         );
         for wrong in ["10.42.0.0", "10.42.0.0/31", "fd00::/64", "x/24", ""] {
             assert!(
-                wrong.parse::<PodCidr>().unwrap_err().contains("as in 10.42.0.0/24"),
+                wrong
+                    .parse::<PodCidr>()
+                    .unwrap_err()
+                    .to_string()
+                    .contains("as in 10.42.0.0/24"),
                 "{wrong}"
             );
         }

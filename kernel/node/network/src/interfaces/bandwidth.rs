@@ -45,13 +45,21 @@ pub struct Bandwidth {
     pub from_pod: Option<u64>,
 }
 
+/// An annotation whose value is no rate.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the annotation {name} is \"{text}\": expected bits per second from 1k to 1P, for example 10M")]
+pub struct InvalidBandwidth {
+    name: &'static str,
+    text: String,
+}
+
 impl Bandwidth {
     /// Reads a pod's annotations.
     ///
     /// # Errors
     /// Which annotation is invalid, and what is expected.
-    pub fn of(annotations: &BTreeMap<String, String>) -> Result<Self, String> {
-        let read = |name: &str| {
+    pub fn of(annotations: &BTreeMap<String, String>) -> Result<Self, InvalidBandwidth> {
+        let read = |name: &'static str| {
             let Some(text) = annotations.get(name) else {
                 return Ok(None);
             };
@@ -61,9 +69,10 @@ impl Bandwidth {
             let bits = bits.and_then(|bits| u64::try_from(bits).ok());
             match bits {
                 Some(bits) => Ok(Some(bits.div_ceil(8))),
-                None => Err(format!(
-                    "the annotation {name} is \"{text}\": expected bits per second from 1k to 1P, for example 10M"
-                )),
+                None => Err(InvalidBandwidth {
+                    name,
+                    text: text.clone(),
+                }),
             }
         };
         Ok(Bandwidth {
@@ -123,12 +132,12 @@ mod tests {
         assert_eq!(of("", "1P"), is(None, Some(125_000_000_000_000)));
         assert_eq!(of("1Mi", ""), is(Some(131_072), None));
         for wrong in ["999", "2P", "fast", "-10M", "0"] {
-            let error = of(wrong, "").unwrap_err();
+            let error = of(wrong, "").unwrap_err().to_string();
             assert!(
                 error.contains(INGRESS_ANNOTATION) && error.contains("1k to 1P"),
                 "{error}"
             );
-            assert!(of("", wrong).unwrap_err().contains(EGRESS_ANNOTATION));
+            assert!(of("", wrong).unwrap_err().to_string().contains(EGRESS_ANNOTATION));
         }
     }
 }

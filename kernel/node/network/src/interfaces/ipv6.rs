@@ -15,11 +15,16 @@ fn set(interface: &str, name: &str, value: &str) -> io::Result<()> {
     fs::write(format!("/proc/sys/net/ipv6/conf/{interface}/{name}"), value)
 }
 
+/// The machine has no IPv6, with the cause.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster is dual-stack, but this machine has no IPv6: {0}. Enable it, or use a cluster with IPv4 only")]
+pub struct NoIpv6(String);
+
 /// Checks that IPv6 is available on this machine.
 ///
 /// # Errors
 /// Why it is not, and how to enable it.
-pub fn available() -> Result<(), String> {
+pub fn available() -> Result<(), NoIpv6> {
     let of_all = Path::new(OF_ALL);
     let what = if of_all.exists() {
         let path = of_all.join("disable_ipv6");
@@ -31,10 +36,7 @@ pub fn available() -> Result<(), String> {
     } else {
         "the kernel does not support it (ipv6.disable=1?)".to_owned()
     };
-    Err(format!(
-        "the cluster is dual-stack, but this machine has no IPv6: {what}. Enable it, or use a cluster with IPv4 \
-         only"
-    ))
+    Err(NoIpv6(what))
 }
 
 /// Enables IPv6 on an interface in the thread's network namespace, whatever the default of new interfaces is.

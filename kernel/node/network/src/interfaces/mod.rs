@@ -13,11 +13,11 @@ pub(crate) mod netlink;
 mod overlap;
 mod veth;
 
-pub use address::{AddressPool, AddressPoolExhausted, Addresses, PodCidr};
-pub use bandwidth::Bandwidth;
+pub use address::{AddressPool, AddressPoolExhausted, Addresses, InvalidPodCidr, PodCidr, UnusableAddress};
+pub use bandwidth::{Bandwidth, InvalidBandwidth};
 pub use error::InterfaceError;
 pub use gateway::Gateway;
-pub use ipv6::{available as has_ipv6, beside};
+pub use ipv6::{NoIpv6, available as has_ipv6, beside};
 pub use namespace::{create_namespace, enter_new_namespace};
-pub use overlap::{check_overlap as check_host_overlap, check_service_range};
+pub use overlap::{OverlapError, check_overlap as check_host_overlap, check_service_range};
 pub use veth::{VethPair, mtu, owned_name, pod_prefix, sweep};

@@ -1,4 +1,5 @@
 //! Requests to the kernel about interfaces, addresses and routes, one at a time. Each blocks for microseconds.
+use ipnet::IpNet;
 use rtnetlink::{
     packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
     packet_route::{
@@ -205,7 +206,7 @@ impl Netlink {
     pub(crate) fn add_address(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
         let mut message = AddressMessage::default();
         message.header.family = family(address);
-        message.header.prefix_len = whole(address);
+        message.header.prefix_len = IpNet::from(address).prefix_len();
         message.header.index = index;
         message.header.scope = AddressScope::Universe;
         message.attributes.push(AddressAttribute::Address(address));
@@ -234,22 +235,22 @@ impl Netlink {
     }
 
     /// Adds a route to a range through an interface. The node's own packets use `source`.
-    pub(crate) fn add_route(&mut self, index: u32, to: (IpAddr, u8), source: IpAddr) -> io::Result<()> {
-        let mut message = route(to.0, RouteScope::Link, RouteType::Unicast);
+    pub(crate) fn add_route(&mut self, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
+        let mut message = route(to.addr(), RouteScope::Link, RouteType::Unicast);
         message.attributes.push(RouteAttribute::Oif(index));
         message.attributes.push(RouteAttribute::PrefSource(source.into()));
         self.request(RouteNetlinkMessage::NewRoute(toward(message, to)), REPLACE)
     }
 
     /// Makes a range unreachable, except where there are more specific routes.
-    pub(crate) fn refuse_range(&mut self, range: (IpAddr, u8)) -> io::Result<()> {
-        let message = route(range.0, RouteScope::Universe, RouteType::Unreachable);
+    pub(crate) fn refuse_range(&mut self, range: IpNet) -> io::Result<()> {
+        let message = route(range.addr(), RouteScope::Universe, RouteType::Unreachable);
         self.request(RouteNetlinkMessage::NewRoute(toward(message, range)), REPLACE)
     }
 
     /// Reverts [`Netlink::refuse_range`].
-    pub(crate) fn forget_range(&mut self, range: (IpAddr, u8)) -> io::Result<()> {
-        let message = route(range.0, RouteScope::Universe, RouteType::Unreachable);
+    pub(crate) fn forget_range(&mut self, range: IpNet) -> io::Result<()> {
+        let message = route(range.addr(), RouteScope::Universe, RouteType::Unreachable);
         self.request(RouteNetlinkMessage::DelRoute(toward(message, range)), 0)
     }
 
@@ -270,11 +271,6 @@ fn family(of: IpAddr) -> AddressFamily {
     }
 }
 
-/// Returns the prefix length of a single address.
-pub(super) fn whole(address: IpAddr) -> u8 {
-    if address.is_ipv4() { 32 } else { 128 }
-}
-
 /// Creates a route of an address's family. IPv6 routes have no scope.
 fn route(of: IpAddr, scope: RouteScope, kind: RouteType) -> RouteMessage {
     let scope = if of.is_ipv4() { scope } else { RouteScope::Universe };
@@ -287,9 +283,11 @@ fn route(of: IpAddr, scope: RouteScope, kind: RouteType) -> RouteMessage {
     message
 }
 
-fn toward(mut message: RouteMessage, (base, prefix): (IpAddr, u8)) -> RouteMessage {
-    message.header.destination_prefix_length = prefix;
-    message.attributes.push(RouteAttribute::Destination(base.into()));
+fn toward(mut message: RouteMessage, range: IpNet) -> RouteMessage {
+    message.header.destination_prefix_length = range.prefix_len();
+    message
+        .attributes
+        .push(RouteAttribute::Destination(range.addr().into()));
     message
 }
 

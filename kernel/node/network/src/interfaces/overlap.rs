@@ -1,9 +1,6 @@
 //! Checks that the cluster's ranges do not overlap with the machine's own networks: an address in both could be reached
 //! in only one of them.
-use super::{
-    address::PodCidr,
-    netlink::{Netlink, whole},
-};
+use super::{address::PodCidr, netlink::Netlink};
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -13,25 +10,33 @@ use rtnetlink::{
 };
 use sampan_api::{
     dual_stack::DualStackRange,
-    ranges::{self, Range},
+    ranges::{self, IpNet},
 };
 use std::{io, net::IpAddr};
+
+/// A range of the cluster that overlaps with a network of this machine.
+#[derive(Debug, thiserror::Error)]
+pub enum OverlapError {
+    #[error(
+        "this machine's address {address} is within {range}, the range of Services, so it could not be reached: \
+         create the cluster with another --service-cidr, or change the address"
+    )]
+    Services { range: IpNet, address: IpAddr },
+    #[error(
+        "the pod CIDR {range} overlaps with {}, a network of this machine (with its address {}): choose \
+         another with --pod-cidr", .own.trunc(), .own.addr()
+    )]
+    Pods { range: IpNet, own: IpNet },
+}
 
 /// Checks that the machine has no address in the ranges of Services: the datapath would refuse all connections to it.
 ///
 /// # Errors
 /// Which address it has, and what to do. If the kernel does not list the addresses, the check passes.
-pub fn check_service_range(services: DualStackRange) -> Result<(), String> {
-    for (_, address) in networks().unwrap_or_default() {
-        if let Some(range) = services
-            .iter()
-            .find(|range| ranges::overlap(*range, (address, whole(address))))
-        {
-            return Err(format!(
-                "this machine's address {address} is within {}, the range of Services, so it could not be reached: \
-                 create the cluster with another --service-cidr, or change the address",
-                ranges::text(range)
-            ));
+pub fn check_service_range(services: DualStackRange) -> Result<(), OverlapError> {
+    for address in networks().unwrap_or_default().iter().map(IpNet::addr) {
+        if let Some(range) = services.iter().find(|range| range.contains(&address)) {
+            return Err(OverlapError::Services { range, address });
         }
     }
     Ok(())
@@ -41,7 +46,7 @@ pub fn check_service_range(services: DualStackRange) -> Result<(), String> {
 ///
 /// # Errors
 /// Which network overlaps, and what to do. If the kernel does not list the networks, the check passes.
-pub fn check_overlap(range: PodCidr, services: DualStackRange) -> Result<(), String> {
+pub fn check_overlap(range: PodCidr, services: DualStackRange) -> Result<(), OverlapError> {
     check_service_range(services)?;
     let networks = match networks() {
         Ok(networks) => networks,
@@ -50,40 +55,28 @@ pub fn check_overlap(range: PodCidr, services: DualStackRange) -> Result<(), Str
             return Ok(());
         }
     };
-    if let Some(((own, _), services)) = clash(&networks, services) {
-        let (own, services) = (ranges::text(*own), ranges::text(services));
+    if let Some((own, services)) = clash(&networks, services) {
         tracing::warn!(
-            network = own,
+            network = own.trunc().to_string(),
             "a network of this machine overlaps with the range of Services ({services}): machines with an address in both \
              cannot be reached from here"
         );
     }
-    match clash(&networks, range.ranges()) {
-        None => Ok(()),
-        Some(((own, address), range)) => Err(format!(
-            "the pod CIDR {} overlaps with {}, a network of this machine (with its address {address}): choose \
-             another with --pod-cidr",
-            ranges::text(range),
-            ranges::text(*own)
-        )),
-    }
+    clash(&networks, range.ranges()).map_or(Ok(()), |(own, range)| Err(OverlapError::Pods { range, own }))
 }
-
-/// A network of this machine, and the machine's address in it.
-type HostNetworkRange = (Range, IpAddr);
 
 /// Returns a network and a range that overlap. Networks of a single address are left out, since pods' interfaces have
 /// them.
-fn clash(networks: &[HostNetworkRange], ranges: DualStackRange) -> Option<(&HostNetworkRange, Range)> {
+fn clash(networks: &[IpNet], ranges: DualStackRange) -> Option<(IpNet, IpNet)> {
     let mut pairs = networks
         .iter()
-        .filter(|((_, prefix), address)| *prefix < whole(*address))
-        .flat_map(|own| ranges.iter().map(move |range| (own, range)));
-    pairs.find(|((own, _), range)| ranges::overlap(*own, *range))
+        .filter(|own| own.prefix_len() < own.max_prefix_len())
+        .flat_map(|own| ranges.iter().map(move |range| (*own, range)));
+    pairs.find(|(own, range)| ranges::overlap(*own, *range))
 }
 
-/// Returns the networks of the machine's interfaces.
-fn networks() -> io::Result<Vec<HostNetworkRange>> {
+/// Returns the addresses of the machine's interfaces, each with the prefix of its network.
+fn networks() -> io::Result<Vec<IpNet>> {
     let mut netlink = Netlink::open()?;
     let mut found = Vec::new();
     for family in [AddressFamily::Inet, AddressFamily::Inet6] {
@@ -98,7 +91,7 @@ fn networks() -> io::Result<Vec<HostNetworkRange>> {
     Ok(found)
 }
 
-fn network(message: &AddressMessage) -> Option<HostNetworkRange> {
+fn network(message: &AddressMessage) -> Option<IpNet> {
     let prefix = message.header.prefix_len;
     // For IPv6, the kernel reports the machine's address only as `Address`.
     let address = message.attributes.iter().find_map(|attribute| match attribute {
@@ -108,8 +101,9 @@ fn network(message: &AddressMessage) -> Option<HostNetworkRange> {
         _ => None,
     })?;
     let of_link = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
-    let base = ranges::base((address, prefix));
-    (!of_link && !address.is_loopback()).then_some(((base, prefix), address))
+    IpNet::new(address, prefix)
+        .ok()
+        .filter(|_| !of_link && !address.is_loopback())
 }
 
 #[cfg(test)]
@@ -143,7 +137,7 @@ mod tests {
             netlink.add_address(lo, Ipv4Addr::new(10, 42, 1, 1).into()).unwrap();
             let check_overlap =
                 |range: &str| check_overlap(range.parse().unwrap(), DualStackRange::of_v4(ranges::SERVICES));
-            let refused = check_overlap("10.42.30.0/24").unwrap_err();
+            let refused = check_overlap("10.42.30.0/24").unwrap_err().to_string();
             assert!(
                 refused.contains("10.42.30.0/24 overlaps with 10.42.16.0/20") && refused.contains("10.42.17.3"),
                 "{refused}"
@@ -152,7 +146,7 @@ mod tests {
                 check_overlap(apart).unwrap();
             }
             netlink.add_address(lo, Ipv4Addr::new(10, 100, 0, 7).into()).unwrap();
-            let refused = check_overlap("10.42.1.0/24").unwrap_err();
+            let refused = check_overlap("10.42.1.0/24").unwrap_err().to_string();
             assert!(
                 refused.contains("10.100.0.7 is within 10.96.0.0/12") && refused.contains("--service-cidr"),
                 "{refused}"

@@ -113,11 +113,10 @@ impl VethPair {
             ipv6::enable(name).context("enable IPv6 on its interface")?;
         }
         for (own, pod) in self.node.iter().zip(self.addresses.iter()) {
-            let alone = if pod.is_ipv4() { 32 } else { 128 };
             node.add_address(index, own).context("set the node's address")?;
             node.add_neighbour(index, pod, self.hardware("pod"))
                 .context("set its neighbour")?;
-            node.add_route(index, (pod, alone), own).context("set its route")?;
+            node.add_route(index, pod.into(), own).context("set its route")?;
         }
         if let Some(rate) = self.bandwidth.to_pod {
             bandwidth::limit(node, index, rate)?;

@@ -3,9 +3,9 @@
 use super::{Port, listen};
 use crate::{
     ingress::Body,
-    plugins::{
+    objects::{
+        ObjectChange, ObjectIndex,
         endpoints::{self, is_ready},
-        objects::{ObjectChange, ObjectIndex},
     },
 };
 use http::{Response, StatusCode, header};

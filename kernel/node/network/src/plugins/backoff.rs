@@ -38,9 +38,9 @@ impl PluginBackoff {
             };
             return;
         }
-        let pause = INITIAL_DELAY * 2_u32.saturating_pow(self.failures.min(16));
+        let pause = sampan_backoff::delay(INITIAL_DELAY, MAX_DELAY, self.failures);
         self.failures += 1;
-        self.due = Some(now + pause.min(MAX_DELAY));
+        self.due = Some(now + pause);
     }
 
     /// Records a successful plan.

@@ -1,17 +1,17 @@
 //! Follows the network's resources in the control plane, and passes changes to the network controller, the DNS server,
 //! the environment variables of containers, and the agent, which stops endpoints later than other pods.
-use super::{
-    controller::ControllerEvent,
-    endpoints::{self, ReadyPods},
+use super::events::{EventSink, PluginEvent};
+use crate::{
+    dns::Dns,
+    objects::endpoints::{self, ReadyPods},
 };
-use crate::dns::Dns;
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::RwLock;
 use sampan_api::{DEFAULT_NAMESPACE, Key, plugin, rpc::Selection};
 use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::{Arc, mpsc::Sender},
+    sync::Arc,
 };
 use tokio::{
     runtime::Handle,
@@ -77,7 +77,7 @@ impl Drop for Informers {
 
 /// The receivers of changes.
 pub struct WatchSubscribers {
-    pub inputs: Sender<ControllerEvent>,
+    pub sink: EventSink,
     pub dns: Option<Arc<Dns>>,
     pub services: Arc<ServiceIndex>,
     pub ready_pods: ReadyPods,
@@ -87,9 +87,9 @@ pub struct WatchSubscribers {
 
 impl WatchSubscribers {
     /// `node` is this node's name.
-    pub fn new(node: &str, inputs: Sender<ControllerEvent>, dns: Option<Arc<Dns>>) -> Self {
+    pub fn new(node: &str, sink: EventSink, dns: Option<Arc<Dns>>) -> Self {
         WatchSubscribers {
-            inputs,
+            sink,
             dns,
             services: Arc::default(),
             ready_pods: ReadyPods::new(node),
@@ -100,7 +100,7 @@ impl WatchSubscribers {
     fn dispatch(&self, resource: &str, events: Vec<WatchEvent>) {
         events.iter().for_each(|change| self.index(resource, change));
         let resource = resource.to_owned();
-        let _ = self.inputs.send(ControllerEvent::Revision { resource, events });
+        self.sink.send(PluginEvent::Revision { resource, events });
     }
 
     fn index(&self, resource: &str, change: &WatchEvent) {

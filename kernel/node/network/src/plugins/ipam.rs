@@ -5,14 +5,16 @@
 //! so no pod waits for the datapath of others. The controller only starts the plugin. A new plugin receives the
 //! addresses of all pods before any other call.
 use super::{
-    controller::ControllerEvent,
+    events::{EventSink, PluginEvent},
     failover::Failover,
     failures::PluginFailure,
-    objects::ObjectIndex,
     registry::{PluginRegistry, SlotAssignment},
     slot::LoadedPlugin,
 };
-use crate::interfaces::{AddressPool, Addresses, PodCidr};
+use crate::{
+    interfaces::{AddressPool, AddressPoolExhausted, Addresses, PodCidr},
+    objects::ObjectIndex,
+};
 use parking_lot::Mutex;
 use sampan_api::{
     plugin::{self, World},
@@ -25,10 +27,14 @@ use sampan_sandbox::{
 use std::{
     collections::BTreeMap,
     net::Ipv4Addr,
-    sync::{Arc, mpsc::Sender},
+    sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::watch,
+    task::{JoinError, spawn_blocking},
+    time::timeout,
+};
 
 /// Maximum length of a plugin's message to users, in characters.
 const MAX_MESSAGE: usize = 512;
@@ -41,7 +47,7 @@ pub struct Ipam {
     state: Mutex<IpamState>,
     /// True if it is clear which plugin to call: one is running, or none is being loaded.
     known: watch::Sender<bool>,
-    inputs: Sender<ControllerEvent>,
+    sink: EventSink,
 }
 
 /// The plugin, and the addresses that it must know.
@@ -54,19 +60,19 @@ struct IpamState {
 }
 
 impl Ipam {
-    pub fn new(node: &str, range: PodCidr, pool: Arc<Mutex<AddressPool>>, inputs: Sender<ControllerEvent>) -> Self {
-        let (base, prefix) = range.ranges().v4;
+    pub fn new(node: &str, range: PodCidr, pool: Arc<Mutex<AddressPool>>, sink: EventSink) -> Self {
+        let v4 = range.ranges().v4;
         Ipam {
             me: Identity {
                 node: node.to_owned(),
-                base: base.into(),
-                prefix,
+                base: v4.addr().into(),
+                prefix: v4.prefix_len(),
                 reserved: range.reserved().map(u32::from).into(),
             },
             pool,
             state: Mutex::default(),
             known: watch::channel(false).0,
-            inputs,
+            sink,
         }
     }
 
@@ -105,8 +111,8 @@ impl Ipam {
     /// being loaded.
     ///
     /// # Errors
-    /// A message for users.
-    pub async fn claim(self: Arc<Self>, pod: Pod, load_timeout: Duration) -> Result<Addresses, String> {
+    /// If no address is free, or the plugin refuses.
+    pub async fn claim(self: Arc<Self>, pod: Pod, load_timeout: Duration) -> Result<Addresses, ClaimError> {
         let mut known = self.known.subscribe();
         if timeout(load_timeout, known.wait_for(|known| *known)).await.is_err() {
             tracing::warn!(
@@ -114,24 +120,30 @@ impl Ipam {
                 "no ipam plugin is loaded yet: the node assigns an address itself"
             );
         }
-        let claimed = spawn_blocking(move || self.claim_now(pod)).await;
-        claimed.map_err(|error| error.to_string())?
+        spawn_blocking(move || self.claim_now(pod)).await?
     }
 
     /// Blocks until the plugin returns.
-    fn claim_now(&self, pod: Pod) -> Result<Addresses, String> {
+    fn claim_now(&self, pod: Pod) -> Result<Addresses, ClaimError> {
         let mut state = self.state.lock();
         let has = self.pool.lock().of(&pod.uid);
         if let Some(has) = has {
             return Ok(has);
         }
-        match state.ask(&pod, |address| self.pool.lock().check(address)) {
-            Ok(Some(address)) => self.pool.lock().keep(&pod.uid, address),
-            Ok(None) => {}
-            Err(IpamError::Refused(words)) => return Err(words),
-            Err(IpamError::Failed(failure)) => self.report(Err(failure)),
+        let check = |address| self.pool.lock().check(address).map_err(|error| error.to_string());
+        let answer = state.call_plugin(|plugin| match plugin.claim(&pod, check) {
+            Err(CallError::Refused(message)) => Ok(Err(ClaimError::Refused(one_line(&message)))),
+            answer => answer.map(Ok),
+        });
+        match answer {
+            Ok(Some(answer)) => {
+                state.failover.succeeded();
+                let address = answer?;
+                self.pool.lock().keep(&pod.uid, address);
+            }
+            outcome => self.report(outcome),
         }
-        let addresses = self.pool.lock().claim(&pod.uid).map_err(|error| error.to_string())?;
+        let addresses = self.pool.lock().claim(&pod.uid)?;
         state.holders.insert(pod.uid.clone(), holder(pod, addresses.v4));
         Ok(addresses)
     }
@@ -154,18 +166,23 @@ impl Ipam {
     }
 
     /// Passes a failure to the network controller, which reports it and starts the next plugin.
-    fn report(&self, outcome: Result<(), PluginFailure>) {
+    fn report<T>(&self, outcome: Result<T, PluginFailure>) {
         if let Err(failure) = outcome {
-            let _ = self.inputs.send(ControllerEvent::Failed(failure));
+            self.sink.send(PluginEvent::Failed(failure));
         }
     }
 }
 
-/// A request for an address that failed or was refused.
-enum IpamError {
-    /// It refused, with a message.
+/// Why a pod gets no address. The message is for users.
+#[derive(Debug, thiserror::Error)]
+pub enum ClaimError {
+    /// The plugin's message.
+    #[error("{0}")]
     Refused(String),
-    Failed(PluginFailure),
+    #[error(transparent)]
+    Exhausted(#[from] AddressPoolExhausted),
+    #[error(transparent)]
+    Task(#[from] JoinError),
 }
 
 impl IpamState {
@@ -188,38 +205,18 @@ impl IpamState {
         }
     }
 
-    /// Asks the plugin for a pod's address. None: no plugin is running.
-    fn ask(
+    /// Calls the plugin. None: no plugin is running. A plugin that fails is removed.
+    fn call_plugin<T>(
         &mut self,
-        pod: &Pod,
-        check: impl FnOnce(Ipv4Addr) -> Result<(), String>,
-    ) -> Result<Option<Ipv4Addr>, IpamError> {
+        call: impl FnOnce(&mut IpamPlugin) -> Result<T, CallError>,
+    ) -> Result<Option<T>, PluginFailure> {
         let Some((loaded_plugin, mut plugin)) = self.instance.take() else {
             return Ok(None);
         };
-        let answer = plugin.claim(pod, check);
-        let answer = match answer {
-            Ok(address) => Ok(Some(address)),
-            Err(CallError::Refused(words)) => Err(IpamError::Refused(shown(&words))),
-            Err(error) => return Err(IpamError::Failed(self.failover.failed(loaded_plugin, &error))),
-        };
-        self.failover.succeeded();
-        self.instance = Some((loaded_plugin, plugin));
-        answer
-    }
-
-    /// Calls the plugin, if one is running. A plugin that fails is removed.
-    fn call_plugin(
-        &mut self,
-        call: impl FnOnce(&mut IpamPlugin) -> Result<(), CallError>,
-    ) -> Result<(), PluginFailure> {
-        let Some((loaded_plugin, mut plugin)) = self.instance.take() else {
-            return Ok(());
-        };
         match call(&mut plugin) {
-            Ok(()) => {
+            Ok(answer) => {
                 self.instance = Some((loaded_plugin, plugin));
-                Ok(())
+                Ok(Some(answer))
             }
             Err(error) => Err(self.failover.failed(loaded_plugin, &error)),
         }
@@ -241,6 +238,6 @@ fn holder(pod: Pod, address: Ipv4Addr) -> Holder {
 }
 
 /// Returns a plugin's message on one line, and short enough for an event.
-fn shown(words: &str) -> String {
-    words.chars().filter(|c| !c.is_control()).take(MAX_MESSAGE).collect()
+fn one_line(message: &str) -> String {
+    message.chars().filter(|c| !c.is_control()).take(MAX_MESSAGE).collect()
 }

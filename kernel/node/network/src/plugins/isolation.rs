@@ -1,5 +1,5 @@
 //! Decides how long a new pod waits for its rules. If a NetworkPolicy may select the pod, a timeout fails its sandbox.
-use super::objects::ObjectChange;
+use crate::objects::{NETWORK_POLICIES, ObjectChange};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,8 +7,6 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::oneshot, time::timeout};
-
-pub const NETWORK_POLICIES: &str = "networkpolicies.networking.k8s.io";
 
 /// The names of the NetworkPolicies in each namespace. They are shared, since the controller's thread cannot answer while
 /// it is the cause of a delay.

@@ -2,11 +2,11 @@
 //! which need not be nodes. Without them a Service's `externalIPs` would redirect this node's connections to them.
 //!
 //! Keeps the invariant N11 of `docs/networking.md`.
-use super::{
-    endpoints,
-    objects::{ObjectChange, ObjectIndex},
+use crate::{
+    datapath::Listener,
+    listening::word,
+    objects::{ObjectChange, ObjectIndex, endpoints},
 };
-use crate::{datapath::Listener, listening::word};
 use sampan_api::{DEFAULT_NAMESPACE, Key, Object};
 use sampan_sandbox::network::{Bounds, Protocol};
 use serde_json::Value;
@@ -108,7 +108,7 @@ fn at(address: IpAddr, ports: &Value) -> impl Iterator<Item = Listener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plugins::cluster_bounds::ClusterBounds;
+    use crate::cluster_bounds::ClusterBounds;
     use sampan_api::{dual_stack::DualStackRange, ranges};
     use sampan_client::WatchEvent;
     use serde_json::json;

@@ -1,12 +1,10 @@
 //! The overlay's peers: the nodes that routes lead through, at the ports in their Node objects.
-use super::objects::ObjectChange;
+use crate::objects::ObjectChange;
+use ipnet::IpNet;
 use sampan_api::{Object, ranges};
-use sampan_overlay::{Cidr, Peer};
+use sampan_overlay::Peer;
 use sampan_sandbox::network::{Datapath, Entry, EntryKey, Op, Range, Table};
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
-};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 /// The peers, updated from nodes and routes.
 #[derive(Clone, Default)]
@@ -70,8 +68,9 @@ impl Peers {
     }
 }
 
-pub fn cidr(range: Range) -> Option<Cidr> {
-    Cidr::new(IpAddr::from(range.address), range.prefix).ok()
+fn cidr(range: Range) -> Option<IpNet> {
+    let range = IpNet::new(range.address.into(), range.prefix).ok()?;
+    (range.trunc() == range).then_some(range)
 }
 
 fn port(node: &Object) -> u16 {
@@ -86,6 +85,7 @@ mod tests {
     use sampan_api::Key;
     use sampan_sandbox::network::Route;
     use serde_json::json;
+    use std::net::IpAddr;
 
     fn route(range: &str, via: &str, underlay: &str) -> Entry {
         Entry::Route(Route {

@@ -1,6 +1,10 @@
 //! Loads the plugins that the cluster specifies for nodes: fetches them from the servers and compiles them, outside of
 //! the network controller's thread.
-use super::{controller::ControllerEvent, objects::ObjectIndex, slot::LoadedPlugin};
+use super::{
+    events::{EventSink, PluginEvent},
+    slot::LoadedPlugin,
+};
+use crate::objects::ObjectIndex;
 use bytes::Bytes;
 use sampan_api::{
     ApiError,
@@ -11,7 +15,7 @@ use sampan_sandbox::{Limits, Loaded, PluginEngine};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Weak, mpsc::Sender},
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 use tokio::runtime::Handle;
@@ -23,10 +27,13 @@ const FETCH_RETRY_DELAY: Duration = Duration::from_secs(2);
 const LOAD_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// An error that prevented a plugin from being loaded.
+#[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// Its component or its configuration is invalid.
+    #[error("{0}")]
     Invalid(String),
     /// A later attempt may succeed.
+    #[error("{0}")]
     Transient(String),
 }
 
@@ -72,7 +79,7 @@ pub struct PluginRegistry {
     engine: Arc<PluginEngine>,
     plane: ControlPlane,
     runtime: Handle,
-    inputs: Sender<ControllerEvent>,
+    sink: EventSink,
     states: HashMap<PluginKey, PluginState>,
 }
 
@@ -83,17 +90,12 @@ impl Drop for PluginRegistry {
 }
 
 impl PluginRegistry {
-    pub fn new(
-        engine: Arc<PluginEngine>,
-        plane: ControlPlane,
-        runtime: Handle,
-        inputs: Sender<ControllerEvent>,
-    ) -> Self {
+    pub fn new(engine: Arc<PluginEngine>, plane: ControlPlane, runtime: Handle, sink: EventSink) -> Self {
         PluginRegistry {
             engine,
             plane,
             runtime,
-            inputs,
+            sink,
             states: HashMap::new(),
         }
     }
@@ -144,7 +146,7 @@ impl PluginRegistry {
     }
 
     fn load_in_background(&self, name: String, plugin_key: PluginKey, config: Value, wanted: Weak<()>) {
-        let (engine, plane, inputs) = (self.engine.clone(), self.plane.clone(), self.inputs.clone());
+        let (engine, plane, sink) = (self.engine.clone(), self.plane.clone(), self.sink.clone());
         self.runtime.spawn(async move {
             let bytes = match engine.precompiled().wasm(&plugin_key.digest) {
                 Some(built_in) => Bytes::from_static(built_in),
@@ -164,15 +166,15 @@ impl PluginRegistry {
                         tokio::time::sleep(LOAD_RETRY_DELAY).await;
                         continue;
                     }
-                    Ok(Err(LoadError::Invalid(why))) => Err(why),
+                    Ok(Err(invalid)) => Err(invalid),
                     Ok(Ok(loaded)) => {
                         let elapsed = started.elapsed();
                         tracing::info!(plugin = name, digest = plugin_key.digest, ?elapsed, "loaded a plugin");
                         Ok(Box::new(loaded))
                     }
-                    Err(error) => Err(error.to_string()),
+                    Err(error) => Err(LoadError::Invalid(error.to_string())),
                 };
-                let _ = inputs.send(ControllerEvent::Loaded {
+                sink.send(PluginEvent::Loaded {
                     name,
                     plugin_key,
                     result,
@@ -209,7 +211,11 @@ impl PluginRegistry {
     }
 
     /// Records that a plugin was loaded, or why it cannot be loaded. Returns this reason.
-    pub fn finish_loading(&mut self, plugin_key: PluginKey, result: Result<Box<Loaded>, String>) -> Result<(), String> {
+    pub fn finish_loading(
+        &mut self,
+        plugin_key: PluginKey,
+        result: Result<Box<Loaded>, LoadError>,
+    ) -> Result<(), LoadError> {
         // It is not needed any more.
         let Some(state) = self.states.get_mut(&plugin_key) else {
             return Ok(());

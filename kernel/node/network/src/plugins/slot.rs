@@ -5,14 +5,8 @@
 //! and a fresh instance is started soon; after three failures within a minute, the last good plugin takes over.
 //!
 //! Keeps the invariant N6 of `docs/networking.md`.
-use super::{
-    failover::Failover,
-    failures::PluginFailure,
-    informers,
-    objects::{ObjectChange, ObjectIndex},
-    planner::Planner,
-    registry::SlotAssignment,
-};
+use super::{failover::Failover, failures::PluginFailure, informers, planner::Planner, registry::SlotAssignment};
+use crate::objects::{ObjectChange, ObjectIndex};
 use sampan_api::rpc::Activation;
 use sampan_sandbox::{
     CallError, Loaded,

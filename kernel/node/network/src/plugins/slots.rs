@@ -1,11 +1,6 @@
 //! All slots of a world, as specified by the Plugin objects.
-use super::{
-    failures::PluginFailure,
-    objects::{ObjectChange, ObjectIndex},
-    planner::Planner,
-    registry::PluginRegistry,
-    slot::Slot,
-};
+use super::{failures::PluginFailure, planner::Planner, registry::PluginRegistry, slot::Slot};
+use crate::objects::{ObjectChange, ObjectIndex};
 use sampan_sandbox::network::Identity;
 use std::{collections::BTreeMap, time::Instant};
 

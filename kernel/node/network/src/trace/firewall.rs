@@ -40,7 +40,7 @@ fn undecided(firewall: &Firewall, packet: Packet, way: Option<u32>) -> TraceStep
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{LocalPod, plugins::objects::ObjectIndex, trace::PacketLocation};
+    use crate::{LocalPod, objects::ObjectIndex, trace::PacketLocation};
     use sampan_sandbox::network::{
         Backend, Datapath, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Scope,
     };

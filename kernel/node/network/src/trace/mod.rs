@@ -4,7 +4,7 @@ mod firewall;
 mod overlay;
 mod policies;
 
-use crate::{firewall::Firewall, host_network::LocalPod, plugins::objects::ObjectIndex};
+use crate::{firewall::Firewall, local_pod::LocalPod, objects::ObjectIndex};
 use overlay::toward;
 use policies::Direction;
 use sampan_overlay::PeerStatus;

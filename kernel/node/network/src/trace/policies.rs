@@ -3,8 +3,8 @@
 //! named.
 use super::{Packet, TraceContext, TraceStep, Verdict, step};
 use crate::{
-    host_network::LocalPod,
-    plugins::{isolation::NETWORK_POLICIES, objects::ObjectIndex},
+    local_pod::LocalPod,
+    objects::{NETWORK_POLICIES, ObjectIndex},
 };
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
 use sampan_api::{Key, LabelSelector};

@@ -10,7 +10,7 @@ pub use held::HeldServices;
 
 use crate::{
     datapath::HoldingTable,
-    plugins::{controller::ControllerEvent, endpoints, objects::ObjectChange},
+    objects::{ObjectChange, endpoints},
 };
 use held::{Hold, Holds};
 use sampan_api::Key;
@@ -20,7 +20,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::SocketAddr,
-    sync::{Arc, mpsc::Sender},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{net::TcpStream, runtime::Handle, time::timeout};
@@ -38,7 +38,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// The Services that can be woken, and their held frontends.
 pub struct Waking {
     runtime: Handle,
-    inputs: Sender<ControllerEvent>,
+    on_listen: Arc<dyn Fn(FrontendKey, SocketAddr) + Send + Sync>,
     services: Arc<HeldServices>,
     /// The Service, as `default/web`, and the autoscaler of each marking EndpointSlice.
     marks: BTreeMap<Key, (String, String)>,
@@ -53,11 +53,12 @@ pub struct Waking {
 }
 
 impl Waking {
-    /// Must be called within a tokio runtime.
-    pub fn new(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Self {
+    /// `on_listen` is called when the first backend of a held frontend accepts connections. Must be called within a tokio
+    /// runtime.
+    pub fn new(plane: &ControlPlane, on_listen: impl Fn(FrontendKey, SocketAddr) + Send + Sync + 'static) -> Self {
         Waking {
             runtime: Handle::current(),
-            inputs,
+            on_listen: Arc::new(on_listen),
             services: Arc::new(HeldServices::new(plane.clone())),
             marks: BTreeMap::new(),
             have_marks_changed: false,
@@ -144,12 +145,12 @@ impl Waking {
         self.probes.retain(|key, _| self.holds.get(key).is_some());
         for (key, backend) in self.holds.starting() {
             self.probes.entry(key).or_insert_with(|| {
-                let inputs = self.inputs.clone();
+                let on_listen = self.on_listen.clone();
                 AbortOnDropHandle::new(self.runtime.spawn(async move {
                     if key.protocol == Protocol::Tcp {
                         let _ = timeout(LISTEN_TIMEOUT, until_listens(backend)).await;
                     }
-                    let _ = inputs.send(ControllerEvent::Listens(key, backend));
+                    on_listen(key, backend);
                 }))
             });
         }

@@ -158,7 +158,7 @@ fn routes_are_those_that_are_wanted_and_no_other_of_ours() {
     assert!(lab.act(|datapath| datapath.is_intact()).unwrap());
     lab.node.ip("route del 10.42.2.0/24");
     assert!(!lab.act(|datapath| datapath.is_intact()).unwrap());
-    assert!(lab.act(|datapath| datapath.mend()).unwrap().mended);
+    assert!(lab.act(|datapath| datapath.repair()).unwrap().repaired);
     // After a restart, the previous routes are found.
     lab.open();
     let pods = lab.links();
@@ -229,7 +229,7 @@ fn changes_by_other_programs_are_detected_and_repaired() {
         assert!(lab.act(|datapath| datapath.is_intact()).unwrap());
         lab.node.nft(broken);
         assert!(!lab.act(|datapath| datapath.is_intact()).unwrap(), "{broken:?}");
-        assert!(lab.act(|datapath| datapath.mend()).unwrap().mended, "{broken:?}");
+        assert!(lab.act(|datapath| datapath.repair()).unwrap().repaired, "{broken:?}");
         assert_eq!(lab.listing().unwrap(), whole, "{broken:?}");
         assert_eq!(ask(&lab.pods[0].namespace, SERVICE, 80).0, "pod3");
         // A change repairs the table, too.
@@ -238,11 +238,18 @@ fn changes_by_other_programs_are_detected_and_repaired() {
             .into_iter()
             .map(Op::Set)
             .collect();
-        assert!(lab.act(|datapath| datapath.change(&ops)).unwrap().mended, "{broken:?}");
+        assert!(
+            lab.act(|datapath| datapath.change(&ops)).unwrap().repaired,
+            "{broken:?}"
+        );
         assert_eq!(ask(&lab.pods[0].namespace, SERVICE, 80).0, "pod3");
         assert_eq!(ask_udp(&lab.pods[0].namespace, SERVICE, 80).0, "pod4");
         let back = EntryKey::Frontend(udp(pool(&[])).key);
-        assert!(!lab.act(|datapath| datapath.change(&[Op::Remove(back)])).unwrap().mended);
+        assert!(
+            !lab.act(|datapath| datapath.change(&[Op::Remove(back)]))
+                .unwrap()
+                .repaired
+        );
     }
     // Changes of other tables are ignored.
     lab.node.nft(&["add", "table", "inet", "elsewhere"]);
@@ -252,7 +259,7 @@ fn changes_by_other_programs_are_detected_and_repaired() {
         .into_iter()
         .map(Op::Set)
         .collect();
-    assert!(!lab.act(|datapath| datapath.change(&ops)).unwrap().mended);
+    assert!(!lab.act(|datapath| datapath.change(&ops)).unwrap().repaired);
     assert_eq!(ask(&lab.pods[0].namespace, SERVICE, 80).0, "pod4");
 }
 

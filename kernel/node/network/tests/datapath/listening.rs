@@ -73,13 +73,13 @@ fn connections_to_listeners_are_never_redirected() {
     let some = listeners(&["192.0.2.1:80", "192.0.2.9:80"]);
     lab.act(|datapath| datapath.set_listeners(some)).unwrap();
     let links = lab.links();
-    for step in ["told", "changed", "replaced", "mended"] {
+    for step in ["told", "changed", "replaced", "repaired"] {
         match step {
             "changed" => lab.set(&greedy),
             "replaced" => drop(lab.act(|datapath| datapath.replace_with(&greedy, &links)).unwrap()),
-            "mended" => {
+            "repaired" => {
                 lab.node.nft(&["delete", "table", "inet", TABLE]);
-                lab.act(|datapath| datapath.mend()).unwrap();
+                lab.act(|datapath| datapath.repair()).unwrap();
             }
             _ => lab.settle(),
         }

@@ -38,6 +38,6 @@ fn packets_are_passed_on_whatever_the_machine_says() {
     lab.node
         .within(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "0").unwrap());
     assert_silent(&lab.pods[0].namespace, OUTSIDE, 8080);
-    assert!(lab.act(|datapath| datapath.mend()).unwrap().mended);
+    assert!(lab.act(|datapath| datapath.repair()).unwrap().repaired);
     assert_eq!(ask(&lab.pods[0].namespace, OUTSIDE, 8080).1, NODE);
 }

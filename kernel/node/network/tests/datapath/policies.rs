@@ -121,7 +121,7 @@ fn large_sets_of_peers_change_member_by_member() {
     members.push(range("198.18.0.1/32"));
     let op = Op::Set(peers("many", &members));
     let done = lab.act(|datapath| datapath.change(&[op])).unwrap();
-    assert!(done.bytes < 2000 && !done.mended, "{done:?}");
+    assert!(done.bytes < 2000 && !done.repaired, "{done:?}");
     assert_eq!(ask(&lab.pods[0].namespace, lab.pods[1].address(), 8080).0, "pod3");
     members.truncate(20_000);
     let op = Op::Set(peers("many", &members));

@@ -13,11 +13,12 @@ mod transport;
 mod tests;
 
 use crate::{
-    cidr::{Cidr, Table},
     packet::{GroBuffer, Sink},
+    prefix_table::Table,
     status::{Connected, Drops, PeerStatus, Reason},
 };
 use bytes::BytesMut;
+use ipnet::IpNet;
 use link::{CloseReason, PeerConnection};
 pub use peer::Peer;
 use peer::PeerState;
@@ -73,7 +74,7 @@ pub(crate) struct Mesh {
 /// Configuration of a mesh.
 pub(crate) struct MeshConfig {
     pub name: String,
-    pub ranges: Vec<Cidr>,
+    pub ranges: Vec<IpNet>,
     pub transport: Transport,
     /// Whether Linux accepts segmented UDP from the device.
     pub joins_udp: bool,

@@ -1,9 +1,8 @@
 //! State of a neighbour: its address, its ranges, and when it is dialled.
-use crate::{
-    cidr::Cidr,
-    status::{Drops, Traffic},
-};
+use crate::status::{Drops, Traffic};
+use ipnet::IpNet;
 use rand::{Rng, rngs::StdRng};
+use sampan_backoff::Backoff;
 use std::{
     collections::{HashMap, HashSet},
     net::{IpAddr, SocketAddr},
@@ -18,7 +17,7 @@ pub struct Peer {
     /// Address at which it is dialled.
     pub address: SocketAddr,
     /// Ranges of its pods.
-    pub ranges: Vec<Cidr>,
+    pub ranges: Vec<IpNet>,
 }
 
 /// Interval of checks that packets arrive from a peer.
@@ -38,7 +37,7 @@ pub(super) struct PeerState {
     /// True while the configuration lists this peer. The mesh keeps a removed peer only to accept its `moved_ranges`.
     pub planned: bool,
     /// Former ranges that other peers have now, and when they moved. For a while they remain valid sources.
-    pub moved_ranges: HashMap<Cidr, Instant>,
+    pub moved_ranges: HashMap<IpNet, Instant>,
     /// The connection in use.
     pub link: Option<usize>,
     /// When it was connected, by whichever connection.
@@ -47,8 +46,7 @@ pub(super) struct PeerState {
     pub dial: Option<usize>,
     /// Time of the next check.
     pub due: Instant,
-    /// Failed dials in a row.
-    failures: u32,
+    dial_backoff: Backoff,
     /// The connection's packet count at the last check, and the number of consecutive checks in which it did not change.
     received_packets: u64,
     silent: u32,
@@ -68,7 +66,7 @@ impl PeerState {
             since: now,
             dial: None,
             due: if first { now } else { now + PASSIVE_DIAL_DELAY },
-            failures: 0,
+            dial_backoff: Backoff::new(INITIAL_DIAL_DELAY, MAX_DIAL_DELAY),
             received_packets: 0,
             silent: 0,
             received: Traffic::default(),
@@ -91,7 +89,7 @@ impl PeerState {
 
     /// Applies a new configuration; `peer` is None if it is no longer a peer, and `all` has the ranges of all peers.
     /// Returns true if its address may have changed.
-    pub fn plan(&mut self, peer: Option<Peer>, all: &HashSet<Cidr>, now: Instant) -> bool {
+    pub fn plan(&mut self, peer: Option<Peer>, all: &HashSet<IpNet>, now: Instant) -> bool {
         let had = std::mem::take(&mut self.peer.ranges);
         self.moved_ranges.extend(had.into_iter().map(|range| (range, now)));
         self.moved_ranges.retain(|range, _| all.contains(range));
@@ -107,7 +105,7 @@ impl PeerState {
     /// Returns true if the peer may send packets from this address.
     pub fn allows_source(&self, address: IpAddr) -> bool {
         let mut ranges = self.peer.ranges.iter().chain(self.moved_ranges.keys());
-        ranges.any(|range| range.contains(address))
+        ranges.any(|range| range.contains(&address))
     }
 
     pub fn connected_since(&self) -> Option<Instant> {
@@ -119,7 +117,7 @@ impl PeerState {
         if self.link.replace(link).is_none() {
             self.since = now;
         }
-        self.failures = 0;
+        self.dial_backoff.reset();
         self.silent = 0;
         self.received_packets = 0;
         self.due = now + CHECK_INTERVAL;
@@ -127,11 +125,7 @@ impl PeerState {
 
     /// Schedules a dial after a lost connection or a failed dial.
     pub fn schedule_dial(&mut self, first: bool, now: Instant, random: &mut StdRng) {
-        let pause = INITIAL_DIAL_DELAY
-            .saturating_mul(1 << self.failures.min(16))
-            .min(MAX_DIAL_DELAY);
-        self.failures += 1;
-        let pause = pause.mul_f64(random.random_range(0.5..1.5));
+        let pause = self.dial_backoff.failed().mul_f64(random.random_range(0.5..1.5));
         self.due = now + if first { pause } else { pause + PASSIVE_DIAL_DELAY };
     }
 }

@@ -4,7 +4,8 @@
 //!
 //! Keeps the invariant O3 of `docs/networking.md`.
 use super::{CloseReason, Mesh, Peer, PeerState, Timer};
-use crate::cidr::{Cidr, Table};
+use crate::prefix_table::Table;
+use ipnet::IpNet;
 use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
@@ -33,7 +34,7 @@ impl Mesh {
     pub fn set_peers(&mut self, peers: Vec<Peer>, now: Instant) {
         let mut wanted: HashMap<String, Peer> = peers.into_iter().map(|peer| (peer.name.clone(), peer)).collect();
         wanted.remove(&self.name);
-        let all: HashSet<Cidr> = wanted.values().flat_map(|peer| &peer.ranges).copied().collect();
+        let all: HashSet<IpNet> = wanted.values().flat_map(|peer| &peer.ranges).copied().collect();
         for at in 0..self.neighbours.len() {
             let Some(known) = &mut self.neighbours[at] else {
                 continue;

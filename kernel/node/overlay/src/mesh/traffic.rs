@@ -82,7 +82,7 @@ impl Mesh {
         for one in onward {
             match self.onward(one.from, &one.packet, now) {
                 Some(to) => self.pass_on(TransitPacket { to, ..one }),
-                None => self.dropped(Some(one.from), Reason::Astray, 1),
+                None => self.dropped(Some(one.from), Reason::Misrouted, 1),
             }
         }
     }
@@ -112,12 +112,12 @@ impl Mesh {
             let kind = packet.get_u8();
             let permits = |ip: &Ip| match ip {
                 ip if !neighbour.allows_source(ip.source) => Err(Reason::Spoofed),
-                ip if self.own.get(ip.destination).is_none() => Err(Reason::Astray),
+                ip if self.own.get(ip.destination).is_none() => Err(Reason::Misrouted),
                 _ => Ok(()),
             };
             match self.gro_buffer.push(kind, packet, permits, sink) {
                 Ok(()) => neighbour.received.count(length - 1),
-                Err((Reason::Astray, packet)) => {
+                Err((Reason::Misrouted, packet)) => {
                     neighbour.received.count(length - 1);
                     onward.push(TransitPacket {
                         from,

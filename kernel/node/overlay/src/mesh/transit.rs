@@ -31,7 +31,7 @@ impl Mesh {
         let Some(ip) = Ip::of(&packet) else { return };
         // Ends loops between nodes.
         if !expire_hop(&mut packet, &ip) {
-            return self.dropped(Some(from), Reason::Astray, 1);
+            return self.dropped(Some(from), Reason::Misrouted, 1);
         }
         let offload = Offload {
             unfinished: kind == CHECKSUM_PARTIAL,

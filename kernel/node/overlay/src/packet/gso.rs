@@ -99,24 +99,24 @@ fn segments(packet: &mut [u8], ip: &Ip, headers: usize, size: usize, mut lay: im
     let last = payload.len().saturating_sub(1) / size;
     let checksum = ip.header + ip.checksum_at();
     let mut at = 0u32;
-    let mut said = usize::MAX;
+    let mut stated = usize::MAX;
     for (number, part) in payload.chunks(size).enumerate() {
         let transport = headers - ip.header + part.len();
         if numbered {
             let id = id.wrapping_add(u16::try_from(number).unwrap_or_default());
             header[4..6].copy_from_slice(&id.to_be_bytes());
         }
-        if numbered || said != part.len() {
+        if numbered || stated != part.len() {
             set_length(header, ip.header, headers + part.len());
         }
-        if said != part.len() {
+        if stated != part.len() {
             let sum = checksum::folded(ip.pseudo_header(transport));
             header[checksum..checksum + 2].copy_from_slice(&sum.to_be_bytes());
             if !tcp {
                 let length = u16::try_from(transport).unwrap_or(u16::MAX);
                 header[ip.header + 4..ip.header + 6].copy_from_slice(&length.to_be_bytes());
             }
-            said = part.len();
+            stated = part.len();
         }
         if tcp {
             header[ip.header + 4..ip.header + 8].copy_from_slice(&sequence.wrapping_add(at).to_be_bytes());

@@ -87,10 +87,10 @@ mod tests {
         packet[39] = 2;
         let ip = Ip::of(&packet).unwrap();
         let answer = too_large(&packet, &ip, 1300);
-        let said = Ip::of(&answer).unwrap();
-        assert_eq!((said.source, said.destination), (ip.destination, ip.source));
+        let stated = Ip::of(&answer).unwrap();
+        assert_eq!((stated.source, stated.destination), (ip.destination, ip.source));
         assert_eq!(
-            checksum::folded(said.pseudo_header(answer.len() - 40) + checksum::sum(&answer[40..])),
+            checksum::folded(stated.pseudo_header(answer.len() - 40) + checksum::sum(&answer[40..])),
             0xffff
         );
         assert_eq!(

@@ -25,8 +25,8 @@ pub(crate) fn lower_mss(packet: &mut [u8], ip: &Ip, finished: bool, room: usize)
         return;
     };
     let most = u16::try_from(room.saturating_sub(ip.header + HEADER)).unwrap_or(u16::MAX);
-    let said = u16::from_be_bytes([packet[at], packet[at + 1]]);
-    if said <= most || (finished && !has_valid_checksum(packet, ip)) {
+    let stated = u16::from_be_bytes([packet[at], packet[at + 1]]);
+    if stated <= most || (finished && !has_valid_checksum(packet, ip)) {
         return;
     }
     packet[at..at + 2].copy_from_slice(&most.to_be_bytes());

@@ -93,9 +93,9 @@ pub(crate) fn finished(datagram: &[u8]) -> Vec<u8> {
     let ip = Ip::of(&packet).unwrap();
     if datagram[0] == CHECKSUM_PARTIAL {
         let at = ip.header + ip.checksum_at();
-        let said = u16::from_be_bytes([packet[at], packet[at + 1]]);
+        let stated = u16::from_be_bytes([packet[at], packet[at + 1]]);
         let sum = super::checksum::folded(ip.pseudo_header(packet.len() - ip.header));
-        assert_eq!(said, sum, "the checksum is that of the pseudo header");
+        assert_eq!(stated, sum, "the checksum is that of the pseudo header");
         finish(&mut packet, &ip);
     }
     packet

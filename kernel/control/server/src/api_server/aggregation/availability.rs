@@ -63,7 +63,10 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
     let mut changes = api
         .replica
         .watch_only(api.replica.snapshot().revision(), resources.into())?;
-    let (mut leadership, mut retry) = (api.replica.leadership(), FIRST_RETRY);
+    let (mut leadership, mut retry) = (
+        api.replica.leadership(),
+        sampan_backoff::Backoff::new(FIRST_RETRY, PERIOD),
+    );
     loop {
         let object = api
             .replica
@@ -91,14 +94,16 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
         } else {
             deleted.forget_removed(&api.replica.snapshot());
         }
-        let delay = if is_done { PERIOD } else { retry };
-        retry = if is_done { FIRST_RETRY } else { PERIOD.min(retry * 2) };
+        if is_done {
+            retry.reset();
+        }
+        let delay = if is_done { PERIOD } else { retry.failed() };
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
             Ok(()) = leadership.changed() => {}
             changed = next_change(&mut changes, key, &spec, deleted) => {
                 changed?;
-                retry = FIRST_RETRY;
+                retry.reset();
             }
         }
     }

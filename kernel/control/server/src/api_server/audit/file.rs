@@ -98,7 +98,7 @@ impl Drop for AuditLog {
 }
 
 fn count_lost() {
-    metrics::count("sampan_audit_events_lost_total", &[], 1.0);
+    metrics::count("sampan_audit_events_lost_total", &[], 1);
 }
 
 fn open(path: &Path) -> io::Result<File> {

@@ -52,7 +52,7 @@ impl FlowControl {
         if !lasts {
             let rejected = |reason: &str| {
                 let labels = [("priority_level", schema.level_name()), ("reason", reason)];
-                metrics::count("sampan_rejected_requests_total", &labels, 1.0);
+                metrics::count("sampan_rejected_requests_total", &labels, 1);
                 ApiError::new(Reason::TooManyRequests, "Too many requests, please try again later.")
             };
             let taken = self.levels.take(&schema.level_uid, || schema.flow(who, &action));

@@ -2,7 +2,7 @@
 //! cluster's ranges. The rules are those of Kubernetes:
 //! <https://kubernetes.io/docs/concepts/services-networking/dual-stack/#services>.
 use super::ranges::ServiceRanges;
-use sampan_api::{ApiError, Cause, ranges};
+use sampan_api::{ApiError, Cause};
 use sampan_state::Snapshot;
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
@@ -144,7 +144,7 @@ impl Reading<'_> {
                 Ok(address) if self.ranges.contains(address) => found.push(address),
                 parsed => {
                     let is_v6 = parsed.is_ok_and(|address| address.is_ipv6());
-                    let all = self.ranges.of_family(is_v6).map(ranges::text);
+                    let all = self.ranges.of_family(is_v6);
                     let message = match all {
                         Some(range) => {
                             format!("\"{text}\" is not an address in {range}: leave it out to get a free one")

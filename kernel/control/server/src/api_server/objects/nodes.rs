@@ -104,7 +104,7 @@ fn lacks_time(taint: &Value) -> bool {
 /// Returns the first overlap between a range and one of a machine's, as text.
 fn clash(range: DualStackRange, machine: &Object) -> Option<(String, String)> {
     let (one, other) = range.clash(pod_range::range_of(machine)?)?;
-    Some((sampan_api::ranges::text(one), sampan_api::ranges::text(other)))
+    Some((one.to_string(), other.to_string()))
 }
 
 #[cfg(test)]

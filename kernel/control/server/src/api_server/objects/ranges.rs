@@ -2,7 +2,7 @@
 use sampan_api::{
     ApiError, Reason, Selection,
     dual_stack::DualStackRange,
-    ranges::{self, Range},
+    ranges::{self, IpNet},
 };
 use sampan_state::{Snapshot, claims::Claim};
 use serde::Deserialize;
@@ -57,22 +57,20 @@ pub fn daemon_ports(state: &Snapshot) -> BTreeSet<Claim> {
 }
 
 /// Returns the number of addresses in a range.
-fn size((address, prefix): Range) -> u32 {
-    let bits = if address.is_ipv4() { 32 } else { 128_u32 };
-    1_u32
-        .checked_shl(bits.saturating_sub(prefix.into()))
-        .unwrap_or(u32::MAX)
+fn size(range: IpNet) -> u32 {
+    let bits = range.max_prefix_len() - range.prefix_len();
+    1_u32.checked_shl(bits.into()).unwrap_or(u32::MAX)
 }
 
 /// Returns the offset of the first address assigned automatically. As in Kubernetes, lower ones are left for Services that
 /// name their address.
-fn first_given(range: Range) -> u32 {
+fn first_given(range: IpNet) -> u32 {
     let size = size(range);
     (size / 16).clamp(16, 256).min(size / 2).max(1)
 }
 
-fn at((base, _): Range, offset: u32) -> IpAddr {
-    match base {
+fn at(range: IpNet, offset: u32) -> IpAddr {
+    match range.addr() {
         IpAddr::V4(base) => Ipv4Addr::from(u32::from(base) + offset).into(),
         IpAddr::V6(base) => Ipv6Addr::from(u128::from(base) + u128::from(offset)).into(),
     }
@@ -88,8 +86,8 @@ impl ServiceRanges {
     }
 
     /// Returns the range of an IP family.
-    pub fn of_family(&self, is_v6: bool) -> Option<Range> {
-        self.addresses.iter().find(|(base, _)| base.is_ipv6() == is_v6)
+    pub fn of_family(&self, is_v6: bool) -> Option<IpNet> {
+        self.addresses.iter().find(|range| range.addr().is_ipv6() == is_v6)
     }
 
     /// Returns whether a Service may have this address.
@@ -98,21 +96,19 @@ impl ServiceRanges {
             return false;
         };
         // Neither the first address of the range nor the last.
-        let within = ranges::base((address, range.1)) == range.0;
-        within && address != range.0 && address != at(range, size(range) - 1)
+        range.contains(&address) && address != range.network() && address != range.broadcast()
     }
 
     /// Chooses a free address.
     ///
     /// # Errors
     /// `Forbidden` if none is free.
-    pub fn free_address(&self, range: Range, state: &Snapshot) -> Result<IpAddr, ApiError> {
+    pub fn free_address(&self, range: IpNet, state: &Snapshot) -> Result<IpAddr, ApiError> {
         let (first, end) = (first_given(range), size(range) - 1);
         let free = |offset: &u32| state.holder(&Claim::Address(at(range, *offset))).is_none();
         let drawn = (0..RANDOM_ATTEMPTS).map(|_| rand::random_range(first..end)).find(free);
         let found = drawn.or_else(|| (first..end).chain(1..first).find(free));
         let none = || {
-            let range = ranges::text(range);
             ApiError::new(
                 Reason::Forbidden,
                 format!("no address is free in {range}: delete Services that are not needed"),

@@ -4,7 +4,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::validate::is_name;
 use serde_json::Value;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Returns whether a value has a format, or the format is not about values of its type.
 pub fn accepts(format: &str, value: &Value) -> bool {
@@ -19,7 +19,7 @@ pub fn accepts(format: &str, value: &Value) -> bool {
         "hostname" => is_host_name(text),
         "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
-        "cidr" => is_cidr(text),
+        "cidr" => sampan_api::ranges::any(text).is_some(),
         "mac" => is_mac(text),
         "uuid" => is_uuid(text, None),
         "uuid3" => is_uuid(text, Some(b'3')),
@@ -67,19 +67,6 @@ fn is_host_name(text: &str) -> bool {
         (1..=63).contains(&label.len()) && has_inner_dashes && label.chars().all(|c| c.is_alphanumeric() || c == '-')
     };
     text.len() <= 255 && text.split('.').all(is_label)
-}
-
-fn is_cidr(text: &str) -> bool {
-    let Some((address, bits)) = text.split_once('/') else {
-        return false;
-    };
-    match (
-        address.parse::<IpAddr>(),
-        digit_count(bits).and(bits.parse::<u8>().ok()),
-    ) {
-        (Ok(address), Some(bits)) => bits <= if address.is_ipv4() { 32 } else { 128 },
-        _ => false,
-    }
 }
 
 fn is_mac(text: &str) -> bool {

@@ -97,9 +97,7 @@ impl WorkQueue {
     fn retry_delay(&mut self, key: &Key) -> Duration {
         let failures = self.failures.entry(key.clone()).or_default();
         *failures += 1;
-        MIN_RETRY_DELAY
-            .saturating_mul(1 << (*failures - 1).min(13))
-            .min(MAX_RETRY_DELAY)
+        sampan_backoff::delay(MIN_RETRY_DELAY, MAX_RETRY_DELAY, *failures - 1)
     }
 
     /// Holds a key back until its object changes.

@@ -1,9 +1,9 @@
 //! Files of the log's segments. Zeros fill them ahead of their use, so that the sync of a record touches no metadata.
-use crate::replica::dir_sync;
+use sampan_atomic_file::Fsync;
 use std::{
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::Path,
 };
 
@@ -30,18 +30,11 @@ pub fn is_full(error: &io::Error) -> bool {
 /// # Errors
 /// If the disk is full, nothing has changed.
 pub fn create(path: &Path, content: &[u8], more: u64) -> io::Result<(File, u64)> {
-    let aside = path.with_extension(UNFINISHED);
-    let make = || {
-        let mut options = OpenOptions::new();
-        let options = options.read(true).write(true).create(true).truncate(true).mode(0o600);
-        let file = options.open(&aside)?;
-        file.write_all_at(content, 0)?;
-        let end = content.len() as u64;
-        let zeroed = extend(&file, end, end + more)?;
-        dir_sync::rename(&aside, path)?;
-        Ok((file, zeroed))
-    };
-    make().inspect_err(|_| drop(std::fs::remove_file(&aside)))
+    let file = sampan_atomic_file::create(&path.with_extension(UNFINISHED))?;
+    file.as_file().write_all_at(content, 0)?;
+    let end = content.len() as u64;
+    let zeroed = extend(file.as_file(), end, end + more)?;
+    Ok((sampan_atomic_file::commit(file, path, Fsync::Directory)?, zeroed))
 }
 
 /// Writes a file's content, as it was just read, to disk once more. A read after a failed sync may show data that is only in
@@ -64,7 +57,7 @@ pub fn rewrite(path: &Path, content: &[u8], reserve: u64) -> io::Result<(File, u
         zeroed => zeroed?,
     };
     // An earlier process may have ended between the rename of this file and its sync.
-    path.parent().map_or(Ok(()), dir_sync::sync_dir)?;
+    path.parent().map_or(Ok(()), sampan_atomic_file::sync_dir)?;
     Ok((file, zeroed))
 }
 

@@ -1,5 +1,5 @@
 //! Reads the use of network and disk by the node and its pods, and their pressure.
-use crate::{agent::Node, pod::storage::disk_usage, runtime};
+use crate::{node::Node, pod::storage::disk_usage, runtime};
 use sampan_api::rpc;
 use std::fs;
 

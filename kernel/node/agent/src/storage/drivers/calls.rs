@@ -8,13 +8,17 @@ use sampan_sandbox::{
 };
 use std::sync::Arc;
 
+/// Why a plugin cannot be loaded. Each call of the driver fails with it.
+#[derive(Clone)]
+pub(super) struct LoadFailure(pub(super) String);
+
 /// The driver of one volume.
 #[derive(Clone)]
 pub struct Driver {
     pub volume: Volume,
     pub slot: String,
     /// The active plugin, and then the last good one; each loaded, or with the reason why not.
-    pub(super) plugins: Vec<(Plugin, Result<Arc<Loaded>, String>)>,
+    pub(super) plugins: Vec<(Plugin, Result<Arc<Loaded>, LoadFailure>)>,
     pub(super) shadow: Option<Plugin>,
     drivers: Arc<Drivers>,
     /// Set for a comparison: the node's facts that all its calls use. A comparison emits no events.
@@ -164,7 +168,7 @@ impl Driver {
         };
         let mut failure = None;
         for (plugin, loaded) in &self.plugins {
-            let loaded = loaded.clone().map_err(StorageError::Driver);
+            let loaded = loaded.clone().map_err(|LoadFailure(why)| StorageError::Driver(why));
             match loaded.and_then(|loaded| ask(plugin, &loaded, &request)) {
                 Err(StorageError::Driver(why)) => {
                     if self.trial.is_none() {

@@ -123,19 +123,22 @@ pub struct Zone {
     serial: u32,
 }
 
+/// A domain that no zone can have.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster's domain \"{0}\" is invalid: expected a name like cluster.local")]
+pub struct InvalidDomain(String);
+
 impl Zone {
     /// Creates an empty zone.
     ///
     /// # Errors
-    /// If the domain is invalid, with the reason.
-    pub fn new(settings: ZoneSettings) -> Result<Self, String> {
+    /// If the domain is invalid.
+    pub fn new(settings: ZoneSettings) -> Result<Self, InvalidDomain> {
         let domain = settings.domain.trim_end_matches('.');
         let origin = Name::from_ascii(format!("{domain}."))
             .ok()
             .filter(|name| (1..=16).contains(&name.iter().len()) && name.len() <= 100)
-            .ok_or_else(|| {
-                format!("the cluster's domain \"{domain}\" is invalid: expected a name like cluster.local")
-            })?;
+            .ok_or_else(|| InvalidDomain(domain.to_owned()))?;
         Ok(Zone {
             settings,
             origin: origin.to_lowercase(),

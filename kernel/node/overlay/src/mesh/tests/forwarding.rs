@@ -35,7 +35,7 @@ fn packets_with_foreign_addresses_are_dropped() {
     packet[16..20].copy_from_slice(&[10, 99, 0, 1]);
     net.submit(1, Offload::default(), packet);
     net.seconds(1);
-    assert_eq!(net.status(1, 2).drops.of(Reason::Astray), 1);
+    assert_eq!(net.status(1, 2).drops.of(Reason::Misrouted), 1);
     assert!(net.joined(1, 2), "they stay peers");
 }
 
@@ -94,7 +94,7 @@ fn a_hub_forwards_packets() {
     net.seconds(11);
     net.submit(1, Offload::default(), packet);
     net.seconds(1);
-    assert_eq!(net.status(1, 2).drops.of(Reason::Astray), 2);
+    assert_eq!(net.status(1, 2).drops.of(Reason::Misrouted), 2);
 }
 
 #[test]

@@ -269,9 +269,9 @@ impl Queue {
         let Some(waiting) = self.pods.get_mut(&id) else {
             return now;
         };
-        let pause = MIN_RETRY_DELAY.saturating_mul(1 << waiting.attempts.min(4));
+        let pause = sampan_backoff::delay(MIN_RETRY_DELAY, MAX_RETRY_DELAY, waiting.attempts);
         waiting.attempts += 1;
-        now + pause.min(MAX_RETRY_DELAY)
+        now + pause
     }
 
     /// Removes a pod from the set of its current state, and gives it another state.

@@ -1,29 +1,16 @@
 //! Chooses the pod to evict, in the kubelet's order: pods that use more than they request, then by lowest priority, then by
 //! largest excess.
-use super::thresholds::{Shortage, Signal};
 use crate::{
-    agent::Node,
+    node::Node,
     pod::storage,
+    pressure::{Shortage, Signal, is_critical, priority},
     reconcile::{Desired, Role},
 };
-use k8s_openapi::api::core::v1::Pod;
 use std::cmp::Reverse;
-
-/// Priority of `system-cluster-critical`.
-const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 
 /// Pods with less on disk are not evicted: if something else has filled the disk, their end would free nothing.
 const MIN_BYTES: u64 = 1 << 20;
 const MIN_INODES: u64 = 200;
-
-fn priority(pod: &Pod) -> i32 {
-    pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0)
-}
-
-/// Returns whether a pod is exempt from pressure.
-pub fn is_critical(pod: &Pod) -> bool {
-    priority(pod) >= CRITICAL_PRIORITY
-}
 
 /// Returns the uid of the pod to evict, and the message for it. Blocks.
 pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Option<(String, String)> {
@@ -89,6 +76,7 @@ fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pressure::CRITICAL_PRIORITY;
     use serde_json::json;
     use std::sync::Arc;
 

@@ -1,8 +1,12 @@
 //! The control plane's objects that network plugins watch.
+pub mod endpoints;
+
 use sampan_api::{Key, Object};
 use sampan_client::WatchEvent;
 use sampan_sandbox::network::{self as contract, Delta};
 use std::collections::{BTreeMap, HashMap};
+
+pub const NETWORK_POLICIES: &str = "networkpolicies.networking.k8s.io";
 
 /// A change of an object, which is None if it was deleted.
 #[derive(Debug)]

@@ -1,5 +1,5 @@
 //! Fetches the ConfigMaps and Secrets that pods use, and caches them for when the control plane is unreachable.
-use super::node::Node;
+use super::Node;
 use crate::{
     pod::{Sources, sources::SourceNames},
     reconcile::{Desired, Millis},
@@ -39,7 +39,7 @@ impl ObjectCache {
     }
 
     /// Stores an object unless a newer version is there, or removes it.
-    pub(super) fn set(&self, key: Key, object: Option<&Object>, now: Millis) {
+    pub fn set(&self, key: Key, object: Option<&Object>, now: Millis) {
         let mut known = self.0.lock();
         let Some(object) = object else {
             known.remove(&key);

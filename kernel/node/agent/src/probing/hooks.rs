@@ -1,15 +1,25 @@
 //! Runs the lifecycle hooks of containers: a command, an HTTP request or a pause.
-use crate::{
-    probing::{http, no_port, run_command},
-    reconcile::port_number,
-    runtime::ShimClient,
-};
+use super::{ProbeError, http, no_port, run_command};
+use crate::{reconcile::port_number, runtime::ShimClient};
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// Longest time that a hook may take. Its container may end before, and the hook with it.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Why a hook failed.
+#[derive(Debug, thiserror::Error)]
+pub enum HookError {
+    #[error("missing handler: expected exec, httpGet or sleep")]
+    NoHandler,
+    #[error("the command exited with {}: {}", .0.exit_code, .0.output)]
+    Exited(sampan_shim::ExecResult),
+    #[error("no answer")]
+    Timeout,
+    #[error(transparent)]
+    Action(#[from] ProbeError),
+}
 
 /// Runs a hook. `address` is the pod's; `shim` runs commands in its containers.
 ///
@@ -20,27 +30,24 @@ pub async fn run(
     container: &Container,
     address: &str,
     shim: Option<&ShimClient>,
-) -> Result<(), String> {
+) -> Result<(), HookError> {
     if let Some(action) = &handler.exec {
         let args = action.command.clone().unwrap_or_default();
         let result = run_command(&container.name, args, shim, HOOK_TIMEOUT).await?;
         return match result.filter(|result| result.exit_code != 0) {
             None => Ok(()),
-            Some(failed) => Err(format!(
-                "the command exited with {}: {}",
-                failed.exit_code, failed.output
-            )),
+            Some(failed) => Err(HookError::Exited(failed)),
         };
     }
     if let Some(action) = &handler.http_get {
         let port = port_number(&action.port, container).ok_or_else(|| no_port(&action.port))?;
         // As in Kubernetes, any answer is a success.
         let answered = timeout(HOOK_TIMEOUT, http::request(action, port, address)).await;
-        answered.map_err(|_| "no answer".to_owned())??;
+        answered.map_err(|_| HookError::Timeout)??;
         return Ok(());
     }
     let Some(action) = &handler.sleep else {
-        return Err("missing handler: expected exec, httpGet or sleep".to_owned());
+        return Err(HookError::NoHandler);
     };
     sleep(Duration::from_secs(u64::try_from(action.seconds).unwrap_or(0))).await;
     Ok(())
@@ -55,7 +62,9 @@ mod tests {
 
     async fn hook(handler: Value) -> Result<(), String> {
         let container = serde_json::from_value(json!({"name": "c"})).unwrap();
-        run(&serde_json::from_value(handler).unwrap(), &container, "127.0.0.1", None).await
+        run(&serde_json::from_value(handler).unwrap(), &container, "127.0.0.1", None)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     #[tokio::test]

@@ -1,10 +1,10 @@
 //! Records of pods, which outlive the agent: the object with its last status.
 use k8s_openapi::api::core::v1::Pod;
+use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
     io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{
         atomic::{AtomicU64, Ordering},
@@ -32,7 +32,7 @@ impl PodRecord {
     /// # Errors
     /// If writing fails, or the directory does not exist.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
-        fs::rename(self.write_aside(dir)?, dir.join("record.json"))
+        sampan_atomic_file::commit(self.write_temporary(dir)?, &dir.join("record.json"), Fsync::Nothing).map(drop)
     }
 
     /// Writes the record unless there already is one.
@@ -40,28 +40,18 @@ impl PodRecord {
     /// # Errors
     /// As [`PodRecord::write`].
     pub fn write_first(&self, dir: &Path) -> io::Result<()> {
-        let aside = self.write_aside(dir)?;
-        let linked = fs::hard_link(&aside, dir.join("record.json"));
-        fs::remove_file(aside)?;
-        match linked {
+        match sampan_atomic_file::commit_new(self.write_temporary(dir)?, &dir.join("record.json"), Fsync::Nothing) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
             _ => Ok(()),
         }
     }
 
-    fn write_aside(&self, dir: &Path) -> io::Result<PathBuf> {
+    fn write_temporary(&self, dir: &Path) -> io::Result<NamedTempFile> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let aside = dir.join(format!("record.json.{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-        let mut options = fs::OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&aside)?;
-        let written = file.write_all(&serde_json::to_vec(self)?);
-        written.inspect_err(|_| drop(fs::remove_file(&aside)))?;
-        Ok(aside)
+        let name = format!("record.json.{}", NEXT.fetch_add(1, Ordering::Relaxed));
+        let file = sampan_atomic_file::create(&dir.join(name))?;
+        file.as_file().write_all(&serde_json::to_vec(self)?)?;
+        Ok(file)
     }
 
     /// Reads the record. Returns `None` if it is missing or invalid.

@@ -1,34 +1,40 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
-use super::{
-    cluster_bounds::ClusterBounds,
-    failures::{FailureReporter, PluginFailure},
-    informers::Informers,
-    ipam::Ipam,
-    isolation::Isolation,
-    listeners::Listeners,
-    machine_ports::MachinePorts,
-    objects::ObjectIndex,
-    peers::Peers,
-    persist::{NetworkPersister, ReservedPorts},
-    registry::{PluginKey, PluginRegistry},
-    slots::Slots,
-};
+mod activation;
+pub mod host_port_conflicts;
+
 use crate::{
-    host_network::{HostNetwork, LocalPod},
-    host_ports::{self, HostPortConflicts},
-    ingress::{filter_plugins::FilterPlugins, options::IngressOptions, ports::IngressPorts, server::IngressServer},
+    cluster_bounds::ClusterBounds,
+    host_network::HostNetwork,
+    host_ports,
+    ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer},
     listening::ListenerOwner,
+    local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
     node_ports::{HealthChecks, LoopbackPorts},
+    objects::ObjectIndex,
+    plugins::{
+        events::PluginEvent,
+        failures::{FailureReporter, PluginFailure},
+        filters::FilterPlugins,
+        informers::Informers,
+        ipam::Ipam,
+        isolation::Isolation,
+        listeners::Listeners,
+        machine_ports::MachinePorts,
+        peers::Peers,
+        persist::{NetworkPersister, ReservedPorts},
+        registry::PluginRegistry,
+        slots::Slots,
+    },
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
     waking::Waking,
 };
+use host_port_conflicts::HostPortConflicts;
 use sampan_api::{Key, plugin};
-use sampan_client::{BatchWriter, WatchEvent};
+use sampan_client::BatchWriter;
 use sampan_overlay::PeerStatus;
 use sampan_sandbox::{
-    Loaded,
     ingress::{EntryKey, HostName, IngressPlugin, Routing},
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range},
 };
@@ -53,18 +59,7 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An event for the network controller.
 pub enum ControllerEvent {
-    /// The objects of a resource have changed. The controller reconciles only between revisions: within one, a slot
-    /// may have no active plugin.
-    Revision {
-        resource: String,
-        events: Vec<WatchEvent>,
-    },
-    /// A requested plugin was loaded, or cannot be loaded.
-    Loaded {
-        name: String,
-        plugin_key: PluginKey,
-        result: Result<Box<Loaded>, String>,
-    },
+    Plugin(PluginEvent),
     /// A pod's interface exists. `ready` is notified when the plugins' plans for the pod are applied.
     PodUp {
         pod: LocalPod,
@@ -89,8 +84,6 @@ pub enum ControllerEvent {
     Listens(FrontendKey, SocketAddr),
     /// The machine's address has changed to this one.
     Moved(IpAddr),
-    /// A plugin has failed that another thread called.
-    Failed(PluginFailure),
     /// All existing pods are known. The sender is notified when the first datapath is applied.
     Adopted(oneshot::Sender<()>),
     /// The ingress must close for good. The sender is notified when its current requests are complete.
@@ -205,7 +198,7 @@ impl NetworkController {
 
     fn take(&mut self, input: ControllerEvent) {
         match input {
-            ControllerEvent::Revision { resource, events } => {
+            ControllerEvent::Plugin(PluginEvent::Revision { resource, events }) => {
                 let changes = events.into_iter().flat_map(|event| self.objects.take(&resource, event));
                 for change in changes.collect::<Vec<_>>() {
                     self.cluster_bounds.update(&change);
@@ -221,21 +214,21 @@ impl NetworkController {
                     self.resuming |= self.ingress_options.update(&change);
                 }
             }
-            ControllerEvent::Loaded {
+            ControllerEvent::Plugin(PluginEvent::Loaded {
                 name,
                 plugin_key,
                 result,
-            } => {
-                if let Err(why) = self.registry.finish_loading(plugin_key, result) {
+            }) => {
+                if let Err(error) = self.registry.finish_loading(plugin_key, result) {
                     let failure = PluginFailure {
                         plugin: name,
-                        why,
+                        why: error.to_string(),
                         given_up: true,
                     };
                     self.report_failure(&failure);
                 }
             }
-            ControllerEvent::Failed(failure) => self.failed(&failure),
+            ControllerEvent::Plugin(PluginEvent::Failed(failure)) => self.failed(&failure),
             ControllerEvent::PodUp { pod, ready } => {
                 self.waiting.extend(ready.map(|ready| (pod.clone(), ready)));
                 self.host_network.pod_up(pod);

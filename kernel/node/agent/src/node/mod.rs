@@ -1,5 +1,10 @@
 //! State that all parts of the agent share: configuration, clients, stores, and paths.
-use super::{objects::ObjectCache, pod_controller::AgentEvent, record::RecordWriter, view::PodViews};
+pub mod event;
+pub mod objects;
+pub mod record;
+pub mod view;
+
+use self::{event::AgentEvent, objects::ObjectCache, record::RecordWriter, view::PodViews};
 use crate::{
     apparmor::AppArmor,
     clock::Clock,
@@ -13,7 +18,7 @@ use crate::{
 use parking_lot::Mutex;
 use sampan_client::{BatchWriter, ControlPlane};
 use sampan_network::{
-    LocalPod, Network, NodeAddress,
+    ClaimError, LocalPod, Network, NodeAddress,
     dns::ClusterDns,
     host_ports,
     interfaces::{AddressPool, Addresses, Bandwidth, VethPair},
@@ -132,13 +137,10 @@ impl Node {
     ///
     /// # Errors
     /// If there are none for it.
-    pub async fn claim(&self, desired: &Desired) -> Result<Addresses, String> {
+    pub async fn claim(&self, desired: &Desired) -> Result<Addresses, ClaimError> {
         match &self.network {
             Some(network) => network.claim(ipam_pod(desired)).await,
-            None => {
-                let claimed = self.addresses.lock().claim(&desired.uid);
-                claimed.map_err(|error| error.to_string())
-            }
+            None => Ok(self.addresses.lock().claim(&desired.uid)?),
         }
     }
 
@@ -194,12 +196,12 @@ pub fn ipam_pod(desired: &Desired) -> ipam::Pod {
         let mut left = MAX_METADATA;
         let all = of.iter().flatten();
         let short = all.filter(|(name, value)| name.len() + value.len() <= MAX_METADATA_ENTRY);
-        let told = short.take_while(|(name, value)| {
+        let fitting = short.take_while(|(name, value)| {
             let rest = left.checked_sub(name.len() + value.len());
             left = rest.unwrap_or_default();
             rest.is_some()
         });
-        told.map(|(name, value)| (name.clone(), value.clone())).collect()
+        fitting.map(|(name, value)| (name.clone(), value.clone())).collect()
     };
     ipam::Pod {
         namespace: desired.namespace.clone(),
@@ -220,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_pod_as_much_is_told_as_can_be_remembered() {
+    fn metadata_for_the_plugin_is_bounded() {
         let mut pod = k8s_openapi::api::core::v1::Pod::default();
         let mut annotations = BTreeMap::from([
             ("a".to_owned(), "short".to_owned()),
@@ -228,14 +230,14 @@ mod tests {
         ]);
         pod.metadata.labels = Some(BTreeMap::from([("app".to_owned(), "web".to_owned())]));
         pod.metadata.annotations = Some(annotations.clone());
-        let told = |pod: &k8s_openapi::api::core::v1::Pod| ipam_pod(&Desired::new(Arc::new(pod.clone())));
-        let few = told(&pod);
+        let converted = |pod: &k8s_openapi::api::core::v1::Pod| ipam_pod(&Desired::new(Arc::new(pod.clone())));
+        let few = converted(&pod);
         assert_eq!(few.labels, [("app".to_owned(), "web".to_owned())]);
         assert_eq!(few.annotations, [("a".to_owned(), "short".to_owned())]);
 
         annotations.extend((0..1000).map(|number| (format!("c{number}"), "x".repeat(1000))));
         pod.metadata.annotations = Some(annotations);
-        let many = told(&pod).annotations;
+        let many = converted(&pod).annotations;
         let bytes: usize = many.iter().map(|(name, value)| name.len() + value.len()).sum();
         assert!((MAX_METADATA - 2000..=MAX_METADATA).contains(&bytes), "{bytes}");
     }

@@ -1,5 +1,6 @@
 //! Reports whether this node has switched to a plugin that was activated.
-use super::{controller::NetworkController, registry::PluginKey, slot::LoadedPlugin};
+use super::NetworkController;
+use crate::plugins::{registry::PluginKey, slot::LoadedPlugin};
 use sampan_api::{
     Key, Revision,
     plugin::{self, PluginSpec, World},

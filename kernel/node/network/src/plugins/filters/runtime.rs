@@ -26,13 +26,15 @@ impl FilterRuntime {
     ///
     /// # Errors
     /// If this machine cannot run filters.
-    pub fn new(compiler: Compiler, cache: PathBuf) -> Result<Self, String> {
+    pub fn new(compiler: Compiler, cache: PathBuf) -> Result<Self, FilterError> {
         let engine = WorkloadEngine::compiled_by(compiler, Some(cache), Pool::of(MAX_INSTANCES).sharing(MAX_MEMORY));
-        let engine = engine.map_err(|error| error.to_string())?;
+        let engine = engine.map_err(|error| FilterError::Invalid(error.to_string()))?;
         let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(4));
         let mut runtime = Builder::new_multi_thread();
         runtime.worker_threads(threads).thread_name("filters").enable_all();
-        let runtime = runtime.build().map_err(|error| error.to_string())?;
+        let runtime = runtime
+            .build()
+            .map_err(|error| FilterError::Invalid(error.to_string()))?;
         Ok(FilterRuntime {
             engine,
             runtime: Some(runtime),

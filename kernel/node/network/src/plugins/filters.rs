@@ -8,10 +8,10 @@
 //! Keeps the invariant I6 of `docs/ingress.md`.
 mod runtime;
 
-use super::{Body, Filters, Onward, failed_filter};
-use crate::plugins::{
+use super::registry::{self, PluginKey};
+use crate::{
+    ingress::{Body, Filters, Onward, failed_filter},
     objects::{ObjectChange, ObjectIndex},
-    registry::{self, PluginKey},
 };
 use futures::future::BoxFuture;
 use http::{Request, Response};
@@ -53,7 +53,7 @@ const FILTER_ANNOTATION: &str = "ingress.sampan.dev/filter";
 struct FilterSpec {
     plugin: String,
     uid: String,
-    make: PluginKey,
+    key: PluginKey,
     config: Value,
 }
 
@@ -65,7 +65,7 @@ struct ActiveFilter {
 
 /// The controller's side: the wanted filters.
 pub struct FilterPlugins {
-    known: Arc<FilterRegistry>,
+    filters: Arc<FilterRegistry>,
     wanted: watch::Sender<BTreeMap<String, FilterSpec>>,
     stale: bool,
     /// Ingresses whose missing filter was reported: the Ingress' uid, and the name of the filter.
@@ -92,18 +92,18 @@ impl FilterPlugins {
     /// Starts without filters. Must be called within a tokio runtime.
     pub fn new(plane: ControlPlane, writer: BatchWriter, compiler: Compiler, cache: PathBuf) -> Self {
         let (wanted, receiver) = watch::channel(BTreeMap::new());
-        let known = Arc::new(FilterRegistry {
+        let filters = Arc::new(FilterRegistry {
             by_slot: RwLock::default(),
             invalid: Mutex::default(),
             writer,
             reported_at: Mutex::default(),
         });
         let end = CancellationToken::new();
-        let machine = move || FilterRuntime::new(compiler.clone(), cache.clone());
-        let keep = keep(known.clone(), plane, machine, receiver);
-        tokio::spawn(end.clone().run_until_cancelled_owned(keep));
+        let start_runtime = move || FilterRuntime::new(compiler.clone(), cache.clone());
+        let task = keep_loaded(filters.clone(), plane, start_runtime, receiver);
+        tokio::spawn(end.clone().run_until_cancelled_owned(task));
         FilterPlugins {
-            known,
+            filters,
             wanted,
             stale: false,
             missed: HashSet::new(),
@@ -113,20 +113,20 @@ impl FilterPlugins {
 
     /// Returns the filters for the proxy.
     pub fn filters(&self) -> Arc<dyn Filters> {
-        Arc::new(self.known.clone())
+        Arc::new(self.filters.clone())
     }
 
     pub fn activation(&self, slot: &str, key: &PluginKey) -> Activation {
-        let is_it = |spec: &FilterSpec| spec.make == *key;
+        let has_key = |spec: &FilterSpec| spec.key == *key;
         if self
-            .known
+            .filters
             .by_slot
             .read()
             .get(slot)
-            .is_some_and(|active| is_it(&active.wanted))
+            .is_some_and(|active| has_key(&active.wanted))
         {
             Activation::Active
-        } else if self.known.invalid.lock().get(slot).is_some_and(is_it) {
+        } else if self.filters.invalid.lock().get(slot).is_some_and(has_key) {
             Activation::Failed
         } else {
             Activation::Pending
@@ -152,17 +152,17 @@ impl FilterPlugins {
             if wanted.contains_key(name) {
                 self.missed.remove(&missing);
             } else if self.missed.insert(missing) {
-                self.known.missing(key, ingress, name);
+                self.filters.missing(key, ingress, name);
             }
         }
         if !self.missed.is_empty() {
-            let there: HashSet<&str> = objects.of(INGRESSES).map(|(_, one)| &*one.metadata.uid).collect();
-            self.missed.retain(|(uid, _)| there.contains(&**uid));
+            let existing: HashSet<&str> = objects.of(INGRESSES).map(|(_, one)| &*one.metadata.uid).collect();
+            self.missed.retain(|(uid, _)| existing.contains(&**uid));
         }
         self.wanted.send_if_modified(|before| {
-            let other = *before != wanted;
+            let has_changed = *before != wanted;
             *before = wanted;
-            other
+            has_changed
         });
     }
 }
@@ -182,7 +182,7 @@ fn wanted((key, object): (&Key, &Object)) -> Option<(String, FilterSpec)> {
     let wanted = FilterSpec {
         plugin: key.name.to_string(),
         uid: object.metadata.uid.clone(),
-        make: PluginKey::of(&spec),
+        key: PluginKey::of(&spec),
         config: spec.config,
     };
     Some((spec.slot, wanted))
@@ -249,7 +249,7 @@ impl Filters for Arc<FilterRegistry> {
     ) -> Option<BoxFuture<'static, Response<Body>>> {
         let by_slot = self.by_slot.read();
         let active = by_slot.get(name)?;
-        let (filter, wanted, known) = (active.filter.clone(), active.wanted.clone(), self.clone());
+        let (filter, wanted, filters) = (active.filter.clone(), active.wanted.clone(), self.clone());
         Some(Box::pin(async move {
             match filter
                 .answer(request_target, request.map(Body::for_filter), onward)
@@ -257,7 +257,7 @@ impl Filters for Arc<FilterRegistry> {
             {
                 Ok(response) => response.map(Body::filtered),
                 Err(failed) => {
-                    known.failed(&wanted, &failed.to_string());
+                    filters.failed(&wanted, &failed.to_string());
                     failed_filter(&failed)
                 }
             }
@@ -266,57 +266,57 @@ impl Filters for Arc<FilterRegistry> {
 }
 
 /// Fetches, compiles and activates the wanted filters. While no server is reachable, the loaded ones continue.
-async fn keep(
-    known: Arc<FilterRegistry>,
+async fn keep_loaded(
+    filters: Arc<FilterRegistry>,
     plane: ControlPlane,
-    make: impl Fn() -> Result<FilterRuntime, String>,
+    start_runtime: impl Fn() -> Result<FilterRuntime, FilterError>,
     mut wanted: watch::Receiver<BTreeMap<String, FilterSpec>>,
 ) {
-    let mut machine = None;
+    let mut runtime = None;
     loop {
         let all = wanted.borrow_and_update().clone();
-        known.by_slot.write().retain(|slot, _| all.contains_key(slot));
-        known.invalid.lock().retain(|slot, was| all.get(slot) == Some(was));
-        let mut away = false;
+        filters.by_slot.write().retain(|slot, _| all.contains_key(slot));
+        filters.invalid.lock().retain(|slot, was| all.get(slot) == Some(was));
+        let mut must_retry = false;
         for (slot, wanted) in &all {
-            let is_here = known
+            let is_active = filters
                 .by_slot
                 .read()
                 .get(slot)
                 .is_some_and(|active| active.wanted == *wanted);
-            if is_here || known.invalid.lock().contains_key(slot) {
+            if is_active || filters.invalid.lock().contains_key(slot) {
                 continue;
             }
-            match instantiate(&mut machine, &plane, &make, wanted).await {
+            match instantiate(&mut runtime, &plane, &start_runtime, wanted).await {
                 Ok(filter) => {
                     tracing::info!(
                         slot,
                         plugin = wanted.plugin,
-                        digest = wanted.make.digest,
+                        digest = wanted.key.digest,
                         "activated a filter"
                     );
                     let active = ActiveFilter {
                         wanted: wanted.clone(),
                         filter: Arc::new(filter),
                     };
-                    known.by_slot.write().insert(slot.clone(), active);
+                    filters.by_slot.write().insert(slot.clone(), active);
                 }
                 Err(FilterError::Unavailable(why)) => {
                     tracing::debug!(slot, why, "cannot load a filter now");
-                    away = true;
+                    must_retry = true;
                 }
                 Err(FilterError::Invalid(why)) => {
-                    let stays = if known.by_slot.read().contains_key(slot) {
+                    let consequence = if filters.by_slot.read().contains_key(slot) {
                         "the previous one remains active on this node"
                     } else {
                         "this node answers requests of Ingresses that name it with 503"
                     };
-                    known.failed(wanted, &format!("cannot run the filter: {why}; {stays}"));
-                    known.invalid.lock().insert(slot.clone(), wanted.clone());
+                    filters.failed(wanted, &format!("cannot run the filter: {why}; {consequence}"));
+                    filters.invalid.lock().insert(slot.clone(), wanted.clone());
                 }
             }
         }
-        let changed = if away {
+        let changed = if must_retry {
             tokio::time::timeout(FETCH_RETRY_DELAY, wanted.changed())
                 .await
                 .unwrap_or(Ok(()))
@@ -330,22 +330,22 @@ async fn keep(
 }
 
 async fn instantiate(
-    machine: &mut Option<FilterRuntime>,
+    runtime: &mut Option<FilterRuntime>,
     plane: &ControlPlane,
-    make: impl Fn() -> Result<FilterRuntime, String>,
+    start_runtime: impl Fn() -> Result<FilterRuntime, FilterError>,
     wanted: &FilterSpec,
 ) -> Result<Filter, FilterError> {
-    let bytes = registry::fetch(plane, &wanted.make).await;
+    let bytes = registry::fetch(plane, &wanted.key).await;
     let bytes = bytes.map_err(|error| FilterError::Unavailable(error.to_string()))?;
-    let digest = &wanted.make.digest;
+    let digest = &wanted.key.digest;
     if digest_of(&bytes) != *digest {
         return Err(FilterError::Unavailable(format!(
             "the received bytes do not have the digest {digest}"
         )));
     }
-    let machine = match machine {
-        Some(machine) => machine,
-        none => none.insert(make().map_err(FilterError::Invalid)?),
+    let runtime = match runtime {
+        Some(runtime) => runtime,
+        none => none.insert(start_runtime()?),
     };
-    machine.load(bytes, wanted.config.clone()).await
+    runtime.load(bytes, wanted.config.clone()).await
 }

@@ -7,18 +7,21 @@ mod difference;
 
 pub use difference::{Change, ChangedEntry, PlanDifference, TableCounts};
 
-use super::{
+use crate::{
     cluster_bounds::ClusterBounds,
     controller::{ControllerEvent, NetworkController},
-    informers,
     objects::{ObjectChange, ObjectIndex},
-    peers::Peers,
-    registry::{self, LoadError, PluginKey},
-    slot::{self, Slot},
-    slots::Slots,
+    plugins::{
+        informers,
+        peers::Peers,
+        registry::{self, LoadError, PluginKey},
+        slot::{self, Slot},
+        slots::Slots,
+    },
 };
 use difference::ComparableWorld;
 use sampan_api::{
+    ApiError,
     plugin::{PluginSpec, World},
     rpc,
 };
@@ -34,7 +37,10 @@ use std::{
     sync::{Arc, mpsc::Sender},
     time::{Duration, Instant},
 };
-use tokio::sync::{Semaphore, oneshot};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    task::spawn_blocking,
+};
 
 /// The result of a comparison.
 #[derive(Debug)]
@@ -42,9 +48,40 @@ pub struct PluginComparison {
     /// Name of the plugin that is active in the slot on this node.
     pub decides: Option<String>,
     /// The difference, or why the plugin would change nothing: it fails, or its plan is refused.
-    pub outcome: Result<PlanDifference, String>,
+    pub outcome: Result<PlanDifference, PluginRejected>,
     /// Time that the plan took.
     pub took: Duration,
+}
+
+/// Why a plugin would change nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum PluginRejected {
+    /// It cannot be loaded.
+    #[error("{0}")]
+    Invalid(String),
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+/// Why this node cannot compare a plugin.
+#[derive(Debug, thiserror::Error)]
+pub enum ComparisonError {
+    #[error("the node runs without root, so its pods have no network of their own")]
+    NoNetwork,
+    #[error("its network has stopped")]
+    Stopped,
+    #[error("nodes do not compare plugins of the world {0}")]
+    World(World),
+    #[error("it cannot fetch the plugin: {0}")]
+    Fetch(ApiError),
+    #[error("it cannot load the plugin now: {0}")]
+    Load(String),
+    #[error("it cannot list the {resource} that the plugin asks for: {why}")]
+    List { resource: String, why: String },
+    #[error("it has not received all {0} yet")]
+    NotSynced(&'static str),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
 }
 
 /// Compares plugins on this node; one at a time, since each takes a core and the memory of an instance.
@@ -65,7 +102,7 @@ struct ComparisonInputs<P: ComparableWorld> {
     /// Resources that the plugin watches, but this node does not follow.
     unknown: Vec<String>,
     taken: Vec<P::Table>,
-    stands: Tables<P::Entry>,
+    in_force: Tables<P::Entry>,
 }
 
 impl PluginComparer {
@@ -82,8 +119,8 @@ impl PluginComparer {
     ///
     /// # Errors
     /// Why the comparison is not possible.
-    pub async fn compare(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, String> {
-        let _turn = self.turns.acquire().await.map_err(|error| error.to_string())?;
+    pub async fn compare(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, ComparisonError> {
+        let _turn = self.turns.acquire().await.map_err(|_| ComparisonError::Stopped)?;
         match spec.world {
             World::Network => self.compare_in::<NetworkPlugin>(spec, most).await,
             World::Ingress => self.compare_in::<IngressPlugin>(spec, most).await,
@@ -93,64 +130,68 @@ impl PluginComparer {
             | World::Ipam
             | World::Storage
             | World::Admission
-            | World::Conversion => Err(format!("nodes do not compare plugins of the world {}", spec.world)),
+            | World::Conversion => Err(ComparisonError::World(spec.world)),
         }
     }
 
-    async fn compare_in<P: ComparableWorld>(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, String> {
-        let (make, slot) = (PluginKey::of(spec), spec.slot.clone());
-        let (decides, here) = self
+    async fn compare_in<P: ComparableWorld>(
+        &self,
+        spec: &PluginSpec,
+        most: usize,
+    ) -> Result<PluginComparison, ComparisonError> {
+        let (key, slot) = (PluginKey::of(spec), spec.slot.clone());
+        let (decides, cached) = self
             .inspect(move |controller| {
                 let decides = P::slots(controller).get(&slot).and_then(Slot::decides);
-                (decides.map(str::to_owned), controller.registry.loaded(&make))
+                (decides.map(str::to_owned), controller.registry.loaded(&key))
             })
             .await?;
-        let judged = |outcome, took| PluginComparison { decides, outcome, took };
-        let loaded = match here {
+        let comparison = |outcome, took| PluginComparison { decides, outcome, took };
+        let loaded = match cached {
             Some(loaded) => loaded,
             None => match self.load(spec).await? {
                 Ok(loaded) => loaded,
-                Err(why) => return Ok(judged(Err(why), Duration::ZERO)),
+                Err(why) => return Ok(comparison(Err(why), Duration::ZERO)),
             },
         };
-        let made = run_blocking(move || {
+        let instance = spawn_blocking(move || {
             let mut plugin = P::make(&loaded)?;
             let watches: BTreeSet<String> = plugin.watches()?.into_iter().collect();
             Ok::<_, CallError>((plugin, watches))
         });
-        let (plugin, watches) = match made.await? {
-            Ok(made) => made,
-            Err(error) => return Ok(judged(Err(error.to_string()), Duration::ZERO)),
+        let (plugin, watches) = match instance.await? {
+            Ok(instance) => instance,
+            Err(error) => return Ok(comparison(Err(error.into()), Duration::ZERO)),
         };
         let slot = spec.slot.clone();
-        let comparison_inputs = self
+        let inputs = self
             .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
-        let comparison_inputs = self.completed(comparison_inputs).await?;
-        let (outcome, took) = run_blocking(move || ask(plugin, &comparison_inputs, most)).await?;
-        Ok(judged(outcome.map_err(|error| error.to_string()), took))
+        let inputs = self.completed(inputs).await?;
+        let (outcome, took) = spawn_blocking(move || ask(plugin, &inputs, most)).await?;
+        Ok(comparison(outcome.map_err(PluginRejected::Call), took))
     }
 
     /// Runs a function on the network controller's state, once the plugins have handled all changes.
     pub(crate) async fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&NetworkController) -> T + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, ComparisonError> {
         let (answer, wait) = oneshot::channel();
         let look = Box::new(move |controller: &NetworkController| drop(answer.send(look(controller))));
         let _ = self.inputs.send(ControllerEvent::Inspection(look));
-        wait.await.map_err(|_| "its network has stopped".to_owned())
+        wait.await.map_err(|_| ComparisonError::Stopped)
     }
 
-    async fn load(&self, spec: &PluginSpec) -> Result<Result<Arc<Loaded>, String>, String> {
-        let make = PluginKey::of(spec);
-        let bytes = registry::fetch(&self.plane, &make).await;
-        let bytes = bytes.map_err(|error| format!("it cannot fetch the plugin: {error}"))?;
+    async fn load(&self, spec: &PluginSpec) -> Result<Result<Arc<Loaded>, PluginRejected>, ComparisonError> {
+        let key = PluginKey::of(spec);
+        let bytes = registry::fetch(&self.plane, &key).await;
+        let bytes = bytes.map_err(ComparisonError::Fetch)?;
         let (engine, config) = (self.engine.clone(), spec.config.clone());
-        match run_blocking(move || registry::load(&engine, &make, &bytes, &config)).await? {
+        match spawn_blocking(move || registry::load(&engine, &key, &bytes, &config)).await? {
             Ok(loaded) => Ok(Ok(Arc::new(loaded))),
-            Err(LoadError::Invalid(why)) => Ok(Err(why)),
-            Err(LoadError::Transient(why)) => Err(format!("it cannot load the plugin now: {why}")),
+            Err(LoadError::Invalid(why)) => Ok(Err(PluginRejected::Invalid(why))),
+            Err(LoadError::Transient(why)) => Err(ComparisonError::Load(why)),
         }
     }
 
@@ -158,9 +199,9 @@ impl PluginComparer {
     /// follow them.
     async fn completed<P: ComparableWorld>(
         &self,
-        mut comparison_inputs: ComparisonInputs<P>,
-    ) -> Result<ComparisonInputs<P>, String> {
-        for resource in std::mem::take(&mut comparison_inputs.unknown) {
+        mut inputs: ComparisonInputs<P>,
+    ) -> Result<ComparisonInputs<P>, ComparisonError> {
+        for resource in std::mem::take(&mut inputs.unknown) {
             let request = rpc::ListRequest {
                 selection: Some(rpc::Selection {
                     resource: resource.clone(),
@@ -168,29 +209,32 @@ impl PluginComparer {
                 }),
                 ..rpc::ListRequest::default()
             };
-            let failed = |why: String| format!("it cannot list the {resource} that the plugin asks for: {why}");
+            let failed = |why| ComparisonError::List {
+                resource: resource.clone(),
+                why,
+            };
             let answer = self.plane.objects().list(request).await;
             let answer = answer.map_err(|status| failed(status.message().to_owned()))?;
             let mut objects = ObjectIndex::default();
             for object in answer.into_inner().objects {
                 let object = object.object().map_err(|error| failed(error.to_string()))?;
                 for change in objects.take(&resource, ObjectEvent::Applied(Box::new(object))) {
-                    comparison_inputs.update(&change);
+                    inputs.update(&change);
                 }
             }
         }
-        Ok(comparison_inputs)
+        Ok(inputs)
     }
 }
 
 impl<P: ComparableWorld> ComparisonInputs<P> {
-    fn of(controller: &NetworkController, slot: &str, watches: &BTreeSet<String>) -> Result<Self, String> {
+    fn of(controller: &NetworkController, slot: &str, watches: &BTreeSet<String>) -> Result<Self, ComparisonError> {
         let objects = &controller.objects;
         if let Some(resource) = informers::DEFAULT_RESOURCES
             .iter()
             .find(|resource| !objects.is_synced(resource))
         {
-            return Err(format!("it has not received all {resource} yet"));
+            return Err(ComparisonError::NotSynced(resource));
         }
         let (known, unknown): (Vec<String>, Vec<String>) = watches
             .iter()
@@ -204,7 +248,7 @@ impl<P: ComparableWorld> ComparisonInputs<P> {
             known: objects.deltas(&known),
             unknown,
             taken: slots.taken(slot),
-            stands: slots.get(slot).map(|slot| slot.sum.clone()).unwrap_or_default(),
+            in_force: slots.get(slot).map(|slot| slot.sum.clone()).unwrap_or_default(),
         })
     }
 
@@ -217,28 +261,16 @@ impl<P: ComparableWorld> ComparisonInputs<P> {
 /// Lets a fresh plugin plan for all objects. Blocks.
 fn ask<P: ComparableWorld>(
     mut plugin: P,
-    comparison_inputs: &ComparisonInputs<P>,
+    inputs: &ComparisonInputs<P>,
     most: usize,
 ) -> (Result<PlanDifference, CallError>, Duration) {
-    if let Err(error) = slot::start(&mut plugin, &comparison_inputs.me, &comparison_inputs.taken) {
+    if let Err(error) = slot::start(&mut plugin, &inputs.me, &inputs.taken) {
         return (Err(error), Duration::ZERO);
     }
     let mut wanted = Tables::default();
     let asked = Instant::now();
-    let answer = plugin.plan(
-        &comparison_inputs.known,
-        P::bounds(&comparison_inputs.cluster_bounds),
-        &mut wanted,
-    );
+    let answer = plugin.plan(&inputs.known, P::bounds(&inputs.cluster_bounds), &mut wanted);
     let took = asked.elapsed();
-    let difference = answer
-        .map(|_| PlanDifference::between::<P>(&comparison_inputs.stands, &wanted, &comparison_inputs.peers, most));
+    let difference = answer.map(|_| PlanDifference::between::<P>(&inputs.in_force, &wanted, &inputs.peers, most));
     (difference, took)
-}
-
-/// Runs a function on a thread that may block.
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| error.to_string())
 }

@@ -1,7 +1,9 @@
 //! The difference between two sums of operations: the number of changed entries of each table, and the entries.
 use super::describe::{Describe, shown};
-use crate::plugins::{
-    cluster_bounds::ClusterBounds, controller::NetworkController, peers::Peers, planner::Planner, slots::Slots,
+use crate::{
+    cluster_bounds::ClusterBounds,
+    controller::NetworkController,
+    plugins::{peers::Peers, planner::Planner, slots::Slots},
 };
 use sampan_sandbox::{
     ingress::{self, IngressPlugin},

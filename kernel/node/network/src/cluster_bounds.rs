@@ -1,6 +1,5 @@
 //! The node's own knowledge of the cluster's addresses: the bounds that plans of plugins are checked against.
-use super::objects::ObjectChange;
-use crate::host_network::ranges_of;
+use crate::{host_network::ranges_of, objects::ObjectChange};
 use sampan_api::{Key, Object, dual_stack::DualStackRange, ranges};
 use sampan_sandbox::{
     ingress::{self, Secret},

@@ -1,5 +1,5 @@
 //! Frees disk space without harm to pods: images that can be pulled again, and old logs.
-use crate::{agent::Node, reconcile::Millis};
+use crate::{node::Node, reconcile::Millis};
 use sampan_container::{Digest, Image};
 use std::{
     collections::{HashMap, HashSet},

@@ -1,0 +1,123 @@
+//! Files that are written under a temporary name and then renamed, so that readers see the old or the new content.
+//!
+//! Temporary files have mode 0600, and are removed when they are dropped. A killed process leaves its temporary file
+//! behind, so callers choose a name that their next write reuses or their cleanup finds.
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+pub use tempfile::NamedTempFile;
+use tempfile::TempPath;
+
+/// The syncs of a commit, which decide what a power failure leaves. No sync is needed against a crash of the process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fsync {
+    /// The file may be empty or torn.
+    Nothing,
+    /// `fdatasync` before the rename: the old or the new content remains.
+    Data,
+    /// As `Data`, with `fsync`.
+    File,
+    /// The new content remains, if the caller has synced it.
+    Directory,
+    /// The new content remains.
+    FileAndDirectory,
+}
+
+/// Replaces the file at `path`, by way of `temporary`.
+///
+/// # Errors
+/// As [`commit`].
+pub fn write(path: &Path, temporary: &Path, content: &[u8], fsync: Fsync) -> io::Result<()> {
+    let file = create(temporary)?;
+    file.as_file().write_all(content)?;
+    commit(file, path, fsync).map(drop)
+}
+
+/// Creates a temporary file, or truncates the one that a killed process left.
+///
+/// # Errors
+/// I/O.
+pub fn create(temporary: &Path) -> io::Result<NamedTempFile> {
+    open(temporary, OpenOptions::new().create(true).truncate(true))
+}
+
+/// Creates a temporary file.
+///
+/// # Errors
+/// I/O, or if it exists.
+pub fn create_new(temporary: &Path) -> io::Result<NamedTempFile> {
+    open(temporary, OpenOptions::new().create_new(true))
+}
+
+/// Creates a temporary file whose name is `prefix` and random characters.
+///
+/// # Errors
+/// I/O.
+pub fn create_in(dir: &Path, prefix: &str) -> io::Result<NamedTempFile> {
+    tempfile::Builder::new().prefix(prefix).tempfile_in(dir)
+}
+
+fn open(path: &Path, options: &mut OpenOptions) -> io::Result<NamedTempFile> {
+    let file = options.read(true).write(true).mode(0o600).open(path)?;
+    Ok(NamedTempFile::from_parts(file, TempPath::try_from_path(path)?))
+}
+
+/// Renames a temporary file to `path`, and returns it, still open.
+///
+/// # Errors
+/// Of the kind `Other` if the file has its new name, but a power failure may undo that. After an error of any other kind
+/// the previous file remains.
+pub fn commit(file: NamedTempFile, path: &Path, fsync: Fsync) -> io::Result<File> {
+    with_syncs(file, path, fsync, |file| Ok(file.persist(path)?))
+}
+
+/// As [`commit`], but replaces no file.
+///
+/// # Errors
+/// As [`commit`]; of the kind `AlreadyExists` if `path` exists.
+pub fn commit_new(file: NamedTempFile, path: &Path, fsync: Fsync) -> io::Result<File> {
+    with_syncs(file, path, fsync, |file| Ok(file.persist_noclobber(path)?))
+}
+
+fn with_syncs(
+    file: NamedTempFile,
+    path: &Path,
+    fsync: Fsync,
+    rename: impl FnOnce(NamedTempFile) -> io::Result<File>,
+) -> io::Result<File> {
+    match fsync {
+        Fsync::Nothing | Fsync::Directory => {}
+        Fsync::Data => file.as_file().sync_data()?,
+        Fsync::File | Fsync::FileAndDirectory => file.as_file().sync_all()?,
+    }
+    let file = rename(file)?;
+    if matches!(fsync, Fsync::Directory | Fsync::FileAndDirectory) {
+        sync_name(path)?;
+    }
+    Ok(file)
+}
+
+/// Renames a synced file, and syncs its new directory.
+///
+/// # Errors
+/// As [`commit`].
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_name(to)
+}
+
+fn sync_name(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), sync_dir).map_err(io::Error::other)
+}
+
+/// Syncs the names in a directory. The empty path is the current directory.
+///
+/// # Errors
+/// I/O.
+pub fn sync_dir(dir: &Path) -> io::Result<()> {
+    let is_current = dir.as_os_str().is_empty();
+    File::open(if is_current { Path::new(".") } else { dir })?.sync_all()
+}

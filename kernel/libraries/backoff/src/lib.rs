@@ -1,0 +1,44 @@
+//! Exponential back-off: a delay that doubles after each failure, up to a limit.
+//!
+//! The crate reads no clock and draws no random number. Callers wait, and add jitter where many of them retry at once.
+use std::time::Duration;
+
+/// Returns `first`, doubled for each of the `earlier_failures`, and at most `max`.
+pub fn delay(first: Duration, max: Duration, earlier_failures: u32) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(earlier_failures)).min(max)
+}
+
+/// The back-off of one operation: it counts the failures in a row.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    first: Duration,
+    max: Duration,
+    failures: u32,
+}
+
+impl Backoff {
+    pub const fn new(first: Duration, max: Duration) -> Self {
+        Backoff {
+            first,
+            max,
+            failures: 0,
+        }
+    }
+
+    /// Returns the delay that follows the next failure.
+    pub fn delay(&self) -> Duration {
+        delay(self.first, self.max, self.failures)
+    }
+
+    /// Counts a failure, and returns the delay before the next attempt.
+    pub fn failed(&mut self) -> Duration {
+        let delay = self.delay();
+        self.failures = self.failures.saturating_add(1);
+        delay
+    }
+
+    /// Forgets the failures.
+    pub fn reset(&mut self) {
+        self.failures = 0;
+    }
+}

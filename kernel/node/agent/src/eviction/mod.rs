@@ -1,0 +1,100 @@
+//! Keeps the node from running out of memory, disk and process ids: measures them, sets the node's conditions, frees what
+//! no pod needs, and then evicts pods, one at a time.
+mod reclaim;
+mod victim;
+
+use crate::{
+    node::Node,
+    pressure::{Conditions, Shortage, Signal},
+    reconcile::{Desired, Millis, Report, Sandbox},
+};
+use reclaim::ImageCollector;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Interval at which images are collected without pressure.
+const IMAGE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Time that an unused image is kept without pressure.
+const MIN_IMAGE_AGE: Millis = 120_000;
+
+/// Longest wait for the end of an evicted pod before the next one is chosen, and the interval at which it is checked.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(30);
+const EVICTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+fn shortages(node: &Node) -> Vec<Shortage> {
+    node.config
+        .pressure
+        .thresholds
+        .shortages(|signal| signal.measure(&node.config.data))
+}
+
+/// Updates the node's conditions, and returns the current shortages.
+pub(crate) fn measure(node: &Node) -> Vec<Shortage> {
+    let shortages = shortages(node);
+    let transition = node
+        .config
+        .pressure
+        .transition_period
+        .as_millis()
+        .try_into()
+        .unwrap_or(Millis::MAX);
+    let update = |conditions: &mut Conditions| conditions.update(&shortages, transition, node.clock.now());
+    node.identity.pressure.send_if_modified(update);
+    shortages
+}
+
+/// Watches the node's resources, forever.
+pub(crate) async fn monitor(node: Arc<Node>) {
+    let mut images = ImageCollector::default();
+    let mut collected = Instant::now();
+    let is_of_disk = |shortage: &Shortage| shortage.signal.is_of_disk();
+    let lacks_disk = || shortages(&node).iter().any(is_of_disk);
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let mut found = measure(&node);
+        if found.iter().any(is_of_disk) {
+            images.collect(&node, 0, lacks_disk).await;
+            if lacks_disk() {
+                reclaim::logs(&node).await;
+            }
+            found = measure(&node);
+        } else if collected.elapsed() >= IMAGE_INTERVAL {
+            let space = || Signal::Space.measure(&node.config.data);
+            let is_full = || space().is_some_and(|space| node.config.pressure.collects_images(space));
+            images.collect(&node, MIN_IMAGE_AGE, is_full).await;
+            collected = Instant::now();
+        }
+        if !found.is_empty() {
+            evict_one(&node, found).await;
+        }
+    }
+}
+
+/// Evicts a pod if there is one whose end helps, and waits until its resources are free.
+async fn evict_one(node: &Arc<Node>, shortages: Vec<Shortage>) {
+    let pods = with_sandbox(node).await;
+    let choosing = node.clone();
+    let choose = move || {
+        shortages
+            .into_iter()
+            .find_map(|shortage| victim::choose(&choosing, &pods, shortage))
+    };
+    let Ok(Some((uid, message))) = tokio::task::spawn_blocking(choose).await else {
+        return;
+    };
+    tracing::warn!(uid, "evicting a pod: {message}");
+    node.report(&uid, Report::Evicted { message });
+    let deadline = Instant::now() + EVICTION_TIMEOUT;
+    while Instant::now() < deadline && with_sandbox(node).await.iter().any(|desired| desired.uid == uid) {
+        sleep(EVICTION_POLL_INTERVAL).await;
+    }
+}
+
+async fn with_sandbox(node: &Node) -> Vec<Desired> {
+    let mut pods = node.pods().await.unwrap_or_default();
+    pods.retain(|(_, actual)| matches!(actual.sandbox, Sandbox::Ready | Sandbox::Removing));
+    pods.into_iter().map(|(desired, _)| desired).collect()
+}

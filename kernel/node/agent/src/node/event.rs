@@ -1,0 +1,39 @@
+//! Events that the parts of the agent send to its main loop.
+use crate::{
+    reconcile::{Actual, Desired, Report, StopCause},
+    runtime::{self, ShimClient},
+};
+use sampan_api::Key;
+use sampan_client::WatchEvent;
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::sync::oneshot;
+
+pub enum AgentEvent {
+    /// A change of the pods that are bound to this node.
+    Change(WatchEvent),
+    Report {
+        uid: String,
+        report: Report,
+    },
+    /// The agent is connected to a pod's shim.
+    ShimConnected {
+        uid: String,
+        link: ShimClient,
+    },
+    /// An event of a pod's shim.
+    ShimEvent {
+        uid: String,
+        event: runtime::ShimEvent,
+    },
+    /// The uids of the node's pods that EndpointSlices list as ready.
+    Endpoints(Arc<BTreeSet<String>>),
+    /// A ConfigMap or Secret that pods name has changed.
+    SourceChanged(Key),
+    /// Reply with the state of all pods.
+    List(oneshot::Sender<Vec<(Desired, Actual)>>),
+    /// Stop all pods of the node.
+    Shutdown {
+        cause: StopCause,
+        done: oneshot::Sender<()>,
+    },
+}
