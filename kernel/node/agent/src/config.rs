@@ -3,7 +3,7 @@ use crate::{
     pressure::PressureConfig,
     reconcile::{Desired, Millis},
 };
-use sampan_api::dual_stack::ClusterRanges;
+use sampan_api::dual_stack::{ClusterRanges, RangeError};
 use sampan_network::{IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
@@ -146,7 +146,7 @@ impl AgentConfig {
         }
     }
 
-    pub(crate) fn cidr(&self) -> Result<PodCidr, String> {
+    pub(crate) fn cidr(&self) -> Result<PodCidr, RangeError> {
         self.pod_cidr.parse()
     }
 

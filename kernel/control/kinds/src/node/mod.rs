@@ -148,7 +148,7 @@ fn lacks_time(taint: &Value) -> bool {
 /// Returns the first overlap between a range and one of a machine's, as text.
 fn clash(range: DualStackRange, machine: &Object) -> Option<(String, String)> {
     let (one, other) = range.clash(dual_stack::of_machine(machine)?)?;
-    Some((sampan_api::ranges::text(one), sampan_api::ranges::text(other)))
+    Some((one.to_string(), other.to_string()))
 }
 
 fn node_status(node: &Value) -> String {

@@ -1,6 +1,6 @@
 //! The node's conditions `MemoryPressure`, `DiskPressure` and `PIDPressure`, and the pods that they keep from starting.
 use super::{
-    eviction::is_critical,
+    is_critical,
     thresholds::{Shortage, Signal},
 };
 use crate::reconcile::{Millis, WallTime, qos_class};
@@ -38,6 +38,11 @@ impl Condition {
         )
     }
 }
+
+/// A condition that keeps a pod from starting, and its message.
+#[derive(Debug, thiserror::Error)]
+#[error("the pod waits for the end of {0}: {1}")]
+pub(crate) struct UnderPressure(&'static str, String);
 
 /// The three conditions.
 #[derive(Clone, Debug)]
@@ -109,7 +114,7 @@ impl Conditions {
     ///
     /// # Errors
     /// The condition that the pod waits for.
-    pub(crate) fn admit(&self, pod: &Pod) -> Result<(), String> {
+    pub(crate) fn admit(&self, pod: &Pod) -> Result<(), UnderPressure> {
         let tolerates = |one: &Toleration| {
             let fields = [&one.key, &one.operator, &one.value, &one.effect].map(Option::as_deref);
             let toleration = tolerations::Toleration::parse(fields);
@@ -124,11 +129,7 @@ impl Conditions {
             .iter()
             .filter(|condition| condition.shortage.is_some() && !is_critical(pod));
         match holding.find(|condition| condition.signals != [Signal::Memory] || !bears_low_memory()) {
-            Some(condition) => Err(format!(
-                "the pod waits for the end of {}: {}",
-                condition.name,
-                condition.message()
-            )),
+            Some(condition) => Err(UnderPressure(condition.name, condition.message())),
             None => Ok(()),
         }
     }
