@@ -8,8 +8,8 @@ use sampan_api::{
 };
 use sampan_server::{
     BuiltinPlugin, Server, ServerConfig, StartError,
+    cluster_object::Build,
     enroll::{Enroll, Enrolled, enroll, enrolled},
-    features::Build,
 };
 use std::{
     net::SocketAddr,

@@ -10,11 +10,8 @@ use sampan_api::{
         plugins_client::PluginsClient,
     },
 };
-use sampan_server::{
-    BuiltinPlugin,
-    enroll::enrolled,
-    features::{self, Build, Feature},
-};
+use sampan_server::{BuiltinPlugin, cluster_object::Build, enroll::enrolled};
+use sampan_state::features::{self, Feature};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

@@ -1,7 +1,6 @@
 //! Description of a HorizontalPodAutoscaler.
 use super::page::Page;
 use sampan_kinds::horizontal_pod_autoscaler::columns::{Metric, metrics, reference};
-use sampan_kinds::horizontal_pod_autoscaler::columns::{Metric, metrics, reference};
 use sampan_manifests::doc::{Doc, list, number, plain, text};
 use serde_json::Value;
 

@@ -1,7 +1,6 @@
 //! The events of an object, oldest first.
 use super::page::Page;
 use sampan_kinds::event::{chronology, seen, source};
-use sampan_kinds::event::{chronology, seen, source};
 use sampan_manifests::doc::Doc;
 use sampan_printers::Moment;
 

@@ -5,7 +5,6 @@ use sampan_api::{
     quantity::{self, Resources, format_bytes, format_millis},
 };
 use sampan_kinds::node::roles;
-use sampan_kinds::node::roles;
 use sampan_manifests::doc::{Doc, entries, list, plain, text, texts};
 use sampan_printers::{Moment, age};
 use serde_json::Value;

@@ -4,11 +4,8 @@ use super::{
     template::{containers, tolerations, volumes},
 };
 use sampan_api::pod_model::qos::QosClass;
-use sampan_manifests::doc::{Doc, at, entries, list, text};
-use sampan_printers::{
-    Moment, age,
-    columns::{or_else, or_none},
-};
+use sampan_manifests::doc::{Doc, list, text};
+use sampan_printers::{Moment, age, columns::or_else};
 use serde_json::Value;
 
 pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {

@@ -1,7 +1,6 @@
 //! Descriptions of PriorityClasses and PodDisruptionBudgets.
 use super::page::Page;
 use sampan_kinds::priority_class::{is_default, preemption};
-use sampan_kinds::priority_class::{is_default, preemption};
 use sampan_manifests::doc::{Doc, number, plain};
 use sampan_printers::columns::{or_none, selector};
 

@@ -6,11 +6,6 @@ use sampan_kinds::{
     storage_class::is_default,
     volume::{access_modes, phase},
 };
-use sampan_kinds::{
-    persistent_volume::claim_of,
-    storage_class::is_default,
-    volume::{access_modes, phase},
-};
 use sampan_manifests::doc::{Doc, at, list, plain, text, texts};
 use serde_json::Value;
 

@@ -80,6 +80,9 @@ fn keep(versions: Vec<rpc::Kind>) -> Vec<&'static CustomKind> {
                 singular: leak(kind.singular),
                 short_names: kind.short_names.into_iter().map(leak).collect::<Vec<_>>().leak(),
                 namespaced: kind.namespaced,
+                // Only servers read these.
+                level: 0,
+                subresources: &[],
             },
         }))
     };

@@ -105,7 +105,7 @@ fn status_shows_the_state_of_each_server() {
         let (asked, dead) = ((leader + 1) % 3, (leader + 2) % 3);
         let text = group.ok(asked, "status");
         println!("{text}");
-        let level = format!("level {}", sampan_server::features::LEVEL);
+        let level = format!("level {}", sampan_state::features::LEVEL);
         for word in [
             level.as_str(),
             "Leader:",

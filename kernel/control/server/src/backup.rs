@@ -5,7 +5,7 @@
 //!
 //! Keeps the invariant S18 of `docs/backup.md`.
 use crate::{
-    features::Build,
+    cluster_object::Build,
     pki::{private_dir, read_small, write_private},
     server::FIRST_MEMBER,
     token,

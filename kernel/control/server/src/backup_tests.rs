@@ -1,9 +1,8 @@
 //! A snapshot is restored completely or not at all, and damaged files are refused.
 use super::*;
-use crate::features;
 use sampan_api::{Operation, Plan, Write, kinds};
 use sampan_replica::{ReplicaConfig, ReplicaHandle};
-use sampan_state::{REVISION_GAP, encode_checkpoint};
+use sampan_state::{REVISION_GAP, encode_checkpoint, features};
 use serde_json::json;
 
 fn object(resource: &str, name: &str) -> Object {

@@ -2,15 +2,16 @@
 //! plugins.
 use crate::{
     ServerConfig,
-    api_server::{AccountTokens, aggregation, flow_control, kept_objects, namespace, roles, spec_of},
-    builtins, features, new_object, system_objects,
+    api_server::{AccountTokens, aggregation, flow_control, kept_objects, roles, spec_of},
+    builtins, cluster_object, new_object, system_objects,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
+use sampan_kinds::namespace;
 use sampan_replica::{
     ReplicaHandle,
     peers::{self, LocalMember, members},
 };
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, features};
 use serde_json::json;
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ pub async fn bootstrap(
     for name in [sampan_api::DEFAULT_NAMESPACE, crate::SYSTEM_NAMESPACE] {
         let key = Key::new("namespaces", "", name);
         if state.get(&key).is_none() {
-            plans.push(Plan::from(Write::new(key, Operation::Create(namespace(name)))));
+            plans.push(Plan::from(Write::new(key, Operation::Create(namespace::new(name)))));
         }
     }
     if members(&state).is_empty() {
@@ -65,7 +66,7 @@ pub async fn bootstrap(
         plans.push(Plan::from(Write::new(key, Operation::Create(member))));
     }
     if state.get(&features::key()).is_none() && members(&state).is_empty() {
-        plans.push(Plan::from(features::first(
+        plans.push(Plan::from(cluster_object::first(
             &config.build,
             &config.ranges.unwrap_or_default(),
         )?));
@@ -114,6 +115,6 @@ pub async fn wait_for_state(replica: &ReplicaHandle) {
 
 /// Returns one plan for each class, so that a class that exists by now does not fail the others.
 fn system_classes(state: &Snapshot, level: u32) -> Result<Vec<Plan>, ApiError> {
-    let writes = features::system_classes(state, level)?;
+    let writes = cluster_object::system_classes(state, level)?;
     Ok(writes.into_iter().map(Plan::from).collect())
 }

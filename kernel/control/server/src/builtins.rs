@@ -3,10 +3,7 @@
 pub mod components;
 mod configuration;
 
-use crate::{
-    features::{self, Build, Feature},
-    membership::changed,
-};
+use crate::cluster_object::Build;
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write, kinds,
@@ -15,7 +12,10 @@ use sampan_api::{
 use sampan_plugin_host::{BUILTIN, DefaultPlugin, EventRecorder};
 use sampan_replica::{ReplicaHandle, leads, peers};
 use sampan_sandbox::{PluginEngine, Precompiled};
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

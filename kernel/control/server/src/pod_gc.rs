@@ -3,10 +3,13 @@
 //!
 //! It is not a plugin, since each pass reads all pods. The controller `node-lifecycle` deletes the running pods of a
 //! deleted node at once.
-use crate::features::{self, Feature};
 use sampan_api::{Key, Object, Operation, Plan, Selection, Write, plan::Deletion, time::Timestamp};
 use sampan_replica::{ReplicaHandle, leads};
-use sampan_state::{OVERDUE, QUOTAS, Snapshot, holds_quota};
+use sampan_state::{
+    OVERDUE, QUOTAS, Snapshot,
+    features::{self, Feature},
+    holds_quota,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{

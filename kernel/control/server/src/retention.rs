@@ -1,10 +1,10 @@
 //! Frees what no request would: the snapshots of abandoned lists, and the blobs that no plugin names. Those are left by upgrades
 //! of the built-in plugins, failed loads, and deletions of Plugin objects.
-use crate::{
-    api_server::ApiServer,
+use crate::api_server::ApiServer;
+use sampan_state::{
+    Snapshot,
     features::{self, Feature},
 };
-use sampan_state::Snapshot;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -54,7 +54,7 @@ impl UnusedBlobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{features::Build, new_object};
+    use crate::{cluster_object::Build, new_object};
     use sampan_api::{Key, Operation, Write, plugin};
     use sampan_state::{Command, Store, digest_of};
     use serde_json::json;
@@ -64,7 +64,7 @@ mod tests {
         let spec = json!({"digest": digest_of(b"used")});
         let object = new_object(plugin::RESOURCE, "p").unwrap().with_field("spec", &spec);
         let plugin = Write::new(Key::new(plugin::RESOURCE, "", "p"), Operation::Create(object));
-        let cluster = features::first(&Build::this(), &Default::default()).unwrap();
+        let cluster = cluster_object::first(&Build::this(), &Default::default()).unwrap();
         let command = Command {
             blobs: vec!["used".into(), "unused".into()],
             plans: vec![vec![cluster, plugin].into()],

@@ -20,7 +20,7 @@ use crate::{
     membership::{self, pod_range, removal},
     pki::{Authority, PkiError, private_dir, read_small, write_private},
     plugin_supervisor::Policies,
-    pod_metrics, ranges,
+    pod_metrics,
     shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
     storage_migration, system_objects,
@@ -33,6 +33,7 @@ use sampan_replica::{
     peers::{AddressBook, LocalMember, Peers, members},
 };
 use sampan_sandbox::PluginEngine;
+use sampan_state::ranges;
 use sampan_tls::Credentials;
 use std::{
     io,

@@ -1,16 +1,14 @@
 //! The ServiceCIDR and the IPAddress that a new cluster starts with, and the admission of both kinds.
 //!
 //! The state's own claims decide which Service has an address. The controller `service-addresses` makes the objects follow them.
-use crate::{
-    conditions::Condition,
-    features::{self, Feature},
-    new_object, ranges,
-};
+use crate::{conditions::Condition, new_object};
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Write, ranges::covers};
 use sampan_kinds::validate;
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},
+    features::{self, Feature},
+    ranges,
 };
 use serde_json::{Value, json};
 use std::net::IpAddr;

@@ -1,6 +1,7 @@
 //! The StorageClasses that a cluster begins with: one for each built-in driver.
-use crate::{features::Feature, new_object};
+use crate::new_object;
 use sampan_api::{ApiError, Key, Operation, Write, storage};
+use sampan_state::features::Feature;
 
 const DEFAULT: &str = "local";
 

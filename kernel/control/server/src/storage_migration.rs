@@ -3,11 +3,14 @@
 //! To the controller of a Deployment, a template with defaults is another one than the same without them, and it would
 //! replace all pods. So a Deployment gets its defaults in one plan with its ReplicaSets, and until then the API server keeps
 //! the form of their templates. Policies decide all the while, and an object that cannot be written stays as it is.
-use crate::features::{self, Feature};
+use crate::cluster_object;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds};
 use sampan_kinds::schema;
 use sampan_replica::{ReplicaHandle, leads};
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use std::{collections::BTreeSet, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +30,7 @@ async fn migrate(replica: &ReplicaHandle) {
     let mut leadership = replica.leadership();
     while let Some(term) = leads(&mut leadership).await {
         let state = replica.snapshot();
-        if features::has_defaults(&state) {
+        if cluster_object::has_defaults(&state) {
             return;
         }
         if !features::enabled(&state, Feature::Defaults) {
@@ -64,7 +67,7 @@ async fn complete_all(replica: &ReplicaHandle, term: u64) -> Result<(), ApiError
             }
         }
         if !is_outdated {
-            let note = Plan::from(features::note_defaults(&replica.snapshot())?);
+            let note = Plan::from(cluster_object::note_defaults(&replica.snapshot())?);
             let noted = replica.commit_in(term, vec![note]).await?;
             return noted.into_iter().try_for_each(|result| result.map(drop));
         }
@@ -124,8 +127,8 @@ fn completed(key: &Key, object: &Object) -> Option<Write> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api_server::namespace;
     use sampan_api::MAX_OBJECT_BYTES;
+    use sampan_kinds::namespace;
     use sampan_replica::ReplicaConfig;
     use serde_json::{Value, json};
     use std::sync::Arc;
@@ -144,7 +147,7 @@ mod tests {
                 replica: replica.unwrap(),
                 _dir: dir,
             };
-            leader.create(namespace("default")).await;
+            leader.create(namespace::new("default")).await;
             leader
         }
 
@@ -193,7 +196,7 @@ mod tests {
             let migrating = tokio::time::timeout(Duration::from_secs(30), migrate(&self.replica));
             let (migrated, ()) = tokio::join!(migrating, raising);
             migrated.expect("it does not end");
-            assert!(features::has_defaults(&self.replica.snapshot()));
+            assert!(cluster_object::has_defaults(&self.replica.snapshot()));
             [self.get(DEPLOYMENTS, "a"), self.get(REPLICA_SETS, "a-1")]
         }
     }

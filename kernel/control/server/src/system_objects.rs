@@ -1,19 +1,20 @@
 //! Keeps the objects that every Kubernetes cluster has: the namespaces `kube-*`, a ServiceAccount `default` in each
 //! namespace, and the Service `kubernetes` with the servers as its endpoints.
-use crate::{
-    api_server::{ApiServer, namespace},
-    features::{self, Feature},
-    membership::availability::is_unavailable,
-    ranges,
-};
+use crate::{api_server::ApiServer, membership::availability::is_unavailable};
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write,
     dual_stack::{self, ClusterRanges},
     plan::Deletion,
     service_account::DEFAULT_ACCOUNT,
 };
+use sampan_kinds::namespace;
 use sampan_replica::{leader_loop::LeaderLoop, peers};
-use sampan_state::{Event, Snapshot, claims::Claim};
+use sampan_state::{
+    Event, Snapshot,
+    claims::Claim,
+    features::{self, Feature},
+    ranges,
+};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,7 +70,7 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
     for name in NAMESPACES {
         let key = Key::new("namespaces", "", name);
         if state.get(&key).is_none() {
-            writes.extend([Write::new(key, Operation::Create(namespace(name))), account(name)?]);
+            writes.extend([Write::new(key, Operation::Create(namespace::new(name))), account(name)?]);
         }
     }
     for (key, namespace) in state.list(&Selection::of("namespaces")) {

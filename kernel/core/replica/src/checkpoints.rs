@@ -1,5 +1,5 @@
 //! Checkpoints on disk: files named by the log index they include, written to a temporary file and renamed.
-use crate::{OpenError, dir_sync, io_error};
+use crate::{OpenError, io_error};
 use bytes::Bytes;
 use sampan_state::{CheckpointError, Decoder, Header, Store, encode_checkpoint};
 use std::{

@@ -11,7 +11,7 @@ use sampan_api::{
     },
 };
 use sampan_scheduling::recording::Writer;
-use sampan_server::{BuiltinPlugin, features::Build};
+use sampan_server::{BuiltinPlugin, cluster_object::Build};
 use serde_json::json;
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Instant};
 use tonic::transport::Channel;

@@ -4,8 +4,8 @@ use super::{Settings, UpArgs, addresses, data_dir, print_line, rejoin::Rejoin, s
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_server::{
+    cluster_object::Build,
     enroll::{Enroll, enroll},
-    features::Build,
     token::{Role, Token},
 };
 use sampan_session::Global;

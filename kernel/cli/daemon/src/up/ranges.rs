@@ -35,7 +35,7 @@ pub fn check(settings: &Settings) -> Result<()> {
 /// Returns the ranges of the joined cluster, and fails if the flags ask for others.
 pub fn of_joined(flags: Option<ClusterRanges>, enrolled: &Enrolled) -> Result<ClusterRanges> {
     let ranges = enrolled.ranges().map_err(Error::msg)?;
-    sampan_server::ranges::check(&flags.unwrap_or(ranges), &ranges).map_err(Error::msg)?;
+    sampan_state::ranges::check(&flags.unwrap_or(ranges), &ranges).map_err(Error::msg)?;
     Ok(ranges)
 }
 

@@ -1,7 +1,6 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
 use super::{ApiServer, ResponseStream, authorization, caller, snapshot};
-use crate::builtins::components;
-use crate::metrics;
+use crate::{builtins::components, metrics};
 use sampan_api::rpc;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};

@@ -6,9 +6,9 @@ use super::{
 };
 use crate::{
     builtins::components,
-    features::{self, Build, Feature},
+    cluster_object::{self, Build},
     membership::pod_range,
-    new_object, ranges,
+    new_object,
     token::{Role, Token},
 };
 use sampan_api::{
@@ -20,7 +20,11 @@ use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer, is_better, members},
 };
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+    ranges,
+};
 use serde_json::json;
 use std::{
     sync::Arc,
@@ -126,7 +130,7 @@ impl JoinHandler {
             if attempt.role == Role::Server {
                 components::store(&self.api.replica, self.api.engine.precompiled()).await?;
             }
-            let writes = vec![features::join_write(&state)?, used, create];
+            let writes = vec![cluster_object::join_write(&state)?, used, create];
             match self.api.replica.commit_one(Plan { writes }).await {
                 Ok(_) => return Ok(self.complete(attempt.role, welcome)),
                 Err(error) if Instant::now() < until && is_stale_state(&error) => {}

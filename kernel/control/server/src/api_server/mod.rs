@@ -37,11 +37,10 @@ pub use listener::{LocalService, RunningServer};
 pub use liveness::NodeLiveness;
 pub use node_clients::NodeClients;
 pub use removed::serve_unavailable;
-pub use sampan_kinds::namespace::new as namespace;
 pub(crate) use server_clocks::keep_time;
 pub(crate) use volumes::move_volumes;
 
-use crate::{features::Build, pki::Authority, plugin_supervisor::Policies};
+use crate::{cluster_object::Build, pki::Authority, plugin_supervisor::Policies};
 pub(crate) use authentication::{AccountTokens, caller, kept_objects};
 pub(crate) use authorization::roles;
 pub(crate) use join::spec_of;

@@ -129,7 +129,7 @@ mod tests {
         use sampan_api::{Operation, Write};
         use sampan_state::{Command, Store};
         let (pages, mut store) = (PageSnapshots::default(), Store::new("test"));
-        let large = crate::api_server::namespace("a").with_field("data", &"x".repeat(1 << 20));
+        let large = sampan_kinds::namespace::new("a").with_field("data", &"x".repeat(1 << 20));
         for index in 1..=70 {
             let mut object = large.clone();
             object.metadata.labels.insert("n".to_owned(), index.to_string());

@@ -1,9 +1,6 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
 use super::ApiServer;
-use crate::{
-    disk_usage,
-    features::{self, Build},
-};
+use crate::{cluster_object::Build, disk_usage};
 use sampan_api::{
     ApiError, Key,
     rpc::{self, StatusRequest, StatusResponse, cluster_client::ClusterClient},
@@ -12,7 +9,7 @@ use sampan_replica::{
     ReplicaStatus, clock,
     peers::{self, Peer},
 };
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, features};
 use std::time::Duration;
 
 /// Timeout of asking another server.

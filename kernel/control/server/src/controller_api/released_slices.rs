@@ -55,7 +55,7 @@ mod tests {
     fn slices_of_the_released_plugin_replace_the_current_ones_of_their_service() {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
-        commit(&replica, crate::api_server::namespace("default"));
+        commit(&replica, sampan_kinds::namespace::new("default"));
         commit(&replica, slice("stale", CURRENT, "web"));
         commit(&replica, slice("foreign", "mesh.example", "web"));
         commit(&replica, slice("other", CURRENT, "db"));

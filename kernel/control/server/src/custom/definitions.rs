@@ -7,17 +7,17 @@ use super::{
     },
     webhook::{REVIEW_VERSIONS, review_version},
 };
-use crate::{
-    features::{self, Feature},
-    webhooks::ClientConfig,
-};
+use crate::webhooks::ClientConfig;
 use sampan_api::{
     ApiError, Object,
     definition::{self, Conversion, Definition, Names, Version},
     is_name, kinds,
 };
 use sampan_kinds::validate;
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;

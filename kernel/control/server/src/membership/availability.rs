@@ -88,7 +88,7 @@ impl Failures {
 mod tests {
     use super::*;
     use crate::{
-        features::{self, Build},
+        cluster_object::{self, Build},
         new_object, system_objects,
     };
     use sampan_api::Key;
@@ -100,9 +100,9 @@ mod tests {
     impl Group {
         /// Those with an address serve the Kubernetes API.
         fn new(addresses: [Option<&str>; 3]) -> Self {
-            let default = Operation::Create(crate::api_server::namespace("default"));
+            let default = Operation::Create(sampan_kinds::namespace::new("default"));
             let mut writes = vec![
-                features::first(&Build::this(), &Default::default()).unwrap(),
+                cluster_object::first(&Build::this(), &Default::default()).unwrap(),
                 Write::new(Key::new("namespaces", "", "default"), default),
             ];
             for (id, address) in (1_u64..).zip(addresses) {

@@ -1,7 +1,7 @@
 //! Joins a machine to a cluster. It trusts only the authority that its token names, requests a certificate, and stores the
 //! result. `enrolled.json` is written last, so an interrupted join is simply repeated.
 use crate::{
-    features::Build,
+    cluster_object::Build,
     pki::{self, KeyPair, fingerprint, private_dir, read_small, write_private},
     token::{Role, Token},
 };

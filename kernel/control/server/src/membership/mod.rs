@@ -13,7 +13,7 @@ pub mod removal;
 pub mod status;
 pub mod token;
 
-use crate::features;
+use crate::cluster_object;
 use sampan_api::ApiError;
 use sampan_replica::{
     ReplicaHandle, ReplicaStatus,
@@ -22,6 +22,7 @@ use sampan_replica::{
 use sampan_state::{
     Snapshot,
     eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2},
+    features,
 };
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -133,7 +134,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
 
 /// Raises the feature level if all members have reached a higher one. Returns false if that must be retried.
 async fn raise(replica: &ReplicaHandle, state: &Snapshot, term: u64) -> bool {
-    let raised = match features::raise(state) {
+    let raised = match cluster_object::raise(state) {
         Ok(None) => return true,
         Ok(Some(plan)) => replica.commit_in(term, vec![plan]).await.and_then(|mut results| {
             let result = results.pop();

@@ -2,13 +2,14 @@
 //! then.
 use crate::{
     StartError,
-    features::{self, Build},
+    cluster_object::Build,
     pki::{PkiError, read_small, write_private},
 };
 use sampan_replica::{
     ReplicaHandle,
     peers::{Peers, member, members},
 };
+use sampan_state::features;
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 

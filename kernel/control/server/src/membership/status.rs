@@ -1,5 +1,5 @@
 //! Keeps the build and the addresses in this server's Member object up to date; they may have changed since the last start.
-use crate::{api_server::ApiServer, features::Build, membership::changed};
+use crate::{api_server::ApiServer, cluster_object::Build, membership::changed};
 use sampan_api::{Operation, Plan, Write};
 use sampan_replica::peers::{LocalMember, Peer, is_better, member};
 use sampan_state::Snapshot;

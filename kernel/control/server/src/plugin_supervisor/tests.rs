@@ -101,7 +101,7 @@ fn policies_decide_only_where_and_while_their_member_leads() {
     let dir = tempfile::tempdir().unwrap();
     let replica = open(dir.path());
     let term = replica.leadership().borrow().unwrap();
-    commit(&replica, crate::api_server::namespace("default"));
+    commit(&replica, sampan_kinds::namespace::new("default"));
     let digest = install(&replica, "spread", World::Scheduler, DEFAULT_SCHEDULER);
     install(&replica, "replicaset", World::Controller, "replicaset");
     let (lead, leadership) = watch::channel(None);
@@ -187,7 +187,7 @@ fn endpoints(replica: &ReplicaHandle) -> Vec<String> {
 fn endpoints_follow_pods_once_all_understand_them() {
     let dir = tempfile::tempdir().unwrap();
     let replica = open(dir.path());
-    commit(&replica, crate::api_server::namespace("default"));
+    commit(&replica, sampan_kinds::namespace::new("default"));
     let (_lead, leadership) = watch::channel(*replica.leadership().borrow());
     let policies = start(&replica, leadership);
     install(&replica, "service", World::Network, "service");
@@ -207,7 +207,7 @@ fn endpoints_follow_pods_once_all_understand_them() {
         Vec::<String>::new(),
         "written before all servers understand it"
     );
-    let level = crate::features::first(&crate::features::Build::this(), &Default::default()).unwrap();
+    let level = crate::cluster_object::first(&crate::cluster_object::Build::this(), &Default::default()).unwrap();
     commit_write(&replica, level);
     until("the first pod is an endpoint", || found() == ["10.42.0.1"]);
     running_pod(&replica, "two", "a", "10.42.0.2");
@@ -228,7 +228,7 @@ fn endpoints_follow_pods_once_all_understand_them() {
 fn a_policy_explains_what_it_would_say() {
     let dir = tempfile::tempdir().unwrap();
     let replica = open(dir.path());
-    commit(&replica, crate::api_server::namespace("default"));
+    commit(&replica, sampan_kinds::namespace::new("default"));
     let leadership = replica.leadership();
     let policies = start(&replica, leadership);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -2,17 +2,16 @@
 use crate::{
     BuiltinPlugin,
     api_server::{AuditConfig, OidcConfig},
+    cluster_object::Build,
     enroll::Enrolled,
-    features::Build,
     membership::pod_range,
-    ranges,
     snapshot_schedule::SnapshotSchedule,
     system_objects,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_replica::peers::member;
 use sampan_sandbox::Compiler;
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, ranges};
 use sampan_tls::Lifetimes;
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
 

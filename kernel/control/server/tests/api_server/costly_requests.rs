@@ -7,11 +7,11 @@ use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     rpc::{self, membership_client::MembershipClient},
 };
+use sampan_kinds::namespace;
 use sampan_server::{
     Server, ServerConfig,
-    api_server::namespace,
+    cluster_object::Build,
     enroll::{Enroll, enroll},
-    features::Build,
     token::Role,
 };
 use std::{path::Path, sync::mpsc, time::Duration};
@@ -114,7 +114,10 @@ async fn raft_commits_while_the_threads_of_requests_are_busy() {
         // A proposal is lost if the leader changes.
         let commits = |attempt: u32| {
             let name = format!("n{attempt}");
-            let write = Write::new(Key::new("namespaces", "", &name), Operation::Create(namespace(&name)));
+            let write = Write::new(
+                Key::new("namespaces", "", &name),
+                Operation::Create(namespace::new(&name)),
+            );
             let results = replica.commit_blocking(vec![Plan::from(write)]);
             std::thread::sleep(Duration::from_millis(100));
             results.is_ok_and(|results| results[0].is_ok())

@@ -1,7 +1,7 @@
 //! Tests of PriorityClasses, and of evictions limited by PodDisruptionBudgets.
 use crate::test_server::{Client, TestServer, config, json_of, key, pod, written};
 use sampan_api::{ApiError, Reason, rpc};
-use sampan_server::{Server, features::Build};
+use sampan_server::{Server, cluster_object::Build};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 

@@ -5,7 +5,7 @@ use sampan_api::{
     rpc::{self, volumes_client::VolumesClient},
     storage,
 };
-use sampan_server::{Server, features::Build};
+use sampan_server::{Server, cluster_object::Build};
 use serde_json::json;
 
 #[tokio::test]

@@ -1,5 +1,4 @@
 //! Files of the log's segments. Zeros fill them ahead of their use, so that the sync of a record touches no metadata.
-use crate::dir_sync;
 use sampan_atomic_file::Fsync;
 use std::{
     fs::{File, OpenOptions},

@@ -1,13 +1,12 @@
 //! Keeps an APIService for each version of an API group that the servers serve themselves.
 use super::{AVAILABLE, ApiServiceSpec, METRICS, RESOURCE, key_of};
-use crate::{
-    conditions::Condition,
-    features::{self, Feature},
-    new_object,
-};
+use crate::{conditions::Condition, new_object};
 use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, kinds, plan::Deletion};
 use sampan_replica::leader_loop::LeaderLoop;
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 

@@ -2,7 +2,6 @@
 //! `kubernetes.io/service-account-token`.
 use super::account_tokens::{AccountTokens, Claims, ISSUER};
 use crate::{
-    features::{self, Feature},
     pki::{Authority, FRONT_PROXY_CLIENT},
     system_objects,
 };
@@ -13,7 +12,10 @@ use sampan_api::{
     service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
 };
 use sampan_replica::{ReplicaHandle, clock, leader_loop::LeaderLoop};
-use sampan_state::{Event, Snapshot};
+use sampan_state::{
+    Event, Snapshot,
+    features::{self, Feature},
+};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

@@ -7,16 +7,13 @@ pub mod roles;
 pub use escalation::{check_content, check_planned};
 
 use super::audit;
-use crate::{
-    features,
-    pki::{Identity, MASTERS},
-};
+use crate::pki::{Identity, MASTERS};
 use sampan_api::{
     ApiError, Key, Reason,
     rbac::{ALL, Action, ResourceAction, Subject},
     rpc::write::Operation,
 };
-use sampan_state::{Grant, Snapshot};
+use sampan_state::{Grant, Snapshot, features};
 
 /// The API group of the kinds that govern the cluster.
 const OWN_GROUP: &str = "sampan.dev";

@@ -2,13 +2,15 @@
 use super::{LEVELS, SCHEMAS};
 use crate::{
     conditions::Condition,
-    features::{self, Feature},
     new_object,
     pki::{AUTHENTICATED, MASTERS},
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Selection, Write};
 use sampan_replica::leader_loop::LeaderLoop;
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
-use crate::{clock, custom::KindVersion, restart_on_change};
+use crate::{custom::KindVersion, restart_on_change};
 use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
 use sampan_kinds::{Document, Request, admission};
+use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::Value;
 

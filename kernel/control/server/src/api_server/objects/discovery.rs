@@ -1,8 +1,8 @@
 //! The call `Discover`: lists the kinds that this server serves.
 use super::ApiServer;
-use crate::{api_server::authorization, features, pki::Identity};
+use crate::{api_server::authorization, pki::Identity};
 use sampan_api::{ApiError, definition, kinds, rpc};
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, features};
 
 impl ApiServer {
     pub(super) fn discover(

@@ -9,13 +9,13 @@ use super::{
 };
 use crate::{
     api_server::authorization::{self, Verb},
-    features::{self, Feature},
     pki::Identity,
 };
 use futures::FutureExt;
 use sampan_api::{ApiError, Object, rpc, time::Timestamp};
 use sampan_kinds::{Document, admission, schema, validate};
 use sampan_patch::field_manager::Apply;
+use sampan_state::features::{self, Feature};
 use serde_json::Value;
 use std::sync::Arc;
 

@@ -5,7 +5,6 @@ use crate::{
         authentication::{Claims, ISSUER},
         authorization::{self, Verb},
     },
-    features::{self, Feature},
     pki::Identity,
 };
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
@@ -17,7 +16,10 @@ use sampan_api::{
 };
 use sampan_kinds::{check_depth, pod, validate};
 use sampan_replica::clock;
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

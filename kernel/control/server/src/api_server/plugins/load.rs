@@ -1,7 +1,6 @@
 //! Loads plugins: receives the bytes within a limit, tests them in a thread of its own, and stores them with a Plugin object
 //! on standby.
 use super::{Plugins, grants};
-use crate::features::{self, Feature};
 use bytes::{Bytes, BytesMut};
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Plan, Reason, Write, is_name, kinds,
@@ -10,6 +9,7 @@ use sampan_api::{
 };
 use sampan_plugin_host::modes::active_condition;
 use sampan_sandbox::{Description, Limits, LoadError};
+use sampan_state::features::{self, Feature};
 use serde_json::{Value, json};
 use tonic::Streaming;
 

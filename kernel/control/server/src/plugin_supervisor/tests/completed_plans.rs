@@ -22,8 +22,8 @@ impl Fixture {
     fn start(controllers: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
-        commit(&replica, crate::api_server::namespace("default"));
-        let level = crate::features::first(&crate::features::Build::this(), &Default::default()).unwrap();
+        commit(&replica, sampan_kinds::namespace::new("default"));
+        let level = crate::cluster_object::first(&crate::cluster_object::Build::this(), &Default::default()).unwrap();
         commit_write(&replica, level);
         for name in controllers {
             install(&replica, name, World::Controller, name);

@@ -16,7 +16,7 @@ impl Fixture {
     fn start(spec: PluginSpec) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
-        commit(&replica, crate::api_server::namespace("default"));
+        commit(&replica, sampan_kinds::namespace::new("default"));
         let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, PLUGIN).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let spec = PluginSpec {

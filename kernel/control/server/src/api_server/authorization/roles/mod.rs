@@ -1,14 +1,16 @@
 //! Keeps the default roles and bindings, and the rules of aggregated ClusterRoles.
 mod defaults;
 
-use crate::features::{self, Feature};
 use k8s_openapi::api::rbac::v1::AggregationRule;
 use sampan_api::{
     ApiError, Key, LabelSelector, Object, Operation, Plan, Selection, Write,
     rbac::{self, Rule},
 };
 use sampan_replica::leader_loop::LeaderLoop;
-use sampan_state::{Event, Snapshot};
+use sampan_state::{
+    Event, Snapshot,
+    features::{self, Feature},
+};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},

@@ -7,12 +7,14 @@ use super::{
     validating_policies::Validations,
     webhooks::{self, Webhook},
 };
-use crate::features::{self, Feature};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Cause, Key, LabelSelector, Object, Revision, Selection};
 use sampan_kinds::validate;
-use sampan_state::Snapshot;
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde::de::DeserializeOwned;
 use std::{
     collections::{HashMap, HashSet},

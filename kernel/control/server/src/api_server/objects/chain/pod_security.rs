@@ -7,8 +7,9 @@ use super::{
     plugins::{failure, input, matches},
     review::Review,
 };
-use crate::{builtins::POD_SECURITY_SLOT, policies::AdmissionCall};
+use crate::builtins::POD_SECURITY_SLOT;
 use sampan_api::{ApiError, Key, Object, Reason, Selection};
+use sampan_plugin_host::AdmissionCall;
 use sampan_sandbox::admission::{self as contract, AdmissionResponse};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";

@@ -1,14 +1,14 @@
 //! Tests of the admission of plans.
 use super::*;
-use crate::features::{self, Build};
+use crate::cluster_object::{self, Build};
 use sampan_api::{Plan, dual_stack::ClusterRanges};
 use serde_json::json;
 
 /// Returns the state of a new cluster with the namespace `default`.
 fn cluster() -> Snapshot {
-    let namespace = crate::api_server::namespace("default");
+    let namespace = sampan_kinds::namespace::new("default");
     let writes = vec![
-        features::first(&Build::this(), &ClusterRanges::default()).unwrap(),
+        cluster_object::first(&Build::this(), &ClusterRanges::default()).unwrap(),
         Write::new(namespace.key().unwrap(), Operation::Create(namespace)),
     ];
     Snapshot::default().after(&Plan { writes }, 0).unwrap()

@@ -1,13 +1,14 @@
 //! Writes the Cluster object: creates it, and raises the feature level once the builds of all members have reached it.
 //!
 //! Keeps the invariant S15 of `docs/state.md`.
-use crate::{new_object, ranges};
+use crate::new_object;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, dual_stack::ClusterRanges};
 use sampan_replica::peers::{self, Peer};
-pub use sampan_state::features::*;
 use sampan_state::{
     Snapshot,
+    features::{FIRST, Feature, LEVEL, NAME, RESOURCE, in_force, key},
     priority::{self, SYSTEM_CLASSES},
+    ranges,
 };
 use serde_json::json;
 
