@@ -1,106 +1,13 @@
 //! Checks of the repository's rules, from the sources and from cargo's metadata; `tests/repository_rules.rs` runs them.
 //!
 //! Each check returns all violations, so that a test can print them at once.
+mod layers;
+
+pub use layers::{CORE, MAX_CORE_LINES, forbidden_imports, lines_without_tests};
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
-
-/// The workspace's import table: each crate with the crates that it may depend on. Crates without a row may not be
-/// imported.
-pub const IMPORTS: &[(&str, &[&str])] = &[
-    ("sampan-api", &[]),
-    ("sampan-shim", &[]),
-    ("sampan-builtin", &[]),
-    ("sampan-tls", &[]),
-    ("sampan-state", &["sampan-api"]),
-    ("sampan-expressions", &["sampan-api"]),
-    ("sampan-printers", &["sampan-api"]),
-    ("sampan-sandbox", &["sampan-api"]),
-    ("sampan-replica", &["sampan-api", "sampan-state", "sampan-tls"]),
-    (
-        "sampan-plugin-host",
-        &["sampan-api", "sampan-state", "sampan-replica", "sampan-sandbox"],
-    ),
-    (
-        "sampan-scheduling",
-        &[
-            "sampan-api",
-            "sampan-state",
-            "sampan-replica",
-            "sampan-sandbox",
-            "sampan-plugin-host",
-        ],
-    ),
-    ("sampan-kinds", &["sampan-api", "sampan-state", "sampan-printers"]),
-    (
-        "sampan-gateway",
-        &["sampan-api", "sampan-kinds", "sampan-printers", "sampan-tls"],
-    ),
-    ("sampan-container", &["sampan-shim"]),
-    ("sampan-overlay", &["sampan-tls"]),
-    ("sampan-client", &["sampan-api", "sampan-tls"]),
-    (
-        "sampan-server",
-        &[
-            "sampan-api",
-            "sampan-state",
-            "sampan-replica",
-            "sampan-plugin-host",
-            "sampan-scheduling",
-            "sampan-expressions",
-            "sampan-kinds",
-            "sampan-sandbox",
-            "sampan-tls",
-        ],
-    ),
-    (
-        "sampan-network",
-        &[
-            "sampan-api",
-            "sampan-client",
-            "sampan-sandbox",
-            "sampan-overlay",
-            "sampan-tls",
-        ],
-    ),
-    (
-        "sampan-agent",
-        &[
-            "sampan-api",
-            "sampan-client",
-            "sampan-network",
-            "sampan-sandbox",
-            "sampan-container",
-            "sampan-shim",
-            "sampan-tls",
-        ],
-    ),
-    (
-        "sampan",
-        &[
-            "sampan-api",
-            "sampan-sandbox",
-            "sampan-container",
-            "sampan-tls",
-            "sampan-client",
-            "sampan-kinds",
-            "sampan-printers",
-            "sampan-replica",
-            "sampan-scheduling",
-            "sampan-server",
-            "sampan-gateway",
-            "sampan-network",
-            "sampan-agent",
-            "sampan-builtin",
-        ],
-    ),
-    ("sim", &["sampan-api", "sampan-state"]),
-];
-
-/// Crates that depend on no other of ours, and that every crate may import.
-pub const LIBRARIES: &[&str] = &["sampan-atomic-file", "sampan-backoff", "sampan-metrics"];
 
 /// Names of modules and crates that say nothing about the content.
 pub const BANNED: &[&str] = &[
@@ -168,9 +75,6 @@ pub const NOT_SANS_IO: &[&str] = &[
     "target_pointer_width",
 ];
 
-/// The folder of the microkernel.
-pub const CORE: &str = "kernel/core";
-
 /// The maximum number of lines of a file.
 pub const MAX_LINES: usize = 800;
 
@@ -204,36 +108,6 @@ fn walk(dir: &Path, files: &mut Vec<(PathBuf, String)>) {
             files.push((path, text));
         }
     }
-}
-
-/// Returns dependencies between crates of the workspace that the table does not allow, from the JSON of `cargo
-/// metadata`. Development and build dependencies are not checked, as they are not part of the binary.
-pub fn forbidden_imports(metadata: &serde_json::Value) -> Vec<String> {
-    let table: BTreeMap<&str, BTreeSet<&str>> = IMPORTS
-        .iter()
-        .map(|(name, allowed)| (*name, allowed.iter().chain(LIBRARIES).copied().collect()))
-        .chain(LIBRARIES.iter().map(|name| (*name, BTreeSet::new())))
-        .collect();
-    let mut found = Vec::new();
-    for package in metadata["packages"].as_array().into_iter().flatten() {
-        let name = package["name"].as_str().unwrap_or_default();
-        let path = package["manifest_path"].as_str().unwrap_or_default();
-        if path.contains("/tests/") {
-            continue;
-        }
-        let Some(allowed) = table.get(name) else {
-            found.push(format!("{name} has no row in the import table of tests/tidy"));
-            continue;
-        };
-        for dependency in package["dependencies"].as_array().into_iter().flatten() {
-            let of = dependency["name"].as_str().unwrap_or_default();
-            let ours = dependency["path"].is_string() && dependency["kind"].is_null();
-            if ours && table.contains_key(of) && !allowed.contains(of) {
-                found.push(format!("{name} imports {of}: the table allows {allowed:?}"));
-            }
-        }
-    }
-    found
 }
 
 /// Returns files without a module header.

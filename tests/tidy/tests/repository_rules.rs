@@ -21,6 +21,16 @@ fn imports_follow_the_table() {
 }
 
 #[test]
+fn the_core_is_small() {
+    let root = tidy::root();
+    let lines = tidy::lines_without_tests(&root.join(tidy::CORE), &tidy::sources(&root));
+    assert!(
+        (1..=tidy::MAX_CORE_LINES).contains(&lines),
+        "the core has {lines} lines"
+    );
+}
+
+#[test]
 fn every_file_has_a_module_header() {
     none(
         "open each file with //!",

@@ -1,4 +1,4 @@
-//! Layer 3: Kubernetes' REST API, as a translation to the gRPC calls of the API server.
+//! Kubernetes' REST API, as a translation to the gRPC calls of the API server.
 //!
 //! The gateway holds no state and makes no decision. It passes each request to the server's services in the same process,
 //! with the client's credentials, so authentication, authorization, admission and the commit are those of every other client.

@@ -54,7 +54,10 @@ impl UnusedBlobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{cluster_object::Build, new_object};
+    use crate::{
+        cluster_object::{self, Build},
+        new_object,
+    };
     use sampan_api::{Key, Operation, Write, plugin};
     use sampan_state::{Command, Store, digest_of};
     use serde_json::json;

@@ -1,4 +1,4 @@
-//! Layer 1: the replicated state, without I/O: Raft, multi-version objects, plan commits, watches, snapshots.
+//! The replicated state, without I/O: Raft, multi-version objects, plan commits, watches, snapshots.
 //!
 //! Nothing here reads a clock, draws a random number of its own, or does I/O: time is part of a command, and the driver
 //! persists and sends the output of a [`Replica`]. The same commands give the same state, on every replica and in a

@@ -1,4 +1,4 @@
-//! Layer 1: mutual TLS for servers, nodes and clients.
+//! Mutual TLS for servers, nodes and clients.
 //!
 //! A process has one [`Credentials`]: its certificate, and the authority that it trusts. Its listener ([`TlsIncoming`])
 //! and all its connections ([`Dialer`]) read them at each handshake, so a new certificate is used from the next

@@ -1,4 +1,4 @@
-//! Layer 3: the node agent: pods, runtimes, volumes, logs.
+//! The node agent: pods, runtimes, volumes, logs.
 //!
 //! [`reconcile`] decides and does no I/O: desired state, actual state and the time go in, actions come out. The modules
 //! around it do the I/O: `agent` keeps the table of pods and runs the actions, `node` is the state that all parts share,

@@ -1,4 +1,4 @@
-//! Layer 2: the nodes' client of the control plane: connections with failover between servers, watches that resume, and
+//! The nodes' client of the control plane: connections with failover between servers, watches that resume, and
 //! batched writes.
 mod backoff;
 mod control_plane;

@@ -2,19 +2,20 @@
 
 mod program;
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
-
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use crate::{
+    error::{ImageError, Result, blocking},
+    manifest::null_is_empty,
+    reference::Reference,
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
-
-use crate::error::{ImageError, Result, blocking};
-use crate::manifest::null_is_empty;
-use crate::reference::Reference;
+use std::{
+    collections::BTreeMap,
+    fmt,
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
 
 /// Limit of a config file in bytes.
 const MAX_FILE: u64 = 1 << 20;

@@ -7,23 +7,25 @@ mod folder;
 mod owner;
 mod wasm;
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::path::{Path, PathBuf};
-
+use crate::{
+    config::{ConfigFile, RootFs, RuntimeConfig},
+    digest::Digest,
+    error::{ImageError, Result, blocking},
+    files::Files,
+    load::{CONTAINERD_NAME, REF_NAME},
+    manifest::{Descriptor, Index, Manifest, OCI_CONFIG, OCI_INDEX, OCI_MANIFEST, WASM_CONFIG, WASM_LAYER},
+    platform::Platform,
+    reference::Reference,
+    store::{Blobs, Image, Store},
+};
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-
-use crate::config::{ConfigFile, RootFs, RuntimeConfig};
-use crate::digest::Digest;
-use crate::error::{ImageError, Result, blocking};
-use crate::files::Files;
-use crate::load::{CONTAINERD_NAME, REF_NAME};
-use crate::manifest::{Descriptor, Index, Manifest, OCI_CONFIG, OCI_INDEX, OCI_MANIFEST, WASM_CONFIG, WASM_LAYER};
-use crate::platform::Platform;
-use crate::reference::Reference;
-use crate::store::{Blobs, Image, Store};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 pub use base::{BaseImage, BaseLayers};
 pub use owner::resolve_owner;

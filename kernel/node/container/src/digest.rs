@@ -1,11 +1,12 @@
 //! Content digests. Every part of an image is identified and verified by one.
 
-use std::fmt;
-use std::io::{self, Read};
-use std::str::FromStr;
-
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
+use std::{
+    fmt,
+    io::{self, Read},
+    str::FromStr,
+};
 
 const PREFIX: &str = "sha256:";
 

@@ -1,9 +1,10 @@
 //! Errors about images, one variant for each remedy.
 
-use std::io;
-use std::path::{Path, PathBuf};
-
 use crate::digest::{Digest, InvalidDigest};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 pub type Result<T, E = ImageError> = std::result::Result<T, E>;
 

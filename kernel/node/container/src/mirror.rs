@@ -1,10 +1,10 @@
 //! Mirrors: registries that are asked for an image before the one in its name.
 
-use std::fmt;
-use std::str::FromStr;
-
-use crate::error::{ImageError, Result};
-use crate::reference::Reference;
+use crate::{
+    error::{ImageError, Result},
+    reference::Reference,
+};
+use std::{fmt, str::FromStr};
 
 /// A mirror, written as `REGISTRY=HOST[:PORT][/PREFIX]`. The registry `*` stands for all.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,23 +1,27 @@
 //! Pulls images: resolves the name, selects the variant for this node, and fetches missing blobs.
 
-use std::time::Duration;
-
+use crate::{
+    config::ConfigFile,
+    digest::Digest,
+    error::{ImageError, Result, blocking},
+    manifest::{Descriptor, Document, Manifest, OCI_MANIFEST, WASM_CONFIG, is_wasm_layer},
+    platform,
+    pull_options::PullOptions,
+    reference::Reference,
+    registry::{Backoff, Registry, RequestFailure},
+    store::{BlobWriter, Image, Store},
+};
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::stream::{self, StreamExt, TryStreamExt};
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout_at};
-
-use crate::config::ConfigFile;
-use crate::digest::Digest;
-use crate::error::{ImageError, Result, blocking};
-use crate::manifest::{Descriptor, Document, Manifest, OCI_MANIFEST, WASM_CONFIG, is_wasm_layer};
-use crate::platform;
-use crate::pull_options::PullOptions;
-use crate::reference::Reference;
-use crate::registry::{Backoff, Registry, RequestFailure};
-use crate::store::{BlobWriter, Image, Store};
+use futures::{
+    FutureExt,
+    stream::{self, StreamExt, TryStreamExt},
+};
+use std::time::Duration;
+use tokio::{
+    sync::mpsc,
+    task::JoinHandle,
+    time::{Instant, timeout_at},
+};
 
 /// Downloads that are slower than this are cancelled. Bytes per second.
 const MIN_THROUGHPUT: u64 = 16 << 10;

@@ -1,9 +1,7 @@
 //! Credentials, mirrors and limits of a pull.
 
+use crate::{auth::Auth, mirror::Mirror};
 use std::path::PathBuf;
-
-use crate::auth::Auth;
-use crate::mirror::Mirror;
 
 /// Options of a pull.
 #[derive(Clone, Debug)]

@@ -7,26 +7,27 @@ mod challenge;
 mod failure;
 mod redirect;
 
-use std::collections::HashMap;
-use std::time::Duration;
-
-use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RANGE, WWW_AUTHENTICATE};
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url};
-use tokio::sync::Mutex;
-use tokio::time::timeout;
+use crate::{
+    auth::{Credentials, Secret},
+    digest::Digest,
+    error::{ImageError, Result, blocking},
+    manifest::{DOCKER_INDEX, DOCKER_MANIFEST, Descriptor, MAX_DOCUMENT, OCI_INDEX, OCI_MANIFEST},
+    mirror::Mirror,
+    pull_options::PullOptions,
+    reference::Reference,
+};
+use challenge::Challenge;
+use redirect::MAX_REDIRECTS;
+use reqwest::{
+    Certificate, Client, RequestBuilder, Response, StatusCode, Url,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RANGE, WWW_AUTHENTICATE},
+    redirect::Policy,
+};
+use std::{collections::HashMap, time::Duration};
+use tokio::{sync::Mutex, time::timeout};
 use url::Origin;
 
-use crate::auth::{Credentials, Secret};
-use crate::digest::Digest;
-use crate::error::{ImageError, Result, blocking};
-use crate::manifest::{DOCKER_INDEX, DOCKER_MANIFEST, Descriptor, MAX_DOCUMENT, OCI_INDEX, OCI_MANIFEST};
-use crate::mirror::Mirror;
-use crate::pull_options::PullOptions;
-use crate::reference::Reference;
-use challenge::Challenge;
 pub(crate) use failure::{Backoff, RequestFailure};
-use redirect::MAX_REDIRECTS;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout between two pieces of a response.

@@ -1,17 +1,22 @@
 //! Prepares an image for a container: unpacks its layers once and returns the overlay lowers.
 
-use std::fs;
-use std::io::Read;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-use crate::config::ImageConfig;
-use crate::digest::Digest;
-use crate::error::{ImageError, Result, blocking};
-use crate::reference::Reference;
-use crate::store::inspect::{Content, Inspected, Layer, Module, each_item};
-use crate::store::{Inner, Lease, Store};
-use crate::unpack::{Item, UnpackLimits, is_opaque_layer, unpack_layer};
+use crate::{
+    config::ImageConfig,
+    digest::Digest,
+    error::{ImageError, Result, blocking},
+    reference::Reference,
+    store::{
+        Inner, Lease, Store,
+        inspect::{Content, Inspected, Layer, Module, each_item},
+    },
+    unpack::{Item, UnpackLimits, is_opaque_layer, unpack_layer},
+};
+use std::{
+    fs,
+    io::Read,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// Limit of a module in bytes.
 const MAX_MODULE: u64 = 1 << 30;

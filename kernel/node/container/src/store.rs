@@ -16,29 +16,31 @@ mod lease;
 mod names;
 mod single_flight;
 
-use std::collections::{HashMap, HashSet};
-use std::fmt;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
+use crate::{
+    digest::Digest,
+    error::{ImageError, Result, blocking},
+    manifest::Descriptor,
+    platform,
+    reference::Reference,
+};
+use inspect::{Content, Inspected};
+use names::Names;
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
-
-use crate::digest::Digest;
-use crate::error::{ImageError, Result, blocking};
-use crate::manifest::Descriptor;
-use crate::platform;
-use crate::reference::Reference;
-use inspect::{Content, Inspected};
+use single_flight::SingleFlight;
+use std::{
+    collections::{HashMap, HashSet},
+    fmt,
+    fs::{self, DirBuilder, File, OpenOptions, Permissions},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 pub(crate) use blobs::{BlobWriter, Blobs};
 pub use gc::Removed;
 pub use lease::Lease;
-use names::Names;
-use single_flight::SingleFlight;
 
 /// The type of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Layer 3: the network of a node's pods: interfaces and addresses, the datapath in the kernel, DNS, Ingresses, and the
+//! The network of a node's pods: interfaces and addresses, the datapath in the kernel, DNS, Ingresses, and the
 //! plugins that control them.
 //!
 //! [`PreparedNetwork`] is the network before any server is contacted, [`Network`] the running one. [`interfaces`]

@@ -1,18 +1,20 @@
 //! Images that others are built on.
 
-use std::io;
-use std::path::Path;
-
 use super::BuildConfig;
-use crate::config::{ConfigFile, ImageConfig};
-use crate::digest::Digest;
-use crate::error::{ImageError, Result, blocking};
-use crate::files::{Files, LocalFile};
-use crate::manifest::{Descriptor, OCI_LAYER_GZIP};
-use crate::reference::Reference;
-use crate::store::inspect::{Content, Inspected};
-use crate::store::{Blobs, Store};
-use crate::unpack;
+use crate::{
+    config::{ConfigFile, ImageConfig},
+    digest::Digest,
+    error::{ImageError, Result, blocking},
+    files::{Files, LocalFile},
+    manifest::{Descriptor, OCI_LAYER_GZIP},
+    reference::Reference,
+    store::{
+        Blobs, Store,
+        inspect::{Content, Inspected},
+    },
+    unpack,
+};
+use std::{io, path::Path};
 
 /// Docker's media type of the layers that OCI calls [`OCI_LAYER_GZIP`].
 const DOCKER_LAYER_GZIP: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";

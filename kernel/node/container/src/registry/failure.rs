@@ -1,15 +1,16 @@
 //! Classifies failed requests: the error for the user, and whether to try again.
 
-use std::error::Error;
-use std::time::Duration;
-
-use reqwest::StatusCode;
-use reqwest::header::{HeaderMap, RETRY_AFTER};
+use crate::{
+    auth::Credentials,
+    error::{ImageError, Result},
+    reference::Reference,
+};
+use reqwest::{
+    StatusCode,
+    header::{HeaderMap, RETRY_AFTER},
+};
 use serde::Deserialize;
-
-use crate::auth::Credentials;
-use crate::error::{ImageError, Result};
-use crate::reference::Reference;
+use std::{error::Error, time::Duration};
 
 /// Limit of attempts without progress, for each document or blob.
 const MAX_ATTEMPTS: u32 = 4;

@@ -1,16 +1,18 @@
 //! Blobs by digest. A blob appears under its name once it is complete, verified and synced.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::path::{Path, PathBuf};
-
-use sampan_atomic_file::{Fsync, NamedTempFile};
-use tempfile::TempDir;
-
 use super::make_private_dir;
-use crate::digest::{Digest, Hasher};
-use crate::error::{ImageError, Result};
-use crate::manifest::{Descriptor, check_document_size};
+use crate::{
+    digest::{Digest, Hasher},
+    error::{ImageError, Result},
+    manifest::{Descriptor, check_document_size},
+};
+use sampan_atomic_file::{Fsync, NamedTempFile};
+use std::{
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom, Write},
+    path::{Path, PathBuf},
+};
+use tempfile::TempDir;
 
 /// A directory of blobs, and one of temporary files. Archives are built in one, too.
 #[derive(Clone)]

@@ -1,16 +1,18 @@
 //! Garbage collection: marks what names, leases and the caller need, and removes the rest.
 
-use std::collections::HashSet;
-use std::fs;
-use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-
 use super::Inner;
-use crate::digest::Digest;
-use crate::error::{ImageError, Result};
-use crate::reference::Reference;
-use crate::store::inspect::Inspected;
+use crate::{
+    digest::Digest,
+    error::{ImageError, Result},
+    reference::Reference,
+    store::inspect::Inspected,
+};
+use std::{
+    collections::HashSet,
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 /// Result of a removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,12 +1,14 @@
 //! Determines the type of a stored image: a container, or one of the formats of Wasm images.
 
-use crate::config::{ConfigFile, ImageConfig};
-use crate::digest::Digest;
-use crate::error::{ImageError, Result};
-use crate::manifest::{Descriptor, Manifest, WASM_CONFIG, is_wasm_layer};
-use crate::platform::Platform;
-use crate::store::Blobs;
-use crate::unpack::{self, ItemVisitor};
+use crate::{
+    config::{ConfigFile, ImageConfig},
+    digest::Digest,
+    error::{ImageError, Result},
+    manifest::{Descriptor, Manifest, WASM_CONFIG, is_wasm_layer},
+    platform::Platform,
+    store::Blobs,
+    unpack::{self, ItemVisitor},
+};
 
 /// Limit in bytes of a compressed layer that is searched for a module.
 const MAX_PACKED_MODULE: u64 = 256 << 20;

@@ -1,16 +1,18 @@
 //! The names of images, in a file that is replaced atomically.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::path::PathBuf;
-
+use super::Image;
+use crate::{
+    error::{ImageError, Result},
+    reference::Reference,
+};
 use sampan_atomic_file::Fsync;
 use serde::{Deserialize, Serialize};
-
-use super::Image;
-use crate::error::{ImageError, Result};
-use crate::reference::Reference;
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Read, Write},
+    path::PathBuf,
+};
 
 const VERSION: u32 = 1;
 /// Limit of the file in bytes.

@@ -1,0 +1,109 @@
+//! The layers of the kernel: which crate may import which, and how large the core may be.
+use std::path::{Path, PathBuf};
+
+/// The folder of the microkernel.
+pub const CORE: &str = "kernel/core";
+
+/// The maximum number of lines of the core, without tests.
+pub const MAX_CORE_LINES: usize = 30_000;
+
+/// Crates that every crate may import.
+const LIBRARIES: &str = "atomic-file backoff metrics";
+
+/// Each crate with the crates that it may import, without the prefix `sampan-`. A crate imports only from rows above it.
+#[rustfmt::skip]
+const IMPORTS: &[(&str, &str)] = &[
+    ("atomic-file", ""),
+    ("backoff",     ""),
+    ("metrics",     ""),
+    ("tls",         ""),
+    ("api",         ""),
+    // core
+    ("state",       "api"),
+    ("sandbox",     "api"),
+    ("replica",     "api tls state"),
+    ("plugin-host", "api state sandbox replica"),
+    ("scheduling",  "api state sandbox replica plugin-host"),
+    // control
+    ("expressions", "api"),
+    ("printers",    "api"),
+    ("kinds",       "api state printers"),
+    ("patch",       "api state kinds"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch"),
+    ("gateway",     "api tls printers kinds"),
+    // node
+    ("shim",        ""),
+    ("container",   "shim"),
+    ("overlay",     "tls"),
+    ("client",      "api tls"),
+    ("network",     "api tls sandbox overlay client"),
+    ("agent",       "api tls sandbox shim container client network"),
+    // cli
+    ("builtin",     ""),
+    ("go-template", ""),
+    ("output",      "api printers"),
+    ("manifests",   "api printers gateway output"),
+    ("session",     "api tls printers gateway client output manifests"),
+    ("describe",    "api printers kinds output manifests"),
+    ("kustomize",   "api patch container output manifests"),
+    ("dockerfile",  "container agent output"),
+    ("daemon",      "api tls state sandbox replica printers server gateway container client network agent builtin \
+                     output manifests session"),
+    ("sampan",      "api tls sandbox scheduling printers kinds patch container network builtin go-template output \
+                     manifests session describe kustomize dockerfile daemon"),
+];
+
+/// Returns the row of a package.
+fn row(package: &serde_json::Value) -> Option<(&'static str, &'static str)> {
+    let name = package["name"].as_str()?;
+    let name = name.strip_prefix("sampan-").unwrap_or(name);
+    IMPORTS.iter().copied().find(|(known, _)| *known == name)
+}
+
+/// Returns dependencies between crates of the kernel that the table does not allow, from the JSON of `cargo metadata`.
+/// Development and build dependencies are not checked, as they are not part of the binary.
+pub fn forbidden_imports(metadata: &serde_json::Value) -> Vec<String> {
+    let mut found = Vec::new();
+    for package in metadata["packages"].as_array().into_iter().flatten() {
+        if package["manifest_path"]
+            .as_str()
+            .is_some_and(|path| path.contains("/tests/"))
+        {
+            continue;
+        }
+        let Some((name, allowed)) = row(package) else {
+            found.push(format!(
+                "{} has no row in the import table of tests/tidy",
+                package["name"]
+            ));
+            continue;
+        };
+        let dependencies = package["dependencies"].as_array().into_iter().flatten();
+        let ours = dependencies.filter(|dependency| dependency["path"].is_string() && dependency["kind"].is_null());
+        for (imported, _) in ours.filter_map(row) {
+            if !allowed
+                .split(' ')
+                .chain(LIBRARIES.split(' '))
+                .any(|one| one == imported)
+            {
+                found.push(format!("{name} imports {imported}: the table allows \"{allowed}\""));
+            }
+        }
+    }
+    found
+}
+
+/// Counts the lines below a folder, without files of tests and without the module of tests that ends a file.
+pub fn lines_without_tests(dir: &Path, files: &[(PathBuf, String)]) -> usize {
+    let is_code = |path: &Path| {
+        let inner = path.strip_prefix(dir);
+        inner.is_ok_and(|inner| !inner.to_string_lossy().contains("tests"))
+    };
+    let lines = |text: &str| {
+        text.split("#[cfg(test)]\nmod tests {")
+            .next()
+            .map_or(0, |code| code.lines().count())
+    };
+    let code = files.iter().filter(|(path, _)| is_code(path));
+    code.map(|(_, text)| lines(text)).sum()
+}
