@@ -77,7 +77,7 @@ async fn measure(plane: &ControlPlane, case: &str) -> Result<Vec<Figure>> {
 
 /// Returns the server's number of reviews so far, their seconds, and the number of those that took up to 1 ms.
 fn reviews() -> [f64; 3] {
-    let text = sampan_server::metrics::text();
+    let text = sampan_metrics::text();
     ["count", "sum", r#"bucket{le="0.001"}"#].map(|series| {
         let name = format!("sampan_admission_seconds_{series} ");
         let value = text.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok());

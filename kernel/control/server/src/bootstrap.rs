@@ -46,7 +46,7 @@ pub async fn bootstrap(
     }
     let state = replica.snapshot();
     let mut plans = Vec::new();
-    for name in [sampan_api::DEFAULT_NAMESPACE, crate::SYSTEM_NAMESPACE] {
+    for name in [sampan_api::DEFAULT_NAMESPACE, sampan_kinds::namespace::SYSTEM_NAMESPACE] {
         let key = Key::new("namespaces", "", name);
         if state.get(&key).is_none() {
             plans.push(Plan::from(Write::new(key, Operation::Create(namespace::new(name)))));

@@ -13,19 +13,16 @@ mod disk_usage;
 mod error;
 mod event_ttl;
 mod membership;
-pub mod metrics;
 pub mod pki;
 mod plugin_supervisor;
 mod pod_gc;
 mod pod_metrics;
-mod pod_references;
 mod quorum;
 mod quota_status;
 mod restart_on_change;
 mod retention;
 mod server;
 mod service_addresses;
-mod service_endpoints;
 mod shutdown;
 mod signing_requests;
 pub mod snapshot_schedule;
@@ -50,6 +47,3 @@ pub(crate) fn new_object(resource: &str, name: &str) -> Result<sampan_api::Objec
         .ok_or_else(|| sampan_api::ApiError::internal(format!("unknown resource {resource}")))?;
     Ok(sampan_api::Object::new(kind, "", name))
 }
-
-/// The namespace of the cluster's own workloads.
-pub const SYSTEM_NAMESPACE: &str = "sampan-system";

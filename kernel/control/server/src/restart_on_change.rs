@@ -4,9 +4,8 @@
 //! The pod template lists the versions of these objects in an annotation, so that a change of one is a change of the template.
 //! A version is uid and generation: a digest of the content would let every reader of pods test guesses of a password. The
 //! controller `restart-on-change` updates the list in the same format.
-use crate::pod_references;
 use sampan_api::{ApiError, Cause, Key, Object};
-use sampan_kinds::validate;
+use sampan_kinds::{pod::references, validate};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -64,8 +63,8 @@ fn new_versions(workload: &Key, template: &Value, state: &Snapshot) -> Option<St
         .as_str()
         .unwrap_or_default();
     let last: BTreeMap<_, _> = listed.split(',').filter_map(|entry| entry.split_once('=')).collect();
-    let config_maps = pod_references::config_maps(&template["spec"]).map(|name| ("configmaps", name));
-    let secrets = pod_references::secrets(&template["spec"]).map(|name| ("secrets", name));
+    let config_maps = references::config_maps(&template["spec"]).map(|name| ("configmaps", name));
+    let secrets = references::secrets(&template["spec"]).map(|name| ("secrets", name));
     let entry = |(resource, name)| {
         let path = format!("{resource}/{name}");
         Some(match state.get(&Key::new(resource, &workload.namespace, name)) {

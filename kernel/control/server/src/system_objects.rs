@@ -22,12 +22,6 @@ use std::{
     time::Duration,
 };
 
-/// The namespace of the nodes' Leases.
-pub const LEASE_NAMESPACE: &str = "kube-node-lease";
-
-/// The namespaces of Kubernetes besides `default`.
-pub const NAMESPACES: [&str; 3] = ["kube-system", "kube-public", LEASE_NAMESPACE];
-
 const SERVICE: &str = "kubernetes";
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
@@ -67,7 +61,7 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
         return Ok(Vec::new());
     }
     let mut writes = Vec::new();
-    for name in NAMESPACES {
+    for name in namespace::OF_KUBERNETES {
         let key = Key::new("namespaces", "", name);
         if state.get(&key).is_none() {
             writes.extend([Write::new(key, Operation::Create(namespace::new(name))), account(name)?]);

@@ -4,6 +4,7 @@
 //! [`PluginRegistry`] loads plugins and assigns them to slots. A [`PolicyLoop`] drives the handler of one slot, such as a
 //! [`ControllerLoop`]. Admission and conversion plugins have no loop: requests call them.
 mod admission;
+mod computing;
 mod controllers;
 mod conversion;
 mod events;
@@ -15,6 +16,7 @@ mod slot_instances;
 mod tests;
 
 pub use admission::{AdmissionCall, AdmissionPlugins, AdmissionSlot, AdmissionSlots};
+pub use computing::computing;
 pub use controllers::{ControlPlane, ControllerLoop, Documents, ReviewResult, restart_controller};
 pub use conversion::{ConversionError, ConversionPlugins};
 pub use events::EventRecorder;

@@ -1,6 +1,10 @@
 //! Metrics in Prometheus' text format 0.0.4, which `prometheus-client` encodes.
 //!
 //! Servers and nodes read most values from their state at each scrape, so they build an [`Exposition`] each time.
+mod global;
+
+pub use global::{count, observe, set, text};
+
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, prometheus_text},

@@ -38,6 +38,16 @@ pub fn normalize(document: &mut Document) {
     (strategy_of(document).normalize)(document);
 }
 
+/// Converts a JSON value, and normalizes it like a manifest.
+///
+/// # Errors
+/// As [`Document::from_value`].
+pub fn document_of(value: Value) -> Result<Document, ApiError> {
+    let mut document = Document::from_value(value)?;
+    normalize(&mut document);
+    Ok(document)
+}
+
 /// Prepares a manifest for creation: resets the fields that only the cluster sets.
 pub fn prepare_creation(document: &mut Document) {
     document.metadata.managed_fields.clear();

@@ -11,6 +11,15 @@ use serde_json::{Value, json};
 /// Finalizer that keeps a namespace until its objects are deleted.
 pub(crate) const FINALIZER: &str = "kubernetes";
 
+/// The namespace of the cluster's own workloads.
+pub const SYSTEM_NAMESPACE: &str = "sampan-system";
+
+/// The namespace of the nodes' Leases.
+pub const LEASE_NAMESPACE: &str = "kube-node-lease";
+
+/// The namespaces of Kubernetes besides `default`.
+pub const OF_KUBERNETES: [&str; 3] = ["kube-system", "kube-public", LEASE_NAMESPACE];
+
 /// The namespaces that the servers create, and that cannot be deleted.
 pub const PROTECTED: [&str; 5] = [
     "default",

@@ -1,6 +1,7 @@
 //! Services.
 mod addresses;
 mod admission;
+pub mod endpoints;
 mod health_check;
 mod ip_families;
 mod validation;

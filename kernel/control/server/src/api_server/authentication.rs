@@ -16,10 +16,7 @@ use super::{
     audit::{self, Recording},
     authorization,
 };
-use crate::{
-    metrics,
-    pki::{Identity, MASTERS},
-};
+use crate::pki::{Identity, MASTERS};
 use http::{header, request::Parts};
 use sampan_api::{ApiError, Reason, rest::RestRequest};
 use sampan_tls::ClientCertificate;
@@ -172,7 +169,7 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
         Some(caller) => caller,
         None => Box::pin(api.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
     };
-    let caller = caller.inspect_err(|_| metrics::count("sampan_unauthenticated_calls_total", &[], 1))?;
+    let caller = caller.inspect_err(|_| sampan_metrics::count("sampan_unauthenticated_calls_total", &[], 1))?;
     let impersonate = || impersonation::requested(&caller, &head.headers, || api.replica.snapshot());
     let other = match recording {
         None => impersonate()?,
@@ -241,7 +238,7 @@ fn timeout_of(path: &str) -> Duration {
 fn record(path: &str, started: Instant) {
     // Unknown paths share one label, since clients can make up any number of them.
     let method = path.strip_prefix("/sampan.v1.").unwrap_or("other");
-    metrics::observe(
+    sampan_metrics::observe(
         "sampan_call_seconds",
         &[("method", method)],
         started.elapsed().as_secs_f64(),

@@ -1,6 +1,6 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
 use super::{ApiServer, ResponseStream, authorization, caller, snapshot};
-use crate::{builtins::components, metrics};
+use crate::builtins::components;
 use sampan_api::rpc;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -32,9 +32,11 @@ impl rpc::cluster_server::Cluster for Cluster {
             ("sampan_leader", u64::from(status.leader == status.member)),
         ];
         for (name, value) in gauges {
-            metrics::set(name, &[], value);
+            sampan_metrics::set(name, &[], value);
         }
-        Ok(Response::new(rpc::MetricsResponse { text: metrics::text() }))
+        Ok(Response::new(rpc::MetricsResponse {
+            text: sampan_metrics::text(),
+        }))
     }
 
     async fn token_issuer(

@@ -1,5 +1,5 @@
 //! Accepts the connections to the server's port, and separates those of other servers from those of clients.
-use crate::{metrics, pki::Identity};
+use crate::pki::Identity;
 use futures::{Stream, StreamExt};
 use sampan_tls::Socket;
 use std::{io, time::Duration};
@@ -22,7 +22,7 @@ pub async fn distribute(
     while let Some(accepted) = incoming.next().await {
         match accepted {
             Ok(connection) => {
-                metrics::count("sampan_connections_total", &[], 1);
+                sampan_metrics::count("sampan_connections_total", &[], 1);
                 let queue = if is_of_server(&connection) { &servers } else { &clients };
                 // The queue is closed only when the server stops.
                 let _ = queue.send(connection);

@@ -3,7 +3,6 @@
 mod contacts;
 pub mod leases;
 
-use crate::metrics;
 use contacts::{Contacts, FAILOVER_TIMEOUT};
 use parking_lot::Mutex;
 use sampan_api::{
@@ -148,8 +147,8 @@ impl NodeLiveness {
         let selection = Selection::of("nodes");
         let nodes: Vec<(Key, Arc<Object>)> = state.list(&selection).collect();
         let lost = self.lost(&nodes, peers, begins);
-        metrics::set("sampan_nodes", &[], nodes.len() as u64);
-        metrics::set("sampan_nodes_silent", &[], lost.len() as u64);
+        sampan_metrics::set("sampan_nodes", &[], nodes.len() as u64);
+        sampan_metrics::set("sampan_nodes_silent", &[], lost.len() as u64);
         let update = |(key, node): &(Key, Arc<Object>)| {
             let status = unknown(node, Timestamp::from_millis(replica.now_millis()))?;
             tracing::warn!(node = &*key.name, "a node has stopped sending heartbeats");

@@ -45,7 +45,6 @@ pub(crate) use authentication::{AccountTokens, caller, kept_objects};
 pub(crate) use authorization::roles;
 pub(crate) use join::spec_of;
 pub(crate) use objects::chain::Author;
-pub(crate) use offload::computing;
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
 use sampan_plugin_host::EventRecorder;

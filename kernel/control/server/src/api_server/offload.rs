@@ -1,11 +1,9 @@
 //! Takes long computations off the runtime's workers, which must stay free to answer health checks, heartbeats and small
 //! requests.
 use futures::future::BoxFuture;
+use sampan_plugin_host::computing;
 use std::{future::poll_fn, sync::LazyLock, task::Poll};
-use tokio::{
-    runtime::{Handle, RuntimeFlavor},
-    sync::Semaphore,
-};
+use tokio::sync::Semaphore;
 
 /// From this size on, processing JSON takes milliseconds, which is far longer than a switch of threads.
 const LARGE_BYTES: usize = 64 << 10;
@@ -17,14 +15,6 @@ static PERMITS: LazyLock<Semaphore> =
 tokio::task_local! {
     /// Set while a permit is held. A nested call that waited for a second one could wait forever.
     static HAS_PERMIT: ();
-}
-
-/// Runs work that may take long, such as expressions or plugins. Another thread takes over the tasks of this worker.
-pub fn computing<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
-    }
 }
 
 /// Runs a future that processes `bytes` bytes of JSON. For a large input, each poll holds a permit and runs in [`computing`].

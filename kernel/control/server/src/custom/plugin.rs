@@ -1,7 +1,8 @@
 //! Conversion by a plugin of the world `conversion`, whose slot is the name of the definition.
 use super::{KindVersion, conversion::accept};
-use crate::api_server::{ApiServer, computing};
+use crate::api_server::ApiServer;
 use sampan_api::{ApiError, Object};
+use sampan_plugin_host::computing;
 
 /// Objects that are converted in one turn, so that a long list does not hold up other requests.
 const BATCH: usize = 64;

@@ -1,9 +1,9 @@
 //! Resolves a `clientConfig` to one place to connect to. A Service is resolved to a ready endpoint, since a server may have no
 //! route to the addresses of Services and pods.
 use super::{ClientConfig, ServiceReference, WebhookError, config::parse_url};
-use crate::service_endpoints;
 use rand::seq::IteratorRandom;
 use sampan_api::Key;
+use sampan_kinds::service::endpoints;
 use sampan_state::Snapshot;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -60,7 +60,7 @@ fn route_to(reference: &ServiceReference, port: u16, state: &Snapshot) -> Result
     if let (Some("ExternalName"), Some(host)) = (spec["type"].as_str(), spec["externalName"].as_str()) {
         return Ok(Route::Host(host.to_owned(), port));
     }
-    let ready = service_endpoints::ready(state, &service, |_, number| number == port);
+    let ready = endpoints::ready(state, &service, |_, number| number == port);
     let ready = ready.ok_or_else(|| WebhookError::NoPort(name.clone(), port))?;
     let chosen = ready.into_iter().choose(&mut rand::rng());
     let chosen = chosen.ok_or_else(|| WebhookError::NoEndpoints(name.clone()))?;

@@ -7,7 +7,7 @@ use sampan_api::{
         plugins_client::PluginsClient, runtime_client::RuntimeClient, write::Operation,
     },
 };
-use sampan_server::{Authority, metrics};
+use sampan_server::Authority;
 use serde_json::json;
 use tonic::{Code, client::Grpc, transport::Channel};
 
@@ -69,7 +69,7 @@ async fn without_a_certificate_only_health_answers() {
         health.into_inner().status(),
         tonic_health::pb::health_check_response::ServingStatus::Serving
     );
-    assert!(metrics::text().contains("sampan_unauthenticated_calls_total"));
+    assert!(sampan_metrics::text().contains("sampan_unauthenticated_calls_total"));
     bench.stop().await;
 }
 

@@ -1,5 +1,5 @@
 //! Appends the lines of the audit log to its file, on a thread of its own, so that a slow disk delays no call.
-use crate::{StartError, metrics};
+use crate::StartError;
 use serde_json::Value;
 use std::{
     fs::{self, File},
@@ -98,7 +98,7 @@ impl Drop for AuditLog {
 }
 
 fn count_lost() {
-    metrics::count("sampan_audit_events_lost_total", &[], 1);
+    sampan_metrics::count("sampan_audit_events_lost_total", &[], 1);
 }
 
 fn open(path: &Path) -> io::Result<File> {

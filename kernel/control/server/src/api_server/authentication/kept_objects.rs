@@ -1,16 +1,14 @@
 //! Keeps the objects that carry credentials: the ConfigMaps with the authority's certificate, and the Secrets of the type
 //! `kubernetes.io/service-account-token`.
 use super::account_tokens::{AccountTokens, Claims, ISSUER};
-use crate::{
-    pki::{Authority, FRONT_PROXY_CLIENT},
-    system_objects,
-};
+use crate::pki::{Authority, FRONT_PROXY_CLIENT};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
     plan::Deletion,
     service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
 };
+use sampan_kinds::namespace::OF_KUBERNETES;
 use sampan_replica::{ReplicaHandle, clock, leader_loop::LeaderLoop};
 use sampan_state::{
     Event, Snapshot,
@@ -70,7 +68,7 @@ pub fn plans(tokens: &AccountTokens, state: &Snapshot) -> Result<Vec<Plan>, ApiE
         .list(&namespaces)
         .filter(|(_, namespace)| namespace.metadata.deletion_timestamp.is_none());
     // The state may lack the system namespaces: the first start creates them just before these objects.
-    let mut namespaces = BTreeSet::from(system_objects::NAMESPACES.map(Arc::from));
+    let mut namespaces = BTreeSet::from(OF_KUBERNETES.map(Arc::from));
     namespaces.extend(active.map(|(key, _)| key.name));
     let mut writes = Vec::new();
     for namespace in namespaces {

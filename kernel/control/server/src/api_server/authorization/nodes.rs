@@ -2,8 +2,8 @@
 //!
 //! Keeps the invariant I2 of `docs/ingress.md`.
 use super::Verb;
-use crate::pod_references;
 use sampan_api::{Key, Object, storage};
+use sampan_kinds::pod::references;
 use sampan_state::Snapshot;
 
 /// The objects of a resource that an agent may access.
@@ -113,7 +113,7 @@ fn bound_to(pod: &Object, node: &str) -> bool {
 fn names_secret(pod: &Object, name: &str) -> bool {
     let spec = pod.field_value("spec");
     let mut pulls = spec["imagePullSecrets"].as_array().into_iter().flatten();
-    pulls.any(|secret| secret["name"] == *name) || pod_references::secrets(&spec).any(|secret| secret == name)
+    pulls.any(|secret| secret["name"] == *name) || references::secrets(&spec).any(|secret| secret == name)
 }
 
 /// Returns whether an Ingress names a Secret for TLS.

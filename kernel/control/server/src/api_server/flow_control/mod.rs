@@ -9,7 +9,7 @@ pub use bootstrap::{LOOP, plans};
 pub use check::check;
 
 use super::{ApiServer, request_info::RequestInfo};
-use crate::{metrics, pki::Identity};
+use crate::pki::Identity;
 use levels::{Limits, PriorityLevels};
 use parking_lot::RwLock;
 use sampan_api::{ApiError, Key, Reason, Selection, rbac::Action, rest::RestRequest};
@@ -52,7 +52,7 @@ impl FlowControl {
         if !lasts {
             let rejected = |reason: &str| {
                 let labels = [("priority_level", schema.level_name()), ("reason", reason)];
-                metrics::count("sampan_rejected_requests_total", &labels, 1);
+                sampan_metrics::count("sampan_rejected_requests_total", &labels, 1);
                 ApiError::new(Reason::TooManyRequests, "Too many requests, please try again later.")
             };
             let taken = self.levels.take(&schema.level_uid, || schema.flow(who, &action));

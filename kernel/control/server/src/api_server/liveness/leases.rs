@@ -1,8 +1,8 @@
 //! The Leases of nodes. A Lease is written after its node's first heartbeat and after its last. In between, reads take
 //! `renewTime` from the heartbeats in memory, so that a heartbeat costs no write.
 use super::NodeLiveness;
-use crate::system_objects::LEASE_NAMESPACE;
 use sampan_api::{Key, Object, Operation, Plan, Write};
+use sampan_kinds::namespace::LEASE_NAMESPACE;
 use sampan_state::{
     Snapshot,
     features::{self, Feature},

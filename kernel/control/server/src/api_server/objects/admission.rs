@@ -4,7 +4,6 @@ use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
 use sampan_kinds::{Document, Request, admission};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
-use serde_json::Value;
 
 /// A manifest that has been read.
 #[derive(Clone)]
@@ -36,16 +35,6 @@ impl Manifest {
             warnings,
         })
     }
-}
-
-/// Converts a JSON value, and normalizes it like a manifest.
-///
-/// # Errors
-/// As [`Document::from_value`].
-pub fn document_of(value: Value) -> Result<Document, ApiError> {
-    let mut document = Document::from_value(value)?;
-    admission::normalize(&mut document);
-    Ok(document)
 }
 
 /// Returns the circumstances of a write that happens now.
@@ -93,10 +82,10 @@ fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state:
 mod tests {
     #[test]
     fn the_namespaces_that_the_servers_create_cannot_be_deleted() {
-        let created = [sampan_api::DEFAULT_NAMESPACE, crate::SYSTEM_NAMESPACE].into_iter();
+        let created = [sampan_api::DEFAULT_NAMESPACE, sampan_kinds::namespace::SYSTEM_NAMESPACE].into_iter();
         assert!(
             created
-                .chain(crate::system_objects::NAMESPACES)
+                .chain(sampan_kinds::namespace::OF_KUBERNETES)
                 .eq(sampan_kinds::namespace::PROTECTED)
         );
     }

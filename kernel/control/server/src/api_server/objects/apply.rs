@@ -2,13 +2,16 @@
 use super::{
     super::authorization::{self, Verb},
     ATTEMPTS, ApiServer,
-    admission::{Manifest, document_of},
+    admission::Manifest,
     change::{Change, check_uid},
 };
 use crate::pki::Identity;
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{ApiError, Key, Object, Reason, rpc};
-use sampan_kinds::{Document, admission};
+use sampan_kinds::{
+    Document,
+    admission::{self, document_of},
+};
 use sampan_patch::{
     Lists,
     field_manager::{CLIENT_SIDE_APPLY, LAST_APPLIED},

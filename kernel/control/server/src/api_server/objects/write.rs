@@ -5,7 +5,7 @@ use super::{
         offload::offload,
     },
     ATTEMPTS, ApiServer,
-    admission::{Manifest, document_of},
+    admission::Manifest,
     chain::Request,
     change::Change,
     custom,
@@ -18,7 +18,11 @@ use sampan_api::{
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
-use sampan_kinds::{Document, admission, check_depth, namespace, pod, service};
+use sampan_kinds::{
+    Document,
+    admission::{self, document_of},
+    check_depth, namespace, pod, service,
+};
 use sampan_patch::{Patch, field_manager};
 use sampan_state::{Committed, claims, would_admit};
 use std::sync::Arc;

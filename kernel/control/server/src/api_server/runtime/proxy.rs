@@ -6,11 +6,11 @@ use crate::{
         node_clients::Node,
     },
     pki::Identity,
-    service_endpoints,
 };
 use http::Method;
 use rand::seq::IteratorRandom;
 use sampan_api::{ApiError, Key, Object, json::items, rpc};
+use sampan_kinds::service::endpoints;
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -110,7 +110,7 @@ fn endpoint(state: &Snapshot, service: &Object, wanted: &str) -> Option<(String,
     let has_one_port = items(&service.field_value("spec")["ports"]).len() == 1;
     let is_wanted =
         |name: &str, number: u16| name == wanted || wanted.parse() == Ok(number) || (wanted.is_empty() && has_one_port);
-    let ready = service_endpoints::ready(state, service, is_wanted)?.into_iter();
+    let ready = endpoints::ready(state, service, is_wanted)?.into_iter();
     let pods = ready.filter_map(|endpoint| Some((endpoint.pod?, u32::from(endpoint.port))));
     pods.choose(&mut rand::rng())
 }

@@ -37,7 +37,7 @@ impl Node {
             };
             let mut run = || evaluation.run(self, &value, old.as_ref(), false, Path::Root);
             if self.rules_cost > 0 {
-                crate::api_server::computing(run);
+                sampan_plugin_host::computing(run);
             } else {
                 run();
             }

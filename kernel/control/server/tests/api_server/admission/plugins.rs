@@ -36,7 +36,7 @@ pub async fn load_into(slot: &str, server: &TestServer, name: &str, config: Opti
 }
 
 fn timed_reviews() -> u64 {
-    let text = sampan_server::metrics::text();
+    let text = sampan_metrics::text();
     let count = text
         .lines()
         .find_map(|line| line.strip_prefix("sampan_admission_seconds_count "));

@@ -20,7 +20,7 @@ pub use plans::Author;
 pub use request::{Operation, Request};
 
 use super::{ApiServer, admission, signing_requests, subresources::Subresource};
-use crate::{api_server::computing, custom::KindVersion};
+use crate::custom::KindVersion;
 use configuration::Configuration;
 use futures::FutureExt;
 use review::Review;

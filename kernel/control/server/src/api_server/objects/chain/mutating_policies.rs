@@ -1,6 +1,6 @@
 //! MutatingAdmissionPolicies: changes in CEL, as JSON patches or as parts of an object.
 use super::{
-    Chain, computing,
+    Chain,
     configuration::Causes,
     expressions::Program,
     kinds,
@@ -11,6 +11,7 @@ use super::{
 };
 use sampan_api::{ApiError, Object, Reason};
 use sampan_expressions::{Budget, Environment};
+use sampan_plugin_host::computing;
 use serde_json::Value;
 
 struct Mutation {

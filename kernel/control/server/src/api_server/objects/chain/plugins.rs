@@ -1,11 +1,11 @@
 //! The part of the chain that calls plugins of the world `admission`.
 use super::{
-    Chain, Operation, Request, computing,
+    Chain, Operation, Request,
     matching::is_resource,
     review::{self, Review},
 };
 use sampan_api::{ApiError, Object, Reason};
-use sampan_plugin_host::{AdmissionCall, AdmissionSlot};
+use sampan_plugin_host::{AdmissionCall, AdmissionSlot, computing};
 use sampan_sandbox::admission as contract;
 
 impl From<Operation> for contract::Operation {

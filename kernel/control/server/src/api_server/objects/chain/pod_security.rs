@@ -2,14 +2,14 @@
 //!
 //! The admission contract has no state and no audit log, so this step lists the existing pods and writes the annotation.
 use super::{
-    Chain, Operation, Request, computing,
+    Chain, Operation, Request,
     configuration::Causes,
     plugins::{failure, input, matches},
     review::Review,
 };
 use crate::builtins::POD_SECURITY_SLOT;
 use sampan_api::{ApiError, Key, Object, Reason, Selection};
-use sampan_plugin_host::AdmissionCall;
+use sampan_plugin_host::{AdmissionCall, computing};
 use sampan_sandbox::admission::{self as contract, AdmissionResponse};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";

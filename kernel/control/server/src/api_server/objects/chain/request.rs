@@ -5,7 +5,7 @@ use sampan_api::{ApiError, Key, Object, Reason, plan::Deletion};
 use serde_json::{Value, json};
 
 /// Namespaces of the cluster's own workloads.
-const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", crate::SYSTEM_NAMESPACE];
+const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", sampan_kinds::namespace::SYSTEM_NAMESPACE];
 
 /// Resources through which controllers keep nodes and Services working.
 const KEPT_BY_CONTROLLERS: [&str; 4] = ["nodes", "endpoints", "endpointslices.discovery.k8s.io", "events"];

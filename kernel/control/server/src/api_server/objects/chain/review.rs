@@ -1,8 +1,8 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
 use super::{Chain, Operation, Request, kinds};
-use crate::api_server::{ApiServer, audit, objects::admission::document_of};
+use crate::api_server::{ApiServer, audit};
 use sampan_api::{ApiError, Key, Object};
-use sampan_kinds::{check_depth, schema};
+use sampan_kinds::{admission::document_of, check_depth, schema};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{
@@ -38,7 +38,7 @@ struct Timer(Instant);
 impl Drop for Timer {
     fn drop(&mut self) {
         let seconds = self.0.elapsed().as_secs_f64();
-        crate::metrics::observe("sampan_admission_seconds", &[], seconds);
+        sampan_metrics::observe("sampan_admission_seconds", &[], seconds);
     }
 }
 

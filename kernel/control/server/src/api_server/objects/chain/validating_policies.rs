@@ -1,6 +1,6 @@
 //! ValidatingAdmissionPolicies: rules in CEL, and the actions of their bindings.
 use super::{
-    Chain, computing,
+    Chain,
     configuration::Causes,
     expressions::Program,
     matching::Matched,
@@ -9,6 +9,7 @@ use super::{
 };
 use sampan_api::{ApiError, Object, Reason};
 use sampan_expressions::{Bindings, Budget, Environment};
+use sampan_plugin_host::computing;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

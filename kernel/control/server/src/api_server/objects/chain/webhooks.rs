@@ -1,6 +1,6 @@
 //! Admission webhooks: their configuration, the AdmissionReview that they get, and what their answers mean.
 use super::{
-    Chain, computing,
+    Chain,
     configuration::Causes,
     expressions::{self, Conditions, NamedSource},
     matching::{MatchSpec, Matched, Matcher},
@@ -10,6 +10,7 @@ use crate::webhooks::ClientConfig;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{ApiError, Object, Reason, is_name};
 use sampan_patch::json_patch;
+use sampan_plugin_host::computing;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

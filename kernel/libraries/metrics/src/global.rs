@@ -1,8 +1,8 @@
 //! Metrics of the control plane in Prometheus' text format: counters, gauges and histograms by name and labels.
 //!
 //! The registry is global: a metric is defined where it is first used.
+use crate::{Exposition, Histogram, Labels, Value};
 use parking_lot::Mutex;
-use sampan_metrics::{Exposition, Histogram, Labels, Value};
 use std::collections::BTreeMap;
 
 /// Maximum number of series, since a label with ever new values would exhaust the memory.
@@ -16,7 +16,7 @@ const BUCKETS: [f64; 12] = [
 static SERIES: Mutex<BTreeMap<(&'static str, Labels), Value>> = Mutex::new(BTreeMap::new());
 
 fn change(name: &'static str, labels: &[(&'static str, &str)], empty: fn() -> Value, change: impl FnOnce(&mut Value)) {
-    let key = (name, sampan_metrics::labels(labels));
+    let key = (name, crate::labels(labels));
     let mut series = SERIES.lock();
     if series.len() < MAX_SERIES || series.contains_key(&key) {
         change(series.entry(key).or_insert_with(empty));
