@@ -29,7 +29,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("printers",    "api"),
     ("kinds",       "api state printers"),
     ("patch",       "api state kinds"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch"),
+    ("auth",        "api tls state replica kinds"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth"),
     ("gateway",     "api tls printers kinds"),
     // node
     ("shim",        ""),
@@ -47,7 +48,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("describe",    "api printers kinds output manifests"),
     ("kustomize",   "api patch container output manifests"),
     ("dockerfile",  "container agent output"),
-    ("daemon",      "api tls state sandbox replica printers server gateway container client network agent builtin \
+    ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      output manifests session"),
     ("sampan",      "api tls sandbox scheduling printers kinds patch container network builtin go-template output \
                      manifests session describe kustomize dockerfile daemon"),

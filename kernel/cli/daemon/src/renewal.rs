@@ -1,6 +1,6 @@
 //! Renews a user's certificate without a running server.
 use anyhow::{Result, bail};
-use sampan_server::{Authority, pki::Identity};
+use sampan_auth::pki::{Authority, Identity};
 use sampan_session::{ContextCertificate, contexts::Access};
 use sampan_tls::Request;
 use std::path::Path;

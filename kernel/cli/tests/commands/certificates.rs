@@ -1,6 +1,7 @@
 //! Tests of `certificate`: listing, renewing, and the errors when a certificate is not accepted.
 use crate::test_server::{TIMEOUT, TestServer, sampan};
-use sampan_server::{Authority, Lifetimes, enroll::node_file};
+use sampan_auth::pki::Authority;
+use sampan_server::{Lifetimes, enroll::node_file};
 use sampan_session::contexts::Contexts;
 use sampan_tls::{Certificate, files::write_pair};
 use serde_json::Value;

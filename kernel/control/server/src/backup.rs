@@ -4,12 +4,7 @@
 //! and those of the new one refuse each other.
 //!
 //! Keeps the invariant S18 of `docs/backup.md`.
-use crate::{
-    cluster_object::Build,
-    pki::{private_dir, read_small, write_private},
-    server::FIRST_MEMBER,
-    token,
-};
+use crate::{cluster_object::Build, server::FIRST_MEMBER, token};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{
     SnapshotFileError,
@@ -18,6 +13,7 @@ use sampan_replica::{
 };
 pub use sampan_state::ChecksumVerifier;
 use sampan_state::{Header, Store, restore_as_new_cluster};
+use sampan_tls::files::{private_dir, read_small, write_private};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

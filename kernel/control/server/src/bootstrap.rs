@@ -2,10 +2,11 @@
 //! plugins.
 use crate::{
     ServerConfig,
-    api_server::{AccountTokens, aggregation, flow_control, kept_objects, roles, spec_of},
-    builtins, cluster_object, new_object, system_objects,
+    api_server::{aggregation, flow_control, spec_of},
+    builtins, cluster_object, kept_objects, new_object, system_objects,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
+use sampan_auth::{authentication::AccountTokens, authorization::roles};
 use sampan_kinds::namespace;
 use sampan_replica::{
     ReplicaHandle,

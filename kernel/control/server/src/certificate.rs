@@ -1,5 +1,6 @@
 //! This server's own certificate, issued at the start by the cluster's authority and renewed in time.
-use crate::{StartError, pki::Authority};
+use crate::StartError;
+use sampan_auth::pki::Authority;
 use sampan_tls::{Credentials, RenewalRequests, Renewer, keep_fresh, renewer};
 use std::{collections::BTreeSet, sync::Arc};
 use tokio_util::sync::CancellationToken;

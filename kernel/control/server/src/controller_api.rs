@@ -5,10 +5,10 @@ mod tls_secrets;
 
 use crate::{
     api_server::{ApiServer, Author},
-    pki::Identity,
     pod_metrics::{SampleStore, custom_target},
 };
 use sampan_api::{ApiError, Write};
+use sampan_auth::pki::Identity;
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
 use sampan_state::Snapshot;
 use std::sync::{Arc, OnceLock, Weak};

@@ -1,6 +1,6 @@
 //! Errors of a server's start.
-use crate::pki::PkiError;
 use sampan_api::ApiError;
+use sampan_auth::pki::PkiError;
 use sampan_replica::OpenError;
 use sampan_tls::CredentialsError;
 use std::{io, net::SocketAddr, path::PathBuf};

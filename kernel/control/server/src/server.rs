@@ -6,19 +6,15 @@ pub use config::{NODE_GRACE, ServerConfig};
 use crate::{
     StartError,
     address::{advertised, bind, duplicate, listen_error},
-    api_server::{
-        AccountTokens, ApiServer, AuditLog, Authenticator, LocalService, NodeClients, NodeLiveness, RunningServer,
-        aggregation, flow_control, kept_objects, roles, serve,
-    },
+    api_server::{ApiServer, LocalService, NodeClients, NodeLiveness, RunningServer, aggregation, flow_control, serve},
     backup,
     bootstrap::{self, bootstrap},
     builtins,
     certificate::OwnCertificate,
     controller_api::ControllerApi,
     error::cannot_write,
-    event_ttl,
+    event_ttl, kept_objects,
     membership::{self, pod_range, removal},
-    pki::{Authority, PkiError, private_dir, read_small, write_private},
     plugin_supervisor::Policies,
     pod_metrics,
     shutdown::{self, stop_serving_when_removed},
@@ -27,6 +23,12 @@ use crate::{
     transport_threads::TransportThreads,
 };
 use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
+use sampan_auth::{
+    audit::{AuditConfig, AuditLog},
+    authentication::{AccountTokens, Authenticator},
+    authorization::roles,
+    pki::{Authority, PkiError},
+};
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{
     OpenError, ReplicaConfig, ReplicaHandle, holds_state,
@@ -34,7 +36,10 @@ use sampan_replica::{
 };
 use sampan_sandbox::PluginEngine;
 use sampan_state::ranges;
-use sampan_tls::Credentials;
+use sampan_tls::{
+    Credentials,
+    files::{private_dir, read_small, write_private},
+};
 use std::{
     io,
     net::SocketAddr,
@@ -142,7 +147,7 @@ impl Server {
         let (listener, address, threads) = listen(config.listen).await?;
         let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), config.oidc.clone());
-        let audit = config.audit.clone().map(AuditLog::open).transpose()?;
+        let audit = config.audit.clone().map(open_audit_log).transpose()?;
         let advertised = advertised(&config, address);
         let names = config.certificate_names(address, &advertised, &replica.snapshot());
         let kube_api = config.advertised_kube_api(&advertised);
@@ -422,6 +427,11 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         tasks.push(tokio::spawn(taking));
     }
     tasks
+}
+
+fn open_audit_log(config: AuditConfig) -> Result<AuditLog, StartError> {
+    let path = config.path.clone();
+    AuditLog::open(config).map_err(|source| StartError::AuditLog { path, source })
 }
 
 async fn stop_policies(policies: &Arc<Policies>) {

@@ -1,7 +1,7 @@
 //! The leader's part in CertificateSigningRequests: it signs the approved ones for clients of the cluster, and deletes old ones.
-use crate::pki::{Authority, SigningRequest};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{Object, Operation, Plan, Selection, Write, json::items, plan::Deletion, time::Timestamp};
+use sampan_auth::pki::{Authority, SigningRequest};
 use sampan_replica::{ReplicaHandle, clock, leader_loop::LeaderLoop, leads};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};

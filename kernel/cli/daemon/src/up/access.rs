@@ -1,7 +1,10 @@
 //! The flags of a server for its audit log and for an OpenID Connect provider.
 use anyhow::{Context, Result};
 use clap::Args;
-use sampan_server::api_server::{AuditConfig, OIDC_ALGORITHMS, OidcConfig};
+use sampan_auth::{
+    audit::AuditConfig,
+    authentication::{OIDC_ALGORITHMS, OidcConfig},
+};
 use sampan_tls::files::read_small;
 use std::path::PathBuf;
 

@@ -132,7 +132,7 @@ fn renew_context(cluster: &Cluster, config: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_server::Authority;
+    use sampan_auth::pki::Authority;
 
     #[test]
     fn a_clock_before_the_first_start_is_behind() {

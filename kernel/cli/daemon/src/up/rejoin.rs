@@ -6,10 +6,10 @@ use super::{Settings, data_dir, print_line, servers};
 use anyhow::{Context, Result, bail};
 use sampan_agent::{AgentConfig, StoppedNode};
 use sampan_api::Key;
+use sampan_auth::pki::Authority;
 use sampan_output::terminal;
 use sampan_replica::{Lock, peers};
 use sampan_server::{
-    Authority,
     enroll::{self, Enroll, Enrolled, enrolled, may_join_again, node_identity},
     token::{Role, Token},
 };

@@ -10,11 +10,11 @@ use sampan_api::{
 use sampan_client::{Backoff, Servers};
 use sampan_output::terminal;
 use sampan_server::{
-    KeyPair,
     enroll::{Enrolled, enrolled, node_identity},
     token::Role,
 };
 use sampan_session::{channel, contexts::Access};
+use sampan_tls::KeyPair;
 use std::{
     error::Error,
     path::Path,

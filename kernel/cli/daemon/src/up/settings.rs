@@ -7,10 +7,9 @@ use sampan_api::dual_stack::ClusterRanges;
 use sampan_network::{IngressAddresses, dns::IpNet};
 use sampan_output::terminal;
 use sampan_sandbox::Compiler;
-use sampan_server::{
-    BuiltinPlugin, KeyPair, Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule,
-};
+use sampan_server::{BuiltinPlugin, Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule};
 use sampan_session::contexts::Access;
+use sampan_tls::KeyPair;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -67,8 +66,8 @@ pub struct Settings {
     pub snapshots: Option<SnapshotSchedule>,
     /// Continue with this server alone, after the loss of the others.
     pub force_new_cluster: bool,
-    pub audit: Option<sampan_server::api_server::AuditConfig>,
-    pub oidc: Option<sampan_server::api_server::OidcConfig>,
+    pub audit: Option<sampan_auth::audit::AuditConfig>,
+    pub oidc: Option<sampan_auth::authentication::OidcConfig>,
     /// Lifetimes of the certificates that the server issues.
     pub lifetimes: Lifetimes,
     /// Compiler of Wasm: in this process by default, since only the `sampan` binary has the `__compile` subcommand.

@@ -111,7 +111,8 @@ impl ContextCertificate {
 mod tests {
     use super::*;
     use jiff::ToSpan;
-    use sampan_server::{Authority, Lifetimes};
+    use sampan_auth::pki::Authority;
+    use sampan_server::Lifetimes;
     use std::time::Duration;
 
     fn issue(lifetime: Duration) -> ContextCertificate {

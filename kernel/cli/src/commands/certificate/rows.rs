@@ -175,7 +175,7 @@ pub fn page(row: &Row, now: Timestamp) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_server::Authority;
+    use sampan_auth::pki::Authority;
 
     #[test]
     fn each_certificate_has_a_line_even_if_its_holder_is_unreachable() {

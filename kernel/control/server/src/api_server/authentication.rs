@@ -1,24 +1,14 @@
 //! Authenticates calls before anything of them is read, by a client certificate or a bearer token. Only health checks and
 //! joins need neither.
-mod account_tokens;
-mod authenticator;
-mod impersonation;
-mod jwt;
-pub mod kept_objects;
-mod oidc;
-
-pub use account_tokens::{AccountTokens, Claims, ISSUER, groups_in};
-pub use authenticator::Authenticator;
-pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, OidcConfig};
-
-use super::{
-    ApiServer,
-    audit::{self, Recording},
-    authorization,
-};
-use crate::pki::{Identity, MASTERS};
+use super::ApiServer;
 use http::{header, request::Parts};
 use sampan_api::{ApiError, Reason, rest::RestRequest};
+use sampan_auth::{
+    audit::{self, Recording},
+    authentication::{self, impersonation},
+    authorization,
+    pki::{Identity, MASTERS},
+};
 use sampan_tls::ClientCertificate;
 use std::{
     future::Future,
@@ -200,10 +190,10 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
 /// Returns the user of the client's certificate, if it has shown one.
 fn of_certificate(head: &Parts) -> Option<Result<Identity, ApiError>> {
     if let Some(passed_on) = head.extensions.get::<ClientCertificate>() {
-        return Some(authenticator::of_certificate(&passed_on.0));
+        return Some(authentication::of_certificate(&passed_on.0));
     }
     let shown = head.extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
-    shown.first().map(authenticator::of_certificate)
+    shown.first().map(authentication::of_certificate)
 }
 
 fn audited(head: &Parts) -> audit::Call {
@@ -243,16 +233,6 @@ fn record(path: &str, started: Instant) {
         &[("method", method)],
         started.elapsed().as_secs_f64(),
     );
-}
-
-/// Returns a random UUID.
-pub fn random_id() -> String {
-    let (version, variant) = (0x4 << 76, 0b10 << 62);
-    let hex = format!(
-        "{:032x}",
-        (rand::random::<u128>() & !(0xf << 76 | 0b11 << 62)) | version | variant
-    );
-    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 /// Returns the identity of an authenticated caller.

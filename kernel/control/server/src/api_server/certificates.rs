@@ -2,15 +2,15 @@
 //!
 //! Keeps the invariants C2 and C3 of `docs/security.md`.
 use super::{
-    ApiServer, authorization, caller,
+    ApiServer, caller,
     membership::{addresses, check_csr, member_named},
 };
-use crate::pki::Identity;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError, Key, Reason, Selection,
     rpc::{self, own_certificate_client::OwnCertificateClient},
 };
+use sampan_auth::{authorization, pki::Identity};
 use std::{future::Future, sync::Arc, time::Duration};
 use tonic::{Request, Response, Status, transport::Channel};
 

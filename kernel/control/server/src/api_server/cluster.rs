@@ -1,7 +1,8 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
-use super::{ApiServer, ResponseStream, authorization, caller, snapshot};
+use super::{ApiServer, ResponseStream, caller, snapshot};
 use crate::builtins::components;
 use sampan_api::rpc;
+use sampan_auth::authorization;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 

@@ -1,6 +1,6 @@
 //! Accepts the connections to the server's port, and separates those of other servers from those of clients.
-use crate::pki::Identity;
 use futures::{Stream, StreamExt};
+use sampan_auth::pki::Identity;
 use sampan_tls::Socket;
 use std::{io, time::Duration};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};

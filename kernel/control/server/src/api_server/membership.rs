@@ -1,7 +1,7 @@
 //! The gRPC service for tokens and members; joins are in `join.rs`.
 //!
 //! Keeps the invariant S14 of `docs/state.md`.
-use super::{ApiServer, authorization, caller, join::JoinHandler};
+use super::{ApiServer, caller, join::JoinHandler};
 use crate::{
     membership::leadership,
     token::{Role, Token},
@@ -11,6 +11,7 @@ use sampan_api::{
     plan::Deletion,
     rpc::{self, membership_client::MembershipClient},
 };
+use sampan_auth::authorization;
 use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer, members},

@@ -1,8 +1,6 @@
 //! The API server: authentication, authorization and the gRPC services.
 pub(crate) mod aggregation;
-mod audit;
 mod authentication;
-mod authorization;
 mod certificates;
 mod cluster;
 mod connections;
@@ -20,7 +18,6 @@ mod peer_service;
 mod plugins;
 mod pod_connection;
 mod removed;
-mod request_info;
 mod runtime;
 mod send_sync;
 mod server_clocks;
@@ -30,8 +27,6 @@ mod trace;
 mod volumes;
 mod wake;
 
-pub use audit::{AuditConfig, AuditLog};
-pub use authentication::{Authenticator, OIDC_ALGORITHMS, OidcConfig};
 pub(crate) use listener::serve;
 pub use listener::{LocalService, RunningServer};
 pub use liveness::NodeLiveness;
@@ -40,13 +35,13 @@ pub use removed::serve_unavailable;
 pub(crate) use server_clocks::keep_time;
 pub(crate) use volumes::move_volumes;
 
-use crate::{cluster_object::Build, pki::Authority, plugin_supervisor::Policies};
-pub(crate) use authentication::{AccountTokens, caller, kept_objects};
-pub(crate) use authorization::roles;
+use crate::{cluster_object::Build, plugin_supervisor::Policies};
+pub(crate) use authentication::caller;
 pub(crate) use join::spec_of;
 pub(crate) use objects::chain::Author;
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
+use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;

@@ -1,7 +1,7 @@
 //! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
 use super::{ApiServer, ResponseStream, caller};
-use crate::pki::{Identity, MASTERS};
 use sampan_api::{ApiError, Reason, rpc};
+use sampan_auth::pki::{Identity, MASTERS};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,10 +1,7 @@
 //! The gRPC service that receives other servers' Raft messages, state and node heartbeats.
 //!
 //! Keeps the invariants S13 and S16 of `docs/state.md`.
-use crate::{
-    api_server::{NodeLiveness, caller},
-    pki::Identity,
-};
+use crate::api_server::{NodeLiveness, caller};
 use prost::Message as _;
 use sampan_api::{
     ApiError, Reason,
@@ -13,6 +10,7 @@ use sampan_api::{
         peers_server,
     },
 };
+use sampan_auth::pki::Identity;
 use sampan_replica::{
     ReplicaHandle,
     peers::{Peer, Peers, members},

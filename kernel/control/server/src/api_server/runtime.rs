@@ -4,15 +4,16 @@ mod images;
 mod proxy;
 
 use super::{
-    ApiServer, ResponseStream,
-    authorization::{self, Verb},
-    caller,
+    ApiServer, ResponseStream, caller,
     node_clients::{Node, no_node},
     trace,
 };
-use crate::pki::Identity;
 use futures::{StreamExt, stream};
 use sampan_api::{ApiError, Key, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
+};
 use std::{future::Future, sync::Arc, time::Duration};
 use tonic::{Request, Response, Status, Streaming};
 

@@ -4,7 +4,7 @@ mod mover;
 pub use mover::move_volumes;
 
 use super::{
-    ApiServer, ResponseStream, authorization, caller,
+    ApiServer, ResponseStream, caller,
     node_clients::{Node, is_ready},
 };
 use futures::{StreamExt, future::join_all, stream};
@@ -13,6 +13,7 @@ use sampan_api::{
     rpc::{self, volumes_client::VolumesClient},
     storage::{self, PodClaim, Topology},
 };
+use sampan_auth::authorization;
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};

@@ -2,7 +2,6 @@
 //! result. `enrolled.json` is written last, so an interrupted join is simply repeated.
 use crate::{
     cluster_object::Build,
-    pki::{self, KeyPair, fingerprint, private_dir, read_small, write_private},
     token::{Role, Token},
 };
 use rustls::pki_types::ServerName;
@@ -11,10 +10,11 @@ use sampan_api::{
     dual_stack::ClusterRanges,
     rpc::{JoinRequest, JoinResponse, membership_client::MembershipClient},
 };
+use sampan_auth::pki::{self, KeyPair, fingerprint};
 use sampan_replica::peers::Peer;
 use sampan_tls::{
     Certificate, CertificateRejected, CredentialsError, Dialer, Request, Tcp, Validity,
-    files::{read_pair, write_pair},
+    files::{private_dir, read_pair, read_small, write_pair, write_private},
 };
 use serde::{Deserialize, Serialize};
 use std::{

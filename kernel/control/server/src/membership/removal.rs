@@ -1,15 +1,13 @@
 //! Detects that this server was removed from its cluster, or that its build is too old. It must not answer from its state
 //! then.
-use crate::{
-    StartError,
-    cluster_object::Build,
-    pki::{PkiError, read_small, write_private},
-};
+use crate::{StartError, cluster_object::Build};
+use sampan_auth::pki::PkiError;
 use sampan_replica::{
     ReplicaHandle,
     peers::{Peers, member, members},
 };
 use sampan_state::features;
+use sampan_tls::files::{read_small, write_private};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 

@@ -1,14 +1,10 @@
 //! Configuration of a server.
 use crate::{
-    BuiltinPlugin,
-    api_server::{AuditConfig, OidcConfig},
-    cluster_object::Build,
-    enroll::Enrolled,
-    membership::pod_range,
-    snapshot_schedule::SnapshotSchedule,
+    BuiltinPlugin, cluster_object::Build, enroll::Enrolled, membership::pod_range, snapshot_schedule::SnapshotSchedule,
     system_objects,
 };
 use sampan_api::dual_stack::ClusterRanges;
+use sampan_auth::{audit::AuditConfig, authentication::OidcConfig};
 use sampan_replica::peers::member;
 use sampan_sandbox::Compiler;
 use sampan_state::{Snapshot, ranges};

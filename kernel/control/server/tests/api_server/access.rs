@@ -7,7 +7,7 @@ use sampan_api::{
         plugins_client::PluginsClient, runtime_client::RuntimeClient, write::Operation,
     },
 };
-use sampan_server::Authority;
+use sampan_auth::pki::Authority;
 use serde_json::json;
 use tonic::{Code, client::Grpc, transport::Channel};
 

@@ -4,7 +4,8 @@ use crate::{
     test_server::{TestServer, config_map, config_with},
     tokens::{bearer, whoami},
 };
-use sampan_server::{Server, api_server::AuditConfig};
+use sampan_auth::audit::AuditConfig;
+use sampan_server::Server;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 

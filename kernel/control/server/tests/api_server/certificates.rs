@@ -5,8 +5,9 @@ use sampan_api::{
     ApiError, Reason,
     rpc::{self, certificates_client::CertificatesClient},
 };
-use sampan_server::{KeyPair, Server, pki::MASTERS};
-use sampan_tls::{Certificate, Credentials, Request, Tcp};
+use sampan_auth::pki::MASTERS;
+use sampan_server::Server;
+use sampan_tls::{Certificate, Credentials, KeyPair, Request, Tcp};
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},

@@ -1,7 +1,7 @@
 //! Tests of the events for Ingresses with problems.
 use crate::test_server::{Client, TestServer, config_with, json_of, selection};
 use sampan_api::rpc;
-use sampan_server::KeyPair;
+use sampan_tls::KeyPair;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -12,7 +12,8 @@ use ring::{
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use sampan_server::{Authority, Server, api_server::OidcConfig};
+use sampan_auth::{authentication::OidcConfig, pki::Authority};
+use sampan_server::Server;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio::{

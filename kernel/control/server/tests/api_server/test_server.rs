@@ -5,7 +5,8 @@ use sampan_api::{
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_sandbox::{Compiler, Precompiled};
-use sampan_server::{BuiltinPlugin, KeyPair, Server, ServerConfig, StartError};
+use sampan_server::{BuiltinPlugin, Server, ServerConfig, StartError};
+use sampan_tls::KeyPair;
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};

@@ -2,8 +2,7 @@
 //! the servers by their front-proxy certificate, and the user by the headers `X-Remote-*`.
 use super::{ApiServiceSpec, is_available, key_of};
 use crate::{
-    api_server::{ApiServer, ResponseStream, authorization, caller, request_info::RequestInfo},
-    pki::{Identity, MASTERS},
+    api_server::{ApiServer, ResponseStream, caller},
     webhooks::WebhookError,
 };
 use bytes::Bytes;
@@ -11,6 +10,10 @@ use futures::{StreamExt, stream};
 use http::{HeaderMap, header};
 use http_body_util::{BodyExt, Full, Limited};
 use sampan_api::{ApiError, Reason, rpc};
+use sampan_auth::{
+    authorization::{self, request_info::RequestInfo},
+    pki::{Identity, MASTERS},
+};
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 

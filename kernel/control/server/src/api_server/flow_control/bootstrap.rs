@@ -1,11 +1,8 @@
 //! The leader's work for flow control: creates the objects that every cluster has, and keeps the condition `Dangling`.
 use super::{LEVELS, SCHEMAS};
-use crate::{
-    conditions::Condition,
-    new_object,
-    pki::{AUTHENTICATED, MASTERS},
-};
+use crate::{conditions::Condition, new_object};
 use sampan_api::{ApiError, Key, Operation, Plan, Selection, Write};
+use sampan_auth::pki::{AUTHENTICATED, MASTERS};
 use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::{
     Snapshot,

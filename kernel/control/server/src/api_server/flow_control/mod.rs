@@ -8,11 +8,11 @@ mod schema;
 pub use bootstrap::{LOOP, plans};
 pub use check::check;
 
-use super::{ApiServer, request_info::RequestInfo};
-use crate::pki::Identity;
+use super::ApiServer;
 use levels::{Limits, PriorityLevels};
 use parking_lot::RwLock;
 use sampan_api::{ApiError, Key, Reason, Selection, rbac::Action, rest::RestRequest};
+use sampan_auth::{authorization::request_info::RequestInfo, pki::Identity};
 use sampan_state::Snapshot;
 use schema::FlowSchema;
 use std::{sync::Arc, time::Duration};

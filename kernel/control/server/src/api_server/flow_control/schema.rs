@@ -1,10 +1,10 @@
 //! FlowSchemas: the requests that each matches, and the flows that it divides them into.
-use crate::pki::Identity;
 use sampan_api::{
     Object,
     rbac::{ALL, Action, ResourceAction},
     service_account,
 };
+use sampan_auth::pki::Identity;
 use serde::Deserialize;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},

@@ -1,13 +1,15 @@
 //! Apply: creates an object, or merges the manifest with the stored object and the last applied one.
 use super::{
-    super::authorization::{self, Verb},
     ATTEMPTS, ApiServer,
     admission::Manifest,
     change::{Change, check_uid},
 };
-use crate::pki::Identity;
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{ApiError, Key, Object, Reason, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
+};
 use sampan_kinds::{
     Document,
     admission::{self, document_of},

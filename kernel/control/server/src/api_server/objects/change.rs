@@ -1,11 +1,11 @@
 //! The description of an update: its object, its verb and subresource, and the plan that writes it.
 use super::{custom, subresources::Subresource};
-use crate::{
-    api_server::authorization::{self, Verb},
-    custom::KindVersion,
+use crate::custom::KindVersion;
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Revision, Write, kinds, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Revision, Write, kinds, rpc};
 use sampan_kinds::Document;
 use sampan_state::Snapshot;
 

@@ -1,12 +1,10 @@
 //! Commits plans, each atomically.
-use super::{
-    super::authorization::{self, Verb},
-    ApiServer,
-    chain::Author,
-    planned::PlanAdmission,
-};
-use crate::pki::Identity;
+use super::{ApiServer, chain::Author, planned::PlanAdmission};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
+};
 use sampan_kinds::validate;
 use sampan_replica::MAX_KEY_BYTES;
 use sampan_state::{Committed, Snapshot, digest_of};

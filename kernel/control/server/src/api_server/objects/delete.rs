@@ -6,15 +6,15 @@ use super::{
     read,
     write::{deleted, response, written},
 };
-use crate::{
-    api_server::authorization::{self, Verb},
-    pki::Identity,
-};
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     plan::Deletion,
     rpc::{self, write_response::Outcome},
+};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
 };
 use sampan_kinds::{admission, namespace};
 use sampan_state::Snapshot;

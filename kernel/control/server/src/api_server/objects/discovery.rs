@@ -1,7 +1,7 @@
 //! The call `Discover`: lists the kinds that this server serves.
 use super::ApiServer;
-use crate::{api_server::authorization, pki::Identity};
 use sampan_api::{ApiError, definition, kinds, rpc};
+use sampan_auth::{authorization, pki::Identity};
 use sampan_state::{Snapshot, features};
 
 impl ApiServer {

@@ -5,19 +5,17 @@ use super::{
     subresources::Subresource,
 };
 use crate::{
-    api_server::{
-        authorization::{self, Verb},
-        liveness::leases,
-        offload::offload,
-        pagination::Token,
-    },
+    api_server::{liveness::leases, offload::offload, pagination::Token},
     custom::KindVersion,
-    pki::Identity,
 };
 use futures::FutureExt;
 use sampan_api::{
     ApiError, FieldSelector, Key, LabelSelector, Object, Revision, Selection, kinds,
     rpc::{self, objects_client::ObjectsClient},
+};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
 };
 use sampan_state::Snapshot;
 use std::sync::Arc;

@@ -1,9 +1,5 @@
 //! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
 use super::{ApiServer, admission::Manifest, write::response};
-use crate::{
-    api_server::authorization::{self, Decision},
-    pki::{Identity, MASTERS},
-};
 use k8s_openapi::api::{
     authentication::v1::TokenReviewSpec,
     authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec},
@@ -12,6 +8,10 @@ use sampan_api::{
     ApiError, Cause, Key, Object,
     rbac::{ALL, Action, ResourceAction, Rule},
     rpc::{self, write_response::Outcome},
+};
+use sampan_auth::{
+    authorization::{self, Decision},
+    pki::{Identity, MASTERS},
 };
 use sampan_kinds::{Document, validate};
 use sampan_state::Snapshot;

@@ -1,11 +1,11 @@
 //! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
 //! on the state that it is decided on.
 use super::{ApiServer, admission::Manifest};
-use crate::{
-    api_server::authorization::{self, Verb},
+use sampan_api::{ApiError, Key, Object, rbac, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_api::{ApiError, Key, Object, rbac, rpc};
 use sampan_kinds::Document;
 
 impl ApiServer {

@@ -7,12 +7,12 @@ use super::{
     custom,
     subresources::Subresource,
 };
-use crate::{
-    api_server::authorization::{self, Verb},
-    pki::Identity,
-};
 use futures::FutureExt;
 use sampan_api::{ApiError, Object, rpc, time::Timestamp};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
+};
 use sampan_kinds::{Document, admission, schema, validate};
 use sampan_patch::field_manager::Apply;
 use sampan_state::features::{self, Feature};

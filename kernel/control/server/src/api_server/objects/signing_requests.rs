@@ -2,15 +2,15 @@
 mod validation;
 
 use super::chain::Request;
-use crate::{
-    api_server::authorization,
-    pki::{Identity, RequestError, SigningRequest},
-    signing_requests::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, conditions, request_pem},
-};
+use crate::signing_requests::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, conditions, request_pem};
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Reason, Write,
     rbac::{Action, ResourceAction},
     time::Timestamp,
+};
+use sampan_auth::{
+    authorization,
+    pki::{Identity, RequestError, SigningRequest},
 };
 use sampan_kinds::{Document, validate};
 use sampan_replica::clock;

@@ -6,11 +6,7 @@ use super::{
     key_of,
     write::response,
 };
-use crate::{
-    api_server::authorization::{self, Verb},
-    custom::KindVersion,
-    pki::Identity,
-};
+use crate::custom::KindVersion;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Cause, Key, LabelSelector, Meta, Object, Operation, Reason, Write,
@@ -18,6 +14,10 @@ use sampan_api::{
     kinds,
     plan::Binding,
     rpc::{self, write_response::Outcome},
+};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
 };
 use sampan_kinds::{Document, check_depth, namespace, pod, validate};
 use sampan_patch::Patch;

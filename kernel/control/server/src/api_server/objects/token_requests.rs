@@ -1,18 +1,16 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
 use super::{ApiServer, chain::Request, write::response};
-use crate::{
-    api_server::{
-        authentication::{Claims, ISSUER},
-        authorization::{self, Verb},
-    },
-    pki::Identity,
-};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use sampan_api::{
     ApiError, Cause, Key, Object, Reason,
     rpc::{self, write_response::Outcome},
     service_account::{DEFAULT_ACCOUNT, LIFETIMES},
     time::Timestamp,
+};
+use sampan_auth::{
+    authentication::{Claims, ISSUER},
+    authorization::{self, Verb},
+    pki::Identity,
 };
 use sampan_kinds::{check_depth, pod, validate};
 use sampan_replica::clock;

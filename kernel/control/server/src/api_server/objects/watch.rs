@@ -4,23 +4,16 @@ mod queue;
 
 pub use encoding::RecentJson;
 
-use super::{
-    super::{
-        ResponseStream,
-        authorization::{self, Verb},
-    },
-    ApiServer,
-    list_at_revision::Listing,
-    read::selected,
-};
-use crate::{
-    custom::KindVersion,
-    pki::{Identity, MASTERS},
-};
+use super::{super::ResponseStream, ApiServer, list_at_revision::Listing, read::selected};
+use crate::custom::KindVersion;
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::{Identity, MASTERS},
+};
 use sampan_replica::Changes;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{pin::pin, sync::Arc, time::Duration};

@@ -1,9 +1,6 @@
 //! Creates, replaces and patches objects.
 use super::{
-    super::{
-        authorization::{self, Verb},
-        offload::offload,
-    },
+    super::offload::offload,
     ATTEMPTS, ApiServer,
     admission::Manifest,
     chain::Request,
@@ -11,12 +8,16 @@ use super::{
     custom,
     subresources::{Subresource, manager_or},
 };
-use crate::{custom::KindVersion, pki::Identity};
+use crate::custom::KindVersion;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
+};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
 };
 use sampan_kinds::{
     Document,

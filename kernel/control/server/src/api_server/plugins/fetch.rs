@@ -1,9 +1,6 @@
 //! Streams the bytes of plugins to the nodes that run them.
 use super::Plugins;
-use crate::{
-    api_server::{ResponseStream, authorization},
-    pki::Identity,
-};
+use crate::api_server::ResponseStream;
 use bytes::Bytes;
 use futures::stream;
 use sampan_api::{
@@ -11,6 +8,7 @@ use sampan_api::{
     plugin::{self, PluginSpec},
     rpc::FetchPluginPiece,
 };
+use sampan_auth::{authorization, pki::Identity};
 use tonic::Status;
 
 /// Size of a chunk.

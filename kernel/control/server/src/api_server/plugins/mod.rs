@@ -9,11 +9,12 @@ mod node_activation;
 mod node_diff;
 mod recording;
 
-use super::{ApiServer, ResponseStream, authorization, caller};
+use super::{ApiServer, ResponseStream, caller};
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},
 };
+use sampan_auth::authorization;
 use sampan_state::Snapshot;
 use std::sync::Arc;
 use tokio::sync::Semaphore;

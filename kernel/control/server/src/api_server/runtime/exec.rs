@@ -1,13 +1,11 @@
 //! Forwards the sessions of `exec` and `attach` to the pod's node.
-use crate::{
-    api_server::{ApiServer, ResponseStream, authorization::Verb},
-    pki::Identity,
-};
+use crate::api_server::{ApiServer, ResponseStream};
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
     rpc::{self, exec_request::Input, exec_start::Process},
 };
+use sampan_auth::{authorization::Verb, pki::Identity};
 use tokio::sync::oneshot;
 use tonic::{Code, Streaming};
 

@@ -1,15 +1,12 @@
 //! Finds the node and the port that the subresource `proxy` of a pod, a Service or a node leads to.
-use crate::{
-    api_server::{
-        ApiServer,
-        authorization::{self, Verb},
-        node_clients::Node,
-    },
-    pki::Identity,
-};
+use crate::api_server::{ApiServer, node_clients::Node};
 use http::Method;
 use rand::seq::IteratorRandom;
 use sampan_api::{ApiError, Key, Object, json::items, rpc};
+use sampan_auth::{
+    authorization::{self, Verb},
+    pki::Identity,
+};
 use sampan_kinds::service::endpoints;
 use sampan_state::Snapshot;
 use serde_json::Value;

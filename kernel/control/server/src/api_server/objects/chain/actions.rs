@@ -1,12 +1,13 @@
 //! Requests without an object to store: deletions, evictions, bindings, and connections to pods.
 use super::{Chain, Operation, Request, review::Review};
-use crate::{api_server::ApiServer, pki::Identity};
+use crate::api_server::ApiServer;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Object,
     plan::Deletion,
     rpc::{self, exec_start::Process},
 };
+use sampan_auth::pki::Identity;
 use serde_json::{Value, json};
 
 impl Chain<'_> {

@@ -3,14 +3,11 @@ use super::{
     configuration::Causes,
     review::{Review, View},
 };
-use crate::{
-    api_server::{authentication::groups_in, authorization},
-    pki::Identity,
-};
 use sampan_api::{
     rbac::{Action, ResourceAction},
     service_account,
 };
+use sampan_auth::{authentication::groups_in, authorization, pki::Identity};
 use sampan_expressions::{
     AccessCheck, Bindings, Budget, CompileError, Environment, EvalError, Expression, Type, has_format,
 };

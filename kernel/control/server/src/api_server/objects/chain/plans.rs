@@ -1,8 +1,9 @@
 //! Passes the writes of plans through the chain, after the built-in admission has completed them.
 use super::{Chain, Operation as Verb, Request};
-use crate::{api_server::objects::planned::PlanAdmission, pki::Identity};
+use crate::api_server::objects::planned::PlanAdmission;
 use futures::FutureExt;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
+use sampan_auth::pki::Identity;
 use sampan_kinds::Document;
 use sampan_patch::difference;
 use sampan_state::merge_patch;

@@ -1,7 +1,7 @@
 //! The request that the chain reviews, and the requests that are exempt so that a cluster can always heal itself.
 use super::configuration::GROUP;
-use crate::pki::Identity;
 use sampan_api::{ApiError, Key, Object, Reason, plan::Deletion};
+use sampan_auth::pki::Identity;
 use serde_json::{Value, json};
 
 /// Namespaces of the cluster's own workloads.

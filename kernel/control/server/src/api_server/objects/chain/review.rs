@@ -1,7 +1,8 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
 use super::{Chain, Operation, Request, kinds};
-use crate::api_server::{ApiServer, audit};
+use crate::api_server::ApiServer;
 use sampan_api::{ApiError, Key, Object};
+use sampan_auth::audit;
 use sampan_kinds::{admission::document_of, check_depth, schema};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};

@@ -1,10 +1,8 @@
 //! Kubernetes' rules for the spec of a new CertificateSigningRequest, and for changes of its status.
-use crate::{
-    pki::RequestError,
-    signing_requests::{APPROVED, DENIED, FAILED, certificate, conditions, has_condition},
-};
+use crate::signing_requests::{APPROVED, DENIED, FAILED, certificate, conditions, has_condition};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{Cause, is_name};
+use sampan_auth::pki::RequestError;
 use serde_json::Value;
 use std::collections::HashSet;
 use x509_parser::pem::Pem;

@@ -1,12 +1,14 @@
 //! Keeps the objects that carry credentials: the ConfigMaps with the authority's certificate, and the Secrets of the type
 //! `kubernetes.io/service-account-token`.
-use super::account_tokens::{AccountTokens, Claims, ISSUER};
-use crate::pki::{Authority, FRONT_PROXY_CLIENT};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
     plan::Deletion,
     service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
+};
+use sampan_auth::{
+    authentication::{AccountTokens, Claims, ISSUER},
+    pki::{Authority, FRONT_PROXY_CLIENT},
 };
 use sampan_kinds::namespace::OF_KUBERNETES;
 use sampan_replica::{ReplicaHandle, clock, leader_loop::LeaderLoop};

@@ -43,14 +43,14 @@ impl Authority {
     }
 
     /// Returns the certificate of the front proxy's authority in PEM.
-    pub(crate) fn front_proxy_pem(&self) -> Result<String, rcgen::Error> {
+    pub fn front_proxy_pem(&self) -> Result<String, rcgen::Error> {
         let (params, key) = self.front_proxy()?;
         Ok(params.self_signed(&key)?.pem())
     }
 
     /// Issues the certificate for one connection. Its key never leaves the memory, and it must outlast the connection, since
     /// extension servers verify it for each request.
-    pub(crate) fn issue_front_proxy(&self) -> Result<KeyPair, rcgen::Error> {
+    pub fn issue_front_proxy(&self) -> Result<KeyPair, rcgen::Error> {
         let (authority, authority_key) = self.front_proxy()?;
         let mut params = named(FRONT_PROXY_CLIENT, KeyUsagePurpose::DigitalSignature);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];

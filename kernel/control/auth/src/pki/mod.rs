@@ -12,4 +12,3 @@ pub use request::{RequestError, SigningRequest};
 pub use validity::{BoundObject, Validity};
 
 pub use sampan_tls::KeyPair;
-pub(crate) use sampan_tls::files::{private_dir, read_small, write_private};

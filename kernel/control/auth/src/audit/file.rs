@@ -1,5 +1,4 @@
 //! Appends the lines of the audit log to its file, on a thread of its own, so that a slow disk delays no call.
-use crate::StartError;
 use serde_json::Value;
 use std::{
     fs::{self, File},
@@ -53,12 +52,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn open(config: AuditConfig) -> Result<Self, StartError> {
-        let path = config.path.clone();
-        Self::start(config).map_err(|source| StartError::AuditLog { path, source })
-    }
-
-    fn start(config: AuditConfig) -> io::Result<Self> {
+    pub fn open(config: AuditConfig) -> io::Result<Self> {
         let mut file = open(&config.path)?;
         let (queue, lines) = Queue::open();
         let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {

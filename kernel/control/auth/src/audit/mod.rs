@@ -4,8 +4,7 @@ mod file;
 
 pub use file::{AuditConfig, AuditLog};
 
-use super::authentication::random_id;
-use crate::pki::Identity;
+use crate::{pki::Identity, random_id::random_id};
 use sampan_api::rbac::Action;
 use serde_json::{Value, json};
 use std::{cell::RefCell, collections::BTreeMap, future::Future, net::IpAddr};

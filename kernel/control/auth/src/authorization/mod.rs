@@ -2,6 +2,7 @@
 //! roles that bindings grant.
 mod escalation;
 mod nodes;
+pub mod request_info;
 pub mod roles;
 
 pub use escalation::{check_content, check_planned};

@@ -101,7 +101,7 @@ impl AccountTokens {
         }
         let mut payload = json!({
             "iss": ISSUER, "sub": service_account::user(&account.namespace, &account.name), "aud": claims.audiences,
-            "iat": claims.issued, "jti": super::random_id(), OBJECTS: objects,
+            "iat": claims.issued, "jti": crate::random_id::random_id(), OBJECTS: objects,
         });
         // A token without an end is never replaced, so it must not depend on the clock that issued it.
         if let Some(expires) = claims.expires {

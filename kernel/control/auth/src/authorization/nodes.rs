@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn a_node_reports_only_on_its_own_volumes() {
         let key = Key::new(storage::VOLUMES, "", "v");
-        let mut volume = crate::new_object(storage::VOLUMES, "v").unwrap();
+        let mut volume = Object::new(sampan_api::kinds::of_resource(storage::VOLUMES).unwrap(), "", "v");
         volume
             .metadata
             .labels

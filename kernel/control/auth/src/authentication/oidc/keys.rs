@@ -1,5 +1,5 @@
 //! Fetches the public keys of an OpenID Connect provider by its discovery document, and verifies signatures with them.
-use crate::api_server::authentication::jwt::{self, Jwt, TokenError};
+use crate::authentication::jwt::{self, Jwt, TokenError};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;

@@ -1,7 +1,7 @@
 //! Lets a caller act as another user, by Kubernetes' headers `Impersonate-*` and under the verb `impersonate`.
 use super::account_tokens;
 use crate::{
-    api_server::{authorization, request_info::decoded},
+    authorization::{self, request_info::decoded},
     pki::{AUTHENTICATED, Identity},
 };
 use http::HeaderMap;

@@ -1,0 +1,11 @@
+//! Authentication: finds the user of a client certificate, of a token, or of the headers of impersonation.
+mod account_tokens;
+mod authenticator;
+pub mod impersonation;
+mod jwt;
+mod oidc;
+
+pub use account_tokens::{AccountTokens, Claims, ISSUER, groups_in};
+pub use authenticator::{Authenticator, of_certificate};
+pub use jwt::TokenError;
+pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, OidcConfig};

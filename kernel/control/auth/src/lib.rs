@@ -1,0 +1,6 @@
+//! Who a caller is and what it may do: certificates, authentication, authorization, and the audit log of the decisions.
+pub mod audit;
+pub mod authentication;
+pub mod authorization;
+pub mod pki;
+mod random_id;
