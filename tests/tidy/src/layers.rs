@@ -30,7 +30,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kinds",       "api state printers"),
     ("patch",       "api state kinds"),
     ("auth",        "api tls state replica kinds"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth"),
+    ("webhooks",    "api tls state replica kinds auth"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth webhooks"),
     ("gateway",     "api tls printers kinds"),
     // node
     ("shim",        ""),

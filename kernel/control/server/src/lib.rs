@@ -14,6 +14,7 @@ mod error;
 mod event_ttl;
 mod kept_objects;
 mod membership;
+mod node_clients;
 mod plugin_supervisor;
 mod pod_gc;
 mod pod_metrics;
@@ -30,7 +31,6 @@ mod storage_classes;
 mod storage_migration;
 mod system_objects;
 mod transport_threads;
-pub mod webhooks;
 
 pub use builtins::BuiltinPlugin;
 pub use error::StartError;
@@ -46,3 +46,6 @@ pub(crate) fn new_object(resource: &str, name: &str) -> Result<sampan_api::Objec
         .ok_or_else(|| sampan_api::ApiError::internal(format!("unknown resource {resource}")))?;
     Ok(sampan_api::Object::new(kind, "", name))
 }
+
+/// A streamed response.
+type ResponseStream<T> = std::pin::Pin<Box<dyn futures::Stream<Item = Result<T, tonic::Status>> + Send>>;

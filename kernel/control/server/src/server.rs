@@ -6,7 +6,7 @@ pub use config::{NODE_GRACE, ServerConfig};
 use crate::{
     StartError,
     address::{advertised, bind, duplicate, listen_error},
-    api_server::{ApiServer, LocalService, NodeClients, NodeLiveness, RunningServer, aggregation, flow_control, serve},
+    api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, flow_control, serve},
     backup,
     bootstrap::{self, bootstrap},
     builtins,
@@ -15,6 +15,7 @@ use crate::{
     error::cannot_write,
     event_ttl, kept_objects,
     membership::{self, pod_range, removal},
+    node_clients::NodeClients,
     plugin_supervisor::Policies,
     pod_metrics,
     shutdown::{self, stop_serving_when_removed},
@@ -40,6 +41,7 @@ use sampan_tls::{
     Credentials,
     files::{private_dir, read_small, write_private},
 };
+use sampan_webhooks::WebhookClient;
 use std::{
     io,
     net::SocketAddr,
@@ -168,13 +170,16 @@ impl Server {
         let controllers = Arc::new(ControllerApi::default());
         let defaults = builtins::defaults(&config.builtin_plugins);
         let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
+        let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone()));
+        let webhooks = WebhookClient::new(replica.clone(), authority.clone(), nodes.clone(), closing.clone());
+        let webhooks = Arc::new(webhooks);
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
             policies: Arc::new(policies),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
-            nodes: NodeClients::new(credentials.clone()),
-            webhooks: Default::default(),
+            nodes,
+            webhooks,
             admission: Default::default(),
             extensions: Default::default(),
             flow_control: Default::default(),

@@ -116,7 +116,7 @@ impl Certificates {
         let api = &self.0;
         let name = request.name.clone();
         let (role, channel) = match request.role.as_str() {
-            NODE => (NODE, api.node_named(&name).map(|node| node.channel)?),
+            NODE => (NODE, api.nodes.node_named(&name).map(|node| node.channel)?),
             SERVER => {
                 let peer = member_named(&api.replica.snapshot(), &name)?;
                 if peer.id == api.peers.own().member {

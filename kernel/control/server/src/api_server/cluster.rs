@@ -1,6 +1,6 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
-use super::{ApiServer, ResponseStream, caller, snapshot};
-use crate::builtins::components;
+use super::{ApiServer, caller, snapshot};
+use crate::{ResponseStream, builtins::components};
 use sampan_api::rpc;
 use sampan_auth::authorization;
 use std::sync::Arc;

@@ -9,14 +9,12 @@ mod join;
 mod listener;
 mod liveness;
 mod membership;
-mod node_clients;
 mod nodes;
 mod objects;
 mod offload;
 mod pagination;
 mod peer_service;
 mod plugins;
-mod pod_connection;
 mod removed;
 mod runtime;
 mod send_sync;
@@ -30,12 +28,11 @@ mod wake;
 pub(crate) use listener::serve;
 pub use listener::{LocalService, RunningServer};
 pub use liveness::NodeLiveness;
-pub use node_clients::NodeClients;
 pub use removed::serve_unavailable;
 pub(crate) use server_clocks::keep_time;
 pub(crate) use volumes::move_volumes;
 
-use crate::{cluster_object::Build, plugin_supervisor::Policies};
+use crate::{cluster_object::Build, node_clients::NodeClients, plugin_supervisor::Policies};
 pub(crate) use authentication::caller;
 pub(crate) use join::spec_of;
 pub(crate) use objects::chain::Author;
@@ -46,6 +43,7 @@ use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;
 use sampan_tls::{Credentials, Renewer};
+use sampan_webhooks::WebhookClient;
 use std::{
     path::PathBuf,
     sync::{Arc, OnceLock},
@@ -61,8 +59,8 @@ pub struct ApiServer {
     pub engine: Arc<PluginEngine>,
     pub events: EventRecorder,
     pub liveness: Arc<NodeLiveness>,
-    pub nodes: NodeClients,
-    pub webhooks: crate::webhooks::WebhookConnections,
+    pub nodes: Arc<NodeClients>,
+    pub webhooks: Arc<WebhookClient>,
     pub(crate) admission: objects::chain::ConfigurationCache,
     pub(crate) extensions: aggregation::ExtensionResources,
     pub(crate) flow_control: flow_control::FlowControl,
@@ -101,6 +99,3 @@ impl ApiServer {
         self.peers.channel(status.leader).await.map(Some)
     }
 }
-
-/// A streamed response.
-type ResponseStream<T> = std::pin::Pin<Box<dyn futures::Stream<Item = Result<T, tonic::Status>> + Send>>;

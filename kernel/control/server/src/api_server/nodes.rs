@@ -1,5 +1,6 @@
 //! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
-use super::{ApiServer, ResponseStream, caller};
+use super::{ApiServer, caller};
+use crate::ResponseStream;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::pki::{Identity, MASTERS};
 use std::sync::Arc;

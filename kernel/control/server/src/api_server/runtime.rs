@@ -3,10 +3,10 @@ mod exec;
 mod images;
 mod proxy;
 
-use super::{
-    ApiServer, ResponseStream, caller,
+use super::{ApiServer, caller, trace};
+use crate::{
+    ResponseStream,
     node_clients::{Node, no_node},
-    trace,
 };
 use futures::{StreamExt, stream};
 use sampan_api::{ApiError, Key, rpc};
@@ -31,13 +31,13 @@ where
     F: Future<Output = Result<Response<T>, Status>>,
 {
     if !name.is_empty() {
-        let node = api.node_named(name)?;
+        let node = api.nodes.node_named(name)?;
         return match ask(node.clone()).await {
             Ok(answer) => Ok((vec![(node, answer.into_inner())], Vec::new())),
             Err(status) => Err(node.explain(status)),
         };
     }
-    let nodes = api.each_node(name)?;
+    let nodes = api.nodes.each_node(name)?;
     if nodes.is_empty() {
         return Err(no_node());
     }
@@ -111,7 +111,7 @@ impl rpc::runtime_server::Runtime for Runtime {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
         }
         check_pod(&self.0, &who, Verb::Get, (&request.namespace, &request.pod), "log")?;
-        let mut node = self.0.node_of_pod(&request.namespace, &request.pod)?;
+        let mut node = self.0.nodes.node_of_pod(&request.namespace, &request.pod)?;
         match node.client.logs(request).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
             Err(status) => Err(node.explain(status).into()),
@@ -183,7 +183,7 @@ impl rpc::runtime_server::Runtime for Runtime {
                 let pod = (first.namespace.as_str(), first.pod.as_str());
                 check_pod(&self.0, &who, Verb::Create, pod, "portforward")?;
                 self.0.allow_port_forward(&who, &first).await?;
-                self.0.node_of_pod(&first.namespace, &first.pod)?
+                self.0.nodes.node_of_pod(&first.namespace, &first.pod)?
             }
         };
         if first.check_only {

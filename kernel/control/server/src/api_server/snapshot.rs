@@ -1,5 +1,5 @@
 //! Streams a snapshot to a client; the first chunk names the cluster and the revision.
-use super::ResponseStream;
+use crate::ResponseStream;
 use futures::StreamExt as _;
 use sampan_api::rpc::SnapshotPiece;
 use sampan_replica::state_chunks;

@@ -13,7 +13,7 @@ pub async fn trace(api: &ApiServer, mut request: rpc::TraceRequest) -> Result<rp
     if request.namespace.is_empty() {
         sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
     }
-    let (mut node, on_host) = api.place_of_pod(&request.namespace, &request.pod)?;
+    let (mut node, on_host) = api.nodes.place_of_pod(&request.namespace, &request.pod)?;
     request.on_host = on_host;
     let protocol = request.protocol.clone();
     let first = node.client.trace(request).await;
@@ -23,7 +23,7 @@ pub async fn trace(api: &ApiServer, mut request: rpc::TraceRequest) -> Result<rp
 }
 
 async fn ask(api: &ApiServer, request: rpc::TraceRequest) -> Result<Vec<rpc::TraceStep>, ApiError> {
-    let mut node = api.node_named(&request.node)?;
+    let mut node = api.nodes.node_named(&request.node)?;
     let answer = node.client.trace(request).await;
     Ok(answer.map_err(|status| node.explain(status))?.into_inner().steps)
 }

@@ -3,8 +3,9 @@ mod mover;
 
 pub use mover::move_volumes;
 
-use super::{
-    ApiServer, ResponseStream, caller,
+use super::{ApiServer, caller};
+use crate::{
+    ResponseStream,
     node_clients::{Node, is_ready},
 };
 use futures::{StreamExt, future::join_all, stream};
@@ -43,6 +44,7 @@ impl rpc::volumes_server::Volumes for Volumes {
         };
         let nodes = self
             .0
+            .nodes
             .each_node("")?
             .into_iter()
             .filter(|(name, _)| with_volumes.contains(name));

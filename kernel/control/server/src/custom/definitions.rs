@@ -7,7 +7,6 @@ use super::{
     },
     webhook::{REVIEW_VERSIONS, review_version},
 };
-use crate::webhooks::ClientConfig;
 use sampan_api::{
     ApiError, Object,
     definition::{self, Conversion, Definition, Names, Version},
@@ -18,6 +17,7 @@ use sampan_state::{
     Snapshot,
     features::{self, Feature},
 };
+use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;

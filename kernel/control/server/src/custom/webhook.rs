@@ -1,7 +1,8 @@
 //! Conversion by a webhook: sends a ConversionReview, and checks that the answer has the same objects.
 use super::{KindVersion, conversion::accept};
-use crate::{api_server::ApiServer, webhooks::ClientConfig};
+use crate::api_server::ApiServer;
 use sampan_api::{ApiError, Object};
+use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -58,7 +59,8 @@ async fn review(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Objec
         "request": {"uid": uid, "desiredAPIVersion": wanted, "objects": objects},
     });
     let answer = api
-        .call_webhook(&config, &review, TIMEOUT)
+        .webhooks
+        .call(&config, &review, TIMEOUT)
         .await
         .map_err(|error| error.to_string())?;
     let response = &answer["response"];

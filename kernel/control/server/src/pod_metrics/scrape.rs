@@ -21,7 +21,7 @@ pub(super) async fn scrape(api: &ApiServer, pod: &Object, sum: &mut SeriesSum<'_
     let port = port.ok_or(ReadError::NoPort)?;
     let path = annotation("prometheus.io/path").unwrap_or("/metrics");
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-    let forwarding = api.forward_to_pod(pod, port, far)?;
+    let forwarding = api.nodes.forward_to_pod(pod, port, far)?;
     tokio::select! {
         biased;
         Err(error) = forwarding => Err(error.into()),

@@ -76,7 +76,7 @@ fn placement(pod: &Object) -> (String, Vec<String>) {
 }
 
 async fn fetch(api: &ApiServer, name: &str) -> Result<rpc::NodeUsage, ReadError> {
-    let mut node = api.node_named(name)?;
+    let mut node = api.nodes.node_named(name)?;
     let call = node.client.usage(rpc::UsageRequest {
         node: name.to_owned(),
         details: false,

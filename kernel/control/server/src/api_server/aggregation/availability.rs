@@ -4,13 +4,13 @@ use super::{AVAILABLE, ApiServiceSpec, RESOURCE, namespaces::DeletedNamespaces, 
 use crate::{
     api_server::ApiServer,
     conditions::{self, Condition},
-    webhooks::WebhookError,
 };
 use bytes::Bytes;
 use futures::future::select_ok;
 use sampan_api::{ApiError, Key, Object, Selection};
 use sampan_replica::Changes;
 use sampan_state::Event;
+use sampan_webhooks::WebhookError;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio_util::task::AbortOnDropHandle;

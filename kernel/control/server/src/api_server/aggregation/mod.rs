@@ -11,16 +11,13 @@ pub use availability::follow;
 pub use local::{LOOP, plans};
 pub use proxy::Extensions;
 
-use crate::{
-    conditions,
-    custom::schema::report::Report,
-    webhooks::{ClientConfig, ServiceReference},
-};
+use crate::{conditions, custom::schema::report::Report};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Selection, is_name, rpc};
 use sampan_kinds::validate;
 use sampan_state::Snapshot;
+use sampan_webhooks::{ClientConfig, ServiceReference};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::HashMap;

@@ -1,10 +1,11 @@
 //! Deletes the objects that an extension server keeps in deleted namespaces. The deletion of a namespace does not wait for
 //! this, so a server that is gone blocks nothing.
 use super::{ApiServiceSpec, proxy};
-use crate::{api_server::ApiServer, webhooks::WebhookError};
+use crate::api_server::ApiServer;
 use http::StatusCode;
 use sampan_api::{Key, Object, Selection, is_name};
 use sampan_state::{Event, Snapshot};
+use sampan_webhooks::WebhookError;
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -2,8 +2,8 @@
 //! the servers by their front-proxy certificate, and the user by the headers `X-Remote-*`.
 use super::{ApiServiceSpec, is_available, key_of};
 use crate::{
-    api_server::{ApiServer, ResponseStream, caller},
-    webhooks::WebhookError,
+    ResponseStream,
+    api_server::{ApiServer, caller},
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -14,6 +14,7 @@ use sampan_auth::{
     authorization::{self, request_info::RequestInfo},
     pki::{Identity, MASTERS},
 };
+use sampan_webhooks::WebhookError;
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 
@@ -132,7 +133,7 @@ async fn send(
     let request = as_user(who, request)
         .map_err(|error| ApiError::bad_request(format!("the request cannot be sent on: {error}")))?;
     let config = spec.client_config();
-    let sent = tokio::time::timeout(RESPONSE_TIMEOUT, api.send_to_extension(&config, request)).await;
+    let sent = tokio::time::timeout(RESPONSE_TIMEOUT, api.webhooks.send_to_extension(&config, request)).await;
     let sent = sent.map_err(|_| failed(&WebhookError::Timeout(RESPONSE_TIMEOUT)))?;
     let (response, lease) = sent.map_err(|error| failed(&error))?;
     // The client would follow a redirect, and send its credentials there.
@@ -240,7 +241,7 @@ pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: S
     let request = request.map_err(|error| WebhookError::Config(error.to_string()))?;
     let config = spec.client_config();
     let exchange = async {
-        let (response, lease) = api.send_to_extension(&config, request).await?;
+        let (response, lease) = api.webhooks.send_to_extension(&config, request).await?;
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }

@@ -25,7 +25,8 @@ mod write;
 
 pub use watch::RecentJson;
 
-use super::{ApiServer, ResponseStream, caller, offload::offload};
+use super::{ApiServer, caller, offload::offload};
+use crate::ResponseStream;
 use futures::FutureExt;
 use sampan_api::{ApiError, Key, kinds, rpc};
 use std::sync::Arc;

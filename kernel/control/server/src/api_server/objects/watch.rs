@@ -4,8 +4,8 @@ mod queue;
 
 pub use encoding::RecentJson;
 
-use super::{super::ResponseStream, ApiServer, list_at_revision::Listing, read::selected};
-use crate::custom::KindVersion;
+use super::{ApiServer, list_at_revision::Listing, read::selected};
+use crate::{ResponseStream, custom::KindVersion};
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;

@@ -1,6 +1,6 @@
 //! Streams the bytes of plugins to the nodes that run them.
 use super::Plugins;
-use crate::api_server::ResponseStream;
+use crate::ResponseStream;
 use bytes::Bytes;
 use futures::stream;
 use sampan_api::{

@@ -9,7 +9,8 @@ mod node_activation;
 mod node_diff;
 mod recording;
 
-use super::{ApiServer, ResponseStream, caller};
+use super::{ApiServer, caller};
+use crate::ResponseStream;
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},

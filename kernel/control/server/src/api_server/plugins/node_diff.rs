@@ -1,7 +1,7 @@
 //! Compares a plugin that runs on nodes with the active one. Each node compares them itself, since only it knows its current
 //! state.
 use super::{Plugins, diff::active_of};
-use crate::api_server::node_clients::Node;
+use crate::node_clients::Node;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
@@ -35,7 +35,7 @@ impl Plugins {
         request: &PluginDiffRequest,
     ) -> Result<PluginDiff, ApiError> {
         let (active, active_digest) = active_of(state, spec).unwrap_or_default();
-        let nodes = self.api.each_node(&request.node)?;
+        let nodes = self.api.nodes.each_node(&request.node)?;
         let most = match request.most as usize {
             0 => MAX_ENTRIES_PER_NODE,
             most => most,

@@ -1,6 +1,6 @@
 //! Streams recordings of policies to clients.
 use super::Plugins;
-use crate::api_server::ResponseStream;
+use crate::ResponseStream;
 use futures::{Stream, StreamExt, stream};
 use sampan_api::{ApiError, rpc::RecordRequest, rpc::RecordingPiece};
 use sampan_scheduling::Recorded;

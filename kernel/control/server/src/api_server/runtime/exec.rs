@@ -1,5 +1,5 @@
 //! Forwards the sessions of `exec` and `attach` to the pod's node.
-use crate::api_server::{ApiServer, ResponseStream};
+use crate::{ResponseStream, api_server::ApiServer};
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
@@ -30,7 +30,7 @@ pub async fn forward(
     };
     super::check_pod(api, who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
     api.allow_session(who, &start).await?;
-    let mut node = api.node_of_pod(&start.namespace, &start.pod)?;
+    let mut node = api.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
     // dropped.
     let (responding, dropped) = oneshot::channel::<()>();

@@ -1,8 +1,9 @@
 //! Calls about images, to one node or to all that are ready.
 //!
 //! A node that is not ready is left out, with a warning in the response's metadata. One that fails does not stop the others.
-use super::super::{
-    ApiServer, ResponseStream,
+use super::super::ApiServer;
+use crate::{
+    ResponseStream,
     node_clients::{Node, no_node},
 };
 use futures::{
@@ -41,7 +42,7 @@ impl Targets {
     /// Returns the node with a name, or all nodes if the name is empty.
     fn of(api: &ApiServer, name: &str) -> Result<Self, ApiError> {
         let (mut nodes, mut left_out) = (Vec::new(), Vec::new());
-        for (name, node) in api.each_node(name)? {
+        for (name, node) in api.nodes.each_node(name)? {
             match node {
                 Ok(node) => nodes.push(node),
                 Err(error) => left_out.push((name, error)),

@@ -1,5 +1,5 @@
 //! Finds the node and the port that the subresource `proxy` of a pod, a Service or a node leads to.
-use crate::api_server::{ApiServer, node_clients::Node};
+use crate::{api_server::ApiServer, node_clients::Node};
 use http::Method;
 use rand::seq::IteratorRandom;
 use sampan_api::{ApiError, Key, Object, json::items, rpc};
@@ -50,7 +50,7 @@ pub async fn resolve(
         "nodes" => {
             let advice = "its agent does not serve the kubelet's API; name another program's port as NAME:NUMBER";
             first.port = target.port.parse().map_err(|_| no_port(advice))?;
-            return api.node_named(&target.name);
+            return api.nodes.node_named(&target.name);
         }
         "pods" => {
             let port = pod_port(&object, &target.port);
@@ -65,7 +65,7 @@ pub async fn resolve(
             ApiError::unavailable(format!("no endpoints available for service \"{}{port}\"", target.name))
         })?,
     };
-    api.node_of_pod(&first.namespace, &first.pod)
+    api.nodes.node_of_pod(&first.namespace, &first.pod)
 }
 
 fn verbs(method: Option<&Method>) -> &'static [Verb] {

@@ -10,7 +10,7 @@
 //!
 //! Keeps the invariant V6 of `docs/storage.md`.
 use super::{explain, users};
-use crate::api_server::{ApiServer, node_clients::is_ready};
+use crate::{api_server::ApiServer, node_clients::is_ready};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use sampan_api::{
@@ -159,14 +159,17 @@ impl Step<'_> {
 
     /// Returns the first message of the source, and the others.
     async fn send(&self) -> Result<(Option<rpc::VolumeChunk>, Streaming<rpc::VolumeChunk>), ApiError> {
-        let node = self.api.node_named(self.source())?;
+        let node = self.api.nodes.node_named(self.source())?;
         let sent = VolumeMovesClient::new(node.channel.clone()).send(self.revision()).await;
         let mut chunks = sent.map_err(|status| explain(&node, status))?.into_inner();
         Ok((chunks.message().await.map_err(|status| explain(&node, status))?, chunks))
     }
 
     async fn copy(&self, target: &str) -> Result<(), ApiError> {
-        let (source, target) = (self.api.node_named(self.source())?, self.api.node_named(target)?);
+        let (source, target) = (
+            self.api.nodes.node_named(self.source())?,
+            self.api.nodes.node_named(target)?,
+        );
         let (chunk, chunks) = self.send().await?;
         let first = rpc::ReceiveVolumeRequest {
             volume: Some(self.revision()),
@@ -194,7 +197,7 @@ impl Step<'_> {
 
     /// Deletes the copy on a node, unless that has left the cluster or the copy is the volume's own.
     async fn discard(&self, name: &str) -> Result<(), ApiError> {
-        let node = match self.api.node_named(name) {
+        let node = match self.api.nodes.node_named(name) {
             Err(error) if error.reason == Reason::NotFound => return Ok(()),
             _ if name == self.source() => return Ok(()),
             node => node?,

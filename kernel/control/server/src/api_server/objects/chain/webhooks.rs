@@ -6,11 +6,11 @@ use super::{
     matching::{MatchSpec, Matched, Matcher},
     review::{Review, View},
 };
-use crate::webhooks::ClientConfig;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{ApiError, Object, Reason, is_name};
 use sampan_patch::json_patch;
 use sampan_plugin_host::computing;
+use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -209,7 +209,7 @@ impl Chain<'_> {
         body["request"]["uid"] = uid.as_str().into();
         body["request"]["object"] = view.object.clone();
         body["request"]["oldObject"] = view.old.clone();
-        let answer = self.api.call_webhook(&webhook.client, &body, webhook.timeout).await;
+        let answer = self.api.webhooks.call(&webhook.client, &body, webhook.timeout).await;
         let answer = answer.map_err(|error| {
             let (url, seconds) = (webhook.client.address(), webhook.timeout.as_secs());
             format!("failed to call webhook: Post \"{url}?timeout={seconds}s\": {error}")

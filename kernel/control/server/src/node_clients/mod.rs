@@ -1,11 +1,14 @@
 //! Connections to the node agents, and the errors when one is unreachable.
-use super::{ApiServer, ResponseStream};
+mod pod_connection;
+
+use crate::ResponseStream;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Selection,
     rpc::{self, runtime_client::RuntimeClient},
 };
+use sampan_replica::ReplicaHandle;
 use sampan_tls::{Credentials, Tcp};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tonic::{
@@ -22,6 +25,7 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 
 /// Connections to nodes, created on first use.
 pub struct NodeClients {
+    replica: ReplicaHandle,
     credentials: Arc<Credentials>,
     channels: Mutex<HashMap<String, CachedChannel>>,
 }
@@ -45,8 +49,9 @@ pub struct Node {
 
 impl NodeClients {
     /// Creates an empty pool; the control plane's own certificate is the client certificate.
-    pub fn new(credentials: Arc<Credentials>) -> Self {
+    pub fn new(replica: ReplicaHandle, credentials: Arc<Credentials>) -> Self {
         NodeClients {
+            replica,
             credentials,
             channels: Mutex::default(),
         }
@@ -87,6 +92,62 @@ impl NodeClients {
             channel,
             client,
         })
+    }
+
+    pub(crate) fn node_named(&self, name: &str) -> Result<Node, ApiError> {
+        let key = Key::new("nodes", "", name);
+        let object = self
+            .replica
+            .snapshot()
+            .get(&key)
+            .ok_or_else(|| ApiError::not_found(&key))?;
+        self.node(&object)
+    }
+
+    /// Returns the node with a name even if it is not ready, or all nodes if the name is empty, with the reason for those
+    /// not connected.
+    pub(super) fn each_node(&self, name: &str) -> Result<Vec<NodeOrError>, ApiError> {
+        if !name.is_empty() {
+            return Ok(vec![(name.to_owned(), Ok(self.node_named(name)?))]);
+        }
+        let state = self.replica.snapshot();
+        let nodes = Selection::of("nodes");
+        let nodes = state.list(&nodes).map(|(key, object)| {
+            let node = if is_ready(&object) {
+                self.node(&object)
+            } else {
+                Err(ApiError::unavailable("it is not ready"))
+            };
+            (key.name.to_string(), node)
+        });
+        Ok(nodes.collect())
+    }
+
+    pub(super) fn node_of_pod(&self, namespace: &str, pod: &str) -> Result<Node, ApiError> {
+        self.place_of_pod(namespace, pod).map(|(node, _)| node)
+    }
+
+    /// Returns a pod's node, and whether the pod uses the host network.
+    pub(super) fn place_of_pod(&self, namespace: &str, pod: &str) -> Result<(Node, bool), ApiError> {
+        let namespace = if namespace.is_empty() {
+            sampan_api::DEFAULT_NAMESPACE
+        } else {
+            namespace
+        };
+        let key = Key::new("pods", namespace, pod);
+        let object = self
+            .replica
+            .snapshot()
+            .get(&key)
+            .ok_or_else(|| ApiError::not_found(&key))?;
+        let spec = object.field_value("spec");
+        match spec["nodeName"].as_str() {
+            Some(node) if !node.is_empty() => Ok((self.node_named(node)?, spec["hostNetwork"] == true)),
+            _ => {
+                let message = format!("{key} is not bound to a node yet: `sampan describe pod {pod}` shows why");
+                Err(ApiError::bad_request(message))
+            }
+        }
     }
 
     /// Connects to a node, whose certificate must have its name, so no other node can answer in its place.
@@ -169,64 +230,6 @@ pub(super) fn is_ready(node: &Object) -> bool {
     let status = node.field_value("status");
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     conditions.all(|one| one["type"] != "Ready" || one["status"] == "True")
-}
-
-impl ApiServer {
-    pub(crate) fn node_named(&self, name: &str) -> Result<Node, ApiError> {
-        let key = Key::new("nodes", "", name);
-        let object = self
-            .replica
-            .snapshot()
-            .get(&key)
-            .ok_or_else(|| ApiError::not_found(&key))?;
-        self.nodes.node(&object)
-    }
-
-    /// Returns the node with a name even if it is not ready, or all nodes if the name is empty, with the reason for those
-    /// not connected.
-    pub(super) fn each_node(&self, name: &str) -> Result<Vec<NodeOrError>, ApiError> {
-        if !name.is_empty() {
-            return Ok(vec![(name.to_owned(), Ok(self.node_named(name)?))]);
-        }
-        let state = self.replica.snapshot();
-        let nodes = Selection::of("nodes");
-        let nodes = state.list(&nodes).map(|(key, object)| {
-            let node = if is_ready(&object) {
-                self.nodes.node(&object)
-            } else {
-                Err(ApiError::unavailable("it is not ready"))
-            };
-            (key.name.to_string(), node)
-        });
-        Ok(nodes.collect())
-    }
-
-    pub(super) fn node_of_pod(&self, namespace: &str, pod: &str) -> Result<Node, ApiError> {
-        self.place_of_pod(namespace, pod).map(|(node, _)| node)
-    }
-
-    /// Returns a pod's node, and whether the pod uses the host network.
-    pub(super) fn place_of_pod(&self, namespace: &str, pod: &str) -> Result<(Node, bool), ApiError> {
-        let namespace = if namespace.is_empty() {
-            sampan_api::DEFAULT_NAMESPACE
-        } else {
-            namespace
-        };
-        let key = Key::new("pods", namespace, pod);
-        let object = self
-            .replica
-            .snapshot()
-            .get(&key)
-            .ok_or_else(|| ApiError::not_found(&key))?;
-        let spec = object.field_value("spec");
-        match spec["nodeName"].as_str() {
-            Some(node) if !node.is_empty() => Ok((self.node_named(node)?, spec["hostNetwork"] == true)),
-            _ => {
-                let message = format!("{key} is not bound to a node yet: `sampan describe pod {pod}` shows why");
-                Err(ApiError::bad_request(message))
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,5 +4,5 @@ mod config;
 mod target;
 mod trust;
 
-pub use client::{WebhookConnections, WebhookError};
+pub use client::{Forwarding, Lease, PodForwarder, WebhookClient, WebhookError};
 pub use config::{ClientConfig, ServiceReference};

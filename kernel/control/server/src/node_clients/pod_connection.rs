@@ -1,14 +1,21 @@
 //! Connects to a port of a pod through its node's port forwarding, since a server may have no route to pods.
-use super::ApiServer;
+use super::NodeClients;
 use futures::{StreamExt, TryFutureExt, stream};
 use sampan_api::{ApiError, Object, rpc};
+use sampan_webhooks::{Forwarding, PodForwarder};
 use std::{future::pending, pin::pin};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
     sync::oneshot,
 };
 
-impl ApiServer {
+impl PodForwarder for NodeClients {
+    fn forward(&self, pod: &Object, port: u16, pipe: DuplexStream) -> Result<Forwarding, ApiError> {
+        Ok(Box::pin(self.forward_to_pod(pod, port, pipe)?))
+    }
+}
+
+impl NodeClients {
     /// Returns a future that connects a pipe to a port of the pod, until either side closes the connection.
     ///
     /// # Errors

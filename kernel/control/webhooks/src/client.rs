@@ -3,9 +3,8 @@ use super::{
     ClientConfig,
     target::{Route, Target},
 };
-use crate::api_server::ApiServer;
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     body::Incoming,
@@ -15,7 +14,9 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::sign::SingleCertAndKey;
 use rustls_pki_types::ServerName;
-use sampan_api::ApiError;
+use sampan_api::{ApiError, Object};
+use sampan_auth::pki::Authority;
+use sampan_replica::ReplicaHandle;
 use serde_json::Value;
 use std::{
     collections::HashMap,
@@ -28,10 +29,11 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncWrite, DuplexStream},
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
+use tokio_util::sync::CancellationToken;
 
 /// Limit of an answer. That of a conversion has a whole page of a list.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
@@ -94,20 +96,54 @@ struct Connection {
 /// The connection of a response. It closes with the response, unless it is given to [`WebhookConnections::keep`].
 pub struct Lease(Peer, Connection);
 
-/// The idle connections to webhooks.
-#[derive(Default)]
-pub struct WebhookConnections(Mutex<HashMap<Peer, Vec<Connection>>>);
+/// Ends when either side closes the connection to a pod. Fails if the node or the port cannot be reached.
+pub type Forwarding = BoxFuture<'static, Result<(), ApiError>>;
 
-impl WebhookConnections {
+/// Reaches the ports of pods, to which a server may have no route.
+pub trait PodForwarder: Send + Sync {
+    /// Connects a pipe to a port of the pod.
+    ///
+    /// # Errors
+    /// If the pod's node is unknown.
+    fn forward(&self, pod: &Object, port: u16, pipe: DuplexStream) -> Result<Forwarding, ApiError>;
+}
+
+/// Calls webhooks and extension servers, and keeps the idle connections to them.
+pub struct WebhookClient {
+    replica: ReplicaHandle,
+    /// Issues the client certificate for extension servers.
+    authority: Arc<Authority>,
+    pods: Arc<dyn PodForwarder>,
+    /// Ends all connections.
+    closing: CancellationToken,
+    idle: Mutex<HashMap<Peer, Vec<Connection>>>,
+}
+
+impl WebhookClient {
+    pub fn new(
+        replica: ReplicaHandle,
+        authority: Arc<Authority>,
+        pods: Arc<dyn PodForwarder>,
+        closing: CancellationToken,
+    ) -> Self {
+        WebhookClient {
+            replica,
+            authority,
+            pods,
+            closing,
+            idle: Mutex::default(),
+        }
+    }
+
     fn take(&self, peer: &Peer) -> Option<Connection> {
-        self.0.lock().get_mut(peer)?.pop()
+        self.idle.lock().get_mut(peer)?.pop()
     }
 
     /// Keeps a connection whose response has been read to its end.
     pub fn keep(&self, Lease(peer, connection): Lease) {
         connection.activity.was_used.store(true, Ordering::Relaxed);
         connection.activity.is_busy.store(false, Ordering::Relaxed);
-        let mut idle = self.0.lock();
+        let mut idle = self.idle.lock();
         idle.retain(|_, connections| {
             connections.retain(|connection| !connection.sender.is_closed());
             !connections.is_empty()
@@ -117,19 +153,12 @@ impl WebhookConnections {
             connections.push(connection);
         }
     }
-}
 
-impl ApiServer {
     /// Posts a review to a webhook, and returns its answer.
     ///
     /// # Errors
     /// If it cannot be reached, or does not answer in time with a success and JSON.
-    pub async fn call_webhook(
-        &self,
-        config: &ClientConfig,
-        review: &Value,
-        timeout: Duration,
-    ) -> Result<Value, WebhookError> {
+    pub async fn call(&self, config: &ClientConfig, review: &Value, timeout: Duration) -> Result<Value, WebhookError> {
         let call = self.post(config, review.to_string().into(), timeout).boxed();
         let answer = tokio::time::timeout(timeout, call).await;
         let answer = answer.map_err(|_| WebhookError::Timeout(timeout))??;
@@ -150,7 +179,7 @@ impl ApiServer {
         }
         let answer = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
         let answer = answer.map_err(|error| WebhookError::Answer(error.to_string()))?;
-        self.webhooks.keep(lease);
+        self.keep(lease);
         Ok(answer.to_bytes())
     }
 
@@ -158,7 +187,7 @@ impl ApiServer {
     ///
     /// # Errors
     /// If it cannot be reached.
-    pub(crate) async fn send_to_extension(
+    pub async fn send_to_extension(
         &self,
         config: &ClientConfig,
         request: http::Request<Full<Bytes>>,
@@ -189,7 +218,7 @@ impl ApiServer {
             is_extension: config.is_extension,
             is_unverified: config.is_unverified,
         };
-        if let Some(mut connection) = self.webhooks.take(&peer) {
+        if let Some(mut connection) = self.take(&peer) {
             connection.activity.is_busy.store(true, Ordering::Relaxed);
             if connection.sender.ready().await.is_ok() {
                 match connection.sender.send_request(request.clone()).await {
@@ -228,7 +257,7 @@ impl ApiServer {
                     .get(key)
                     .ok_or_else(|| ApiError::not_found(key))?;
                 let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-                let forwarding = tokio::spawn(self.forward_to_pod(&pod, *port, far)?);
+                let forwarding = tokio::spawn(self.pods.forward(&pod, *port, far)?);
                 let refusal = async {
                     match forwarding.await {
                         Ok(Err(error)) => error,
