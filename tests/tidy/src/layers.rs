@@ -31,7 +31,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("patch",       "api state kinds"),
     ("auth",        "api tls state replica kinds"),
     ("webhooks",    "api tls state replica kinds auth"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth webhooks"),
+    ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth webhooks custom"),
     ("gateway",     "api tls printers kinds"),
     // node
     ("shim",        ""),

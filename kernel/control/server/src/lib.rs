@@ -8,7 +8,6 @@ mod certificate;
 pub mod cluster_object;
 mod conditions;
 mod controller_api;
-mod custom;
 mod disk_usage;
 mod error;
 mod event_ttl;

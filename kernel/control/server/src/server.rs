@@ -30,6 +30,7 @@ use sampan_auth::{
     authorization::roles,
     pki::{Authority, PkiError},
 };
+use sampan_custom::Converters;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{
     OpenError, ReplicaConfig, ReplicaHandle, holds_state,
@@ -173,6 +174,10 @@ impl Server {
         let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone()));
         let webhooks = WebhookClient::new(replica.clone(), authority.clone(), nodes.clone(), closing.clone());
         let webhooks = Arc::new(webhooks);
+        let converters = Converters {
+            webhooks: webhooks.clone(),
+            plugins: policies.conversion.clone(),
+        };
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
             policies: Arc::new(policies),
@@ -180,6 +185,7 @@ impl Server {
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes,
             webhooks,
+            converters,
             admission: Default::default(),
             extensions: Default::default(),
             flow_control: Default::default(),
@@ -412,7 +418,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
     let storing = builtins::components::store_later(replica, api.engine.precompiled(), closing);
     tasks.push(tokio::spawn(storing));
     for leader_loop in [
-        crate::custom::cleanup::LOOP,
+        sampan_custom::cleanup::LOOP,
         aggregation::LOOP,
         flow_control::LOOP,
         system_objects::LOOP,

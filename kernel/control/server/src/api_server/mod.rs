@@ -39,6 +39,7 @@ pub(crate) use objects::chain::Author;
 use pagination::PageSnapshots;
 use sampan_api::ApiError;
 use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
+use sampan_custom::Converters;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;
@@ -61,6 +62,7 @@ pub struct ApiServer {
     pub liveness: Arc<NodeLiveness>,
     pub nodes: Arc<NodeClients>,
     pub webhooks: Arc<WebhookClient>,
+    pub converters: Converters,
     pub(crate) admission: objects::chain::ConfigurationCache,
     pub(crate) extensions: aggregation::ExtensionResources,
     pub(crate) flow_control: flow_control::FlowControl,

@@ -2,8 +2,8 @@
 //!
 //! Controllers read it as the autoscaler `NAME/scale`, which spares them the definition and its schema.
 use super::AUTOSCALERS;
-use crate::custom::KindVersion;
 use sampan_api::{ApiError, Key, LabelSelector, Object, definition};
+use sampan_custom::KindVersion;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -11,10 +11,11 @@ pub use availability::follow;
 pub use local::{LOOP, plans};
 pub use proxy::Extensions;
 
-use crate::{conditions, custom::schema::report::Report};
+use crate::conditions;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Selection, is_name, rpc};
+use sampan_custom::schema::report::Report;
 use sampan_kinds::validate;
 use sampan_state::Snapshot;
 use sampan_webhooks::{ClientConfig, ServiceReference};

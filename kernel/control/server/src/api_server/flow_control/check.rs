@@ -1,7 +1,7 @@
 //! Validates FlowSchemas and PriorityLevelConfigurations, which have their defaults.
 use super::{LEVELS, SCHEMAS};
-use crate::custom::schema::report::Report;
 use sampan_api::{ApiError, Key, Object, is_name, json::items};
+use sampan_custom::schema::report::Report;
 use sampan_kinds::validate;
 use serde_json::Value;
 use std::ops::RangeInclusive;

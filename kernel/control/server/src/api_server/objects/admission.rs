@@ -1,6 +1,7 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
-use crate::{custom::KindVersion, restart_on_change};
+use crate::restart_on_change;
 use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
+use sampan_custom::KindVersion;
 use sampan_kinds::{Document, Request, admission};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
@@ -73,7 +74,7 @@ fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state:
     crate::api_server::aggregation::check(key, next)?;
     crate::api_server::flow_control::check(key, stored, next)?;
     if key.resource == definition::RESOURCE {
-        crate::custom::definitions::admit(stored, next, state)?;
+        sampan_custom::definitions::admit(stored, next, state)?;
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! The steps in which requests about custom objects differ from those about built-in ones: finds their kind in the state, and
 //! admits them by its schema.
 use super::{ApiServer, admission::Manifest, key_of, read::selection_of};
-use crate::custom::{KindVersion, definitions, schema::report::Report};
 use sampan_api::{
     ApiError, Key, Meta, Object, Reason, Selection, definition, kinds,
     rpc::{self, FieldValidation},
 };
+use sampan_custom::{KindVersion, definitions, schema::report::Report};
 use sampan_kinds::{
     Document, check_depth,
     schema::{self, SchemaReport},

@@ -10,8 +10,8 @@ use super::{
     admission::{check, request},
     change::check_uid,
 };
-use crate::custom::KindVersion;
 use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp};
+use sampan_custom::KindVersion;
 use sampan_kinds::{Document, admission, check_depth, pod, validate};
 use sampan_patch::{difference, field_manager};
 use sampan_replica::clock;

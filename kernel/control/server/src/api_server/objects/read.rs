@@ -4,10 +4,7 @@ use super::{
     list_at_revision::{self, Listing},
     subresources::Subresource,
 };
-use crate::{
-    api_server::{liveness::leases, offload::offload, pagination::Token},
-    custom::KindVersion,
-};
+use crate::api_server::{liveness::leases, offload::offload, pagination::Token};
 use futures::FutureExt;
 use sampan_api::{
     ApiError, FieldSelector, Key, LabelSelector, Object, Revision, Selection, kinds,
@@ -17,6 +14,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
+use sampan_custom::KindVersion;
 use sampan_state::Snapshot;
 use std::sync::Arc;
 use tonic::transport::Channel;

@@ -6,7 +6,6 @@ use super::{
     key_of,
     write::response,
 };
-use crate::custom::KindVersion;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Cause, Key, LabelSelector, Meta, Object, Operation, Reason, Write,
@@ -19,6 +18,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
+use sampan_custom::KindVersion;
 use sampan_kinds::{Document, check_depth, namespace, pod, validate};
 use sampan_patch::Patch;
 use serde_json::json;

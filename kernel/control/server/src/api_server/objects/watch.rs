@@ -5,7 +5,7 @@ mod queue;
 pub use encoding::RecentJson;
 
 use super::{ApiServer, list_at_revision::Listing, read::selected};
-use crate::{ResponseStream, custom::KindVersion};
+use crate::ResponseStream;
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
@@ -14,6 +14,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::{Identity, MASTERS},
 };
+use sampan_custom::KindVersion;
 use sampan_replica::Changes;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{pin::pin, sync::Arc, time::Duration};

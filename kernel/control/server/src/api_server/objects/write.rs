@@ -8,7 +8,6 @@ use super::{
     custom,
     subresources::{Subresource, manager_or},
 };
-use crate::custom::KindVersion;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write,
@@ -19,6 +18,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
+use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
     admission::{self, document_of},

@@ -1,7 +1,7 @@
 //! The resources and versions of kinds, as the chain needs them.
 use super::review::Review;
-use crate::custom::KindVersion;
 use sampan_api::{ApiError, Key, Object, definition, kinds, time::Timestamp};
+use sampan_custom::KindVersion;
 use sampan_patch::field_manager::Apply;
 use sampan_replica::clock;
 use sampan_state::Snapshot;
@@ -38,7 +38,7 @@ pub async fn convert(review: &Review<'_>, key: &Key, object: Object, version: &s
     };
     let converted = own
         .sibling(&wanted)?
-        .view(review.api, vec![Arc::new(object)])
+        .view(&review.api.converters, vec![Arc::new(object)])
         .await?
         .pop();
     converted

@@ -20,11 +20,11 @@ pub use plans::Author;
 pub use request::{Operation, Request};
 
 use super::{ApiServer, admission, signing_requests, subresources::Subresource};
-use crate::custom::KindVersion;
 use configuration::Configuration;
 use futures::FutureExt;
 use review::Review;
 use sampan_api::{ApiError, Key, Object};
+use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
     admission::{check_resize, warning},

@@ -1,18 +1,30 @@
 //! Converts custom objects between the version of a request and the version in which they are stored.
 use super::{KindVersion, plugin, webhook};
-use crate::api_server::ApiServer;
 use futures::FutureExt;
 use sampan_api::{ApiError, Object};
 use sampan_kinds::validate;
+use sampan_plugin_host::ConversionPlugins;
+use sampan_webhooks::WebhookClient;
 use serde_json::Value;
 use std::sync::Arc;
+
+/// What the conversion strategies `Webhook` and `Plugin` call.
+#[derive(Clone)]
+pub struct Converters {
+    pub webhooks: Arc<WebhookClient>,
+    pub plugins: Arc<ConversionPlugins>,
+}
 
 impl KindVersion {
     /// Returns stored objects as clients of this version see them: pruned and defaulted by today's schema, and converted.
     ///
     /// # Errors
     /// `Internal` if the conversion fails.
-    pub async fn view(&self, api: &ApiServer, mut objects: Vec<Arc<Object>>) -> Result<Vec<Arc<Object>>, ApiError> {
+    pub async fn view(
+        &self,
+        converters: &Converters,
+        mut objects: Vec<Arc<Object>>,
+    ) -> Result<Vec<Arc<Object>>, ApiError> {
         // A definition that has never changed has the schemas by which its objects were written.
         if self.source.metadata.generation > 1 {
             for object in &mut objects {
@@ -27,7 +39,7 @@ impl KindVersion {
             .filter(|object| object.api_version != wanted)
             .map(Arc::make_mut)
             .collect();
-        self.convert(api, others).await?;
+        self.convert(converters, others).await?;
         Ok(objects)
     }
 
@@ -35,20 +47,20 @@ impl KindVersion {
     ///
     /// # Errors
     /// `Internal` if the conversion fails.
-    pub async fn store(&self, api: &ApiServer, object: &mut Object) -> Result<(), ApiError> {
+    pub async fn store(&self, converters: &Converters, object: &mut Object) -> Result<(), ApiError> {
         if self.version().storage {
             return Ok(());
         }
         let storage = self.storage()?;
-        storage.convert(api, vec![&mut *object]).await?;
+        storage.convert(converters, vec![&mut *object]).await?;
         storage.schema().complete(object)
     }
 
     /// Converts objects of other versions to this one.
-    async fn convert(&self, api: &ApiServer, mut objects: Vec<&mut Object>) -> Result<(), ApiError> {
+    async fn convert(&self, converters: &Converters, mut objects: Vec<&mut Object>) -> Result<(), ApiError> {
         match self.strategy() {
-            "Webhook" => webhook::convert(api, self, &mut objects).boxed().await?,
-            "Plugin" => plugin::convert(api, self, &mut objects).boxed().await?,
+            "Webhook" => webhook::convert(converters, self, &mut objects).boxed().await?,
+            "Plugin" => plugin::convert(converters, self, &mut objects).boxed().await?,
             _ => return objects.iter_mut().try_for_each(|object| self.convert_in_place(object)),
         }
         objects

@@ -1,6 +1,5 @@
 //! Conversion by a plugin of the world `conversion`, whose slot is the name of the definition.
-use super::{KindVersion, conversion::accept};
-use crate::api_server::ApiServer;
+use super::{Converters, KindVersion, conversion::accept};
 use sampan_api::{ApiError, Object};
 use sampan_plugin_host::computing;
 
@@ -11,8 +10,12 @@ const BATCH: usize = 64;
 ///
 /// # Errors
 /// `Internal` if no plugin is active, or it fails, refuses, or answers with another object.
-pub async fn convert(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Object]) -> Result<(), ApiError> {
-    let (plugins, resource, wanted) = (&api.policies.conversion, target.resource(), target.api_version());
+pub async fn convert(
+    converters: &Converters,
+    target: &KindVersion,
+    objects: &mut [&mut Object],
+) -> Result<(), ApiError> {
+    let (plugins, resource, wanted) = (&converters.plugins, target.resource(), target.api_version());
     for batch in objects.chunks_mut(BATCH) {
         let slot = plugins.serving(resource).await?.ok_or_else(|| {
             ApiError::internal(format!(

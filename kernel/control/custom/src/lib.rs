@@ -1,11 +1,13 @@
 //! Custom resources: checks of their definitions, their schemas, and the conversion between their versions. The state knows
-//! which kinds exist; this module finds them by the names in requests.
+//! which kinds exist; this crate finds them by the names in requests.
 pub mod cleanup;
-pub mod conversion;
+mod conversion;
 pub mod definitions;
 mod plugin;
 pub mod schema;
 mod webhook;
+
+pub use conversion::Converters;
 
 use sampan_api::{
     ApiError, Object, Reason,

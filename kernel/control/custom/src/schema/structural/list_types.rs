@@ -1,6 +1,6 @@
 //! Checks the keys by which server-side apply divides lists and maps: `x-kubernetes-list-type` and `x-kubernetes-map-type`.
 use super::{LIST_KEYS, LIST_TYPE, MAP_TYPE, is_set};
-use crate::custom::schema::{
+use crate::schema::{
     report::{Path, Report},
     texts,
 };

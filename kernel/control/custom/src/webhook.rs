@@ -1,6 +1,5 @@
 //! Conversion by a webhook: sends a ConversionReview, and checks that the answer has the same objects.
-use super::{KindVersion, conversion::accept};
-use crate::api_server::ApiServer;
+use super::{Converters, KindVersion, conversion::accept};
 use sampan_api::{ApiError, Object};
 use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
@@ -29,7 +28,11 @@ pub fn review_version(webhook: &Value) -> Option<&str> {
 ///
 /// # Errors
 /// `Internal` if the webhook cannot be reached, refuses, or answers with other objects.
-pub async fn convert(api: &ApiServer, target: &KindVersion, mut objects: &mut [&mut Object]) -> Result<(), ApiError> {
+pub async fn convert(
+    converters: &Converters,
+    target: &KindVersion,
+    mut objects: &mut [&mut Object],
+) -> Result<(), ApiError> {
     while !objects.is_empty() {
         let mut bytes = 0;
         let fitting = objects.iter().take_while(|object| {
@@ -38,7 +41,7 @@ pub async fn convert(api: &ApiServer, target: &KindVersion, mut objects: &mut [&
         });
         let count = fitting.count().max(1);
         let (batch, rest) = objects.split_at_mut(count);
-        if let Err(why) = review(api, target, batch).await {
+        if let Err(why) = review(converters, target, batch).await {
             let (from, kind) = (&batch[0].api_version, &batch[0].kind);
             return Err(ApiError::internal(format!(
                 "conversion webhook for {from}, Kind={kind} failed: {why}"
@@ -49,7 +52,7 @@ pub async fn convert(api: &ApiServer, target: &KindVersion, mut objects: &mut [&
     Ok(())
 }
 
-async fn review(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Object]) -> Result<(), String> {
+async fn review(converters: &Converters, target: &KindVersion, objects: &mut [&mut Object]) -> Result<(), String> {
     let (webhook, wanted) = (&target.definition().conversion.webhook, target.api_version());
     let config = ClientConfig::deserialize(&webhook["clientConfig"]).map_err(|error| error.to_string())?;
     let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
@@ -58,7 +61,7 @@ async fn review(api: &ApiServer, target: &KindVersion, objects: &mut [&mut Objec
         "kind": "ConversionReview",
         "request": {"uid": uid, "desiredAPIVersion": wanted, "objects": objects},
     });
-    let answer = api
+    let answer = converters
         .webhooks
         .call(&config, &review, TIMEOUT)
         .await
