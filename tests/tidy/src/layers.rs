@@ -32,7 +32,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("auth",        "api tls state replica kinds"),
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth webhooks custom"),
+    ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling expressions kinds patch auth webhooks custom admission"),
     ("gateway",     "api tls printers kinds"),
     // node
     ("shim",        ""),

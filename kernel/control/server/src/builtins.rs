@@ -5,6 +5,7 @@ mod configuration;
 
 use crate::cluster_object::Build;
 use bytes::Bytes;
+use sampan_admission::POD_SECURITY_SLOT;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write, kinds,
     plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, PluginStatus, World},
@@ -22,9 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
-pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
 
 /// The built-in plugins whose slots are never empty: without an active Plugin object, the binary's component decides.
 const DEFAULTS: &[&str] = &[

@@ -4,9 +4,10 @@ mod released_slices;
 mod tls_secrets;
 
 use crate::{
-    api_server::{ApiServer, Author},
+    api_server::{ApiServer, admit_controller_plan},
     pod_metrics::{SampleStore, custom_target},
 };
+use sampan_admission::Author;
 use sampan_api::{ApiError, Write};
 use sampan_auth::pki::Identity;
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
@@ -62,14 +63,15 @@ impl ControlPlane for ControllerApi {
     }
 
     fn complete(&self, writes: &mut Vec<Write>, state: &Snapshot) -> Result<(), ApiError> {
-        ApiServer::admit_controller_plan(writes, state)?;
+        admit_controller_plan(writes, state)?;
         released_slices::replace_current(writes, state);
         Ok(())
     }
 
     fn needs_review(&self, slot: &str, writes: &[Write], state: &Snapshot) -> bool {
         let applies = |api: Arc<ApiServer>| {
-            api.chain(state)
+            api.admission
+                .chain(state)
                 .applies_to_plan(Author::controller(&identity(slot)), writes)
         };
         // No plan may pass unreviewed because the server has stopped.
@@ -89,7 +91,11 @@ impl ControlPlane for ControllerApi {
         let (api, who) = (api.upgrade()?, identity(slot));
         let task = runtime.spawn(async move {
             let author = Author::controller(&who);
-            let result = api.chain(&state).admit_plan(author, &mut writes, drops_pods).await;
+            let result = api
+                .admission
+                .chain(&state)
+                .admit_plan(author, &mut writes, drops_pods)
+                .await;
             done(result.map(|refusal| (writes, refusal)));
         });
         Some(task.abort_handle())

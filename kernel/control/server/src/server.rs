@@ -6,7 +6,7 @@ pub use config::{NODE_GRACE, ServerConfig};
 use crate::{
     StartError,
     address::{advertised, bind, duplicate, listen_error},
-    api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, flow_control, serve},
+    api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, check_write, flow_control, serve},
     backup,
     bootstrap::{self, bootstrap},
     builtins,
@@ -23,6 +23,7 @@ use crate::{
     storage_migration, system_objects,
     transport_threads::TransportThreads,
 };
+use sampan_admission::Admission;
 use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
 use sampan_auth::{
     audit::{AuditConfig, AuditLog},
@@ -172,21 +173,16 @@ impl Server {
         let defaults = builtins::defaults(&config.builtin_plugins);
         let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
         let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone()));
-        let webhooks = WebhookClient::new(replica.clone(), authority.clone(), nodes.clone(), closing.clone());
-        let webhooks = Arc::new(webhooks);
-        let converters = Converters {
-            webhooks: webhooks.clone(),
-            plugins: policies.conversion.clone(),
-        };
+        let admission = admission(&replica, &policies, &authority, &nodes, &closing);
         let api = Arc::new(ApiServer {
             cluster_name: config.cluster_name.clone(),
             policies: Arc::new(policies),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes,
-            webhooks,
-            converters,
-            admission: Default::default(),
+            webhooks: admission.webhooks.clone(),
+            converters: admission.converters.clone(),
+            admission,
             extensions: Default::default(),
             flow_control: Default::default(),
             authority,
@@ -438,6 +434,29 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         tasks.push(tokio::spawn(taking));
     }
     tasks
+}
+
+fn admission(
+    replica: &ReplicaHandle,
+    policies: &Policies,
+    authority: &Arc<Authority>,
+    nodes: &Arc<NodeClients>,
+    closing: &CancellationToken,
+) -> Admission {
+    let webhooks = WebhookClient::new(replica.clone(), authority.clone(), nodes.clone(), closing.clone());
+    let webhooks = Arc::new(webhooks);
+    Admission {
+        replica: replica.clone(),
+        plugins: policies.admission.clone(),
+        default_plugins: policies.default_admission.clone(),
+        webhooks: webhooks.clone(),
+        converters: Converters {
+            webhooks,
+            plugins: policies.conversion.clone(),
+        },
+        check_write,
+        configurations: Default::default(),
+    }
 }
 
 fn open_audit_log(config: AuditConfig) -> Result<AuditLog, StartError> {

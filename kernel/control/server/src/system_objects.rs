@@ -1,6 +1,6 @@
 //! Keeps the objects that every Kubernetes cluster has: the namespaces `kube-*`, a ServiceAccount `default` in each
 //! namespace, and the Service `kubernetes` with the servers as its endpoints.
-use crate::{api_server::ApiServer, membership::availability::is_unavailable};
+use crate::{api_server::admit_controller_plan, membership::availability::is_unavailable};
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write,
     dual_stack::{self, ClusterRanges},
@@ -136,7 +136,7 @@ fn service(state: &Snapshot) -> Result<Write, ApiError> {
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let metadata = json!({"name": SERVICE, "namespace": DEFAULT_NAMESPACE, "labels": labels});
     let mut write = create(&json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}))?;
-    ApiServer::admit_controller_plan(std::slice::from_mut(&mut write), state)?;
+    admit_controller_plan(std::slice::from_mut(&mut write), state)?;
     Ok(write)
 }
 

@@ -35,8 +35,9 @@ pub(crate) use volumes::move_volumes;
 use crate::{cluster_object::Build, node_clients::NodeClients, plugin_supervisor::Policies};
 pub(crate) use authentication::caller;
 pub(crate) use join::spec_of;
-pub(crate) use objects::chain::Author;
+pub(crate) use objects::{admit_controller_plan, check_write};
 use pagination::PageSnapshots;
+use sampan_admission::Admission;
 use sampan_api::ApiError;
 use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
 use sampan_custom::Converters;
@@ -63,7 +64,7 @@ pub struct ApiServer {
     pub nodes: Arc<NodeClients>,
     pub webhooks: Arc<WebhookClient>,
     pub converters: Converters,
-    pub(crate) admission: objects::chain::ConfigurationCache,
+    pub admission: Admission,
     pub(crate) extensions: aggregation::ExtensionResources,
     pub(crate) flow_control: flow_control::FlowControl,
     pub authority: Arc<Authority>,

@@ -182,7 +182,7 @@ impl rpc::runtime_server::Runtime for Runtime {
             None => {
                 let pod = (first.namespace.as_str(), first.pod.as_str());
                 check_pod(&self.0, &who, Verb::Create, pod, "portforward")?;
-                self.0.allow_port_forward(&who, &first).await?;
+                self.0.admission.allow_port_forward(&who, &first).await?;
                 self.0.nodes.node_of_pod(&first.namespace, &first.pod)?
             }
         };

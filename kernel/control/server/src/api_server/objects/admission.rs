@@ -66,7 +66,7 @@ pub fn check(key: &Key, stored: Option<&Document>, next: &mut Document, state: &
 /// Applies the rules that stand with the parts of the server that act on their objects.
 fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     restart_on_change::admit(key, next, state)?;
-    super::chain::check(key, stored, next, state)?;
+    sampan_admission::check(key, stored, next, state)?;
     if stored.is_none() {
         crate::service_addresses::admit(next, state)?;
     }

@@ -1,5 +1,6 @@
 //! Commits plans, each atomically.
-use super::{ApiServer, chain::Author, planned::PlanAdmission};
+use super::{ApiServer, planned::PlanAdmission};
+use sampan_admission::Author;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
 use sampan_auth::{
     authorization::{self, Verb},
@@ -55,7 +56,7 @@ impl ApiServer {
             plans: Vec::with_capacity(request.plans.len()),
             ..AdmittedPlans::default()
         };
-        let (chain, mut admitted) = (self.chain(&state), Vec::with_capacity(request.plans.len()));
+        let (chain, mut admitted) = (self.admission.chain(&state), Vec::with_capacity(request.plans.len()));
         for plan in &request.plans {
             let plan = match admit_plan(who, plan, &state, &mut earlier) {
                 Ok(mut plan) => chain

@@ -102,7 +102,11 @@ impl ApiServer {
         if request.dry_run {
             check_uid(&key, &request.uid, &stored)?;
         }
-        let warnings = self.chain(state).allow_deletion(who, &key, &stored, request).await?;
+        let warnings = self
+            .admission
+            .chain(state)
+            .allow_deletion(who, &key, &stored, request)
+            .await?;
         if request.evict && &*key.resource == "pods" {
             let evicted = self.evict(&key, request).await?;
             return Ok(rpc::WriteResponse { warnings, ..evicted });

@@ -1,7 +1,7 @@
 //! The gRPC service for objects: the generic verbs for all kinds.
 mod admission;
 mod apply;
-pub mod chain;
+mod chain;
 mod change;
 mod commit;
 mod custom;
@@ -23,6 +23,7 @@ mod views;
 mod watch;
 mod write;
 
+pub use planned::{admit_controller_plan, check_write};
 pub use watch::RecentJson;
 
 use super::{ApiServer, caller, offload::offload};

@@ -6,7 +6,6 @@ mod patched;
 mod tests;
 
 use super::{
-    ApiServer,
     admission::{check, request},
     change::check_uid,
 };
@@ -22,19 +21,25 @@ use std::{
     sync::Arc,
 };
 
-impl ApiServer {
-    /// Validates and completes the writes of a controller's plan. `state` is the one that the plan was decided on, so that no
-    /// error comes from a change that the controller did not know.
-    ///
-    /// # Errors
-    /// As [`PlanAdmission::write`], for the first write that is refused.
-    pub(crate) fn admit_controller_plan(writes: &mut [Write], state: &Snapshot) -> Result<(), ApiError> {
-        let mut admission = PlanAdmission::new(writes, state);
-        writes.iter_mut().try_for_each(|write| {
-            let admitted = admission.write(write, None);
-            admitted.map_err(|error| naming(&write.key, error))
-        })
-    }
+/// Validates and completes the writes of a controller's plan. `state` is the one that the plan was decided on, so that no
+/// error comes from a change that the controller did not know.
+///
+/// # Errors
+/// As [`PlanAdmission::write`], for the first write that is refused.
+pub fn admit_controller_plan(writes: &mut [Write], state: &Snapshot) -> Result<(), ApiError> {
+    let mut admission = PlanAdmission::new(writes, state);
+    writes.iter_mut().try_for_each(|write| {
+        let admitted = admission.write(write, None);
+        admitted.map_err(|error| naming(&write.key, error))
+    })
+}
+
+/// Validates and completes a single write.
+///
+/// # Errors
+/// As [`PlanAdmission::write`].
+pub fn check_write(write: &mut Write, state: &Snapshot) -> Result<(), ApiError> {
+    PlanAdmission::new(&[], state).write(write, None)
 }
 
 /// Admits the writes of one plan, in their order.

@@ -1,8 +1,8 @@
 //! Admission of CertificateSigningRequests: the requester, the parts that each subresource may change, and the rights on signers.
 mod validation;
 
-use super::chain::Request;
 use crate::signing_requests::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, conditions, request_pem};
+use sampan_admission::Request;
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Reason, Write,
     rbac::{Action, ResourceAction},

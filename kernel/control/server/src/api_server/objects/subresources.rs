@@ -266,8 +266,8 @@ impl ApiServer {
         };
         let pod = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
         check_uid(&key, &binding.metadata.uid, &pod)?;
-        let review = super::chain::Request::create(who, &key, request.dry_run);
-        let warnings = self.chain(&state).allow_binding(review, node).await?;
+        let review = sampan_admission::Request::create(who, &key, request.dry_run);
+        let warnings = self.admission.chain(&state).allow_binding(review, node).await?;
         if !request.dry_run {
             let bind = Operation::Bind(Binding {
                 node: node.to_owned(),

@@ -1,6 +1,7 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
-use super::{ApiServer, chain::Request, write::response};
+use super::{ApiServer, write::response};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
+use sampan_admission::Request;
 use sampan_api::{
     ApiError, Cause, Key, Object, Reason,
     rpc::{self, write_response::Outcome},
@@ -57,7 +58,11 @@ impl ApiServer {
             ..Request::create(who, &key, request.dry_run)
         };
         let state = self.replica.snapshot();
-        let warnings = self.chain(&state).allow(&review, || Some(answer.clone())).await?;
+        let warnings = self
+            .admission
+            .chain(&state)
+            .allow(&review, || Some(answer.clone()))
+            .await?;
         let issued = (clock::now_millis() / 1000).cast_signed();
         let expires = issued + lifetime;
         let claims = Claims {

@@ -3,12 +3,12 @@ use super::{
     super::offload::offload,
     ATTEMPTS, ApiServer,
     admission::Manifest,
-    chain::Request,
     change::Change,
     custom,
     subresources::{Subresource, manager_or},
 };
 use futures::FutureExt;
+use sampan_admission::Request;
 use sampan_api::{
     ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write,
     rpc::{self, write_response::Outcome},

@@ -29,7 +29,7 @@ pub async fn forward(
         _ => "exec",
     };
     super::check_pod(api, who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
-    api.allow_session(who, &start).await?;
+    api.admission.allow_session(who, &start).await?;
     let mut node = api.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
     // dropped.

@@ -43,7 +43,7 @@ pub async fn resolve(
     for verb in verbs(method) {
         authorization::check_subresource(who, *verb, &key, "proxy", &state)?;
     }
-    api.allow_proxy(who, &key).await?;
+    api.admission.allow_proxy(who, &key).await?;
     let object = state.get(&key).ok_or_else(|| ApiError::not_found(&key))?;
     let no_port = |advice: &str| ApiError::bad_request(format!("{key} has no port \"{}\": {advice}", target.port));
     (first.pod, first.port) = match target.resource.as_str() {

@@ -88,7 +88,7 @@ fn store(state: &Snapshot, object: &Value) -> Snapshot {
 
 /// Admits a controller's plan, and returns the state after it.
 fn decide(state: &Snapshot, mut writes: Vec<Write>) -> Result<Snapshot, ApiError> {
-    ApiServer::admit_controller_plan(&mut writes, state)?;
+    admit_controller_plan(&mut writes, state)?;
     state.after(&Plan { writes }, 0)
 }
 

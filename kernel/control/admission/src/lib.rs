@@ -17,103 +17,54 @@ mod webhooks;
 
 pub use configuration::{ConfigurationCache, check};
 pub use plans::Author;
+pub use pod_security::POD_SECURITY_SLOT;
 pub use request::{Operation, Request};
 
-use super::{ApiServer, admission, signing_requests, subresources::Subresource};
 use configuration::Configuration;
 use futures::FutureExt;
 use review::Review;
-use sampan_api::{ApiError, Key, Object};
-use sampan_custom::KindVersion;
-use sampan_kinds::{
-    Document,
-    admission::{check_resize, warning},
-    pod, validate,
-};
-use sampan_plugin_host::AdmissionSlots;
+use sampan_api::{ApiError, Write};
+use sampan_custom::Converters;
+use sampan_kinds::{Document, validate};
+use sampan_plugin_host::{AdmissionPlugins, AdmissionSlots};
+use sampan_replica::ReplicaHandle;
 use sampan_state::{Snapshot, names};
+use sampan_webhooks::WebhookClient;
 use std::sync::{
-    LazyLock,
+    Arc, LazyLock,
     atomic::{AtomicU64, Ordering},
 };
 use webhooks::all_of;
 
+/// The parts of the chain that outlast a state.
+pub struct Admission {
+    pub replica: ReplicaHandle,
+    pub plugins: Arc<AdmissionPlugins>,
+    /// The slots with a default plugin. The chain calls each in a step of its own.
+    pub default_plugins: Arc<AdmissionPlugins>,
+    pub webhooks: Arc<WebhookClient>,
+    pub converters: Converters,
+    /// The built-in admission of a plan's write. It runs again on a write that the chain has changed.
+    pub check_write: fn(&mut Write, &Snapshot) -> Result<(), ApiError>,
+    pub configurations: ConfigurationCache,
+}
+
 /// The chain of one state.
 pub struct Chain<'a> {
-    api: &'a ApiServer,
+    admission: &'a Admission,
     state: &'a Snapshot,
     configuration: Configuration,
     plugins: AdmissionSlots,
 }
 
-impl ApiServer {
-    pub(crate) fn chain<'a>(&'a self, state: &'a Snapshot) -> Chain<'a> {
+impl Admission {
+    pub fn chain<'a>(&'a self, state: &'a Snapshot) -> Chain<'a> {
         Chain {
-            api: self,
+            admission: self,
             state,
-            configuration: self.admission.current(state),
-            plugins: self.policies.admission.slots(),
+            configuration: self.configurations.current(state),
+            plugins: self.plugins.slots(),
         }
-    }
-
-    /// Admits the object of a call that creates it. Returns its key, since the chain may name it.
-    pub(super) async fn admit_creation(
-        &self,
-        request: Request<'_>,
-        next: &mut Document,
-        warnings: &mut Vec<String>,
-    ) -> Result<Key, ApiError> {
-        let (mut state, namespace) = (self.replica.snapshot(), &request.key.namespace);
-        // Another server may have created it a moment ago, with labels that select policies.
-        if !namespace.is_empty() && state.get(&Key::new("namespaces", "", namespace)).is_none() {
-            self.replica.barrier().await?;
-            state = self.replica.snapshot();
-        }
-        let check = |object: &mut Document| {
-            signing_requests::admit(&request, object, &state)?;
-            admission::check(request.key, None, object, &state)
-        };
-        add_new(warnings, self.chain(&state).admit(&request, next, check).await?);
-        add_new(warnings, Vec::from_iter(warning(next)));
-        Ok(request.key.sibling(&next.metadata.name))
-    }
-
-    /// Admits the object of a call that changes it.
-    pub(super) async fn admit_update(
-        &self,
-        request: Request<'_>,
-        stored: &Document,
-        next: &mut Document,
-        state: &Snapshot,
-        warnings: &mut Vec<String>,
-    ) -> Result<(), ApiError> {
-        let check = |object: &mut Document| {
-            signing_requests::admit(&request, object, state)?;
-            let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
-            let resized = resized.transpose()?;
-            admission::check(request.key, resized.as_ref().or(Some(stored)), object, state)?;
-            if request.subresource != "ephemeralcontainers" {
-                pod::ephemeral::refuse_new(request.key, Some(stored), object)?;
-            }
-            Ok(())
-        };
-        let more = if request.subresource == "scale" {
-            check(next)?;
-            let scaled = next.to_object();
-            let custom = KindVersion::of_object(state, &request.key.resource, &scaled);
-            let scale = |object: &Object| Subresource::Scale.view(object, custom.as_ref());
-            let old = request.old.map(scale);
-            let request = Request {
-                old: old.as_ref(),
-                ..request
-            };
-            self.chain(state).allow(&request, || Some(scale(&scaled))).await?
-        } else {
-            self.chain(state).admit(&request, next, check).await?
-        };
-        add_new(warnings, more);
-        add_new(warnings, Vec::from_iter(warning(next)));
-        Ok(())
     }
 }
 
@@ -210,12 +161,6 @@ impl Chain<'_> {
         self.validate_by_plugins(review).await?;
         self.validate_by_webhooks(review).await
     }
-}
-
-/// Adds warnings that an earlier attempt of the write has not added.
-fn add_new(warnings: &mut Vec<String>, mut more: Vec<String>) {
-    more.retain(|warning| !warnings.contains(warning));
-    warnings.append(&mut more);
 }
 
 /// Returns a name for an object with `generateName`, since validations read it. The suffixes of one process repeat only after

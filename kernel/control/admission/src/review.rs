@@ -1,8 +1,8 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
 use super::{Chain, Operation, Request, kinds};
-use crate::api_server::ApiServer;
 use sampan_api::{ApiError, Key, Object};
 use sampan_auth::audit;
+use sampan_custom::Converters;
 use sampan_kinds::{admission::document_of, check_depth, schema};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ const MAX_ANNOTATION: usize = 10 << 10;
 
 pub struct Review<'a> {
     pub request: &'a Request<'a>,
-    pub api: &'a ApiServer,
+    pub converters: &'a Converters,
     pub state: &'a Snapshot,
     /// `None` for a deletion.
     pub object: Option<Object>,
@@ -54,10 +54,10 @@ pub struct View {
 
 impl<'a> Review<'a> {
     pub fn new(chain: &Chain<'a>, request: &'a Request<'a>, object: Option<Object>) -> Self {
-        let Chain { api, state, .. } = *chain;
+        let Chain { admission, state, .. } = *chain;
         Review {
             request,
-            api,
+            converters: &admission.converters,
             state,
             object,
             changes: 0,

@@ -7,10 +7,12 @@ use super::{
     plugins::{failure, input, matches},
     review::Review,
 };
-use crate::builtins::POD_SECURITY_SLOT;
 use sampan_api::{ApiError, Key, Object, Reason, Selection};
 use sampan_plugin_host::{AdmissionCall, computing};
 use sampan_sandbox::admission::{self as contract, AdmissionResponse};
+
+/// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
+pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
@@ -77,7 +79,7 @@ impl Chain<'_> {
         let is_written = matches!(request.operation, Operation::Create | Operation::Update)
             && matches!(request.subresource, "" | "ephemeralcontainers");
         let is_wanted = || {
-            let slots = self.api.policies.default_admission.slots();
+            let slots = self.admission.default_plugins.slots();
             slots.is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
         };
         let has_labels = || {
@@ -107,7 +109,7 @@ impl Chain<'_> {
 
     /// Records the plugin's warnings and audit annotation, and returns its denial.
     async fn ask_pod_security(&self, review: &mut Review<'_>) -> Result<Option<String>, ApiError> {
-        let (plugins, request) = (&self.api.policies.default_admission, review.request);
+        let (plugins, request) = (&self.admission.default_plugins, review.request);
         let slots = plugins.loaded().await?;
         let slot = slots.iter().find(|slot| slot.is(POD_SECURITY_SLOT));
         let slot = slot.ok_or_else(|| ApiError::unavailable("this server has no plugin for Pod Security"))?;

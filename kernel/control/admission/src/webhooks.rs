@@ -209,7 +209,11 @@ impl Chain<'_> {
         body["request"]["uid"] = uid.as_str().into();
         body["request"]["object"] = view.object.clone();
         body["request"]["oldObject"] = view.old.clone();
-        let answer = self.api.webhooks.call(&webhook.client, &body, webhook.timeout).await;
+        let answer = self
+            .admission
+            .webhooks
+            .call(&webhook.client, &body, webhook.timeout)
+            .await;
         let answer = answer.map_err(|error| {
             let (url, seconds) = (webhook.client.address(), webhook.timeout.as_secs());
             format!("failed to call webhook: Post \"{url}?timeout={seconds}s\": {error}")

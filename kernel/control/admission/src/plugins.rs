@@ -69,7 +69,7 @@ impl Chain<'_> {
     }
 
     async fn call_plugins(&self, review: &mut Review<'_>, call: AdmissionCall) -> Result<(), ApiError> {
-        let (plugins, request) = (&self.api.policies.admission, review.request);
+        let (plugins, request) = (&self.admission.plugins, review.request);
         let slots = plugins.loaded().await?;
         let is_wanted =
             |rule: &contract::Rule| (rule.mutates || call == AdmissionCall::Validate) && matches(rule, request);

@@ -1,6 +1,5 @@
 //! Requests without an object to store: deletions, evictions, bindings, and connections to pods.
-use super::{Chain, Operation, Request, review::Review};
-use crate::api_server::ApiServer;
+use super::{Admission, Chain, Operation, Request, review::Review};
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Object,
@@ -86,8 +85,8 @@ fn describing(key: &Key, mut json: Value) -> Option<Object> {
     Object::from_value(&json).ok()
 }
 
-impl ApiServer {
-    pub(crate) async fn allow_session(&self, who: &Identity, start: &rpc::ExecStart) -> Result<(), ApiError> {
+impl Admission {
+    pub async fn allow_session(&self, who: &Identity, start: &rpc::ExecStart) -> Result<(), ApiError> {
         let mut options = json!({"apiVersion": "v1", "kind": "PodAttachOptions", "container": start.container, "stdin": start.stdin, "stdout": true, "stderr": true});
         let mut subresource = "attach";
         if let Some(Process::Command(command)) = &start.process {
@@ -105,11 +104,7 @@ impl ApiServer {
         .await
     }
 
-    pub(crate) async fn allow_port_forward(
-        &self,
-        who: &Identity,
-        first: &rpc::PortForwardRequest,
-    ) -> Result<(), ApiError> {
+    pub async fn allow_port_forward(&self, who: &Identity, first: &rpc::PortForwardRequest) -> Result<(), ApiError> {
         let ports = Vec::from_iter((!first.check_only).then_some(first.port));
         let options = json!({"apiVersion": "v1", "kind": "PodPortForwardOptions", "ports": ports});
         self.allow_connection(
@@ -121,7 +116,7 @@ impl ApiServer {
         .await
     }
 
-    pub(crate) async fn allow_proxy(&self, who: &Identity, key: &Key) -> Result<(), ApiError> {
+    pub async fn allow_proxy(&self, who: &Identity, key: &Key) -> Result<(), ApiError> {
         let kind = match &*key.resource {
             "pods" => "PodProxyOptions",
             "services" => "ServiceProxyOptions",

@@ -1,6 +1,5 @@
 //! Passes the writes of plans through the chain, after the built-in admission has completed them.
 use super::{Chain, Operation as Verb, Request};
-use crate::api_server::objects::planned::PlanAdmission;
 use futures::FutureExt;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
 use sampan_auth::pki::Identity;
@@ -173,7 +172,7 @@ impl Chain<'_> {
                 Operation::Create
             };
             let mut write = Write::new(key.sibling(&object.metadata.name), whole(object.clone()));
-            PlanAdmission::new(&[], self.state).write(&mut write, None)?;
+            (self.admission.check_write)(&mut write, self.state)?;
             if let Operation::Create(checked) | Operation::Replace(checked) = write.operation {
                 *object = checked;
             }

@@ -38,7 +38,7 @@ pub async fn convert(review: &Review<'_>, key: &Key, object: Object, version: &s
     };
     let converted = own
         .sibling(&wanted)?
-        .view(&review.api.converters, vec![Arc::new(object)])
+        .view(review.converters, vec![Arc::new(object)])
         .await?
         .pop();
     converted

@@ -1,0 +1,85 @@
+//! Passes the object of a call through the built-in admission and the admission chain.
+use super::{ApiServer, admission, signing_requests, subresources::Subresource};
+use sampan_admission::Request;
+use sampan_api::{ApiError, Key, Object};
+use sampan_custom::KindVersion;
+use sampan_kinds::{
+    Document,
+    admission::{check_resize, warning},
+    pod,
+};
+use sampan_state::Snapshot;
+
+impl ApiServer {
+    /// Admits the object of a call that creates it. Returns its key, since the chain may name it.
+    pub(super) async fn admit_creation(
+        &self,
+        request: Request<'_>,
+        next: &mut Document,
+        warnings: &mut Vec<String>,
+    ) -> Result<Key, ApiError> {
+        let (mut state, namespace) = (self.replica.snapshot(), &request.key.namespace);
+        // Another server may have created it a moment ago, with labels that select policies.
+        if !namespace.is_empty() && state.get(&Key::new("namespaces", "", namespace)).is_none() {
+            self.replica.barrier().await?;
+            state = self.replica.snapshot();
+        }
+        let check = |object: &mut Document| {
+            signing_requests::admit(&request, object, &state)?;
+            admission::check(request.key, None, object, &state)
+        };
+        add_new(
+            warnings,
+            self.admission.chain(&state).admit(&request, next, check).await?,
+        );
+        add_new(warnings, Vec::from_iter(warning(next)));
+        Ok(request.key.sibling(&next.metadata.name))
+    }
+
+    /// Admits the object of a call that changes it.
+    pub(super) async fn admit_update(
+        &self,
+        request: Request<'_>,
+        stored: &Document,
+        next: &mut Document,
+        state: &Snapshot,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), ApiError> {
+        let check = |object: &mut Document| {
+            signing_requests::admit(&request, object, state)?;
+            let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
+            let resized = resized.transpose()?;
+            admission::check(request.key, resized.as_ref().or(Some(stored)), object, state)?;
+            if request.subresource != "ephemeralcontainers" {
+                pod::ephemeral::refuse_new(request.key, Some(stored), object)?;
+            }
+            Ok(())
+        };
+        let more = if request.subresource == "scale" {
+            check(next)?;
+            let scaled = next.to_object();
+            let custom = KindVersion::of_object(state, &request.key.resource, &scaled);
+            let scale = |object: &Object| Subresource::Scale.view(object, custom.as_ref());
+            let old = request.old.map(scale);
+            let request = Request {
+                old: old.as_ref(),
+                ..request
+            };
+            self.admission
+                .chain(state)
+                .allow(&request, || Some(scale(&scaled)))
+                .await?
+        } else {
+            self.admission.chain(state).admit(&request, next, check).await?
+        };
+        add_new(warnings, more);
+        add_new(warnings, Vec::from_iter(warning(next)));
+        Ok(())
+    }
+}
+
+/// Adds warnings that an earlier attempt of the write has not added.
+fn add_new(warnings: &mut Vec<String>, mut more: Vec<String>) {
+    more.retain(|warning| !warnings.contains(warning));
+    warnings.append(&mut more);
+}
