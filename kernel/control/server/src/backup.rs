@@ -4,7 +4,7 @@
 //! and those of the new one refuse each other.
 //!
 //! Keeps the invariant S18 of `docs/backup.md`.
-use crate::{cluster_object::Build, server::FIRST_MEMBER, token};
+use crate::{cluster_object::Build, membership::FIRST_MEMBER, token};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{
     SnapshotFileError,

@@ -1,43 +1,29 @@
-//! The control plane: gRPC services, authentication, admission, membership, and the start of the core.
-mod address;
+//! The control plane: gRPC services, membership, the leader's native loops, and the start of the core.
 pub mod api_server;
 pub mod backup;
-mod bootstrap;
 mod builtins;
-mod certificate;
 pub mod cluster_object;
 mod conditions;
 mod controller_api;
-mod disk_usage;
 mod error;
-mod event_ttl;
-mod kept_objects;
+mod loops;
 mod membership;
 mod node_clients;
 mod plugin_supervisor;
-mod pod_gc;
 mod pod_metrics;
-mod quorum;
-mod quota_status;
-mod restart_on_change;
-mod retention;
 mod server;
 mod service_addresses;
-mod shutdown;
 mod signing_requests;
 pub mod snapshot_schedule;
 mod storage_classes;
-mod storage_migration;
-mod system_objects;
 mod transport_threads;
 
 pub use builtins::BuiltinPlugin;
 pub use error::StartError;
+pub use loops::pod_gc::PodGcConfig;
 pub use membership::{enroll, token};
-pub use pod_gc::PodGcConfig;
-pub use quorum::{MissingVoters, Quorum};
 pub use sampan_tls::Lifetimes;
-pub use server::{NODE_GRACE, Server, ServerConfig};
+pub use server::{MissingVoters, NODE_GRACE, Quorum, Server, ServerConfig};
 
 /// Creates an object of a cluster-scoped resource.
 pub(crate) fn new_object(resource: &str, name: &str) -> Result<sampan_api::Object, sampan_api::ApiError> {

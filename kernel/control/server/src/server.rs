@@ -1,28 +1,31 @@
 //! Starts and stops the control plane: the order of its parts.
+mod address;
+mod bootstrap;
+mod certificate;
 mod config;
+mod quorum;
+mod shutdown;
 
 pub use config::{NODE_GRACE, ServerConfig};
+pub use quorum::{MissingVoters, Quorum};
 
 use crate::{
     StartError,
-    address::{advertised, bind, duplicate, listen_error},
     api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, check_write, flow_control, serve},
-    backup,
-    bootstrap::{self, bootstrap},
-    builtins,
-    certificate::OwnCertificate,
+    backup, builtins,
     controller_api::ControllerApi,
     error::cannot_write,
-    event_ttl, kept_objects,
-    membership::{self, pod_range, removal},
+    loops::{event_ttl, kept_objects, pod_gc, quota_status, retention, storage_migration, system_objects},
+    membership::{self, FIRST_MEMBER, pod_range, removal},
     node_clients::NodeClients,
     plugin_supervisor::Policies,
     pod_metrics,
-    shutdown::{self, stop_serving_when_removed},
     snapshot_schedule::take_snapshots,
-    storage_migration, system_objects,
     transport_threads::TransportThreads,
 };
+use address::{advertised, bind, duplicate, listen_error};
+use bootstrap::bootstrap;
+use certificate::OwnCertificate;
 use sampan_admission::Admission;
 use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
 use sampan_auth::{
@@ -44,6 +47,7 @@ use sampan_tls::{
     files::{private_dir, read_small, write_private},
 };
 use sampan_webhooks::WebhookClient;
+use shutdown::stop_serving_when_removed;
 use std::{
     io,
     net::SocketAddr,
@@ -56,9 +60,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Connections that are still open after this time are closed.
 pub(crate) const CONNECTION_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Id of the first member of a new cluster.
-pub(crate) const FIRST_MEMBER: u64 = 1;
 
 /// A running control plane.
 pub struct Server {
@@ -206,8 +207,7 @@ impl Server {
         controllers.set_reviewer(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let running = serve_clients(&api, listener, &threads).await?;
-        tasks.extend(spawn_background_tasks(&api, &config));
-        tasks.push(tokio::spawn(pod_metrics::run(api.clone(), controllers.samples.clone())));
+        tasks.extend(spawn_background_tasks(&api, &controllers, &config));
         tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
@@ -379,24 +379,30 @@ fn connect_peers(
 }
 
 /// Starts the tasks that run until the server closes.
-fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<JoinHandle<()>> {
+fn spawn_background_tasks(
+    api: &Arc<ApiServer>,
+    controllers: &ControllerApi,
+    config: &ServerConfig,
+) -> Vec<JoinHandle<()>> {
     let parts = || (api.liveness.clone(), api.replica.clone(), api.closing.clone());
     let ((liveness, replica, closing), peers) = (parts(), api.peers.clone());
     let watching = async move { liveness.mark_silent_nodes(replica, peers, closing).await };
     let ((liveness, replica, closing), peers) = (parts(), api.peers.clone());
     let telling = async move { liveness.forward_heartbeats(replica, peers, closing).await };
     let (_, replica, closing) = parts();
+    let (peers, build, kube_api) = (api.peers.clone(), api.build.clone(), api.kube_api.clone());
+    let reporting = membership::status::keep_updated(replica.clone(), peers, build, kube_api, closing.clone());
     let mut tasks = vec![
         tokio::spawn(watching),
         tokio::spawn(telling),
         tokio::spawn(crate::api_server::move_volumes(api.clone())),
-        tokio::spawn(membership::status::keep_updated(api.clone())),
+        tokio::spawn(reporting),
         tokio::spawn(membership::availability::run(replica.clone(), closing.clone())),
-        tokio::spawn(crate::retention::run(api.clone())),
+        tokio::spawn(retention::run(api.clone())),
         tokio::spawn(crate::api_server::keep_time(api.clone())),
         tokio::spawn(aggregation::follow(api.clone())),
         tokio::spawn(flow_control::follow(api.clone())),
-        tokio::spawn(crate::pod_gc::run(replica.clone(), config.pod_gc, closing.clone())),
+        tokio::spawn(pod_gc::run(replica.clone(), config.pod_gc, closing.clone())),
         tokio::spawn(event_ttl::delete_expired_events(replica, config.event_ttl, closing)),
     ];
     let (_, replica, closing) = parts();
@@ -418,7 +424,7 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         aggregation::LOOP,
         flow_control::LOOP,
         system_objects::LOOP,
-        crate::quota_status::LOOP,
+        quota_status::LOOP,
     ] {
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
     }
@@ -433,6 +439,8 @@ fn spawn_background_tasks(api: &Arc<ApiServer>, config: &ServerConfig) -> Vec<Jo
         let taking = take_snapshots(replica, schedule, config.cluster_name.clone(), closing);
         tasks.push(tokio::spawn(taking));
     }
+    let sampling = pod_metrics::run(api.nodes.clone(), controllers.samples.clone(), api.closing.clone());
+    tasks.push(tokio::spawn(sampling));
     tasks
 }
 

@@ -4,6 +4,7 @@ mod authentication;
 mod certificates;
 mod cluster;
 mod connections;
+mod disk_usage;
 pub(crate) mod flow_control;
 mod join;
 mod listener;

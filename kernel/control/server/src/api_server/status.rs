@@ -1,6 +1,6 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
-use super::ApiServer;
-use crate::{cluster_object::Build, disk_usage};
+use super::{ApiServer, disk_usage};
+use crate::cluster_object::Build;
 use sampan_api::{
     ApiError, Key,
     rpc::{self, StatusRequest, StatusResponse, cluster_client::ClusterClient},

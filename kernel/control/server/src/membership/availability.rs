@@ -89,7 +89,8 @@ mod tests {
     use super::*;
     use crate::{
         cluster_object::{self, Build},
-        new_object, system_objects,
+        loops::system_objects,
+        new_object,
     };
     use sampan_api::Key;
     use sampan_state::{Command, Progress, Store};

@@ -27,6 +27,9 @@ use sampan_state::{
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
+/// Id of the first member of a new cluster.
+pub const FIRST_MEMBER: u64 = 1;
+
 /// A learner at most this many entries behind becomes a voter: it receives them within a moment.
 const CAUGHT_UP: u64 = 200;
 

@@ -1,22 +1,31 @@
 //! Keeps the build and the addresses in this server's Member object up to date; they may have changed since the last start.
-use crate::{api_server::ApiServer, cluster_object::Build, membership::changed};
+use crate::{cluster_object::Build, membership::changed};
 use sampan_api::{Operation, Plan, Write};
-use sampan_replica::peers::{LocalMember, Peer, is_better, member};
+use sampan_replica::{
+    ReplicaHandle,
+    peers::{LocalMember, Peer, Peers, is_better, member},
+};
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Updates this server's Member object until the server closes.
-pub async fn keep_updated(api: Arc<ApiServer>) {
-    let replica = &api.replica;
+pub async fn keep_updated(
+    replica: ReplicaHandle,
+    peers: Arc<Peers>,
+    build: Build,
+    kube_api: String,
+    closing: CancellationToken,
+) {
     loop {
         let state = replica.snapshot();
         let update = async {
-            match update_plan(&state, api.peers.own(), &api.build, &api.kube_api) {
-                None => changed(replica, state).await,
+            match update_plan(&state, peers.own(), &build, &kube_api) {
+                None => changed(&replica, state).await,
                 Some(plan) => {
                     if let Err(error) = replica.commit_one(plan).await {
                         tracing::debug!(%error, "cannot update this server's Member object now");
@@ -25,7 +34,7 @@ pub async fn keep_updated(api: Arc<ApiServer>) {
                 }
             }
         };
-        if api.closing.run_until_cancelled(update).await.is_none() {
+        if closing.run_until_cancelled(update).await.is_none() {
             return;
         }
     }

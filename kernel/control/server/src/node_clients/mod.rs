@@ -25,7 +25,8 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 
 /// Connections to nodes, created on first use.
 pub struct NodeClients {
-    replica: ReplicaHandle,
+    /// The state that has the addresses of the nodes.
+    pub replica: ReplicaHandle,
     credentials: Arc<Credentials>,
     channels: Mutex<HashMap<String, CachedChannel>>,
 }

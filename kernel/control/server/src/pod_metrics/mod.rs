@@ -12,7 +12,7 @@ mod usage;
 
 pub use store::SampleStore;
 
-use crate::api_server::ApiServer;
+use crate::node_clients::NodeClients;
 use futures::{
     StreamExt,
     future::{AbortHandle, abortable},
@@ -22,6 +22,7 @@ use sampan_api::{ApiError, Key, Object, Selection};
 use sampan_kinds::horizontal_pod_autoscaler::sample_seconds;
 use sampan_replica::leads;
 use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
 use usage::UsageCache;
 
 const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
@@ -71,24 +72,24 @@ enum ReadError {
 }
 
 /// Samples the metrics of all autoscalers while this member leads, until the server closes.
-pub async fn run(api: Arc<ApiServer>, samples: Arc<SampleStore>) {
-    let mut leadership = api.replica.leadership();
-    while let Some(Some(term)) = api.closing.run_until_cancelled(leads(&mut leadership)).await {
+pub async fn run(nodes: Arc<NodeClients>, samples: Arc<SampleStore>, closing: CancellationToken) {
+    let mut leadership = nodes.replica.leadership();
+    while let Some(Some(term)) = closing.run_until_cancelled(leads(&mut leadership)).await {
         let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
         tokio::select! {
-            () = api.closing.cancelled() => return,
+            () = closing.cancelled() => return,
             () = lost => {}
-            () = follow(&api, &samples) => {}
+            () = follow(&nodes, &samples) => {}
         }
         samples.clear();
-        api.closing.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
+        closing.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
     }
 }
 
 /// Runs one sampler for each autoscaler. Returns when changes were missed.
-async fn follow(api: &ApiServer, samples: &SampleStore) {
-    let state = api.replica.snapshot();
-    let Ok(mut changes) = api.replica.watch_only(state.revision(), vec![AUTOSCALERS.to_owned()]) else {
+async fn follow(nodes: &NodeClients, samples: &SampleStore) {
+    let state = nodes.replica.snapshot();
+    let Ok(mut changes) = nodes.replica.watch_only(state.revision(), vec![AUTOSCALERS.to_owned()]) else {
         return;
     };
     let mut changed: Vec<Key> = state.list(&Selection::of(AUTOSCALERS)).map(|(key, _)| key).collect();
@@ -99,7 +100,7 @@ async fn follow(api: &ApiServer, samples: &SampleStore) {
     let mut running: HashMap<Key, (Arc<Object>, AbortHandle)> = HashMap::new();
     loop {
         for key in changed.drain(..) {
-            let autoscaler = api.replica.snapshot().get(&key);
+            let autoscaler = nodes.replica.snapshot().get(&key);
             if autoscaler.as_deref().map(version) == running.get(&key).map(|(known, _)| version(known)) {
                 continue;
             }
@@ -109,7 +110,8 @@ async fn follow(api: &ApiServer, samples: &SampleStore) {
                 usage.clear();
             }
             if let Some(autoscaler) = autoscaler {
-                let (sampler, handle) = abortable(sampler::run(api, samples, &usage, key.clone(), autoscaler.clone()));
+                let (sampler, handle) =
+                    abortable(sampler::run(nodes, samples, &usage, key.clone(), autoscaler.clone()));
                 samplers.push(sampler);
                 running.insert(key, (autoscaler, handle));
             }

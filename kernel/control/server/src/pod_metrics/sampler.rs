@@ -3,7 +3,7 @@ use super::{
     ReadError, Reading, SampleStore, custom_target::CustomTarget, exposition::SeriesSum, scrape::scrape,
     usage::UsageCache,
 };
-use crate::api_server::ApiServer;
+use crate::node_clients::NodeClients;
 use futures::future::join_all;
 use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, kinds};
 use sampan_kinds::horizontal_pod_autoscaler::{is_custom, metric_source, sample_seconds};
@@ -40,7 +40,7 @@ struct Measured {
 }
 
 struct Sampler<'a> {
-    api: &'a ApiServer,
+    nodes: &'a NodeClients,
     usage: &'a UsageCache,
     namespace: &'a str,
     scrapes: Semaphore,
@@ -48,19 +48,19 @@ struct Sampler<'a> {
 }
 
 /// Publishes samples until the future is dropped.
-pub async fn run(api: &ApiServer, store: &SampleStore, usage: &UsageCache, key: Key, autoscaler: Arc<Object>) {
+pub async fn run(nodes: &NodeClients, store: &SampleStore, usage: &UsageCache, key: Key, autoscaler: Arc<Object>) {
     let spec = autoscaler.field_value("spec");
     let (Some(seconds), Some(metrics)) = (sample_seconds(&autoscaler.metadata), spec["metrics"].as_array()) else {
         return;
     };
     let sampler = Sampler {
-        api,
+        nodes,
         usage,
         namespace: &key.namespace,
         scrapes: Semaphore::new(MAX_SCRAPES),
         started: Instant::now(),
     };
-    let (mut since_ms, mut at_ms) = (None, api.replica.now_millis());
+    let (mut since_ms, mut at_ms) = (None, nodes.replica.now_millis());
     let mut measured: Vec<Measured> = metrics.iter().map(|_| Measured::default()).collect();
     loop {
         let pods = sampler.pods_of(&spec["scaleTargetRef"]);
@@ -73,7 +73,7 @@ pub async fn run(api: &ApiServer, store: &SampleStore, usage: &UsageCache, key: 
 
         // Samples are due at multiples of the interval, so that autoscalers share the calls of nodes. A rate over less
         // than a third of the interval would be imprecise.
-        let (now_ms, interval_ms) = (api.replica.now_millis(), seconds * 1000);
+        let (now_ms, interval_ms) = (nodes.replica.now_millis(), seconds * 1000);
         let next_ms = (now_ms + interval_ms / 3).next_multiple_of(interval_ms);
         // The first readings only start the rates.
         if let Some(since_ms) = since_ms {
@@ -128,7 +128,7 @@ impl Sampler<'_> {
         if let Some(resource) = source["name"].as_str() {
             return self
                 .usage
-                .read(self.api, pod, resource, source["container"].as_str(), at_ms)
+                .read(self.nodes, pod, resource, source["container"].as_str(), at_ms)
                 .await;
         }
         let metric = &source["metric"];
@@ -140,20 +140,20 @@ impl Sampler<'_> {
         let permit = tokio::time::timeout(SCRAPES_TIMEOUT, self.scrapes.acquire()).await;
         let _permit = permit.map_err(|_| ReadError::Timeout("the pods before it".to_owned()))?;
         // Boxed, since most pods of a large target only wait for a permit.
-        Box::pin(scrape(self.api, pod, &mut sum)).await?;
+        Box::pin(scrape(self.nodes, pod, &mut sum)).await?;
         sum.finish(self.started.elapsed().as_millis() as u64)
     }
 
     /// Returns the pod that a reference names, or the pods that its object selects.
     fn pods_of(&self, reference: &Value) -> Pods {
         if is_custom(reference) {
-            let target = CustomTarget::of(reference, self.namespace, &self.api.replica.snapshot())?;
+            let target = CustomTarget::of(reference, self.namespace, &self.nodes.replica.snapshot())?;
             return Ok(self.selected(target.selector));
         }
         let text = |field: &str| reference[field].as_str().unwrap_or_default();
         let key = Key::new(kinds::of_name(text("kind"))?.resource, self.namespace, text("name"));
         let object = self
-            .api
+            .nodes
             .replica
             .snapshot()
             .get(&key)
@@ -171,7 +171,7 @@ impl Sampler<'_> {
             labels,
             ..Selection::of("pods")
         };
-        self.api
+        self.nodes
             .replica
             .snapshot()
             .list(&selection)

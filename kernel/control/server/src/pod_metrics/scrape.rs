@@ -1,6 +1,6 @@
 //! Requests the metrics of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::{ReadError, TIMEOUT, exposition::SeriesSum};
-use crate::api_server::ApiServer;
+use crate::node_clients::NodeClients;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
@@ -12,7 +12,7 @@ use tokio::io::DuplexStream;
 const BUFFER_BYTES: usize = 32 << 10;
 
 /// Passes the pod's metrics to `sum`.
-pub(super) async fn scrape(api: &ApiServer, pod: &Object, sum: &mut SeriesSum<'_>) -> Result<(), ReadError> {
+pub(super) async fn scrape(nodes: &NodeClients, pod: &Object, sum: &mut SeriesSum<'_>) -> Result<(), ReadError> {
     let annotation = |name: &str| pod.metadata.annotations.get(name).map(String::as_str);
     if annotation("prometheus.io/scheme").is_some_and(|scheme| scheme != "http") {
         return Err(ReadError::Scheme);
@@ -21,7 +21,7 @@ pub(super) async fn scrape(api: &ApiServer, pod: &Object, sum: &mut SeriesSum<'_
     let port = port.ok_or(ReadError::NoPort)?;
     let path = annotation("prometheus.io/path").unwrap_or("/metrics");
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-    let forwarding = api.nodes.forward_to_pod(pod, port, far)?;
+    let forwarding = nodes.forward_to_pod(pod, port, far)?;
     tokio::select! {
         biased;
         Err(error) = forwarding => Err(error.into()),

@@ -1,6 +1,6 @@
 //! Reads the processor time and memory of pods from their nodes, with one call of a node for all autoscalers.
 use super::{ReadError, Reading, TIMEOUT};
-use crate::api_server::ApiServer;
+use crate::node_clients::NodeClients;
 use parking_lot::Mutex;
 use sampan_api::{Object, pod_model::containers, rpc};
 use std::{collections::HashMap, sync::Arc};
@@ -30,7 +30,7 @@ impl UsageCache {
     /// Reads `cpu` in seconds or `memory` in bytes, of one container or of all containers and sidecars.
     pub(super) async fn read(
         &self,
-        api: &ApiServer,
+        nodes: &NodeClients,
         pod: &Object,
         resource: &str,
         only: Option<&str>,
@@ -39,7 +39,7 @@ impl UsageCache {
         let (node, containers) = placement(pod);
         let response = self.response(&node, at_ms);
         let node = response
-            .get_or_init(|| fetch(api, &node))
+            .get_or_init(|| fetch(nodes, &node))
             .await
             .as_ref()
             .map_err(Clone::clone)?;
@@ -75,8 +75,8 @@ fn placement(pod: &Object) -> (String, Vec<String>) {
     )
 }
 
-async fn fetch(api: &ApiServer, name: &str) -> Result<rpc::NodeUsage, ReadError> {
-    let mut node = api.nodes.node_named(name)?;
+async fn fetch(nodes: &NodeClients, name: &str) -> Result<rpc::NodeUsage, ReadError> {
+    let mut node = nodes.node_named(name)?;
     let call = node.client.usage(rpc::UsageRequest {
         node: name.to_owned(),
         details: false,

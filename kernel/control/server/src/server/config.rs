@@ -1,7 +1,7 @@
 //! Configuration of a server.
 use crate::{
-    BuiltinPlugin, cluster_object::Build, enroll::Enrolled, membership::pod_range, snapshot_schedule::SnapshotSchedule,
-    system_objects,
+    BuiltinPlugin, cluster_object::Build, enroll::Enrolled, loops::system_objects, membership::pod_range,
+    snapshot_schedule::SnapshotSchedule,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_auth::{audit::AuditConfig, authentication::OidcConfig};

@@ -1,5 +1,5 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
-use crate::restart_on_change;
+use super::restart_on_change;
 use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
 use sampan_custom::KindVersion;
 use sampan_kinds::{Document, Request, admission};

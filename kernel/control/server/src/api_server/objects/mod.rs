@@ -13,6 +13,7 @@ mod metrics;
 mod planned;
 mod policies;
 mod read;
+mod restart_on_change;
 mod reviews;
 mod rights;
 mod server_side_apply;

@@ -3,7 +3,9 @@
 use crate::{
     ServerConfig,
     api_server::{aggregation, flow_control, spec_of},
-    builtins, cluster_object, kept_objects, new_object, system_objects,
+    builtins, cluster_object,
+    loops::{kept_objects, system_objects},
+    new_object,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
 use sampan_auth::{authentication::AccountTokens, authorization::roles};
