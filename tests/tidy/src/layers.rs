@@ -1,11 +1,17 @@
-//! The layers of the kernel: which crate may import which, and how large the core may be.
-use std::path::{Path, PathBuf};
+//! The layers of the kernel: which crate may import which, and how large the core and a crate may be.
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 /// The folder of the microkernel.
 pub const CORE: &str = "kernel/core";
 
 /// The maximum number of lines of the core, without tests.
 pub const MAX_CORE_LINES: usize = 30_000;
+
+/// The maximum number of lines of a crate, without tests.
+const MAX_CRATE_LINES: usize = 22_000;
 
 /// Crates that every crate may import.
 const LIBRARIES: &str = "atomic-file backoff metrics";
@@ -110,4 +116,17 @@ pub fn lines_without_tests(dir: &Path, files: &[(PathBuf, String)]) -> usize {
     };
     let code = files.iter().filter(|(path, _)| is_code(path));
     code.map(|(_, text)| lines(text)).sum()
+}
+
+/// Returns the crates with more than `MAX_CRATE_LINES` lines. A crate's folder may hold other crates, so only `src` counts.
+pub fn large_crates(files: &[(PathBuf, String)]) -> Vec<String> {
+    let folders = files.iter().flat_map(|(path, _)| path.ancestors());
+    let folders: BTreeSet<&Path> = folders
+        .filter(|dir| dir.ends_with("src") && dir.with_file_name("Cargo.toml").is_file())
+        .collect();
+    let too_large = |dir: &Path| {
+        let lines = lines_without_tests(dir, files);
+        (lines > MAX_CRATE_LINES).then(|| format!("{} has {lines} lines", dir.display()))
+    };
+    folders.into_iter().filter_map(too_large).collect()
 }

@@ -3,7 +3,7 @@
 //! Each check returns all violations, so that a test can print them at once.
 mod layers;
 
-pub use layers::{CORE, MAX_CORE_LINES, forbidden_imports, lines_without_tests};
+pub use layers::{CORE, MAX_CORE_LINES, forbidden_imports, large_crates, lines_without_tests};
 use std::{
     fs,
     path::{Path, PathBuf},

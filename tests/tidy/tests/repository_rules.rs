@@ -31,6 +31,11 @@ fn the_core_is_small() {
 }
 
 #[test]
+fn every_crate_is_small() {
+    none("split these crates", tidy::large_crates(&tidy::sources(&tidy::root())));
+}
+
+#[test]
 fn every_file_has_a_module_header() {
     none(
         "open each file with //!",
