@@ -1,5 +1,5 @@
 //! Reads fields of objects in JSON by pointer. A missing field reads as empty.
-use sampan_api::KindInfo;
+use sampan_api::{KindInfo, pod_model::conditions};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -61,8 +61,7 @@ pub fn plain(value: &Value) -> String {
 
 /// Returns the condition of that type in `status.conditions`, or null.
 pub fn condition<'a>(value: &'a Value, name: &str) -> &'a Value {
-    let found = list(value, "/status/conditions").iter();
-    found.into_iter().find(|c| c["type"] == name).unwrap_or(&NULL)
+    conditions::find(&value["status"], name).unwrap_or(&NULL)
 }
 
 /// Reports whether the condition of that type is `True`.

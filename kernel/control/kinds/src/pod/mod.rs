@@ -20,7 +20,7 @@ pub use scheduling::keep_priority;
 pub use service_account::automounts;
 
 use crate::{Causes, Document, FieldValue, Request, Strategy};
-use sampan_api::{ApiError, Key, Selection, storage::PodClaim};
+use sampan_api::{ApiError, Key, Selection, pod_model::qos::QosClass, storage::PodClaim};
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -102,6 +102,6 @@ pub fn initialize_status(key: &Key, pod: &mut Document, state: &Snapshot, now_ms
             .ok()
             .map(|()| Document::from(pod))
     });
-    let class = resize::qos_class(&with_defaults.as_ref().unwrap_or(pod)["spec"]);
+    let class = QosClass::of_json(&with_defaults.as_ref().unwrap_or(pod)["spec"]).as_str();
     pod.set("status", json!({"phase": "Pending", "qosClass": class}));
 }

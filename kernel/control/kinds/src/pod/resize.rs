@@ -3,7 +3,7 @@
 //! This module compares the two specs only. The state checks the new amounts against the node, the quotas and the LimitRanges
 //! when it applies the write.
 use crate::{Causes, Document, FieldValue};
-use sampan_api::{ApiError, quantity};
+use sampan_api::{ApiError, pod_model::qos::QosClass, quantity};
 use serde_json::Value;
 
 /// The lists whose containers can be resized.
@@ -69,7 +69,7 @@ pub fn check(stored: &Document, next: &Document) -> Result<(), ApiError> {
             }
         }
     }
-    let (was, would_be) = (qos_class(before), qos_class(after));
+    let (was, would_be) = (QosClass::of_json(before).as_str(), QosClass::of_json(after).as_str());
     if was != would_be {
         let message =
             format!("Pod QOS Class may not change as a result of resizing: it is {was}, and would be {would_be}");
@@ -96,28 +96,9 @@ fn check_resources(field: &str, old: &Value, new: &Value, causes: &mut Causes) {
     }
 }
 
-/// Returns the QoS class of a pod spec. The spec must have its defaults, and its quantities must be in canonical form.
-pub fn qos_class(spec: &Value) -> &'static str {
-    let (mut has_any, mut is_guaranteed) = (false, true);
-    for container in LISTS.iter().flat_map(|list| spec[list].items()) {
-        for name in RESOURCES {
-            let [request, limit] = ["requests", "limits"].map(|list| amount(&container["resources"][list][name]));
-            has_any |= request.is_some() || limit.is_some();
-            is_guaranteed &= limit.is_some() && request == limit;
-        }
-    }
-    match (has_any, is_guaranteed) {
-        (false, _) => "BestEffort",
-        (true, true) => "Guaranteed",
-        (true, false) => "Burstable",
-    }
-}
-
-/// Returns a quantity in thousandths; `None` if it is absent or zero, since zero counts as unset.
-fn amount(value: &Value) -> Option<i64> {
-    Some(quantity::millis(value.as_str()?).unwrap_or(i64::MAX)).filter(|amount| *amount != 0)
-}
-
+/// Returns false for a quantity that is absent or zero.
 fn is_set(value: &Value) -> bool {
-    amount(value).is_some()
+    value
+        .as_str()
+        .is_some_and(|text| !matches!(quantity::millis(text), Ok(0)))
 }
