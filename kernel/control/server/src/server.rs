@@ -27,7 +27,7 @@ use address::{advertised, bind, duplicate, listen_error};
 use bootstrap::bootstrap;
 use certificate::OwnCertificate;
 use sampan_admission::Admission;
-use sampan_api::{ApiError, Reason, dual_stack::ClusterRanges};
+use sampan_api::{Reason, dual_stack::ClusterRanges};
 use sampan_auth::{
     audit::{AuditConfig, AuditLog},
     authentication::{AccountTokens, Authenticator},
@@ -147,8 +147,7 @@ impl Server {
         replica: ReplicaHandle,
         post: &OnceLock<Arc<Peers>>,
     ) -> Result<Self, StartError> {
-        let refused = |error: ApiError| StartError::TooOld(error.message);
-        config.build.check(&replica.snapshot()).map_err(refused)?;
+        check_build(&config, &replica)?;
         let (listener, address, threads) = listen(config.listen).await?;
         let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), config.oidc.clone());
@@ -167,8 +166,7 @@ impl Server {
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
         }
-        let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
-            .map_err(|error| StartError::Engine(format!("{error:#}")))?;
+        let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
         let controllers = Arc::new(ControllerApi::default());
         let defaults = builtins::defaults(&config.builtin_plugins);
@@ -465,6 +463,17 @@ fn admission(
         check_write,
         configurations: Default::default(),
     }
+}
+
+/// Refuses a build that does not understand the feature level in force.
+fn check_build(config: &ServerConfig, replica: &ReplicaHandle) -> Result<(), StartError> {
+    let checked = config.build.check(&replica.snapshot());
+    checked.map_err(|error| StartError::TooOld(error.message))
+}
+
+fn plugin_engine(config: &ServerConfig) -> Result<Arc<PluginEngine>, StartError> {
+    PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
+        .map_err(|error| StartError::Engine(format!("{error:#}")))
 }
 
 fn open_audit_log(config: AuditConfig) -> Result<AuditLog, StartError> {
