@@ -1,4 +1,4 @@
-//! Who a caller is and what it may do: certificates, authentication, authorization, and the audit log of the decisions.
+//! The identities and rights of callers: certificates, authentication, authorization, and the audit log of the decisions.
 pub mod audit;
 pub mod authentication;
 pub mod authorization;
