@@ -8,7 +8,7 @@ use sampan_webhooks::WebhookClient;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What the conversion strategies `Webhook` and `Plugin` call.
+/// The webhook client and the plugins that the conversion strategies `Webhook` and `Plugin` call.
 #[derive(Clone)]
 pub struct Converters {
     pub webhooks: Arc<WebhookClient>,

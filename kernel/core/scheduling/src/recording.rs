@@ -99,7 +99,7 @@ pub enum RecordingError {
     Unusable { path: PathBuf, why: Defect },
 }
 
-/// What is wrong with the content of a recording.
+/// An error in the content of a recording.
 #[derive(Debug, thiserror::Error)]
 pub enum Defect {
     #[error("it is longer than {} MiB", MAX_RECORDING_BYTES >> 20)]

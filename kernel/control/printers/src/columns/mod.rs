@@ -12,7 +12,7 @@ use serde_json::Value;
 /// A column, and the function that formats its cells.
 pub struct Column {
     pub name: &'static str,
-    /// Whether it is only shown with `-o wide`.
+    /// True if only `-o wide` shows the column.
     pub wide: bool,
     pub cell: fn(&Value, Moment) -> String,
 }
