@@ -61,7 +61,7 @@ mod service_account;
 mod service_cidr;
 mod stateful_set;
 pub mod storage_class;
-pub mod volume_snapshot;
+mod volume_snapshot;
 mod webhook_configuration;
 
 pub use document::{Document, check_depth};

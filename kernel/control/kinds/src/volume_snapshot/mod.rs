@@ -12,6 +12,7 @@ pub(crate) const SNAPSHOT: Strategy = Strategy {
     schema: include_str!("schema.txt"),
     validate,
     prepare_creation,
+    prepare: keep_status,
     admit,
     columns: &[
         NAME,
@@ -45,10 +46,14 @@ fn validate(object: &Document, causes: &mut Causes) {
 
 /// Keeps the status of a storage plugin's snapshot from Kubernetes' snapshot controller, which finds no class for it, and would
 /// replace the node's report with that error. Only that controller sets the time of an error.
-pub fn keep_status(stored: &Document, next: &mut Document) {
-    if stored.metadata.labels.contains_key(storage::NODE_LABEL) && !next["status"]["error"]["time"].is_null() {
+fn keep_status(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    if let Some(stored) = request.stored
+        && stored.metadata.labels.contains_key(storage::NODE_LABEL)
+        && !next["status"]["error"]["time"].is_null()
+    {
         next.take_from(stored, "status");
     }
+    Ok(())
 }
 
 /// A manifest may be an export of another snapshot, so the place of its data is removed.
@@ -118,9 +123,11 @@ mod tests {
                 "metadata": {"name": "s", "labels": labels}, "status": status});
             Document::from_value(json).unwrap()
         };
+        let (key, state) = (Key::new(storage::SNAPSHOTS, "mine", "s"), Snapshot::default());
         for (labels, is_kept) in [(json!({storage::NODE_LABEL: "n1"}), true), (json!({}), false)] {
             let mut next = snapshot(&labels, json!({"error": {"time": "2026-03-01T12:00:00Z"}}));
-            keep_status(&snapshot(&labels, json!({"data": {"bytes": 1}})), &mut next);
+            let stored = snapshot(&labels, json!({"data": {"bytes": 1}}));
+            (SNAPSHOT.prepare)(&testing::request(&key, Some(&stored), &state), &mut next).unwrap();
             assert_eq!(next["status"]["data"].is_object(), is_kept);
         }
     }

@@ -12,7 +12,6 @@ use sampan_admission::Request;
 use sampan_api::{
     ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write, plugin,
     rpc::{self, write_response::Outcome},
-    storage,
     time::Timestamp,
 };
 use sampan_auth::{
@@ -23,7 +22,7 @@ use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
     admission::{self, document_of},
-    check_depth, namespace, pod, service, volume_snapshot,
+    check_depth, namespace, pod, service,
 };
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;
@@ -262,8 +261,6 @@ impl ApiServer {
             pod::keep_priority(&before, &mut next);
             if key.resource == "namespaces" && change.subresource.is_none() {
                 namespace::keep_finalizers(&before, &mut next);
-            } else if key.resource == storage::SNAPSHOTS {
-                volume_snapshot::keep_status(&before, &mut next);
             }
             self.admit_update(request, &before, &mut next, &state, &mut warnings)
                 .await?;
