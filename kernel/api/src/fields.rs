@@ -1,22 +1,26 @@
 //! The fields of an object that servers do not interpret. They are few and have common names, so a sorted list needs a
 //! quarter of a map's memory.
 use serde_json::value::RawValue;
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 /// Common names, which objects share. Other names are stored with the object.
-const KNOWN: [&str; 22] = [
+const KNOWN: [&str; 26] = [
     "addressType",
     "automountServiceAccountToken",
     "binaryData",
+    "count",
     "data",
     "endpoints",
+    "firstTimestamp",
     "immutable",
     "involvedObject",
+    "lastTimestamp",
     "message",
     "parameters",
     "ports",
     "provisioner",
     "reason",
+    "reportingComponent",
     "roleRef",
     "rules",
     "source",
@@ -29,9 +33,9 @@ const KNOWN: [&str; 22] = [
     "value",
 ];
 
-/// JSON texts, sorted by name.
+/// JSON texts, sorted by name. The revisions of an object share the texts that have not changed.
 #[derive(Clone, Debug, Default)]
-pub struct Fields(Vec<(Cow<'static, str>, Box<RawValue>)>);
+pub struct Fields(Vec<(Cow<'static, str>, Arc<RawValue>)>);
 
 impl Fields {
     fn place(&self, name: &str) -> Result<usize, usize> {
@@ -47,7 +51,8 @@ impl Fields {
     }
 
     /// Sets a field.
-    pub fn set(&mut self, name: &str, value: Box<RawValue>) {
+    pub fn set(&mut self, name: &str, value: impl Into<Arc<RawValue>>) {
+        let value = value.into();
         match self.place(name) {
             Ok(at) => self.0[at].1 = value,
             Err(at) => {
@@ -60,20 +65,20 @@ impl Fields {
 
     /// Creates fields from a list in any order. Of duplicate names the last one counts. Untrusted input may have many,
     /// so this must not be quadratic.
-    pub fn gathered(mut all: Vec<(String, Box<RawValue>)>) -> Self {
+    pub fn gathered(mut all: Vec<(String, impl Into<Arc<RawValue>>)>) -> Self {
         all.sort_by(|(a, _), (b, _)| a.cmp(b));
-        let mut fields: Vec<(Cow<'static, str>, Box<RawValue>)> = Vec::with_capacity(all.len());
+        let mut fields: Vec<(Cow<'static, str>, Arc<RawValue>)> = Vec::with_capacity(all.len());
         for (name, value) in all {
             match fields.last_mut().filter(|(last, _)| **last == *name) {
-                Some(last) => last.1 = value,
-                None => fields.push((shared(&name), value)),
+                Some(last) => last.1 = value.into(),
+                None => fields.push((shared(&name), value.into())),
             }
         }
         Fields(fields)
     }
 
     /// Removes a field and returns its value.
-    pub fn remove(&mut self, name: &str) -> Option<Box<RawValue>> {
+    pub fn remove(&mut self, name: &str) -> Option<Arc<RawValue>> {
         self.place(name).ok().map(|at| self.0.remove(at).1)
     }
 
@@ -94,9 +99,9 @@ impl Fields {
 
     /// Copies a field from another object, or removes it if the other object does not have it.
     pub fn take_from(&mut self, other: &Fields, name: &str) {
-        match other.get(name) {
-            Some(value) => self.set(name, value.to_owned()),
-            None => drop(self.remove(name)),
+        match other.place(name) {
+            Ok(at) => self.set(name, other.0[at].1.clone()),
+            Err(_) => drop(self.remove(name)),
         }
     }
 
@@ -104,7 +109,7 @@ impl Fields {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
-    pub fn into_texts(self) -> impl Iterator<Item = (String, Box<RawValue>)> {
+    pub fn into_texts(self) -> impl Iterator<Item = (String, Arc<RawValue>)> {
         self.0.into_iter().map(|(name, value)| (name.into_owned(), value))
     }
 
@@ -120,19 +125,25 @@ impl Fields {
     pub fn same(&self, other: &Fields, which: impl Fn(&str) -> bool) -> bool {
         let mut ours = self.iter().filter(|(name, _)| which(name));
         let mut others = other.iter().filter(|(name, _)| which(name));
+        // These are parsed last, since the text of a later field may show a difference.
+        let mut undecided = Vec::new();
         loop {
             match (ours.next(), others.next()) {
-                (None, None) => return true,
-                (Some((name, a)), Some((other, b))) if name == other && equal(a, b) => {}
+                (None, None) => return undecided.into_iter().all(|(a, b)| have_equal_values(a, b)),
+                (Some((name, a)), Some((other, b))) if name == other => match crate::json::equal_by_text(a, b) {
+                    Some(true) => {}
+                    Some(false) => return false,
+                    None => undecided.push((a, b)),
+                },
                 _ => return false,
             }
         }
     }
 }
 
-fn equal(a: &RawValue, b: &RawValue) -> bool {
+fn have_equal_values(a: &RawValue, b: &RawValue) -> bool {
     let parsed = |raw: &RawValue| serde_json::from_str::<serde_json::Value>(raw.get());
-    a.get() == b.get() || matches!((parsed(a), parsed(b)), (Ok(a), Ok(b)) if a == b)
+    matches!((parsed(a), parsed(b)), (Ok(a), Ok(b)) if a == b)
 }
 
 fn shared(name: &str) -> Cow<'static, str> {
@@ -178,5 +189,24 @@ mod tests {
         assert!(of(r#"{"a":1,"b":2}"#).same(&of(r#"{ "b": 2, "a": 1 }"#), |_| true));
         assert!(!of("1").same(&of("2"), |_| true) && of("1").same(&of("2"), |name| name != "spec"));
         assert!(!of("1").same(&Fields::default(), |_| true));
+        for (one, other) in [
+            (r#""a""#, r#""\u0061""#),
+            ("1.0", "1e0"),
+            (r#"{"a":2}"#, r#"{"a":1,"a":2}"#),
+        ] {
+            assert!(
+                of(one).same(&of(other), |_| true) && of(other).same(&of(one), |_| true),
+                "{other}"
+            );
+            assert!(!of("[ ]").same(&of(other), |_| true), "{other}");
+        }
+    }
+
+    #[test]
+    fn copies_share_their_texts() {
+        let (mut first, mut second) = (Fields::default(), Fields::default());
+        first.set("spec", raw("1"));
+        second.take_from(&first.clone(), "spec");
+        assert!(std::ptr::eq(first.get("spec").unwrap(), second.get("spec").unwrap()));
     }
 }

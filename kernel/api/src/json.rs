@@ -2,6 +2,7 @@
 //! one counts.
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Error, Value, value::RawValue};
+use std::sync::Arc;
 
 /// The crate `serde_json` replaces an object with this key by the JSON in its string, without a limit of depth. Different readers
 /// would then get different values from the same text.
@@ -84,11 +85,20 @@ pub(crate) fn without_repeated_keys(json: &[u8], error: &Error) -> Option<String
 ///
 /// # Errors
 /// If the text has no value, such as a number out of range or half a surrogate pair.
-pub(crate) fn make_canonical(raw: &mut Box<RawValue>) -> Result<(), Error> {
+pub(crate) fn make_canonical(raw: &mut Arc<RawValue>) -> Result<(), Error> {
     if !is_surely_canonical(raw.get().as_bytes()) {
-        *raw = serde_json::value::to_raw_value(&serde_json::from_str::<Value>(raw.get())?)?;
+        *raw = serde_json::value::to_raw_value(&serde_json::from_str::<Value>(raw.get())?)?.into();
     }
     Ok(())
+}
+
+/// Returns whether two texts have the same value; `None` if only parsing them can tell.
+pub(crate) fn equal_by_text(one: &RawValue, other: &RawValue) -> Option<bool> {
+    if std::ptr::eq(one, other) || one.get() == other.get() {
+        return Some(true);
+    }
+    let is_only_spelling = |json: &[u8]| is_surely_canonical(json) && !has_reserved_key(json);
+    (is_only_spelling(other.get().as_bytes()) && is_only_spelling(one.get().as_bytes())).then_some(false)
 }
 
 /// Recognises most canonical texts without building their values. The text must be valid JSON.
@@ -191,7 +201,7 @@ mod tests {
     use super::*;
 
     fn canonical(text: &str) -> Result<String, Error> {
-        let mut raw = RawValue::from_string(text.to_owned()).unwrap();
+        let mut raw = Arc::from(RawValue::from_string(text.to_owned()).unwrap());
         make_canonical(&mut raw).map(|()| raw.get().to_owned())
     }
 

@@ -1,7 +1,8 @@
 //! Object metadata.
 use crate::{Revision, time::Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use serde_json::value::{RawValue, to_raw_value};
+use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 /// Annotation with the manifest of the last client-side apply; kubectl's, so that both can be used on one object.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -54,12 +55,47 @@ pub struct ManagedFieldsEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<Timestamp>,
     pub fields_type: String,
-    /// JSON text, which takes a small part of the memory of its tree.
-    #[serde(with = "json_text", skip_serializing_if = "String::is_empty")]
-    pub fields_v1: String,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub fields_v1: FieldsV1,
     /// `status` if the manager wrote that subresource; else empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subresource: String,
+}
+
+/// A set of fields as JSON text, which takes a small part of the memory of its tree. The text of an absent set is empty.
+#[derive(Clone, Debug, Default)]
+pub struct FieldsV1(Option<Arc<RawValue>>);
+
+impl FieldsV1 {
+    pub fn of(fields: &impl Serialize) -> Self {
+        FieldsV1(to_raw_value(fields).ok().map(Arc::from))
+    }
+}
+
+impl Deref for FieldsV1 {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        self.0.as_deref().map_or("", RawValue::get)
+    }
+}
+
+impl PartialEq for FieldsV1 {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Serialize for FieldsV1 {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.as_deref().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for FieldsV1 {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(FieldsV1::of(&serde_json::Value::deserialize(deserializer)?))
+    }
 }
 
 /// The kind of write by which a manager got its fields.
@@ -120,21 +156,6 @@ fn is_zero(value: &u64) -> bool {
 
 fn is_zero_i64(value: &i64) -> bool {
     *value == 0
-}
-
-mod json_text {
-    //! Serialises a JSON text as the value that it stands for.
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
-    use serde_json::{Value, value::RawValue};
-
-    pub fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
-        let raw: &RawValue = serde_json::from_str(text).map_err(S::Error::custom)?;
-        raw.serialize(serializer)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-        Ok(Value::deserialize(deserializer)?.to_string())
-    }
 }
 
 mod revision_text {

@@ -4,7 +4,13 @@ use sampan_api::{
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, value::RawValue};
-use std::{collections::BTreeMap, fmt::Display, mem, ops::Index, sync::OnceLock};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    mem,
+    ops::Index,
+    sync::{Arc, OnceLock},
+};
 
 /// Maximum nesting depth of JSON.
 const MAX_DEPTH: usize = 100;
@@ -22,12 +28,12 @@ pub struct Document {
 /// At least one of the two forms is set. If both are, they stand for the same JSON.
 #[derive(Clone, Debug, Default)]
 struct Field {
-    raw: OnceLock<Box<RawValue>>,
+    raw: OnceLock<Arc<RawValue>>,
     value: OnceLock<Value>,
 }
 
 impl Field {
-    fn new(raw: Option<Box<RawValue>>, value: Option<Value>) -> Self {
+    fn new(raw: Option<Arc<RawValue>>, value: Option<Value>) -> Self {
         let (raw, value) = (raw.map(OnceLock::from), value.map(OnceLock::from));
         Field {
             raw: raw.unwrap_or_default(),
@@ -41,13 +47,15 @@ impl Field {
     }
 
     fn raw(&self) -> &RawValue {
-        self.raw
-            .get_or_init(|| serde_json::value::to_raw_value(&self.value.get()).unwrap_or_default())
+        self.shared()
     }
 
-    fn into_raw(self) -> Box<RawValue> {
-        self.raw();
-        self.raw.into_inner().unwrap_or_default()
+    fn shared(&self) -> &Arc<RawValue> {
+        self.raw.get_or_init(|| {
+            serde_json::value::to_raw_value(&self.value.get())
+                .unwrap_or_default()
+                .into()
+        })
     }
 
     fn equals(&self, other: &Field) -> bool {
@@ -135,7 +143,10 @@ impl Document {
     }
 
     pub fn into_object(self) -> Object {
-        let texts = self.fields.into_iter().map(|(name, field)| (name, field.into_raw()));
+        let texts = self
+            .fields
+            .into_iter()
+            .map(|(name, field)| (name, field.shared().clone()));
         Object {
             fields: Fields::gathered(texts.collect()),
             api_version: self.api_version,
@@ -148,7 +159,7 @@ impl Document {
         let texts = self
             .fields
             .iter()
-            .map(|(name, field)| (name.clone(), field.raw().to_owned()));
+            .map(|(name, field)| (name.clone(), field.shared().clone()));
         Fields::gathered(texts.collect())
     }
 
@@ -273,7 +284,7 @@ impl Document {
     }
 
     pub(crate) fn set_raw(&mut self, name: &str, raw: Box<RawValue>) {
-        self.fields.insert(name.to_owned(), Field::new(Some(raw), None));
+        self.fields.insert(name.to_owned(), Field::new(Some(raw.into()), None));
     }
 
     /// Changes a field, if it exists. `change` returns whether it has changed the value; if not, the text stays.

@@ -22,7 +22,7 @@ pub const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
 pub struct Index {
     /// Namespaces by name, with whether each is being deleted. All keys in a namespace share the name's allocation.
     namespaces: HashMap<Arc<str>, bool>,
-    dependents: HashMap<String, OrdSet<Key>>,
+    dependents: HashMap<Arc<str>, OrdSet<Key>>,
     nodes: HashMap<Arc<str>, Arc<NodeView>>,
     /// For each node the sum of what [`counts`] returns for its pods, at `level`.
     usage: HashMap<Arc<str>, ResourceList>,
@@ -107,17 +107,17 @@ impl Index {
             return;
         }
         for owner in old {
-            let empty = self.dependents.get_mut(&owner.uid).is_some_and(|keys| {
+            let empty = self.dependents.get_mut(owner.uid.as_str()).is_some_and(|keys| {
                 keys.remove(key);
                 keys.is_empty()
             });
             if empty {
-                self.dependents.remove(&owner.uid);
+                self.dependents.remove(owner.uid.as_str());
             }
         }
         for owner in new {
             self.dependents
-                .entry(owner.uid.clone())
+                .entry(owner.uid.as_str().into())
                 .or_default()
                 .insert(key.clone());
         }

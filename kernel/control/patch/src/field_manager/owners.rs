@@ -2,7 +2,7 @@
 use super::{completed, field_set::FieldSet, shape::Shape};
 use sampan_api::{
     ApiError, Cause, Object, Reason,
-    meta::{ManagedFieldsEntry, ManagedOperation},
+    meta::{FieldsV1, ManagedFieldsEntry, ManagedOperation},
     time::Timestamp,
 };
 use serde_json::Value;
@@ -174,7 +174,7 @@ impl Owners {
             api_version: object.api_version.clone(),
             time: owner.time,
             fields_type: "FieldsV1".to_owned(),
-            fields_v1: serde_json::to_string(&owner.fields).unwrap_or_default(),
+            fields_v1: FieldsV1::of(&owner.fields),
         };
         object.metadata.managed_fields = self.0.into_iter().map(entry).collect();
     }

@@ -181,7 +181,7 @@ fn the_oldest_of_more_than_ten_updates_are_merged() {
         managers(&object).join(" "),
         "a ancient-changes m6 m7 m8 m9 m10 m11 m12 m13 m14"
     );
-    let merged = &object.metadata.managed_fields[1].fields_v1;
+    let merged = &*object.metadata.managed_fields[1].fields_v1;
     assert!(
         (0..6).all(|number| merged.contains(&format!("\"f:l{number}\""))),
         "{merged}"

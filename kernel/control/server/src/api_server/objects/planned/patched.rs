@@ -28,16 +28,13 @@ pub fn merged(stored: &Object, patch: &Value) -> Result<Object, ApiError> {
             _ => {
                 let mut value = stored.field_value(name);
                 merge_patch(&mut value, patch);
-                changed.extend(to_raw_value(&value).map(|raw| (name.clone(), raw)));
+                changed.extend(to_raw_value(&value).map(|raw| (name.clone(), raw.into())));
             }
         }
     }
     if !changed.is_empty() {
         // Setting the fields one by one would take quadratic time.
-        let kept = stored
-            .fields
-            .iter()
-            .map(|(name, raw)| (name.to_owned(), raw.to_owned()));
+        let kept = stored.fields.clone().into_texts();
         next.fields = Fields::gathered(kept.chain(changed).collect());
         next.fields
             .retain(|name| name == "status" || !patch.get(name).is_some_and(Value::is_null));
