@@ -4,7 +4,7 @@
 //! The loops run on every server, so that the instances of a new leader are up to date. They decide only while their
 //! server leads, and their decisions are committed in that term or not at all.
 use sampan_api::Reason;
-use sampan_replica::{Batch, Changes, ReplicaHandle};
+use sampan_replica::{Batch, Changes, IDLE_WAKE_UPS, ReplicaHandle};
 use sampan_state::Snapshot;
 use std::time::Instant;
 use tokio::{runtime, sync::watch};
@@ -35,8 +35,8 @@ pub trait PolicyHandler {
     /// Returns when the next decision is due; `None` while it waits for changes.
     fn due(&self) -> Option<Instant>;
 
-    /// Makes some of the decisions that are due, in a term.
-    fn decide(&mut self, term: u64);
+    /// Makes some of the decisions that are due, in a term. Returns whether they may have written something.
+    fn decide(&mut self, term: u64) -> bool;
 
     /// Waits for anything that needs attention besides the state and the term.
     fn woken(&mut self) -> impl Future<Output = ()>;
@@ -101,6 +101,7 @@ impl PolicyLoop {
     fn follow(&self, runtime: &runtime::Runtime, work: &mut impl PolicyHandler, mut changes: Changes) -> bool {
         let mut leadership = self.leadership.clone();
         let mut next_trim = Instant::now() + sampan_heap::INTERVAL;
+        let mut wake_ups = IDLE_WAKE_UPS;
         loop {
             if next_trim <= Instant::now() {
                 work.trim();
@@ -127,11 +128,11 @@ impl PolicyLoop {
                 LoopEvent::Gap => return true,
                 LoopEvent::Stop => return false,
             }
-            if let Some(term) = term
-                && *leadership.borrow() == Some(term)
-                && work.due().is_some_and(|due| due <= Instant::now())
-            {
-                work.decide(term);
+            let term = term.filter(|_| *leadership.borrow() == term);
+            if term.is_some_and(|term| is_due(work) && work.decide(term)) {
+                wake_ups = IDLE_WAKE_UPS;
+            } else if term.is_none() || !is_due(work) {
+                std::thread::sleep(wake_ups.reserve(Instant::now()));
             }
         }
     }
@@ -156,6 +157,10 @@ impl PolicyLoop {
             () = until(due) => LoopEvent::Due,
         }
     }
+}
+
+fn is_due(work: &impl PolicyHandler) -> bool {
+    work.due().is_some_and(|due| due <= Instant::now())
 }
 
 async fn until(due: Instant) {
@@ -215,10 +220,11 @@ mod tests {
             (self.open > 0).then(Instant::now)
         }
 
-        fn decide(&mut self, term: u64) {
+        fn decide(&mut self, term: u64) -> bool {
             self.open = 0;
             *self.looks.lock().unwrap() = 0;
             self.calls.send(format!("decide in {term}")).unwrap();
+            true
         }
 
         async fn woken(&mut self) {

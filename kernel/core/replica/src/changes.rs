@@ -5,11 +5,16 @@ use crate::{
     published::{Batch, Published},
 };
 use sampan_api::{Key, Revision};
+use sampan_backoff::RateLimit;
 use sampan_state::{Event, Snapshot};
 use std::{sync::Arc, time::Duration};
 
 /// Delay after a watch could not be opened.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// The limit for the wake-ups of a loop by changes that lead to no write. Beyond it the loop gathers changes: otherwise each write
+/// of a busy client wakes several threads, which costs more than the write.
+pub const IDLE_WAKE_UPS: RateLimit = RateLimit::new(Duration::from_millis(10), 32);
 
 /// A reader of changes.
 pub struct Changes {

@@ -1,8 +1,13 @@
 //! Runs a function of the state on the leader after each relevant change, and commits the plans that it returns.
-use crate::{ReplicaHandle, leads};
+use crate::{IDLE_WAKE_UPS, ReplicaHandle, leads};
 use sampan_api::{ApiError, Key, Object, Plan, Reason, Revision, Selection};
 use sampan_state::{Event, Snapshot, features};
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio_util::sync::CancellationToken;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -113,11 +118,16 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 is_forbidden = true;
             }
             let changed = async {
+                let mut wake_ups = IDLE_WAKE_UPS;
                 while let Some(batch) = changes.next().await {
                     // The plans have covered the changes up to their revision.
                     let mut newer = batch.events.iter().filter(|event| event.revision > planned);
                     if newer.any(|event| (self.is_relevant)(event)) {
                         return Ok(());
+                    }
+                    let pause = wake_ups.reserve(Instant::now());
+                    if !pause.is_zero() {
+                        tokio::time::sleep(pause).await;
                     }
                 }
                 Err(ApiError::unavailable("changes of the state were missed"))

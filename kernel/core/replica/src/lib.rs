@@ -22,7 +22,7 @@ mod tests;
 mod timing;
 mod write_ahead_log;
 
-pub use changes::Changes;
+pub use changes::{Changes, IDLE_WAKE_UPS};
 pub use checkpoints::{WRITTEN as UNFINISHED, save as save_checkpoint, write as write_checkpoint};
 pub use driver::SendMessage;
 pub use lock::Lock;

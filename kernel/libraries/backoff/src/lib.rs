@@ -1,6 +1,10 @@
-//! Exponential back-off: a delay that doubles after each failure, up to a limit.
+//! Delays: exponential back-off, which doubles after each failure up to a limit, and the limit of a rate.
 //!
 //! The crate reads no clock and draws no random number. Callers wait, and add jitter where many of them retry at once.
+mod rate_limit;
+
+pub use rate_limit::RateLimit;
+
 use std::time::Duration;
 
 /// Returns `first`, doubled for each of the `earlier_failures`, and at most `max`.

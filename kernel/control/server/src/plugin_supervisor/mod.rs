@@ -297,10 +297,11 @@ impl PolicyHandler for PluginSupervisor {
         (!self.load_failures.is_empty()).then(Instant::now)
     }
 
-    fn decide(&mut self, term: u64) {
+    fn decide(&mut self, term: u64) -> bool {
         for failure in self.load_failures.drain(..) {
             self.registry.roll_back(term, &failure.name, &failure.why);
         }
+        true
     }
 
     async fn woken(&mut self) {

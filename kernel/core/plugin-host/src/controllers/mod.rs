@@ -163,7 +163,8 @@ impl PolicyHandler for ControllerLoop {
         self.queue.next_due().into_iter().chain(self.conditions.due()).min()
     }
 
-    fn decide(&mut self, term: u64) {
+    fn decide(&mut self, term: u64) -> bool {
+        let has_reviewed = self.reviews.has_finished();
         self.commit_reviewed(term);
         let keys = match self.failures.probe() {
             Some(probe) => vec![probe.clone()],
@@ -195,6 +196,7 @@ impl PolicyHandler for ControllerLoop {
         }
         let now = Instant::now();
         keys.for_each(|key| self.queue.add(key, now));
+        let has_writes = plans.iter().any(|(_, plan)| !plan.writes.is_empty());
         self.commit(term, plans);
         self.publish_conditions(term);
         if self.queue.next_due().is_none() {
@@ -202,6 +204,7 @@ impl PolicyHandler for ControllerLoop {
                 running.instance.stop_if_unused(&state);
             }
         }
+        has_reviewed || has_writes
     }
 
     async fn woken(&mut self) {

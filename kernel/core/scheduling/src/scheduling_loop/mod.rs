@@ -159,12 +159,13 @@ impl PolicyHandler for SchedulingLoop {
         due.filter(|_| self.instances.may_decide())
     }
 
-    fn decide(&mut self, term: u64) {
+    fn decide(&mut self, term: u64) -> bool {
         self.time_out_groups(term);
         self.check_starvation(term);
         if let Some(call) = self.next_call() {
             self.schedule(call, term);
         }
+        true
     }
 
     async fn woken(&mut self) {
