@@ -64,6 +64,7 @@ impl Driver {
 
     fn step(&mut self, mut message: Message) {
         self.followers.note(&message);
+        self.outbox.note(&message, Instant::now());
         if message.msg_type() == MessageType::MsgPropose && self.replica.role() == Role::Leader {
             // Members' clocks differ, so the leader stamps the command. The leader's log must have room for it.
             let now = self.timing.stamp(&self.replica);

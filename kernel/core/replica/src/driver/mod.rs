@@ -5,6 +5,7 @@ mod force_new_cluster;
 mod full_disk;
 mod group;
 mod group_log;
+mod outbox;
 mod persisting;
 mod quota;
 mod reads;
@@ -31,6 +32,7 @@ use bytes::Bytes;
 use followers::Followers;
 use full_disk::NoRoom;
 use group_log::GroupLog;
+use outbox::Outbox;
 use persisting::PendingWrite;
 use reads::Reads;
 use recovery::{OnDisk, recover};
@@ -70,6 +72,7 @@ pub type SendMessage = Box<dyn Fn(Message) + Send + Sync>;
 pub struct Driver {
     pub(super) config: ReplicaConfig,
     pub(super) send_message: Arc<SendMessage>,
+    outbox: Outbox,
     pub(super) slow_disk: Arc<SlowDisk>,
     heartbeat_thread: HeartbeatThread,
     pub(super) deliveries: Arc<Deliveries>,
@@ -137,6 +140,7 @@ impl Driver {
             config: config.clone(),
             slow_disk: Arc::new(SlowDisk::new(send_message.clone())),
             send_message,
+            outbox: Outbox::default(),
             heartbeat_thread: HeartbeatThread::default(),
             deliveries: Arc::default(),
             reads: Reads::default(),
@@ -234,11 +238,12 @@ impl Driver {
     pub fn run(mut self, requests: &Receiver<Request>, publisher: Publisher) {
         let mut next_tick = Instant::now() + TICK;
         loop {
-            let first = if self.is_alone() && self.why_full().is_none() {
+            let first = if self.is_alone() && self.why_full().is_none() && self.outbox.due().is_none() {
                 requests.recv().map_err(|_| RecvTimeoutError::Disconnected)
             } else {
                 let heartbeats = self.blocked().is_none().then(|| self.replica.heartbeats());
-                let wait = || requests.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
+                let until = self.outbox.due().map_or(next_tick, |due| due.min(next_tick));
+                let wait = || requests.recv_timeout(until.saturating_duration_since(Instant::now()));
                 self.slow_disk.while_idle(heartbeats, wait)
             };
             let ended = match first {
@@ -263,6 +268,13 @@ impl Driver {
             if ended.is_some() {
                 self.replica.record_commit_now();
                 answers.extend(self.drain());
+            }
+            if self
+                .outbox
+                .due()
+                .is_some_and(|due| ended.is_some() || due <= Instant::now())
+            {
+                self.outbox.flush().for_each(&**self.send_message);
             }
             self.timing.follow(&self.replica);
             let woken = publisher.publish(self.snapshot(), self.status(), self.leads(), has_leader);

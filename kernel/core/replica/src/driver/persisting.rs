@@ -162,11 +162,16 @@ impl Driver {
         Ok(true)
     }
 
-    fn send(&self, mut messages: Vec<Message>) {
+    fn send(&mut self, mut messages: Vec<Message>) {
         if self.why_full().is_some() {
             messages.iter_mut().for_each(mark_full);
         }
-        messages.into_iter().for_each(&**self.send_message);
+        for message in messages {
+            let due = self
+                .outbox
+                .push(message, &self.replica.members().voters, Instant::now());
+            due.for_each(&**self.send_message);
+        }
     }
 
     /// Sends the messages and queues the reads of an output, which need not wait for the disk. Returns the part to write.
