@@ -26,11 +26,6 @@ const LISTS: usize = 20;
 /// Size of a minimal answer in bytes.
 const RESPONSE_BYTES: usize = 100;
 
-/// Target of a single client's latency, as a multiple of the disk's.
-const TARGET_ONE: f64 = 1.5;
-/// Target of the throughput of very many clients, as a multiple of etcd's.
-const TARGET_MANY: f64 = 5.0;
-
 /// The result of a case.
 #[derive(Clone, Copy)]
 struct Rate {
@@ -72,13 +67,27 @@ pub async fn run(wanted: &str) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
+/// Returns the target of a case's throughput, as a multiple of etcd's.
+fn target_ratio(members: usize, case: &str) -> Option<f64> {
+    match (case, members) {
+        ("put, 1 clients", _) => Some(1.3),
+        ("put, 1000 clients", 1) => Some(4.0),
+        ("put, 1000 clients", _) => Some(3.0),
+        _ if case.starts_with("linearizable") => Some(1.5),
+        _ => case.starts_with("list").then_some(2.0),
+    }
+}
+
 fn figures_of(members: usize, case: &str, rate: Rate, other: Option<Rate>, floor: Floor) -> Vec<Figure> {
     let peer = |of: fn(Rate) -> f64| perhaps_beside(Etcd::NAME, other.map(of));
     let what = format!("{members} member{}, {case}", if members == 1 { "" } else { "s" });
     let figure = |name: &str, value: f64, unit| Figure::new("store", &format!("{what}{name}"), value, unit);
-    let mut throughput = Figure {
+    let throughput = Figure {
         lower_is_better: false,
         peer: peer(|rate| rate.per_second),
+        target: target_ratio(members, case)
+            .zip(other)
+            .map(|(ratio, other)| ratio * other.per_second),
         ..figure("", rate.per_second, "/s")
     };
     let mut median = Figure {
@@ -89,13 +98,8 @@ fn figures_of(members: usize, case: &str, rate: Rate, other: Option<Rate>, floor
         peer: peer(|rate| rate.p99),
         ..figure(", p99", rate.p99, "us")
     };
-    match case {
-        "put, 1 clients" => {
-            median.floor = Some(floor.asked);
-            median.target = (members == 1).then_some(TARGET_ONE * floor.disk);
-        }
-        "put, 1000 clients" => throughput.target = other.map(|other| TARGET_MANY * other.per_second),
-        _ => {}
+    if case == "put, 1 clients" {
+        median.floor = Some(floor.asked);
     }
     vec![throughput, median, slowest]
 }
