@@ -1,13 +1,14 @@
 # shellcheck shell=bash
 # Cases of storage that need a stock kernel: NFS, project quotas, growing a mounted ext4, a full root disk.
 
-# claim NAME CLASS SIZE: makes a claim, and a pod of the same name that has it at /data.
+# claim NAME CLASS SIZE [FIELDS_OF_THE_POD]: makes a claim, and a pod of the same name that has it at /data.
 claim() {
     sampan apply -f - >/dev/null <<END
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: $1},
   spec: {storageClassName: $2, accessModes: [ReadWriteOnce], resources: {requests: {storage: $3}}}}
 END
-    run_pod "$1" 'volumeMounts: [{name: data, mountPath: /data}]' "volumes: [{name: data, persistentVolumeClaim: {claimName: $1}}]"
+    run_pod "$1" 'volumeMounts: [{name: data, mountPath: /data}]' \
+        "volumes: [{name: data, persistentVolumeClaim: {claimName: $1}}], ${4:-}"
 }
 
 remove_claim() {
@@ -52,6 +53,9 @@ nfs_volumes() {
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: export}, spec: {storageClassName: export, capacity: {storage: 1Gi},
   accessModes: [ReadWriteOnce], mountOptions: [minorversion=2, nofail, _netdev], nfs: {$export}}}
 ---
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: old}, spec: {storageClassName: old, capacity: {storage: 1Gi},
+  accessModes: [ReadWriteOnce], mountOptions: [v3, nolock], nfs: {$export}}}
+---
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: squashed}, provisioner: shared,
   parameters: {server: $guest_address, share: /srv/export}}
 ---
@@ -61,12 +65,14 @@ END
     claim export export 10Mi
     in_pod export 'echo kept >/data/file; sync'
     expect "version" "$(in_pod export 'grep " /data " /proc/mounts')" '*vers=4.2*'
+    claim old old 10Mi 'securityContext: {runAsUser: 1001, fsGroup: 1001}'
+    expect "with v3 and fsGroup" "$(in_pod old 'touch /data/old && cat /data/file && grep " /data " /proc/mounts')" 'kept*,vers=3,*'
     run_pod inline "$mount" "volumes: [{name: data, nfs: {$export, readOnly: true}}]"
     expect "in a pod's volume" "$(in_pod inline 'cat /data/file; touch /data/new 2>&1 || true')" 'kept*Read-only*'
     run_pod squashed "$mount" \
         'securityContext: {runAsUser: 1001, fsGroup: 1001}, volumes: [{name: data, persistentVolumeClaim: {claimName: squashed}}]'
     expect "with fsGroup" "$(in_pod squashed 'touch /data/file && echo written')" written
-    remove pod/export pod/inline pod/squashed pvc/export pvc/squashed pv/export
+    remove pod/{export,old,inline,squashed} pvc/{export,old,squashed} pv/{export,old}
     expect "on the server after the pods" "$(guest 'cat /srv/export/file')" kept
     await prints '' guest 'ls /var/lib/sampan/node/nfs'
 }
