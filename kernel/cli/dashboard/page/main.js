@@ -64,7 +64,8 @@ function navigation(view) {
 function head(name) {
   const brand = h("div", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), h("b", {}, "Sampan"));
   if (names.length > 1) return [brand, switcher(names, name)];
-  brand.append(h("span", { class: "quiet", title: "Context" }, names[0]));
+  // The context of `sampan up` would only repeat the name.
+  if (names[0] !== "sampan") brand.append(h("span", { class: "quiet", title: "Context" }, names[0]));
   return [brand];
 }
 

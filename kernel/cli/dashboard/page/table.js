@@ -98,9 +98,10 @@ export class Table {
     // The least age comes first, which is the latest time.
     const direction = TIMES.includes(this.#sortBy) ? -this.#direction : this.#direction;
     const order = (/** @type {string} */ a, /** @type {string} */ b) => (a === b ? 0 : collator.compare(a, b));
-    return rows.sort(
-      (a, b) => (by && direction * order(by.text(a), by.text(b))) || order(a.namespace, b.namespace) || order(a.name, b.name),
-    );
+    // Times have whole seconds, in which a pod has several events.
+    const tie = (/** @type {Row} */ a, /** @type {Row} */ b) => (this.#sortBy === "LAST SEEN" ? a.revision - b.revision : 0);
+    const chosen = (/** @type {Row} */ a, /** @type {Row} */ b) => by && direction * (order(by.text(a), by.text(b)) || tie(a, b));
+    return rows.sort((a, b) => chosen(a, b) || order(a.namespace, b.namespace) || order(a.name, b.name));
   }
 
   /** @param {Column} column */
