@@ -3,6 +3,7 @@ use crate::{
     hashing::Map,
     mirror::{Class, Mirror, PodSelector},
 };
+use sampan_sdk::scheduler::types::Operator;
 use std::collections::BTreeMap;
 
 /// The pods that are counted.
@@ -18,7 +19,41 @@ pub enum Subject {
     PodTerms(u32),
 }
 
+/// A property of a class within its namespace, by which classes and counters find each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Attribute {
+    /// Every class has this.
+    Any,
+    Owner(u32),
+    /// A key and its value.
+    Label(u32, u32),
+}
+
+impl Attribute {
+    pub fn of(class: &Class) -> impl Iterator<Item = Attribute> {
+        let labels = class
+            .labels
+            .iter()
+            .map(|label| Attribute::Label(label.key, label.value));
+        labels.chain([Attribute::Any, Attribute::Owner(class.said.owner)])
+    }
+}
+
 impl Subject {
+    /// Returns attributes that each matching class has.
+    pub fn required(&self) -> Vec<Attribute> {
+        match self {
+            Subject::Pods(all) => all
+                .iter()
+                .flat_map(|who| who.selector.iter().flatten())
+                .filter(|one| one.operator == Operator::IsIn && one.values.len() == 1)
+                .map(|one| Attribute::Label(one.key, one.values[0]))
+                .collect(),
+            Subject::Owner { owner, .. } => vec![Attribute::Owner(*owner)],
+            Subject::PodTerms(_) => Vec::new(),
+        }
+    }
+
     pub fn matches(&self, class: &Class, mirror: &Mirror) -> bool {
         match self {
             Subject::Pods(all) => all.iter().all(|who| who.matches(class, mirror)),

@@ -15,7 +15,9 @@ use crate::{
     hashing::Map,
     mirror::{Class, Mirror, Node},
 };
+use counter::Attribute;
 use sampan_sdk::scheduler::cluster::EventHandler;
+use std::collections::BTreeSet;
 
 /// The maximum number of counters. If it is exceeded, all derived state is discarded and rebuilt on demand.
 const MAX_COUNTERS: usize = 1 << 15;
@@ -27,11 +29,20 @@ struct Share {
     adds: Vec<(u32, i32)>,
     /// The terms of the class's pods that affect other pods, and their amounts.
     carries: Vec<(u32, i32)>,
+    /// The keys of the groups that list the class.
+    groups: Vec<(u32, Attribute)>,
+}
+
+/// All classes of a namespace that have an attribute, and counters that require it.
+#[derive(Debug, Default)]
+struct Group {
+    classes: BTreeSet<u32>,
+    counters: Vec<u32>,
 }
 
 /// All counters.
 ///
-/// `ids` maps the spec of each counter to its position in `counters`. Each counter is listed in exactly one of `by_namespace`,
+/// `ids` maps the spec of each counter to its position in `counters`. Each counter is listed in exactly one of `groups`,
 /// `general` and `of_carried`.
 #[derive(Debug, Default)]
 pub struct Counts {
@@ -40,8 +51,8 @@ pub struct Counts {
     pub carried: PodTerms,
     counters: Vec<Counter>,
     ids: Map<Spec, u32>,
-    /// Counters by the one namespace whose pods they count; the others are in `general`.
-    by_namespace: Map<u32, Vec<u32>>,
+    /// By namespace and attribute. Counters of several namespaces are in `general`.
+    groups: Map<(u32, Attribute), Group>,
     general: Vec<u32>,
     of_carried: Map<u32, Vec<u32>>,
     shares: Vec<Share>,
@@ -70,17 +81,36 @@ impl Counts {
             return *id;
         }
         let id = self.counters.len() as u32;
+        let mut candidates = None;
         match (&spec.subject, spec.subject.one_namespace()) {
             (Subject::PodTerms(what), _) => self.of_carried.entry(*what).or_default().push(id),
-            (_, Some(namespace)) => self.by_namespace.entry(namespace).or_default().push(id),
+            (_, Some(namespace)) => {
+                let group = self.smallest_group(namespace, &spec.subject);
+                group.counters.push(id);
+                candidates = Some(Vec::from_iter(
+                    group.classes.iter().filter_map(|class| mirror.class(*class)),
+                ));
+            }
             _ => self.general.push(id),
         }
         self.ids.insert(spec.clone(), id);
         self.counters.push(Counter::new(spec));
-        for class in mirror.classes() {
+        for class in candidates.unwrap_or_else(|| mirror.classes().collect()) {
             self.count_class(mirror, class, id);
         }
         id
+    }
+
+    /// Returns a group with all classes that can match a subject.
+    fn smallest_group(&mut self, namespace: u32, subject: &Subject) -> &mut Group {
+        let size = |attribute: &Attribute| {
+            let group = self.groups.get(&(namespace, *attribute));
+            group.map_or(0, |group| group.classes.len() + group.counters.len())
+        };
+        let rarest = subject.required().into_iter().min_by_key(size);
+        self.groups
+            .entry((namespace, rarest.unwrap_or(Attribute::Any)))
+            .or_default()
     }
 
     /// Adds the pods of a class to a counter, if the class contributes to it.
@@ -151,7 +181,12 @@ impl EventHandler for Counts {
             .map(|(what, amount)| (self.carried.number(what), amount))
             .collect();
         let mut counters = self.general.clone();
-        counters.extend(self.by_namespace.get(&class.said.namespace).into_iter().flatten());
+        let groups = Vec::from_iter(Attribute::of(class).map(|attribute| (class.said.namespace, attribute)));
+        for key in &groups {
+            let group = self.groups.entry(*key).or_default();
+            group.classes.insert(class.said.id);
+            counters.extend(&group.counters);
+        }
         let mut of_carried: Vec<u32> = carried
             .iter()
             .filter_map(|(what, _)| self.of_carried.get(what))
@@ -164,6 +199,7 @@ impl EventHandler for Counts {
         self.shares[place] = Share {
             adds: Vec::new(),
             carries: carried,
+            groups,
         };
         for counter in counters {
             self.count_class(mirror, class, counter);
@@ -171,8 +207,13 @@ impl EventHandler for Counts {
     }
 
     fn class_removed(&mut self, id: u32) {
-        if let Some(share) = self.shares.get_mut(id as usize) {
-            *share = Share::default();
+        let share = self.shares.get_mut(id as usize).map(std::mem::take);
+        for key in share.unwrap_or_default().groups {
+            let group = self.groups.entry(key).or_default();
+            group.classes.remove(&id);
+            if group.classes.is_empty() && group.counters.is_empty() {
+                self.groups.remove(&key);
+            }
         }
     }
 
@@ -225,5 +266,45 @@ impl EventHandler for Counts {
         for class in mirror.classes() {
             self.class_added(mirror, class);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::{
+        scheduler::types::{Label, Operator, Requirement},
+        testing::{placing::Kernel, pod},
+    };
+
+    #[test]
+    fn a_counter_is_compared_only_with_the_classes_of_its_rarest_label() {
+        let (mut kernel, mut mirror, mut counts) = (Kernel::default(), Mirror::default(), Counts::default());
+        let template = kernel.class(&pod());
+        for id in 1..=100 {
+            let labels = [(1, 1), (2, id)];
+            let mut said = kernel.classes[&template].clone();
+            (said.id, said.labels) = (id, labels.map(|(key, value)| Label { key, value }).into());
+            mirror.put_class(Class::new(said));
+            let class = mirror.class(id).unwrap();
+            counts.class_added(&mirror, class);
+            let selector = labels.map(|(key, value)| Requirement {
+                key,
+                operator: Operator::IsIn,
+                values: vec![value],
+            });
+            let subject = Subject::Pods(vec![class.in_own_namespace(Some(selector.into()))]);
+            let counter = counts.counter(
+                &mirror,
+                Spec {
+                    subject,
+                    key: 0,
+                    filter: 0,
+                    ending_too: false,
+                },
+            );
+            assert!(counts.adds_to_any(id, &[counter]));
+        }
+        assert!(counts.work <= 200, "{}", counts.work);
     }
 }

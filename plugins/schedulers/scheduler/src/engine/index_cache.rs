@@ -7,6 +7,12 @@ use crate::{
 use sampan_sdk::scheduler::lru::to_evict;
 use std::rc::Rc;
 
+/// New indexes may have this many entries before all are measured again: a small part of the cache's limit.
+const MAX_UNMEASURED: usize = 1 << 14;
+
+/// The least number of entries that an index counts as.
+const MIN_ENTRIES: usize = 64;
+
 /// Identifies a base index: the rules that do not depend on other pods, and the topology keys.
 type BaseKey = (Rules, (Vec<u32>, Vec<u32>));
 
@@ -29,6 +35,7 @@ pub struct IndexCache {
     base_indexes: Map<BaseKey, usize>,
     indexes: Vec<Option<Box<Index>>>,
     clock: u64,
+    unmeasured: usize,
 }
 
 impl IndexCache {
@@ -114,6 +121,12 @@ impl IndexCache {
 
     /// Evicts other indexes so that one of this size fits.
     fn make_space(&mut self, context: &ScoreContext<'_>, size: usize) {
+        // An index may grow to an entry for each node.
+        self.unmeasured += size.max(context.cluster.mirror.node_count()).max(MIN_ENTRIES);
+        if self.unmeasured < MAX_UNMEASURED {
+            return;
+        }
+        self.unmeasured = 0;
         let kept = self
             .indexes
             .iter()
