@@ -26,7 +26,10 @@ const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
 /// Time that the leader usually needs for a sample.
 const SAMPLING_MS: u64 = 200;
 
-/// Delay before the next look for a sample that is missing or late.
+/// The annotation with the interval of an autoscaler's samples, and its default.
+const SAMPLE_SECONDS: (&str, u64) = ("sampan.dev/sample-seconds", 15);
+
+/// First delay before the next look for a sample that is missing or late.
 const RETRY_MS: u64 = 500;
 
 /// A sample whose successor is later than this is not used.
@@ -117,8 +120,24 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
     // A change of an idle autoscaler or of its target triggers the next call.
     if !is_idle {
         let next = sample.and_then(|sample| (millis(&sample["nextMs"]) + SAMPLING_MS).checked_sub(now_ms));
-        plan.requeue_after(key, next.filter(|delay| *delay > 0).unwrap_or(RETRY_MS));
+        plan.requeue_after(
+            key,
+            next.filter(|delay| *delay > 0)
+                .unwrap_or_else(|| retry_ms(&autoscaler, now_ms)),
+        );
     }
+}
+
+/// Returns the delay before the next look for a sample. Samples are due at multiples of the interval, so the delay doubles
+/// from one multiple to the next.
+fn retry_ms(autoscaler: &Object, now_ms: u64) -> u64 {
+    let (annotation, default) = SAMPLE_SECONDS;
+    let seconds = autoscaler
+        .annotation(annotation)
+        .and_then(|text| text.parse::<u16>().ok());
+    let interval_ms = seconds.map_or(default, u64::from).max(1) * 1000;
+    let late_ms = now_ms % interval_ms;
+    late_ms.max(RETRY_MS).min(interval_ms - late_ms + SAMPLING_MS)
 }
 
 /// Returns the leader's sample for this generation of the autoscaler. `docs/autoscaling.md` has its format.

@@ -164,3 +164,13 @@ fn a_woken_pod_has_a_minute_to_become_ready() {
         [1, 1, 0, 1, 1, 1, 1, 1, 1, 0]
     );
 }
+
+#[test]
+fn an_autoscaler_without_a_sample_looks_seldom_and_when_the_next_is_due() {
+    let autoscaler = Object::new(Key::new(AUTOSCALERS, "default", "web"), 1, json!({}));
+    let looks = std::iter::successors(Some(SAMPLING_MS), |at_ms| Some(at_ms + retry_ms(&autoscaler, *at_ms)));
+    assert_eq!(
+        Vec::from_iter(looks.take(7)),
+        [200, 700, 1400, 2800, 5600, 11_200, 15_200]
+    );
+}
