@@ -6,12 +6,13 @@ use crate::{
     custom_kinds::CustomKinds,
     grants::Grants,
     lookup::Lookup,
+    node_volumes::NodeVolumes,
     priority,
     resource_list::ResourceList,
     view::{NodeView, PodView, is_finished},
 };
 use imbl::{HashMap, OrdSet};
-use sampan_api::{Key, Object, definition, quota::Measure};
+use sampan_api::{Key, Object, definition, quota::Measure, storage};
 use std::sync::Arc;
 
 /// The group of webhook configurations, admission policies and their bindings.
@@ -26,6 +27,7 @@ pub struct Index {
     nodes: HashMap<Arc<str>, Arc<NodeView>>,
     /// For each node the sum of what [`counts`] returns for its pods, at `level`.
     usage: HashMap<Arc<str>, ResourceList>,
+    pub(crate) volumes: NodeVolumes,
     pub(crate) claims: Claims,
     pub(crate) custom_kinds: CustomKinds,
     /// The revision of the last removal of a CustomResourceDefinition. It only saves a search of the events.
@@ -50,6 +52,7 @@ impl Index {
         self.grants.change(key, before, after);
         match &*key.resource {
             "pods" => self.count(before, after),
+            storage::ATTACHMENTS => self.volumes.change_attachment(key, before, after),
             claims::RESOURCE => self.claims.change(key, before, after),
             definition::RESOURCE => self.custom_kinds.change(key, after),
             QUOTAS | LIMIT_RANGES => {
@@ -132,7 +135,10 @@ impl Index {
                 return;
             }
         }
-        if let Some((node, amount)) = before.and_then(|pod| counts(pod, self.level)) {
+        if let Some(pod) = before
+            && let Some((node, amount)) = counts(pod, self.level)
+        {
+            self.volumes.remove_pod(&node, pod);
             let used = self.usage(&node).minus(&amount);
             if used == ResourceList::default() {
                 self.usage.remove(node.as_str())
@@ -140,7 +146,10 @@ impl Index {
                 self.usage.insert(node.into(), used)
             };
         }
-        if let Some((node, amount)) = after.and_then(|pod| counts(pod, self.level)) {
+        if let Some(pod) = after
+            && let Some((node, amount)) = counts(pod, self.level)
+        {
+            self.volumes.add_pod(&node, pod);
             let used = self.usage(&node).plus(&amount);
             self.usage.insert(node.into(), used);
         }
@@ -149,6 +158,7 @@ impl Index {
     /// Computes the usage of all nodes anew from these pods.
     pub fn recount<'a>(&mut self, pods: impl Iterator<Item = &'a Object>) {
         self.usage = HashMap::new();
+        self.volumes.remove_all_pods();
         for pod in pods {
             self.count(None, Some(pod));
         }

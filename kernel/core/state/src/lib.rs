@@ -19,6 +19,7 @@ mod log;
 mod lookup;
 mod merge;
 pub mod names;
+mod node_volumes;
 pub mod priority;
 pub mod ranges;
 mod replica;

@@ -2,13 +2,7 @@
 //!
 //! Keeps the invariant I2 of `docs/ingress.md`.
 use super::Verb;
-use sampan_api::{
-    Key, Object,
-    json::FieldValue,
-    pod_model::references,
-    storage::{self, PodClaim},
-    wasm_annotations,
-};
+use sampan_api::{Key, Object, json::FieldValue, pod_model::references, storage, wasm_annotations};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -24,7 +18,7 @@ enum ObjectScope {
     OwnData,
     /// Secrets named by pods bound to its node.
     NamedByOwnPods,
-    /// Claims of pods bound to its node.
+    /// Claims of the unfinished pods on its node.
     OwnClaims,
     /// Secrets that a CSI driver needs on the node for the volumes of those claims.
     NamedByOwnVolumes,
@@ -64,7 +58,12 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (&[Verb::Get], &[storage::CLAIMS], ObjectScope::All),
     (
         &[Verb::Get, Verb::List, Verb::Watch],
-        &[storage::VOLUMES, storage::SNAPSHOTS, storage::CLASSES],
+        &[
+            storage::VOLUMES,
+            storage::SNAPSHOTS,
+            storage::CLASSES,
+            storage::CSI_DRIVERS,
+        ],
         ObjectScope::All,
     ),
     (
@@ -74,7 +73,6 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     ),
     (&[Verb::UpdateStatus], &[storage::CLAIMS], ObjectScope::OwnClaims),
     (&[Verb::Get], &["secrets"], ObjectScope::NamedByOwnVolumes),
-    (&[Verb::Get], &[storage::CSI_DRIVERS], ObjectScope::All),
     (
         &[Verb::Get, Verb::Create, Verb::Patch],
         &[storage::CSI_NODES],
@@ -122,15 +120,10 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
                 || storage::is_remote(&object)
         }),
         ObjectScope::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
-        ObjectScope::OwnClaims => beside("pods", &|pod| {
-            bound_to(pod, node) && PodClaim::of(pod).iter().any(|claim| claim.key == *key)
-        }),
+        ObjectScope::OwnClaims => state.claims_on(node).any(|claim| claim == key),
         ObjectScope::NamedByOwnVolumes => {
-            let volumes = sampan_api::Selection::of(storage::VOLUMES);
-            let mut claims = state
-                .list(&volumes)
-                .filter_map(|(_, volume)| claim_that_needs(&volume, key, state));
-            claims.any(|claim| is_among(ObjectScope::OwnClaims, node, &claim, state))
+            let mut claims = state.claims_on(node).filter_map(|claim| state.get(claim));
+            !key.name.is_empty() && claims.any(|claim| volume_needs(&claim, key, state))
         }
         ObjectScope::OwnAttachments => state.get(key).is_none_or(|attachment| bound_to(&attachment, node)),
         // Other types of Secrets are not readable through an Ingress.
@@ -144,20 +137,22 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
     }
 }
 
-/// Returns the claim that is bound to a volume, if its driver needs the Secret on a node.
-fn claim_that_needs(volume: &Object, secret: &Key, state: &Snapshot) -> Option<Key> {
-    if secret.name.is_empty() || !volume.may_mention("spec", &secret.name) {
-        return None;
-    }
+/// Returns whether the driver of a claim's volume needs the Secret on a node.
+fn volume_needs(claim: &Object, secret: &Key, state: &Snapshot) -> bool {
+    let volume = state.get(&Key::new(
+        storage::VOLUMES,
+        "",
+        claim.field_value("spec")["volumeName"].text(),
+    ));
+    let Some(volume) = volume.filter(|volume| volume.may_mention("spec", &secret.name)) else {
+        return false;
+    };
     let spec = volume.field_value("spec");
-    let key_of = |resource: &str, named: &Value| Key::new(resource, named["namespace"].text(), named["name"].text());
+    let key_of = |named: &Value| Key::new("secrets", named["namespace"].text(), named["name"].text());
     let fields = ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"];
-    let is_named = fields
-        .into_iter()
-        .any(|field| key_of("secrets", &spec["csi"][field]) == *secret);
-    let claim = key_of(storage::CLAIMS, &spec["claimRef"]);
-    // A released volume names a claim that may have been created again by somebody else.
-    (is_named && spec["claimRef"]["uid"] == state.get(&claim)?.metadata.uid).then_some(claim)
+    let is_named = fields.into_iter().any(|field| key_of(&spec["csi"][field]) == *secret);
+    // A claim can name any volume, also one that an earlier claim of its name has released.
+    is_named && spec["claimRef"]["uid"] == claim.metadata.uid
 }
 
 fn bound_to(pod: &Object, node: &str) -> bool {
@@ -241,7 +236,7 @@ mod tests {
             state.after(&plan, 0).unwrap()
         };
         let state = create(Snapshot::default(), "namespaces", "", json!({}));
-        let state = create(state, storage::CLAIMS, "a", json!({}));
+        let state = create(state, storage::CLAIMS, "a", json!({"volumeName": "a"}));
         let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "a"}}]);
         let state = create(
             state,
@@ -258,6 +253,9 @@ mod tests {
         let csi = json!({"nodeStageSecretRef": {"namespace": "x", "name": "stage"},
             "controllerPublishSecretRef": {"namespace": "x", "name": "attach"}});
         let spec = json!({"csi": csi, "claimRef": {"namespace": "a", "name": "a", "uid": uid}});
+        let of_another = json!({"csi": csi, "claimRef": {"namespace": "a", "name": "a", "uid": "earlier"}});
+        let released = create(state.clone(), storage::VOLUMES, "", of_another);
+        assert!(!allows("n1", Verb::Get, &Key::new("secrets", "x", "stage"), &released));
         let state = create(state, storage::VOLUMES, "", spec);
         let reads = |node, namespace, name| allows(node, Verb::Get, &Key::new("secrets", namespace, name), &state);
         assert!(reads("n1", "x", "stage"));

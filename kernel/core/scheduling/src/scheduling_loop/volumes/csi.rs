@@ -1,5 +1,4 @@
 //! The reports of CSI drivers about nodes: how many volumes each can have, and where a class has free space.
-use crate::pod_spec::PodState;
 use sampan_api::{
     Key, LabelSelector, Object, Operation, Revision, Selection, Write,
     json::FieldValue,
@@ -15,8 +14,8 @@ pub const CAPACITIES: &str = "csistoragecapacities.storage.k8s.io";
 /// Annotation of a ReadWriteOncePod claim, and of a CSINode with a limit: the uid of the last pod that was scheduled with it.
 pub const LAST_POD: &str = "storage.sampan.dev/last-pod";
 
-/// The handles of volumes by their driver. The uid of its claim stands for a volume that is yet to be created.
-type Handles = BTreeMap<String, BTreeSet<String>>;
+/// Volumes, each as its driver and its handle. The uid of its claim stands for a volume that is yet to be created.
+type Handles = BTreeSet<(String, String)>;
 
 /// Returns whether the provisioner of a class is not the slot of a storage plugin.
 pub fn is_external(class: &Object, state: &Snapshot) -> bool {
@@ -57,60 +56,54 @@ fn handle_of_volume(name: &Value, state: &Snapshot) -> Option<(String, String)> 
     text("driver").zip(text("volumeHandle"))
 }
 
-fn add_volumes_of(pod: &Object, handles: &mut Handles, state: &Snapshot) {
-    let handle = |named: &PodClaim| {
-        let claim = state.get(&named.key)?;
-        let spec = claim.field_value("spec");
-        if !spec["volumeName"].text().is_empty() {
-            return handle_of_volume(&spec["volumeName"], state);
-        }
-        let class = state.get(&Key::new(storage::CLASSES, "", spec["storageClassName"].as_str()?))?;
-        Some((
-            class.field_value("provisioner").text().to_owned(),
-            claim.metadata.uid.clone(),
-        ))
-    };
-    for (driver, handle) in PodClaim::of(pod).iter().filter_map(handle) {
-        handles.entry(driver).or_default().insert(handle);
+fn handle_of_claim(claim: &Key, state: &Snapshot) -> Option<(String, String)> {
+    let claim = state.get(claim)?;
+    let spec = claim.field_value("spec");
+    if !spec["volumeName"].text().is_empty() {
+        return handle_of_volume(&spec["volumeName"], state);
     }
+    let class = state.get(&Key::new(storage::CLASSES, "", spec["storageClassName"].as_str()?))?;
+    Some((
+        class.field_value("provisioner").text().to_owned(),
+        claim.metadata.uid.clone(),
+    ))
 }
 
-/// Returns the volumes of each node: those of its pods, and those that are still attached.
-fn volumes_by_node(state: &Snapshot) -> BTreeMap<String, Handles> {
-    let mut nodes: BTreeMap<String, Handles> = BTreeMap::new();
-    for (_, pod) in state.list(&Selection::of("pods")) {
-        let facts = (!PodClaim::of(&pod).is_empty()).then(|| PodState::of(&pod));
-        if let Some(facts) = facts.filter(|facts| !facts.node.is_empty() && !facts.finished) {
-            add_volumes_of(&pod, nodes.entry(facts.node).or_default(), state);
-        }
-    }
-    for (_, attachment) in state.list(&Selection::of(storage::ATTACHMENTS)) {
-        let spec = attachment.field_value("spec");
-        if let Some((driver, handle)) = handle_of_volume(&spec["source"]["persistentVolumeName"], state) {
-            let handles = nodes.entry(spec["nodeName"].text().to_owned()).or_default();
-            handles.entry(driver).or_default().insert(handle);
-        }
-    }
-    nodes
+/// Returns the volumes of a node: those of its pods, and those that are still attached.
+fn volumes_on(node: &str, state: &Snapshot) -> Handles {
+    let attached = state.attachments_to(node).filter_map(|attachment| {
+        let spec = state.get(attachment)?.field_value("spec");
+        handle_of_volume(&spec["source"]["persistentVolumeName"], state)
+    });
+    let claimed = state.claims_on(node).filter_map(|claim| handle_of_claim(claim, state));
+    claimed.chain(attached).collect()
 }
 
 /// The limits of nodes, as they concern one pod.
-#[derive(Default)]
 pub struct VolumeLimits {
+    state: Snapshot,
     pod_uid: String,
+    wanted: Handles,
     /// For each driver of the pod that must be on its node: the nodes that have it.
     required: Vec<BTreeSet<String>>,
-    /// For each node with a limit: the revision of its CSINode, and how many more pods like this one it can take.
-    room: BTreeMap<String, (Revision, usize)>,
+    /// The nodes that limit a driver of the pod.
+    limited: BTreeMap<String, NodeLimits>,
+}
+
+#[derive(Default)]
+struct NodeLimits {
+    /// The revision of the CSINode.
+    revision: Revision,
+    /// Drivers, each with the most volumes that it can have.
+    counts: Vec<(String, usize)>,
 }
 
 impl VolumeLimits {
     pub fn of(pod: &Object, state: &Snapshot) -> Self {
-        let (mut limits, mut wanted) = (VolumeLimits::default(), Handles::new());
-        add_volumes_of(pod, &mut wanted, state);
-        limits.pod_uid.clone_from(&pod.metadata.uid);
-        let mut used = None;
-        for (driver, handles) in &wanted {
+        let claims = PodClaim::of(pod).into_iter();
+        let wanted: Handles = claims.filter_map(|claim| handle_of_claim(&claim.key, state)).collect();
+        let (mut required, mut limited) = (Vec::new(), BTreeMap::<String, NodeLimits>::new());
+        for driver in BTreeSet::from_iter(wanted.iter().map(|(driver, _)| driver)) {
             let mut present = BTreeSet::new();
             for (_, node) in state.list(&Selection::of(storage::CSI_NODES)) {
                 let (name, spec) = (&node.metadata.name, node.field_value("spec"));
@@ -118,32 +111,54 @@ impl VolumeLimits {
                     continue;
                 };
                 present.insert(name.clone());
-                let Some(most) = entry["allocatable"]["count"].as_u64() else {
-                    continue;
-                };
-                let by_node = used.get_or_insert_with(|| volumes_by_node(state));
-                let held = by_node.get(name).and_then(|all| all.get(driver));
-                let new = held.map_or(handles.len(), |held| handles.difference(held).count());
-                let free = usize::try_from(most)
-                    .unwrap_or(usize::MAX)
-                    .saturating_sub(held.map_or(0, BTreeSet::len));
-                if let Some(pods) = free.checked_div(new) {
-                    let room = limits
-                        .room
-                        .entry(name.clone())
-                        .or_insert((node.metadata.resource_version, pods));
-                    room.1 = room.1.min(pods);
+                if let Some(most) = entry["allocatable"]["count"].as_u64() {
+                    let limits = limited.entry(name.clone()).or_default();
+                    limits.revision = node.metadata.resource_version;
+                    limits
+                        .counts
+                        .push((driver.clone(), usize::try_from(most).unwrap_or(usize::MAX)));
                 }
             }
             if has_flag(driver, "preventPodSchedulingIfMissing", state) {
-                limits.required.push(present);
+                required.push(present);
             }
         }
-        limits
+        VolumeLimits {
+            state: state.clone(),
+            pod_uid: pod.metadata.uid.clone(),
+            wanted,
+            required,
+            limited,
+        }
+    }
+
+    /// Returns the revision of a node's CSINode, and how many more pods like this one it can take; `None` for any number.
+    fn room(&self, node: &str) -> Option<(Revision, usize)> {
+        let limits = self.limited.get(node)?;
+        let held = volumes_on(node, &self.state);
+        let pods = limits.counts.iter().filter_map(|(driver, most)| {
+            let used = held.iter().filter(|(of, _)| of == driver).count();
+            let new = self.wanted.difference(&held).filter(|(of, _)| of == driver).count();
+            most.saturating_sub(used).checked_div(new)
+        });
+        Some((limits.revision, pods.min()?))
+    }
+
+    /// Returns whether a node can take the pod.
+    pub fn allow(&self, node: &str) -> bool {
+        // The volumes of a node that is far from its limits are not read.
+        let is_far = self.limited.get(node).is_none_or(|limits| {
+            let at_most = self.state.claims_on(node).count() + self.state.attachments_to(node).count();
+            limits
+                .counts
+                .iter()
+                .all(|(_, most)| at_most + self.wanted.len() <= *most)
+        });
+        !self.lacks_driver(node) && (is_far || self.room(node).is_none_or(|(_, pods)| pods > 0))
     }
 
     pub fn allow_all_nodes(&self) -> bool {
-        self.required.is_empty() && self.room.values().all(|(_, pods)| *pods > 0)
+        self.required.is_empty() && self.limited.keys().all(|node| self.allow(node))
     }
 
     pub fn lacks_driver(&self, node: &str) -> bool {
@@ -156,13 +171,80 @@ impl VolumeLimits {
         if self.lacks_driver(node) {
             return None;
         }
-        let Some((revision, pods)) = self.room.get(node) else {
+        let Some((revision, pods)) = self.room(node) else {
             return Some(Vec::new());
         };
         let key = Key::new(storage::CSI_NODES, "", node);
         let taken = earlier.iter().filter(|write| write.key == key).count();
         let patch = json!({"metadata": {"annotations": {LAST_POD: self.pod_uid}}});
         let write = Write::new(key, Operation::Merge(patch));
-        (taken < *pods).then(|| vec![if taken == 0 { write.expecting(*revision) } else { write }])
+        (taken < pods).then(|| vec![if taken == 0 { write.expecting(revision) } else { write }])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::kinds;
+
+    fn write(state: &mut Snapshot, key: Key, operation: Operation) {
+        *state = state.after(&Write::new(key, operation).into(), 0).unwrap();
+    }
+
+    fn create(state: &mut Snapshot, resource: &str, name: &str, spec: &Value) {
+        let kind = kinds::of_resource(resource).unwrap();
+        let namespace = if kind.namespaced { "a" } else { "" };
+        let object = Object::new(kind, namespace, name).with_field("spec", spec);
+        write(state, Key::new(resource, namespace, name), Operation::Create(object));
+    }
+
+    fn pod_spec(node: &str, claim: &str) -> Value {
+        let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": claim}});
+        json!({"nodeName": node, "containers": [], "volumes": [volume]})
+    }
+
+    /// Returns whether a node can take a pod with the claim x, and one with y.
+    fn takes(state: &Snapshot, node: &str) -> [bool; 2] {
+        ["x", "y"].map(|claim| {
+            let pod = Object::new(kinds::of_resource("pods").unwrap(), "a", "new");
+            let limits = VolumeLimits::of(&pod.with_field("spec", &pod_spec("", claim)), state);
+            assert_eq!(limits.allow(node), limits.reserve(node, &[]).is_some());
+            limits.allow(node)
+        })
+    }
+
+    #[test]
+    fn a_volume_counts_on_its_node_while_a_pod_or_an_attachment_has_it() {
+        let state = &mut Snapshot::default();
+        create(state, "namespaces", "a", &json!({}));
+        for (name, node) in [("x", "n1"), ("y", "n2")] {
+            create(state, storage::CLAIMS, name, &json!({"volumeName": name}));
+            let spec = json!({"csi": {"driver": "d", "volumeHandle": name}});
+            create(state, storage::VOLUMES, name, &spec);
+            let spec = json!({"drivers": [{"name": "d", "allocatable": {"count": 1}}]});
+            create(state, storage::CSI_NODES, node, &spec);
+        }
+        for pod in ["first", "second"] {
+            create(state, "pods", pod, &pod_spec("n2", "x"));
+        }
+        assert_eq!(takes(state, "n1"), [true, true]);
+        for pod in ["first", "second"] {
+            assert_eq!(takes(state, "n2"), [true, false]);
+            let finish = Operation::MergeStatus(json!({"status": {"phase": "Succeeded"}}));
+            write(state, Key::new("pods", "a", pod), finish);
+        }
+        assert_eq!(takes(state, "n2"), [true, true]);
+
+        let spec = json!({"nodeName": "n2", "source": {"persistentVolumeName": "y"}});
+        create(state, storage::ATTACHMENTS, "y", &spec);
+        assert_eq!(takes(state, "n2"), [false, true]);
+        let detach = Operation::Delete(Default::default());
+        write(state, Key::new(storage::ATTACHMENTS, "", "y"), detach);
+        assert_eq!(state.attachments_to("n2").count(), 0);
+
+        assert_eq!(takes(state, "bare"), [true, true]);
+        let spec = json!({"preventPodSchedulingIfMissing": true});
+        create(state, storage::CSI_DRIVERS, "d", &spec);
+        assert_eq!([takes(state, "bare"), takes(state, "n2")], [[false; 2], [true; 2]]);
     }
 }

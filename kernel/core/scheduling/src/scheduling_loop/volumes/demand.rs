@@ -108,7 +108,8 @@ impl VolumeDemand {
             Some(only) => state.get(&Key::new("nodes", "", only)).into_iter().collect(),
             None => state.list(&all).map(|(_, node)| node).collect(),
         };
-        let fitting = nodes.iter().filter(|node| self.reserve(node, &[]).is_some());
+        let fits = |node: &Object| self.reserve_claims(node, &[]).is_some() && self.limits.allow(&node.metadata.name);
+        let fitting = nodes.iter().filter(|node| fits(node));
         let fitting = fitting.take(if is_anywhere { MAX_NODES } else { usize::MAX });
         let names: Vec<String> = fitting.map(|node| node.metadata.name.clone()).collect();
         if !names.is_empty() {

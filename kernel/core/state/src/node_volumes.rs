@@ -1,0 +1,53 @@
+//! An index of the claims and the VolumeAttachments of each node, so that a decision about one node reads only its own.
+use crate::{Snapshot, lookup::Lookup};
+use imbl::OrdMap;
+use sampan_api::{Key, Object, storage::PodClaim};
+
+/// The index; cloning it is cheap.
+#[derive(Clone, Default)]
+pub(crate) struct NodeVolumes {
+    /// For a node and a claim, the number of pod volumes there that name the claim.
+    claims: OrdMap<(String, Key), usize>,
+    attachments: Lookup,
+}
+
+impl NodeVolumes {
+    pub fn add_pod(&mut self, node: &str, pod: &Object) {
+        for claim in PodClaim::of(pod) {
+            *self.claims.entry((node.to_owned(), claim.key)).or_default() += 1;
+        }
+    }
+
+    pub fn remove_pod(&mut self, node: &str, pod: &Object) {
+        for claim in PodClaim::of(pod) {
+            let entry = (node.to_owned(), claim.key);
+            if let Some(uses @ 2..) = self.claims.remove(&entry) {
+                self.claims.insert(entry, uses - 1);
+            }
+        }
+    }
+
+    pub fn remove_all_pods(&mut self) {
+        self.claims.clear();
+    }
+
+    pub fn change_attachment(&mut self, key: &Key, before: Option<&Object>, after: Option<&Object>) {
+        let node = |attachment: &Object| Some(attachment.field_value("spec")["nodeName"].as_str()?.to_owned());
+        let [old, new] = [before, after].map(|attachment| Vec::from_iter(attachment.and_then(node)));
+        self.attachments.change(key, old, new);
+    }
+}
+
+impl Snapshot {
+    /// Returns the PersistentVolumeClaims that the unfinished pods of a node name, each once. They need not exist.
+    pub fn claims_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Key> {
+        let first = (node.to_owned(), Key::new("", "", ""));
+        let found = self.index.volumes.claims.range(first..);
+        found.map_while(move |((other, claim), _)| (other == node).then_some(claim))
+    }
+
+    /// Returns the VolumeAttachments to a node.
+    pub fn attachments_to(&self, node: &str) -> impl Iterator<Item = &Key> {
+        self.index.volumes.attachments.keys(node.to_owned())
+    }
+}
