@@ -133,10 +133,12 @@ impl Registration for Service {
 #[tonic::async_trait]
 impl Node for Service {
     async fn node_get_info(&self, _: Request<Empty>) -> Reply<NodeInfo> {
+        // The limit drops after the registration.
+        let is_registered = self.calls.lock().iter().any(|call| call.contains("RegistrationStatus"));
         let segments = [(format!("{NAME}/rack"), "r1".to_owned())].into();
         Ok(Response::new(NodeInfo {
             node_id: format!("id-{}", self.node),
-            max_volumes_per_node: 9,
+            max_volumes_per_node: if is_registered { 8 } else { 9 },
             accessible_topology: Some(Topology { segments }),
         }))
     }

@@ -2,10 +2,12 @@
 use crate::{
     csi_driver::{CAPACITY, NAME, TestDriver, is_mounted},
     group::{Group, METRICS, NODES, with_group},
+    leftovers,
     nodes::{join_nodes, until},
     shared_volumes::{apply, claim, until_prints},
     tools::have,
 };
+use rustix::mount::{MountFlags, mount};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -143,10 +145,19 @@ fn a_database_keeps_its_rows_on_the_volume_of_a_csi_driver() {
             volume(group, name, "Filesystem", &disk);
         }
         apply(group, &[pod("hangs", OTHER, "true"), pod("lies", OTHER, "true")]);
+        let records = group.data(ONE).join("node/csi");
+        fs::create_dir_all(&records).unwrap();
+        mount("tmpfs", &records, "tmpfs", MountFlags::empty(), c"size=256k").unwrap();
+        let ballast = records.join("ballast.bin");
+        let fill_disk = || fs::write(&ballast, vec![0; 1 << 20]).unwrap_err();
+        fill_disk();
         start_database(group, ONE);
         for (name, host) in [("hangs", OTHER), ("lies", OTHER), ("rows", ONE)] {
             attach(group, name, host).await;
         }
+        until_prints(group, "events", "node/csi: No space left").await;
+        assert!(!first.has_seen(&["StageRequest"]), "a mount needs its record");
+        fs::remove_file(&ballast).unwrap();
         assert_eq!(add_row(group).await, "1");
         assert!(first.has_seen(&[
             "StageRequest",
@@ -161,6 +172,8 @@ fn a_database_keeps_its_rows_on_the_volume_of_a_csi_driver() {
         expand_and_measure(group, &first).await;
         block_and_inline(group, &second).await;
 
+        // The agent finds the volume again and unmounts it, all without free space.
+        fill_disk();
         drop(first);
         group.kill(ONE);
         group.start_node(ONE).await;
@@ -172,12 +185,24 @@ fn a_database_keeps_its_rows_on_the_volume_of_a_csi_driver() {
             until_prints(group, "events", &format!("{NAME} {words}")).await;
         }
         assert!(!group.ok(0, "events").contains("a false alarm"));
+        let limit = format!("get csinode n{OTHER} -o jsonpath={{.spec.drivers[0].allocatable.count}}");
+        until_prints(group, &limit, "8").await;
+        reboot(group, OTHER).await;
+        assert_eq!(add_row(group).await, "4");
     });
+}
+
+/// Ends the agent, the pods and the mounts of a node, as a reboot does, and starts the agent.
+async fn reboot(group: &mut Group, host: usize) {
+    let data = group.data(host);
+    group.kill(host);
+    leftovers::wipe(&data, &leftovers::pods(&data));
+    group.start_node(host).await;
 }
 
 async fn register(group: &Group) {
     let spec = json!({"podInfoOnMount": true, "volumeLifecycleModes": ["Persistent", "Ephemeral"],
-        "tokenRequests": [{"audience": "vault"}]});
+        "tokenRequests": [{"audience": "vault"}], "nodeAllocatableUpdatePeriodSeconds": 10});
     let driver =
         json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": NAME}, "spec": spec});
     let secret = |namespace: &str, value: &str| {

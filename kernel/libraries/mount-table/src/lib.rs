@@ -1,10 +1,65 @@
-//! The mount points in the table of proc_pid_mountinfo(5). Reading it does not block on a dead file server, as `stat` would.
+//! Finds mount points by their paths, or in the table of proc_pid_mountinfo(5). Neither blocks on a dead file server, as `stat`
+//! would.
+use rustix::{
+    fs::{Mode, OFlags, ResolveFlags, open, openat2},
+    io::Errno,
+};
 use std::{
     ffi::OsString,
     fs, io,
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
 };
+
+/// The most files that [`below`] visits. For a larger tree the table is cheaper.
+const MAX_VISITED: usize = 256;
+
+/// Returns whether a file system is mounted at a name in a directory. A link of that name is not followed.
+///
+/// # Errors
+/// If the directory exists and cannot be searched.
+pub fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Ok(false);
+    };
+    let (flags, mode) = (OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+    // The kernel refuses to cross a mount point before it calls the mounted file system.
+    let dir = open(parent, flags, mode);
+    match dir.and_then(|dir| openat2(dir, name, flags | OFlags::NOFOLLOW, mode, ResolveFlags::NO_XDEV)) {
+        Err(Errno::XDEV) => Ok(true),
+        Ok(_) | Err(Errno::NOENT) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the mount points inside a canonical directory; those inside another may be missing. For a small tree the cost does
+/// not depend on the machine's other mounts.
+///
+/// # Errors
+/// As [`MountTable::read`].
+pub fn below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    match walk(dir, MAX_VISITED) {
+        Some(points) => Ok(points),
+        None => Ok(MountTable::read()?.below(dir).collect()),
+    }
+}
+
+/// Returns the outermost mount points in a tree; `None` if it has more files than `budget`, or cannot be read.
+fn walk(root: &Path, mut budget: usize) -> Option<Vec<PathBuf>> {
+    let (mut points, mut dirs) = (Vec::new(), vec![root.to_owned()]);
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(dir).ok()? {
+            budget = budget.checked_sub(1)?;
+            let entry = entry.ok()?;
+            if is_mount_point(&entry.path()).ok()? {
+                points.push(entry.path());
+            } else if entry.file_type().ok()?.is_dir() {
+                dirs.push(entry.path());
+            }
+        }
+    }
+    Some(points)
+}
 
 /// The mounts of a namespace at one moment.
 pub struct MountTable(Vec<u8>);
@@ -22,11 +77,6 @@ impl MountTable {
     /// If `/proc` is not mounted.
     pub fn read() -> io::Result<Self> {
         fs::read("/proc/self/mountinfo").map(MountTable)
-    }
-
-    /// Returns whether a canonical path is a mount point.
-    pub fn contains(&self, path: &Path) -> bool {
-        self.points().any(|point| point == path)
     }
 
     /// Returns the mount points inside a canonical directory, without the directory itself.
@@ -64,10 +114,23 @@ mod tests {
     }
 
     #[test]
-    fn mount_points_are_found_by_their_whole_path() {
-        let table = MountTable::from("36 35 98:0 /x /a\\040b/mount rw - ext4 /dev/sda rw\n");
-        let found = ["/a b/mount", "/a b", "/x"].map(|path| table.contains(Path::new(path)));
-        assert_eq!(found, [true, false, false]);
+    fn a_path_is_a_mount_point_only_by_itself() {
+        let paths = [
+            "/proc",
+            "/proc/self",
+            "/proc/self/root",
+            "/proc/missing",
+            "/proc/missing/too",
+        ];
+        let found = paths.map(|path| is_mount_point(Path::new(path)).unwrap());
+        assert_eq!(found, [true, false, false, false, false]);
+    }
+
+    #[test]
+    fn a_tree_that_is_too_large_to_walk_is_looked_up_in_the_table() {
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
+        assert_eq!([walk(sources, 2), walk(sources, 99)], [None, Some(Vec::new())]);
+        assert!(below(Path::new("/")).unwrap().contains(&"/dev/pts".into()));
     }
 
     #[test]

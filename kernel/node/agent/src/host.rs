@@ -1,10 +1,6 @@
 //! Facts about the machine: its boot, its mounts, and the OOM scores that it allows.
 use rustix::mount::{UnmountFlags, unmount};
-use sampan_mount_table::MountTable;
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{fs, io, path::Path};
 
 /// Returns the id of the current boot.
 pub fn boot_id() -> String {
@@ -46,7 +42,7 @@ pub fn oom_floor() -> i32 {
 pub fn unmount_below(dir: &Path) -> io::Result<()> {
     let dir = dir.canonicalize()?;
     loop {
-        let mut below: Vec<PathBuf> = MountTable::read()?.below(&dir).collect();
+        let mut below = sampan_mount_table::below(&dir)?;
         // A mount takes those below it along, so no path leads through a file system that may not answer.
         below.sort();
         let Some(first) = below.first() else { return Ok(()) };

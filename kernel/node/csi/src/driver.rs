@@ -24,7 +24,7 @@ const MAX_MESSAGE: usize = 700;
 /// Limit of a driver's name for the node, in bytes.
 const MAX_NODE_ID: usize = 256;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Driver {
     pub name: String,
     /// The socket by which it has registered.
@@ -37,8 +37,7 @@ pub struct Driver {
 impl Driver {
     /// Asks the driver for its name of the node and for its abilities.
     pub async fn inquire(&mut self) -> Result<(), CsiError> {
-        let info = |mut node: NodeClient<Channel>| async move { node.node_get_info(Empty {}).await };
-        self.info = self.call("NodeGetInfo", info).await?;
+        self.info = self.node_info().await?;
         if !(1..=MAX_NODE_ID).contains(&self.info.node_id.len()) {
             return Err(self.fault(format!("must give the node an ID of 1 to {MAX_NODE_ID} bytes")));
         }
@@ -46,6 +45,11 @@ impl Driver {
         let all = self.call("NodeGetCapabilities", list).await?.capabilities;
         self.abilities = all.iter().filter_map(|one| Some(one.rpc.as_ref()?.ability())).collect();
         Ok(())
+    }
+
+    pub async fn node_info(&self) -> Result<NodeInfo, CsiError> {
+        let info = |mut node: NodeClient<Channel>| async move { node.node_get_info(Empty {}).await };
+        self.call("NodeGetInfo", info).await
     }
 
     pub fn can(&self, ability: Ability) -> bool {

@@ -5,6 +5,7 @@
 //! `report` tells the control plane of drivers and volumes. `docs/csi.md` has the steps and the invariants.
 mod driver;
 mod error;
+mod limit;
 mod mounts;
 mod node;
 pub mod protocol;

@@ -1,32 +1,21 @@
-//! Looks at the paths of volumes, and removes them. A dead file server blocks every access to its mount, so the table of mounts
-//! is read instead. All functions block.
+//! Looks at the paths of volumes, and removes them. A dead file server blocks every access to its mount, so no function enters
+//! one. All functions block.
 //!
 //! Keeps the invariant X2 of `docs/csi.md`.
-use sampan_mount_table::MountTable;
+use sampan_mount_table::is_mount_point;
 use std::{
     fs, io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
-pub fn is_mounted(path: &Path) -> io::Result<bool> {
-    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Ok(false);
-    };
-    let point = match parent.canonicalize() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        parent => parent?.join(name),
-    };
-    Ok(MountTable::read()?.contains(&point))
-}
-
 /// Returns whether a driver has put a volume at a path: a mount, or a link to one.
 pub fn has_volume(path: &Path) -> io::Result<bool> {
-    Ok(is_mounted(path)? || path.is_symlink())
+    Ok(is_mount_point(path)? || path.is_symlink())
 }
 
 pub fn create_dir(path: &Path) -> io::Result<()> {
-    if is_mounted(path)? {
+    if is_mount_point(path)? {
         return Ok(());
     }
     let created = fs::DirBuilder::new().recursive(true).mode(0o750).create(path);
@@ -54,11 +43,6 @@ pub async fn at_path<T: Send + 'static>(path: &Path, work: fn(&Path) -> io::Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_mount_of_the_machine_is_found() {
-        assert!(is_mounted(Path::new("/proc")).unwrap());
-    }
 
     #[test]
     fn a_directory_with_files_is_never_removed() {

@@ -121,7 +121,8 @@ impl Publication {
     pub fn prepare(&self, dir: &Path, node: &str) -> io::Result<()> {
         mounts::create_dir(dir)?;
         let (file, content) = (dir.join(self.id()), serde_json::to_vec(self)?);
-        sampan_atomic_file::write(&file, &file.with_extension("new"), &content, Fsync::FileAndDirectory)?;
+        sampan_atomic_file::write(&file, &file.with_extension("new"), &content, Fsync::FileAndDirectory)
+            .map_err(|error| io::Error::new(error.kind(), format!("cannot write to {}: {error}", dir.display())))?;
         let parents = self.link.iter().chain([&self.target]).filter_map(|path| path.parent());
         for dir in parents.chain(self.staging.as_deref()) {
             mounts::create_dir(dir)?;
@@ -189,7 +190,7 @@ pub fn unmount_all(dir: &Path) -> io::Result<()> {
     let targets = records.iter().map(|record| &record.target);
     let mut result = Ok(());
     for path in targets.chain(records.iter().filter_map(|record| record.staging.as_ref())) {
-        if mounts::is_mounted(path)? {
+        if sampan_mount_table::is_mount_point(path)? {
             let unmounted = unmount(path.as_path(), UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
             result = result.and(unmounted.map_err(io::Error::from));
         }

@@ -90,6 +90,15 @@ impl Csi {
             last = message;
             backoff.wait().await;
         }
+        let driver = self
+            .drivers
+            .borrow()
+            .iter()
+            .find(|one| one.registration == socket)
+            .cloned();
+        if let Some(driver) = driver {
+            self.follow_limit(&driver).await;
+        }
     }
 
     async fn register(&self, socket: &Path) -> Result<(), CsiError> {

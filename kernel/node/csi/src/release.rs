@@ -4,7 +4,7 @@
 use crate::{
     Csi, CsiError,
     driver::Driver,
-    mounts::{self, at_path},
+    mounts::at_path,
     protocol::csi::{Empty, RemoveRequest},
     publication::Publication,
     requests::text_of,
@@ -90,7 +90,7 @@ fn remove_request(record: &Publication, path: &Path) -> RemoveRequest {
     }
 }
 
-/// Compares a driver's answer with the table of mounts.
+/// Compares a driver's answer with the kernel's mounts.
 async fn check_unmounted(driver: &Driver, path: &Path, result: Result<Empty, CsiError>) -> Result<(), CsiError> {
     // A driver does not know a volume whose mount it has refused.
     if !matches!(
@@ -102,7 +102,7 @@ async fn check_unmounted(driver: &Driver, path: &Path, result: Result<Empty, Csi
     ) {
         result?;
     }
-    if at_path(path, mounts::is_mounted).await? {
+    if at_path(path, sampan_mount_table::is_mount_point).await? {
         return Err(driver.fault(format!("has left {} mounted", path.display())));
     }
     Ok(())

@@ -74,7 +74,7 @@ pub enum DeviceError {
     },
     #[error("the CDI device {name}: {why}")]
     Cdi { name: String, why: String },
-    #[error("the assignments of devices: {0}")]
+    #[error("the records of devices: {0}")]
     Io(#[from] io::Error),
 }
 

@@ -1,7 +1,10 @@
 //! The socket `kubelet.sock`, at which plugins register.
 //!
 //! Plugins in Go send the socket's path as `:authority`, for which the crate `h2` resets the stream. The service has one
-//! unary method, so this module reads the frames of HTTP/2 itself and ignores all headers.
+//! unary method, so this module reads the frames of HTTP/2 (RFC 9113) itself and ignores all headers.
+#[cfg(test)]
+mod tests;
+
 use crate::{Devices, rpc::RegisterRequest, write_json};
 use prost::Message;
 use std::{
@@ -17,7 +20,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{UnixListener, UnixStream},
     task::JoinSet,
     time::{sleep, timeout},
@@ -31,7 +34,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BYTES: usize = 32 << 10;
 const MAX_RESOURCES: usize = 256;
 
-const PREFACE_BYTES: usize = 24;
+const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
@@ -39,6 +42,8 @@ const PING: u8 = 6;
 const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
+const PADDED: u8 = 8;
+const RESERVED_BIT: u32 = 1 << 31;
 
 /// Returns a path of a socket in an open directory, whose own path may be too long for the address of a socket.
 pub(crate) fn short_path(dir: &File, name: &str) -> PathBuf {
@@ -105,31 +110,40 @@ impl Devices {
     /// Answers the calls of a connection until it ends.
     async fn answer(
         self: Arc<Self>,
-        mut stream: UnixStream,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
         accepted: tokio::sync::mpsc::UnboundedSender<RegisterRequest>,
     ) -> io::Result<()> {
         stream.write_all(&frame(SETTINGS, 0, 0, &[])).await?;
-        stream.read_exact(&mut [0; PREFACE_BYTES]).await?;
+        let malformed = || io::Error::from(io::ErrorKind::InvalidData);
+        let mut preface = [0; PREFACE.len()];
+        stream.read_exact(&mut preface).await?;
+        if preface != PREFACE {
+            return Err(malformed());
+        }
         let mut bodies: HashMap<u32, Vec<u8>> = HashMap::new();
         let mut total = 0;
         loop {
             let head = stream.read_u32().await?;
             let (length, kind) = ((head >> 8) as usize, head.to_be_bytes()[3]);
             let flags = stream.read_u8().await?;
-            let id = stream.read_u32().await?;
+            let id = stream.read_u32().await? & !RESERVED_BIT;
+            let is_of_call = matches!(kind, DATA | HEADERS);
             total += length + 9;
-            if total > MAX_BYTES {
-                return Err(io::ErrorKind::InvalidData.into());
+            if total > MAX_BYTES || (is_of_call && id == 0) || (kind == PING && length != 8) {
+                return Err(malformed());
             }
             let mut payload = vec![0; length];
             stream.read_exact(&mut payload).await?;
             match kind {
                 SETTINGS if flags & ACK == 0 => stream.write_all(&frame(SETTINGS, ACK, 0, &[])).await?,
                 PING if flags & ACK == 0 => stream.write_all(&frame(PING, ACK, 0, &payload)).await?,
-                DATA => bodies.entry(id).or_default().extend(payload),
+                DATA => {
+                    let data = without_padding(&payload, flags).ok_or_else(malformed)?;
+                    bodies.entry(id).or_default().extend(data);
+                }
                 _ => {}
             }
-            if kind == DATA && flags & END_STREAM != 0 {
+            if is_of_call && flags & END_STREAM != 0 {
                 let checked = self.check(&bodies.remove(&id).unwrap_or_default()).await;
                 let refusal = checked.as_ref().err().copied();
                 if let Ok(request) = checked {
@@ -142,8 +156,7 @@ impl Devices {
 
     /// Checks a registration, and records its resource. Reasons are ASCII, and shorter than 127 bytes.
     async fn check(self: &Arc<Self>, body: &[u8]) -> Result<RegisterRequest, &'static str> {
-        // A message of gRPC follows a flag and its length.
-        let request = body.get(5..).and_then(|message| RegisterRequest::decode(message).ok());
+        let request = message(body).and_then(|message| RegisterRequest::decode(message).ok());
         let request = request.ok_or("expected a RegisterRequest")?;
         if request.version != "v1beta1" {
             return Err("unsupported version: expected v1beta1");
@@ -154,23 +167,47 @@ impl Devices {
         if matches!(request.endpoint.as_str(), "" | SOCKET) || request.endpoint.contains('/') {
             return Err("invalid endpoint: expected the name of a socket beside kubelet.sock");
         }
-        {
-            let mut resources = self.resources.lock();
-            if resources.len() >= MAX_RESOURCES && !resources.contains_key(&request.resource_name) {
-                return Err("the node has too many resources of device plugins");
+        let name = request.resource_name.clone();
+        match self.blocking(move |devices| Ok(devices.add_resource(name)?)).await {
+            Ok(true) => Ok(request),
+            Ok(false) => Err("the node has too many resources of device plugins"),
+            Err(error) => {
+                tracing::warn!(resource = request.resource_name, %error, "cannot register a device plugin");
+                Err("the node cannot write to its data directory")
             }
-            resources.entry(request.resource_name.clone()).or_default();
         }
-        let recorded = self.blocking(|devices| {
-            let _writing = devices.writing.lock();
-            let names: Vec<String> = devices.resources.lock().keys().cloned().collect();
-            Ok(write_json(&devices.config.resources, &names)?)
-        });
-        recorded
-            .await
-            .map_err(|_| "the node cannot write to its data directory")?;
-        Ok(request)
     }
+
+    /// Returns false if there are too many. A known resource needs no write, so its plugin registers on a full disk. Blocks.
+    fn add_resource(&self, name: String) -> io::Result<bool> {
+        let _writing = self.writing.lock();
+        let mut names: Vec<String> = self.resources.lock().keys().cloned().collect();
+        if names.contains(&name) {
+            return Ok(true);
+        }
+        if names.len() >= MAX_RESOURCES {
+            return Ok(false);
+        }
+        names.push(name.clone());
+        write_json(&self.config.resources, &names)?;
+        self.resources.lock().entry(name).or_default();
+        Ok(true)
+    }
+}
+
+/// Returns the data of a frame; `None` if its padding is longer than the frame.
+fn without_padding(payload: &[u8], flags: u8) -> Option<&[u8]> {
+    if flags & PADDED == 0 {
+        return Some(payload);
+    }
+    let (padding, rest) = payload.split_first()?;
+    rest.get(..rest.len().checked_sub(usize::from(*padding))?)
+}
+
+/// Returns the one message of a gRPC call. It follows a zero, which says that it is not compressed, and its length.
+fn message(body: &[u8]) -> Option<&[u8]> {
+    let (length, message) = body.strip_prefix(&[0])?.split_first_chunk()?;
+    (u32::from_be_bytes(*length) as usize == message.len()).then_some(message)
 }
 
 fn is_extended_resource(resource: &str) -> bool {

@@ -140,3 +140,22 @@ fn validate_attachment(object: &Document, causes: &mut Causes) {
 fn flag(value: &Value) -> String {
     (*value == true).to_string()
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use serde_json::json;
+
+    #[test]
+    fn a_driver_that_offers_selinux_mounts_gets_a_warning() {
+        let warnings = [false, true].map(|is_offered| {
+            let driver = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": "d"},
+                "spec": {"seLinuxMount": is_offered, "nodeAllocatableUpdatePeriodSeconds": 10}});
+            manifest(driver.to_string().as_bytes()).unwrap().1.concat()
+        });
+        assert_eq!(
+            warnings,
+            ["", "spec.seLinuxMount: has no effect: volumes get no SELinux context"]
+        );
+    }
+}

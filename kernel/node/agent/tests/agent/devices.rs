@@ -1,5 +1,8 @@
 //! Tests of device plugins, with a small one of our own.
-use crate::support::{SLEEP, TestNode, container};
+use crate::{
+    networking::{load_wasm, stand_in},
+    support::{SLEEP, TestNode, container},
+};
 use futures::{StreamExt, stream::BoxStream};
 use sampan_devices::rpc::{
     self,
@@ -142,6 +145,24 @@ async fn until_waiting(node: &TestNode, name: &str, why: &str) {
         .await;
 }
 
+/// A file whose writes fail as on a full disk, until this is dropped.
+struct FullDisk(PathBuf);
+
+impl FullDisk {
+    fn at(file: PathBuf) -> Self {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, "").unwrap();
+        rustix::mount::mount_bind("/dev/full", &file).unwrap();
+        FullDisk(file)
+    }
+}
+
+impl Drop for FullDisk {
+    fn drop(&mut self) {
+        let _ = rustix::mount::unmount(&self.0, rustix::mount::UnmountFlags::DETACH);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_keep_their_devices_and_a_plugin_holds_up_only_its_own() {
     if !rustix::process::geteuid().is_root() {
@@ -155,6 +176,8 @@ async fn containers_keep_their_devices_and_a_plugin_holds_up_only_its_own() {
                devices: [{name: all, containerEdits: {deviceNodes: [{path: /dev/cdi, hostPath: /dev/zero}]}}]\n";
     fs::write(files.join("widget.yaml"), cdi).unwrap();
     node.config.cdi_dirs = vec![files.clone()];
+    stand_in(&mut node);
+    load_wasm(&node).await;
     node.load_busybox().await;
     node.start_agent().await;
     assert!(
@@ -173,6 +196,9 @@ async fn containers_keep_their_devices_and_a_plugin_holds_up_only_its_own() {
     let _old = start_plugin(&node, WIDGET, Some(files.clone())).await;
     let first = create(&node, "first", WIDGET);
     node.until_log(&first, "b prepared cdi\n").await;
+    let wasm = json!({"name": "main", "image": "hello:1", "resources": {"limits": {WIDGET: "1"}}});
+    node.create_pod("wasm", json!({"containers": [wasm]}));
+    until_waiting(&node, "wasm", "WASI reaches no devices").await;
 
     node.agent.take().unwrap().shutdown(false).await;
     node.start_agent().await;
@@ -185,7 +211,11 @@ async fn containers_keep_their_devices_and_a_plugin_holds_up_only_its_own() {
     node.plane.delete("pods", "stuck", 0);
     let third = create(&node, "third", WIDGET);
     until_waiting(&node, "third", "0 healthy and free").await;
+    let uid = third["metadata"]["uid"].as_str().unwrap();
+    let disk = FullDisk::at(node.pod_dir(uid).join("volumes/devices.json.new"));
     node.plane.delete("pods", "first", 0);
+    until_waiting(&node, "third", "the records of devices: No space left").await;
+    drop(disk);
     node.until_log(&third, "b prepared cdi\n").await;
 
     drop(plugin);

@@ -60,7 +60,7 @@ async fn containers_of_a_pod_share_its_network_and_volumes() {
 }
 
 /// Replaces the Wasm runner by a script that prints its configuration, and waits.
-fn stand_in(bench: &mut TestNode) {
+pub fn stand_in(bench: &mut TestNode) {
     let path = bench.dir.path().join("sampan");
     std::fs::write(
         &path,
@@ -71,7 +71,7 @@ fn stand_in(bench: &mut TestNode) {
     bench.config.sampan = path;
 }
 
-async fn load_wasm(bench: &TestNode) {
+pub async fn load_wasm(bench: &TestNode) {
     let path = bench.dir.path().join("empty.wasm");
     // A module whose `_start` does nothing.
     let module = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x05\x03\x01\0\x01\

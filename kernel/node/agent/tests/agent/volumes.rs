@@ -1,7 +1,7 @@
-//! Tests of files that follow their ConfigMaps and Secrets.
+//! Tests of files that follow their ConfigMaps and Secrets, and of the removal of volumes.
 use crate::{
     control_plane::manifest,
-    support::{TestNode, container},
+    support::{SLEEP, TestNode, container},
 };
 use serde_json::{Value, json};
 
@@ -60,5 +60,34 @@ async fn files_of_running_and_of_restarted_containers_are_current() {
     replace(&bench, "ConfigMap", "configmaps", &json!({"now": "late"}));
     bench.start_agent().await;
     bench.until_log(&stays, "latecalm\ncalm\n").await;
+    bench.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_a_volume_does_not_reach_what_is_mounted_in_it() {
+    let Some(bench) = TestNode::start().await else {
+        return;
+    };
+    let outside = tempfile::tempdir().unwrap();
+    std::fs::write(outside.path().join("rows"), "kept").unwrap();
+    // The agent finds the mounts of a small and of a large volume in different ways.
+    for (name, files) in [("small", 1), ("large", 300)] {
+        let script = format!("cd /v; mkdir -p a/b; touch $(seq {files}); echo done; {SLEEP}");
+        let mut main = container("main", &script);
+        main["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+        let pod = bench.create_pod(
+            name,
+            json!({"containers": [main], "volumes": [{"name": "v", "emptyDir": {}}]}),
+        );
+        bench.until_log(&pod, "done\n").await;
+        let dir = bench.pod_dir(pod["metadata"]["uid"].as_str().unwrap());
+        assert!(dir.join(format!("volumes/v/{files}")).exists());
+        for _ in 0..2 {
+            rustix::mount::mount_bind(outside.path(), dir.join("volumes/v/a/b")).unwrap();
+        }
+        bench.plane.delete("pods", name, 0);
+    }
+    bench.until_clean().await;
+    assert!(outside.path().join("rows").exists());
     bench.finish().await;
 }
