@@ -61,6 +61,7 @@ spec:
           properties:
             spec:
               type: object
+              description: The objects, their members, and the differences between members.
               required: [resourceSelectors]
               properties:
                 resourceSelectors: &resourceSelectors
@@ -94,6 +95,7 @@ spec:
                   description: Workloads take with them the ConfigMaps and Secrets that they name, and their Services.
                 placement:
                   type: object
+                  description: The members that get the objects, and their shares of the replicas.
                   properties:
                     clusterAffinity: &clusters
                       type: object
@@ -104,6 +106,7 @@ spec:
                         labelSelector: *labelSelector
                     replicaScheduling:
                       type: object
+                      description: Divides the replicas among the members. Without it, each member runs all of them.
                       x-kubernetes-validations:
                         - rule: "!has(self.weightPreference) || self.replicaSchedulingType == 'Divided'"
                           message: weightPreference needs the replicaSchedulingType Divided
@@ -129,6 +132,7 @@ spec:
                                   weight: {type: integer, minimum: 0}
                 failover:
                   type: object
+                  description: When the replicas of a silent member go to the others, and when they return.
                   properties:
                     tolerationSeconds:
                       type: integer

@@ -198,6 +198,7 @@ fn a_federation_spreads_replicas_moves_them_and_names_what_is_wrong() {
         let kubeconfig = clusters.start_kubernetes();
         spread(&clusters);
         fail_over_and_return(&clusters);
+        kill_worker(&clusters);
         name_causes(&clusters);
         if let Some(kubeconfig) = kubeconfig {
             use_kubernetes(&clusters, &kubeconfig);
@@ -252,6 +253,31 @@ fn fail_over_and_return(clusters: &Clusters) {
         ready == [3, 3, 3]
     };
     waits::until!(has_returned(), within TIMEOUT, every 20 ms, "{}", clusters.ok(HUB, "federation status"));
+}
+
+/// The next worker must delete an object that only its predecessor has seen in a Work, and keep the others.
+fn kill_worker(clusters: &Clusters) {
+    let has_copy = || clusters.ok(WEST, "get configmaps -o name").contains("brief");
+    clusters.ok(HUB, "create configmap brief");
+    clusters.apply(HUB, &policy("brief", "v1", "ConfigMap", "west"));
+    let worker = "get pods -n sampan-federation -l federation.sampan.dev/cluster=west -o json";
+    let pods: Value = serde_json::from_str(&clusters.ok(HUB, worker)).unwrap();
+    let (_, runners) = leftovers::of_pods(&clusters.path("hub"), pods["items"].as_array().unwrap()).remove(0);
+    assert!(!runners.is_empty());
+    let send = |signal| {
+        for pid in &runners {
+            kill_process(Pid::from_raw(*pid).unwrap(), signal).unwrap();
+        }
+    };
+    let uid = "get deployment greeter -o jsonpath={.metadata.uid}";
+    let before = clusters.ok(WEST, uid);
+    waits::until!(has_copy(), within TIMEOUT, every 20 ms, "{}", clusters.ok(HUB, "federation status"));
+    send(Signal::STOP);
+    clusters.ok(HUB, "delete propagationpolicy brief --wait=false");
+    send(Signal::KILL);
+    waits::until!(!has_copy(), within TIMEOUT, every 100 ms, "{}", clusters.ok(HUB, worker));
+    clusters.until_status(&["greeter", "9/9", "east=3/3,north=3/3,west=3/3"]);
+    assert_eq!(clusters.ok(WEST, uid), before);
 }
 
 fn policy(name: &str, api_version: &str, kind: &str, member: &str) -> Value {
