@@ -13,25 +13,25 @@ use std::{
 };
 
 /// The cgroups of a unit, in each hierarchy in which systemd tracks processes.
-struct Unit(Vec<PathBuf>);
+pub struct Unit(Vec<PathBuf>);
 
 impl Unit {
-    fn create() -> Unit {
+    pub fn create(test: &str) -> Unit {
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
         let tracks = |line: &&str| line.contains(" - cgroup2 ") || line.contains("name=systemd");
         let mounts = mounts.lines().filter(tracks).filter_map(|line| line.split(' ').nth(4));
-        let dirs = mounts.map(|mount| Path::new(mount).join(format!("sampan-unit-{}", std::process::id())));
+        let dirs = mounts.map(|mount| Path::new(mount).join(format!("sampan-unit-{}-{test}", std::process::id())));
         Unit(dirs.filter(|dir| fs::create_dir(dir).is_ok()).collect())
     }
 
-    fn add(&self, pid: &str) {
+    pub fn add(&self, pid: &str) {
         for dir in &self.0 {
             fs::write(dir.join("cgroup.procs"), pid).unwrap();
         }
     }
 
     /// Returns whether systemd would kill a shim or one of its children with the unit.
-    fn has_any(&self, (shim, children): &(i32, Vec<i32>)) -> bool {
+    pub fn has_any(&self, (shim, children): &(i32, Vec<i32>)) -> bool {
         let lists = self.0.iter().map(|dir| fs::read_to_string(dir.join("cgroup.procs")));
         let members: String = lists.map(Result::unwrap).collect();
         let mut members = members.lines().map(|pid| pid.parse::<i32>().unwrap());
@@ -69,7 +69,7 @@ fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     if !have(&["busybox"]) || !is_root() {
         return;
     }
-    let unit = Unit::create();
+    let unit = Unit::create("restart");
     if unit.0.is_empty() {
         return skips::skip!("needs a cgroup hierarchy of version 2, or the one named systemd");
     }

@@ -29,7 +29,7 @@ use crate::{
     eviction, host,
     images::Images,
     metrics,
-    node::{Node, counters::Counters, event::AgentEvent, objects, record::RecordWriter, view},
+    node::{Node, counters::Counters, event::AgentEvent, objects, record::RecordWriter, turns::Turns, view},
     reconcile::StopCause,
     runtime::Template,
     serve,
@@ -64,6 +64,9 @@ use tokio::{
 
 /// Time after the longest grace period in which the pods of a stopping node are killed and removed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// That time is at least this long for each pod, since Linux removes interfaces and cgroups one at a time.
+const REMOVAL_MILLIS_OF_POD: u64 = 200;
 
 /// Why an agent could not start.
 #[derive(Debug, thiserror::Error)]
@@ -170,7 +173,9 @@ impl Agent {
             mtu: interfaces::mtu(),
             oom_floor: host::oom_floor(),
             runtime_cgroup: config.runtime_cgroup(),
-            template: config.template.clone().map(Template::new),
+            template: template(&config),
+            creations: Turns::default(),
+            removals: Turns::default(),
             apparmor: AppArmor::default(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
             dns,
@@ -230,7 +235,8 @@ impl Agent {
     pub async fn stop_timeout(&self) -> Duration {
         let pods = self.node.pods().await.unwrap_or_default();
         let longest = pods.iter().map(|(pod, _)| self.node.config.grace_of(pod)).max();
-        Duration::from_millis(longest.unwrap_or(0)) + REMOVAL_TIMEOUT
+        let removal = Duration::from_millis(REMOVAL_MILLIS_OF_POD * pods.len() as u64);
+        Duration::from_millis(longest.unwrap_or(0)) + removal.max(REMOVAL_TIMEOUT)
     }
 
     /// Stops the agent. With `stop_pods` all pods are stopped first and removed from the machine; their objects remain,
@@ -290,6 +296,10 @@ impl Drop for Agent {
             network.shutdown(false);
         }
     }
+}
+
+fn template(config: &AgentConfig) -> Option<Template> {
+    Some(Template::new(config.template.clone()?, config.runtime_cgroup()))
 }
 
 /// Returns the address range of the node's pods.

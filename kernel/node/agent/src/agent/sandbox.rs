@@ -57,7 +57,7 @@ enum SandboxError {
 /// Creates the sandbox, and reports the result.
 pub async fn create(node: Arc<Node>, desired: Desired) {
     let begun = std::time::Instant::now();
-    let created = try_create(&node, &desired).await;
+    let created = node.creations.run(Box::pin(try_create(&node, &desired))).await;
     node.counters.operation("run_podsandbox", begun, created.is_ok());
     let report = match created {
         Ok(ips) => Report::SandboxReady { ips },
@@ -256,7 +256,7 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
     // The exit codes go with the sandbox. An agent that is killed now finds them in the pod's record.
     node.records.barrier().await;
     let begun = std::time::Instant::now();
-    tear_down(&node, &desired, link).await;
+    node.removals.run(tear_down(&node, &desired, link)).await;
     node.counters.operation("remove_podsandbox", begun, true);
     let dir = node.volumes_dir(&desired.uid);
     if let Ok(Err(error)) = spawn_blocking(move || volumes::remove(&dir)).await {

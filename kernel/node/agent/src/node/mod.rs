@@ -3,9 +3,12 @@ pub mod counters;
 pub mod event;
 pub mod objects;
 pub mod record;
+pub mod turns;
 pub mod view;
 
-use self::{counters::Counters, event::AgentEvent, objects::ObjectCache, record::RecordWriter, view::PodViews};
+use self::{
+    counters::Counters, event::AgentEvent, objects::ObjectCache, record::RecordWriter, turns::Turns, view::PodViews,
+};
 use crate::{
     apparmor::AppArmor,
     clock::Clock,
@@ -59,6 +62,9 @@ pub struct Node {
     pub oom_floor: i32,
     pub runtime_cgroup: RuntimeCgroup,
     pub template: Option<Template>,
+    /// Removals have turns of their own, so that no new pod waits for thousands of them.
+    pub creations: Turns,
+    pub removals: Turns,
     pub apparmor: AppArmor,
     /// The node's addresses on the pod network.
     pub gateway: Addresses,

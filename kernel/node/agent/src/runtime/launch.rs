@@ -126,7 +126,7 @@ mod tests {
     async fn a_shim_is_executed_if_no_template_answers() {
         let dir = tempfile::tempdir().unwrap();
         for binary in ["/missing", "/bin/true"] {
-            let template = Template::new(binary.into());
+            let template = Template::new(binary.into(), Default::default());
             let (shim, spec) = (Path::new("/missing-shim"), PodSpec::default());
             let launched = launch(shim, Some(&template), &dir.path().join("shim"), &spec, None).await;
             assert!(

@@ -1,6 +1,6 @@
 //! The agent's side of the template, which forks the shims of Wasm pods: see [`sampan_shim::template`].
 use rustix::process::Pid;
-use sampan_shim::template;
+use sampan_shim::{RuntimeCgroup, template};
 use std::{
     fs::File,
     io,
@@ -13,7 +13,7 @@ use tokio::{
     net::unix::pipe,
     process::Command,
     sync::{Mutex, oneshot},
-    task::JoinHandle,
+    task::{JoinHandle, spawn_blocking},
     time::timeout,
 };
 
@@ -23,6 +23,8 @@ const FORK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The template of a node. Its process starts with the first pod that needs it, and again after it has ended.
 pub struct Template {
     binary: PathBuf,
+    /// The shims inherit it from the template, since a move of each would wait for a grace period of RCU.
+    cgroup: RuntimeCgroup,
     /// Locked for a whole request, so that the timeout does not count the requests of other pods.
     process: Mutex<Option<Process>>,
 }
@@ -41,9 +43,10 @@ struct Process {
 }
 
 impl Template {
-    pub fn new(binary: PathBuf) -> Self {
+    pub fn new(binary: PathBuf, cgroup: RuntimeCgroup) -> Self {
         Template {
             binary,
+            cgroup,
             process: Mutex::new(None),
         }
     }
@@ -57,7 +60,7 @@ impl Template {
             return Ok(shim);
         }
         *current = None;
-        let process = Process::start(&self.binary)?;
+        let process = Process::start(&self.binary, self.cgroup.clone()).await?;
         let shim = process.fork(dir, network).await?;
         *current = Some(process);
         Ok(shim)
@@ -69,14 +72,20 @@ impl Template {
         if let Some(Process { kill, reaped, .. }) = process {
             drop(kill);
             let _ = reaped.await;
+            let cgroup = self.cgroup.clone();
+            let _ = spawn_blocking(move || cgroup.remove()).await;
         }
     }
 }
 
 impl Process {
-    fn start(binary: &Path) -> io::Result<Process> {
+    async fn start(binary: &Path, cgroup: RuntimeCgroup) -> io::Result<Process> {
         let (command, socket) = template::command(binary)?;
         let mut child = Command::from(command).spawn()?;
+        if let Some(pid) = child.id() {
+            // After a failure the agent tries to move each shim, and reports that.
+            let _ = spawn_blocking(move || cgroup.add(pid.cast_signed())).await;
+        }
         let (kill, killed) = oneshot::channel();
         let reaped = tokio::spawn(async move {
             tokio::select! {
