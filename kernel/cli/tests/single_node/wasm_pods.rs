@@ -3,6 +3,7 @@ use crate::{
     cluster::{Cluster, get, is_root},
     leftovers,
     registry::run,
+    systemd::Unit,
     toolchains::{REALLOC, component},
     tools::have,
     volumes::{apply, until},
@@ -215,6 +216,7 @@ fn start_forked(cluster: &Cluster, name: &str) -> (i32, String) {
     };
     assert_eq!(stack(runner), stack(template(cluster)));
     assert!(of_process(runner, "cmdline").contains("\0__wasm\0--spec\0"));
+    assert!(!of_process(runner, "mountinfo").contains("/shim/dev.shm"));
     assert!(of_process(runner, "cgroup").contains(pods[0]["metadata"]["uid"].as_str().unwrap()));
     for thread in fs::read_dir(format!("/proc/{runner}/task")).unwrap().flatten() {
         let Ok(status) = fs::read_to_string(thread.path().join("status")) else {
@@ -241,8 +243,11 @@ fn pods_are_forked_from_a_template_and_outlive_it() {
     let wait_for_end = |pid: i32| {
         waits::until!(of_process(pid, "cmdline").is_empty(), within TIMEOUT, every 20 ms, "{pid} runs on");
     };
+    let unit = Unit::create("template");
+    unit.add(&cluster.pid().to_string());
     let (runner, address) = start_forked(&cluster, "first");
     let killed = template(&cluster);
+    assert!(!unit.has_any(&(killed, vec![runner])));
     kill(killed);
     wait_for_end(killed);
     start_forked(&cluster, "second");

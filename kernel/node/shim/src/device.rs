@@ -43,10 +43,14 @@ const NOT_INHERITED: [&str; 9] = [
     ".udev",
 ];
 
+/// Creates the mount point of a pod's shared memory, unless it exists.
+pub fn make_shared_memory_dir(pod: &Path) -> Result<impl AsFd, SetupError> {
+    Root::open(pod)?.make(SHARED_MEMORY_DIR, FileKind::Directory)
+}
+
 /// Mounts the shared memory of a pod in its directory. It lasts as long as the shim's mount namespace.
 pub fn mount_shared_memory(pod: &Path) -> Result<(), SetupError> {
-    let place = Root::open(pod)?.make(SHARED_MEMORY_DIR, FileKind::Directory)?;
-    shared_memory(place.as_fd(), 0)
+    shared_memory(make_shared_memory_dir(pod)?.as_fd(), 0)
 }
 
 fn shared_memory(place: BorrowedFd<'_>, size: u64) -> Result<(), SetupError> {

@@ -76,7 +76,7 @@ fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError
     if pod.namespaces {
         let _ = fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ);
         enter_namespaces(&pod)?;
-        device::mount_shared_memory(&dir)?;
+        device::make_shared_memory_dir(&dir)?;
     }
     // The path of the socket may be longer than a socket address allows, so it is bound by its relative name.
     chdir(&dir).doing(|| format!("cannot change to {}", dir.display()))?;

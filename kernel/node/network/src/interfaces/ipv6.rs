@@ -44,6 +44,12 @@ pub fn enable(interface: &str) -> io::Result<()> {
     set(interface, "disable_ipv6", "0")
 }
 
+/// Disables IPv6 on an interface, if the kernel has it. Otherwise each interface adds link-local and multicast routes, and
+/// Linux visits all of them at each change of any interface.
+pub fn disable(interface: &str) {
+    let _ = set(interface, "disable_ipv6", "1");
+}
+
 /// Enables IPv6 on a pod's own interface. Its addresses and routes are set explicitly, so router advertisements are
 /// ignored. Without duplicate address detection its link-local address can be used immediately.
 pub fn enable_in_pod(interface: &str) -> io::Result<()> {

@@ -121,6 +121,8 @@ impl VethPair {
         node.set_alias(index, &self.alias()).context("mark its interface")?;
         if self.addresses.v6.is_some() {
             ipv6::enable(name).context("enable IPv6 on its interface")?;
+        } else {
+            ipv6::disable(name);
         }
         for (own, pod) in self.node.iter().zip(self.addresses.iter()) {
             node.add_address(index, own).context("set the node's address")?;
@@ -166,6 +168,9 @@ impl VethPair {
             link.attributes.push(LinkAttribute::IfName(name.to_owned()));
             link.attributes.push(LinkAttribute::Address(hardware.to_vec()));
             link.attributes.push(LinkAttribute::Mtu(self.mtu));
+            // By default Linux creates a queue for each processor, and then waits for RCU to disable all but one.
+            link.attributes.push(LinkAttribute::NumTxQueues(1));
+            link.attributes.push(LinkAttribute::NumRxQueues(1));
             link
         };
         let mut pod = end("eth0", self.hardware("pod"));
@@ -352,6 +357,8 @@ mod tests {
         });
         assert_eq!(receive(&at_node).1, "10.201.7.3");
 
+        let routes = fs::read_to_string("/proc/thread-self/net/ipv6_route").unwrap_or_default();
+        assert!(!routes.contains(&wire_a.name()), "{routes}");
         assert!(links().contains(&wire_a.name()));
         assert_eq!(sweep(&wire_a.owner, |uid| uid == "a").unwrap(), 1);
         assert!(links().contains(&wire_a.name()) && !links().contains(&wire_b.name()));

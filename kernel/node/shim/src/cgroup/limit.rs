@@ -1,7 +1,7 @@
 //! Writes limits to the files of a cgroup.
 use super::{Hierarchy, usage::usage_of};
 use crate::protocol::Limits;
-use std::{fs, io, path::Path};
+use std::{fs, io, path::Path, sync::LazyLock};
 
 /// Default CPU period, in microseconds.
 const DEFAULT_PERIOD: u64 = 100_000;
@@ -39,10 +39,27 @@ pub fn resize(name: &str, limits: &Limits) -> io::Result<()> {
     resize_in(&Hierarchy::detect(), name, limits)
 }
 
+impl Hierarchy {
+    /// Lets Linux fill the cpusets of version 1 that are created below and beside a pod's. Otherwise each needs a write of
+    /// `cpuset.cpus`, which visits all cpusets under a global lock.
+    pub(crate) fn clone_cpusets(&self, pod: &str) {
+        let mut of_v1 = self.mounts.iter().filter(|mount| !mount.v2);
+        let Some(mount) = of_v1.find(|mount| mount.controllers.contains(&"cpuset")) else {
+            return;
+        };
+        let names = Path::new(pod).ancestors().take(2);
+        for name in names.filter(|name| !name.as_os_str().is_empty()) {
+            let _ = fs::write(mount.path.join(name).join("cgroup.clone_children"), "1");
+        }
+    }
+}
+
 /// Sets the weight of a pod's cgroup, such as `sampan/<uid>`, in [`Limits::cpu_shares`]. The weights of its containers
 /// count only among themselves. Does nothing where the pod has no cgroup with the controller `cpu`.
 pub fn set_weight(name: &str, shares: u64) {
-    set_weight_in(&Hierarchy::detect(), name, shares);
+    // The table of mounts grows with the pods, and a pod's first status waits for this call.
+    static HIERARCHY: LazyLock<Hierarchy> = LazyLock::new(Hierarchy::detect);
+    set_weight_in(&HIERARCHY, name, shares);
 }
 
 fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) {

@@ -8,6 +8,7 @@ use super::{
 use crate::{
     cgroup::{Cgroup, Hierarchy},
     container_log::LogFile,
+    device,
     error::{ErrorContext, SetupError, reason},
     linked_program::{self, LinkedProgram},
     privileges,
@@ -39,6 +40,7 @@ pub struct PodContext {
     filters: BTreeMap<u64, Rc<Filter>>,
     /// First process of the namespace that the containers share, once there is one.
     first_process: Option<i32>,
+    has_shared_memory: bool,
     linked: Option<LinkedProgram>,
     /// The mount namespace in which the shim was started, if it has left it.
     node_mounts: Option<OwnedFd>,
@@ -52,6 +54,7 @@ impl PodContext {
             hierarchy: OnceCell::new(),
             filters: BTreeMap::new(),
             first_process: None,
+            has_shared_memory: false,
             linked,
             node_mounts,
         }
@@ -63,6 +66,7 @@ impl PodContext {
         let hierarchy = self.hierarchy.get_or_init(|| {
             let hierarchy = Hierarchy::detect();
             hierarchy.prepare(name);
+            hierarchy.clone_cpusets(name);
             hierarchy
         });
         Some((name, hierarchy))
@@ -71,6 +75,16 @@ impl PodContext {
     /// Notes the end of a process that belongs to no container.
     pub fn ended(&mut self, pid: i32) {
         self.first_process = self.first_process.filter(|first| *first != pid);
+    }
+
+    /// Mounts the pod's shared memory once. Wasm pods do without it: each memory cgroup has a counter for each file system of
+    /// the machine, so these grow with the square of the pods.
+    fn mount_shared_memory(&mut self) -> Result<(), SetupError> {
+        if !self.has_shared_memory {
+            device::mount_shared_memory(&self.dir)?;
+            self.has_shared_memory = true;
+        }
+        Ok(())
     }
 
     /// Returns the process namespace for a new container.
@@ -133,6 +147,9 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
     let rlimits = privileges::resource_limits(spec)?;
     let filter = (!spec.unconfined).then(|| context.filter(capabilities));
     let isolated = spec.rootfs != Rootfs::Host;
+    if isolated {
+        context.mount_shared_memory()?;
+    }
     let processes = context.processes(isolated, join)?;
     let own = context.dir.join(&spec.name);
     let target = own.join("rootfs");

@@ -21,6 +21,15 @@ fn too_much_memory_is_an_oom_kill() {
 }
 
 #[test]
+fn cpusets_of_version_one_are_filled_by_the_kernel() {
+    let Some(mut pod) = pod() else { return };
+    pod.run(&pod.script("web", "true"));
+    let flag = format!("/sys/fs/cgroup/cpuset/{}/cgroup.clone_children", pod.cgroup);
+    // Version 2 has no such file.
+    assert_ne!(fs::read_to_string(flag).unwrap_or_default(), "0\n");
+}
+
+#[test]
 fn processes_and_processor_are_limited() {
     let Some(mut pod) = pod() else { return };
     let script = "for i in 1 2 3 4 5 6 7 8 9 10; do sleep 1 & done; wait; echo never";

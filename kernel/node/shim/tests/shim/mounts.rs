@@ -14,6 +14,20 @@ fn bind(source: &Path, target: &str, readonly: bool) -> Mount {
 }
 
 #[test]
+fn the_first_container_mounts_the_shared_memory_of_all() {
+    let Some(mut pod) = pod() else { return };
+    let shared = pod.dir.join(sampan_shim::SHARED_MEMORY_DIR);
+    let table = fs::read_to_string(format!("/proc/{}/mountinfo", pod.launched.info.pid)).unwrap();
+    assert!(shared.exists() && !table.contains(shared.to_str().unwrap()));
+    for (name, expected) in [("first", "a\n"), ("second", "a\na\n")] {
+        let mut spec = pod.script(name, "echo a >> /dev/shm/note; cat /dev/shm/note");
+        spec.mounts = vec![bind(&shared, "/dev/shm", false)];
+        assert_eq!(pod.run(&spec).1, expected);
+    }
+    assert!(!shared.join("note").exists(), "it is on the node's disk");
+}
+
+#[test]
 fn files_and_directories_are_bound_where_they_are_wanted() {
     let Some(mut pod) = pod() else { return };
     let (data, hosts) = (pod.home.path().join("data"), pod.home.path().join("hosts"));
