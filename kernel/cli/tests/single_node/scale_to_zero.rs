@@ -2,7 +2,7 @@
 use crate::{
     cluster::{Cluster, SLEEP},
     network::{Network, ip, possible},
-    test_server::TIMEOUT,
+    test_server::{TIMEOUT, TestServer},
     tools::have,
 };
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -32,6 +32,17 @@ fn connections_wait_for_the_first_pod_and_none_is_lost() {
     // Starting the network moves a thread to another namespace for good, so this uses a new one.
     let played = thread::spawn(play).join();
     played.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
+}
+
+#[test]
+fn an_autoscaler_without_replicas_settles_before_its_first_interval() {
+    let server = TestServer::with(tempfile::tempdir().unwrap(), &["--no-agent"]);
+    server.ok("create deployment web --image=web --replicas=0");
+    let autoscaler = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        "metadata": {"name": "web", "annotations": {"sampan.dev/sample-seconds": "300"}},
+        "spec": {"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "minReplicas": 0, "maxReplicas": 1}});
+    server.feed("apply -f -", &autoscaler.to_string());
+    server.ok("wait hpa/web --for=condition=ScalingActive --timeout=90s");
 }
 
 fn play() {

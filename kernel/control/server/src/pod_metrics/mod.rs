@@ -146,13 +146,17 @@ fn is_idle(autoscaler: &Object) -> bool {
     }
     let (spec, status) = (autoscaler.field_value("spec"), autoscaler.field_value("status"));
     let holds = |kind: &str| conditions::find(&status, kind).filter(|condition| condition["status"] == "True");
-    let mut types = spec["metrics"].items().iter().map(|metric| metric["type"].text());
     status["currentReplicas"] == 0
         && status["desiredReplicas"] == 0
         && holds(SCALED_TO_ZERO).is_some()
         && holds("AbleToScale").is_some()
         && holds("ScalingActive").is_some_and(|active| active["observedGeneration"] == autoscaler.metadata.generation)
-        && !types.any(|kind| matches!(kind, "Object" | "External"))
+        && measures_only_its_target(&spec)
+}
+
+fn measures_only_its_target(spec: &serde_json::Value) -> bool {
+    let mut types = spec["metrics"].items().iter().map(|metric| metric["type"].text());
+    !types.any(|kind| matches!(kind, "Object" | "External"))
 }
 
 #[cfg(test)]

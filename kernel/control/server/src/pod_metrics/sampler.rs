@@ -1,7 +1,7 @@
 //! Takes the samples of one autoscaler: finds the pods of each metric, reads them, and turns counters into rates.
 use super::{
-    ReadError, Reading, SampleStore, custom_target::CustomTarget, exposition::SeriesSum, scrape::scrape,
-    usage::UsageCache,
+    ReadError, Reading, SampleStore, custom_target::CustomTarget, exposition::SeriesSum, measures_only_its_target,
+    scrape::scrape, usage::UsageCache,
 };
 use crate::node_clients::NodeClients;
 use futures::future::join_all;
@@ -60,7 +60,9 @@ pub async fn run(nodes: &NodeClients, store: &SampleStore, usage: &UsageCache, k
         scrapes: Semaphore::new(MAX_SCRAPES),
         started: Instant::now(),
     };
-    let (mut since_ms, mut at_ms) = (None, nodes.replica.now_millis());
+    let mut at_ms = nodes.replica.now_millis();
+    // The controller polls until the first sample, so that comes at once if there is no rate to wait for.
+    let mut since_ms = sampler.has_nothing_to_measure(&spec).then_some(at_ms);
     let mut measured: Vec<Measured> = metrics.iter().map(|_| Measured::default()).collect();
     loop {
         let pods = sampler.pods_of(&spec["scaleTargetRef"]);
@@ -87,6 +89,13 @@ pub async fn run(nodes: &NodeClients, store: &SampleStore, usage: &UsageCache, k
 }
 
 impl Sampler<'_> {
+    fn has_nothing_to_measure(&self, spec: &Value) -> bool {
+        let target = self.object(&spec["scaleTargetRef"]);
+        spec["minReplicas"] == 0
+            && measures_only_its_target(spec)
+            && target.is_ok_and(|target| target.field_value("spec")["replicas"] == 0)
+    }
+
     async fn measure(&self, metric: &Value, of_target: &Pods, before: Measured, at_ms: u64) -> Measured {
         let (source, mut measured) = (metric_source(metric), Measured::default());
         let is_external = metric["type"] == "External";
@@ -147,14 +156,18 @@ impl Sampler<'_> {
             let target = CustomTarget::of(reference, self.namespace, &self.nodes.replica.snapshot())?;
             return Ok(self.selected(target.selector));
         }
-        let text = |field: &str| reference[field].text();
-        let key = Key::new(kinds::of_name(text("kind"))?.resource, self.namespace, text("name"));
-        let object = self.nodes.replica.snapshot().require(&key)?;
+        let object = self.object(reference)?;
         if object.kind == "Pod" {
             return Ok(vec![object]);
         }
         let labels = LabelSelector::of(&object);
         Ok(labels.map(|labels| self.selected(labels)).unwrap_or_default())
+    }
+
+    fn object(&self, reference: &Value) -> Result<Arc<Object>, ApiError> {
+        let text = |field: &str| reference[field].text();
+        let key = Key::new(kinds::of_name(text("kind"))?.resource, self.namespace, text("name"));
+        self.nodes.replica.snapshot().require(&key)
     }
 
     fn selected(&self, labels: LabelSelector) -> Vec<Arc<Object>> {

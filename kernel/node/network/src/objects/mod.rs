@@ -24,7 +24,8 @@ pub struct ObjectIndex {
 
 #[derive(Default)]
 struct Resource {
-    objects: BTreeMap<Key, Object>,
+    /// Boxed, because the nodes of the tree are often half empty.
+    objects: BTreeMap<Key, Box<Object>>,
     synced: bool,
 }
 
@@ -35,7 +36,7 @@ impl ObjectIndex {
         match change {
             WatchEvent::Applied(object) => {
                 let Ok(key) = object.key() else { return Vec::new() };
-                let before = known.objects.insert(key.clone(), (*object).clone());
+                let before = known.objects.insert(key.clone(), object.clone());
                 let same =
                     before.is_some_and(|before| before.metadata.resource_version == object.metadata.resource_version);
                 if same {
@@ -79,10 +80,11 @@ impl ObjectIndex {
             .get(resource)
             .into_iter()
             .flat_map(|known| &known.objects)
+            .map(|(key, object)| (key, &**object))
     }
 
     pub fn get(&self, key: &Key) -> Option<&Object> {
-        self.by_resource.get(&*key.resource)?.objects.get(key)
+        self.by_resource.get(&*key.resource)?.objects.get(key).map(Box::as_ref)
     }
 
     /// Returns all known objects of some resources as changes for a fresh plugin.
