@@ -17,6 +17,9 @@ pub(crate) const RECLAIM_POLICIES: [&str; 2] = ["Delete", "Retain"];
 
 pub(crate) const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
 
+/// The older spelling of `storageClassName`, which Kubernetes still honours and many charts use.
+const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+
 pub(crate) const STATUS: Column = standard("STATUS", |o, _| phase(o).to_owned());
 pub(crate) const CLASS: Column = standard("STORAGECLASS", |o, _| o["spec"]["storageClassName"].text().to_owned());
 pub(crate) const ATTRIBUTES: Column =
@@ -110,8 +113,15 @@ pub(crate) fn name(field: String, value: &Value, causes: &mut Causes) {
     }
 }
 
-/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used.
-pub(crate) fn protect(object: &mut Document, finalizer: &str) {
+/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used. Without a class, it gets that of
+/// [`CLASS_ANNOTATION`].
+pub(crate) fn prepare_creation(object: &mut Document, finalizer: &str) {
+    if let Some(class) = object.metadata.annotations.get(CLASS_ANNOTATION).cloned()
+        && object["spec"].is_object()
+        && object["spec"]["storageClassName"].is_null()
+    {
+        object.set_in_spec("storageClassName", class.into());
+    }
     if !object.metadata.finalizers.iter().any(|known| known == finalizer) {
         object.metadata.finalizers.push(finalizer.to_owned());
     }

@@ -143,7 +143,7 @@ fn prepare_creation(volume: &mut Document) {
     for request in [storage::MOVE_TO, storage::MODIFY_TO, storage::DELETE_DATA] {
         volume.metadata.annotations.remove(request);
     }
-    volume::protect(volume, "kubernetes.io/pv-protection");
+    volume::prepare_creation(volume, "kubernetes.io/pv-protection");
 }
 
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {

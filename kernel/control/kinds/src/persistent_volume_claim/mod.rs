@@ -11,7 +11,7 @@ pub(crate) const CLAIM: Strategy = Strategy {
     kinds: &["PersistentVolumeClaim"],
     schema: include_str!("schema.txt"),
     validate: |claim, causes| volume::claim_spec("spec", &claim["spec"], causes),
-    prepare_creation: |claim| volume::protect(claim, "kubernetes.io/pvc-protection"),
+    prepare_creation: |claim| volume::prepare_creation(claim, "kubernetes.io/pvc-protection"),
     admit,
     columns: &[
         NAME,
