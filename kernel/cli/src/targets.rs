@@ -207,6 +207,45 @@ impl TargetArgs {
         Ok(targets)
     }
 
+    /// Returns the objects as the files give them; `None` unless only files name them.
+    pub fn manifests(&self, session: &Session) -> Result<Option<Vec<Doc>>> {
+        if self.files.filename.is_empty() || !self.args.is_empty() || !self.scope(false).labels.is_empty() {
+            return Ok(None);
+        }
+        let mut docs = Vec::new();
+        for manifest in self.files.read()? {
+            let mut doc = manifest.doc()?;
+            // With a name, the metadata is a map.
+            Target::of_manifest(&manifest, &doc)?;
+            let namespace = namespace_of(&manifest, &doc, session)?;
+            if doc.kind.namespaced {
+                doc.value["metadata"]["namespace"] = namespace.into();
+            }
+            docs.push(doc);
+        }
+        Ok(Some(docs))
+    }
+
+    /// As [`Self::objects`], but a manifest stands for an object that is missing, or that the user may not get. It is for the
+    /// commands in which kubectl reads only the files.
+    pub async fn objects_or_manifests(
+        &self,
+        session: &Session,
+        errors: &mut failure::ErrorTracker,
+    ) -> Result<Vec<Doc>> {
+        let Some(manifests) = self.manifests(session)? else {
+            return self.objects(session, &self.scope(false), false, errors).await;
+        };
+        let mut docs = Vec::new();
+        for manifest in manifests {
+            match session.get(&manifest.key()).await {
+                Err(error) if failure::is_not_found(&error) || failure::is_forbidden(&error) => docs.push(manifest),
+                stored => docs.extend(errors.note(stored)),
+            }
+        }
+        Ok(docs)
+    }
+
     /// Gets the named objects and lists the selected ones. An error for a named object goes to the tally and does not
     /// stop the others.
     ///
@@ -267,6 +306,13 @@ pub fn pairs(text: &str) -> Result<Map<String, Value>> {
 /// Returns the key of an object; the namespace is ignored for cluster-scoped kinds.
 pub fn key(kind: &KindInfo, namespace: &str, name: &str) -> Key {
     Key::new(kind.resource, if kind.namespaced { namespace } else { "" }, name)
+}
+
+/// Returns an object that has only its kind and name, for a write that needs no right to `get`.
+pub fn stub(kind: &'static KindInfo, namespace: &str, name: &str) -> Doc {
+    let metadata = serde_json::json!({"name": name, "namespace": kind.namespaced.then_some(namespace)});
+    let value = serde_json::json!({"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata});
+    Doc { kind, value }
 }
 
 /// Returns the namespace of a manifest's object.

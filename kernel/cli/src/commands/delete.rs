@@ -13,7 +13,6 @@ use sampan_session::{
     ContextSelection, Session, WatchEvent,
     failure::{self, ErrorTracker},
 };
-use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 
 const EXAMPLES: &str = "Examples:
@@ -158,11 +157,7 @@ async fn objects(
             Some(name) => match session.get(&targets::key(target.kind, &namespace, name)).await {
                 Ok(doc) => docs.push(doc),
                 // The right to delete is enough.
-                Err(error) if failure::is_forbidden(&error) => {
-                    let (kind, metadata) = (target.kind, json!({"name": name, "namespace": namespace}));
-                    let value = json!({"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata});
-                    docs.push(Doc { kind, value });
-                }
+                Err(error) if failure::is_forbidden(&error) => docs.push(targets::stub(target.kind, &namespace, name)),
                 Err(error) if args.ignore_not_found && failure::is_not_found(&error) => {}
                 Err(error) if docs.is_empty() && failure::is_unreachable(&error) => return Err(error),
                 Err(error) => errors.fail(&error),

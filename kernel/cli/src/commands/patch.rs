@@ -1,10 +1,10 @@
 //! `patch`: updates fields of an object.
 use super::write_args::WriteArgs;
-use crate::targets::TargetArgs;
+use crate::targets::{self, TargetArgs};
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{self, write_response::Outcome};
-use sampan_manifests::manifest;
+use sampan_manifests::{doc::Doc, manifest};
 use sampan_session::{Session, failure::ErrorTracker};
 use std::path::PathBuf;
 
@@ -58,11 +58,7 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         Kind::Json => rpc::PatchType::Json,
     };
     let mut errors = ErrorTracker::default();
-    for doc in args
-        .which
-        .objects(session, &args.which.scope(false), false, &mut errors)
-        .await?
-    {
+    for doc in args.objects(session, &mut errors).await? {
         let request = rpc::PatchRequest {
             r#type: kind.into(),
             patch: patch.clone().into(),
@@ -93,6 +89,19 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
 }
 
 impl PatchArgs {
+    /// Returns the objects to patch. The rights on a subresource do not include its object, so only the name stands for that.
+    async fn objects(&self, session: &Session, errors: &mut ErrorTracker) -> Result<Vec<Doc>> {
+        let has_only_arguments = self.which.files.filename.is_empty() && self.which.selector.is_none();
+        if self.subresource.is_some() && has_only_arguments && !self.write_flags.on_client() {
+            let all = self.which.targets(session)?.into_iter();
+            let named = all.map(|(target, namespace)| Some(targets::stub(target.kind, &namespace, &target.name?)));
+            if let Some(docs) = named.collect() {
+                return Ok(docs);
+            }
+        }
+        self.which.objects_or_manifests(session, errors).await
+    }
+
     /// Reads the patch and returns it as JSON.
     fn read(&self) -> Result<String> {
         let (name, text) = match (&self.patch, &self.patch_file) {

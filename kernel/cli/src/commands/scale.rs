@@ -1,6 +1,6 @@
 //! `scale`: sets the number of replicas.
 use super::write_args::WriteArgs;
-use crate::targets::{self, Target, TargetArgs};
+use crate::targets::TargetArgs;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use sampan_api::rpc;
@@ -138,22 +138,14 @@ async fn scale(args: &ScaleArgs, mut doc: Doc, session: &Session) -> Result<()> 
 
 /// Returns the objects to scale. As in kubectl, those of files are not read from the server, which needs the right to `get`.
 async fn objects(args: &ScaleArgs, session: &Session, errors: &mut ErrorTracker) -> Result<Vec<Doc>> {
-    let (which, scope) = (&args.which, args.which.scope(false));
-    if which.files.filename.is_empty() || !which.args.is_empty() || !scope.labels.is_empty() {
-        return which.objects(session, &scope, args.all, errors).await;
-    }
-    let mut docs = Vec::new();
-    for manifest in which.files.read()? {
-        let mut doc = manifest.doc()?;
-        // With a name, the metadata is a map.
-        Target::of_manifest(&manifest, &doc)?;
-        let namespace = targets::namespace_of(&manifest, &doc, session)?;
-        if doc.kind.namespaced {
-            doc.value["metadata"]["namespace"] = namespace.into();
+    match args.which.manifests(session)? {
+        Some(docs) => Ok(docs),
+        None => {
+            args.which
+                .objects(session, &args.which.scope(false), args.all, errors)
+                .await
         }
-        docs.push(doc);
     }
-    Ok(docs)
 }
 
 pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {

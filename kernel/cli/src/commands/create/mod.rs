@@ -248,7 +248,7 @@ pub async fn derived(
         ..WriteOptions::default()
     };
     let mut errors = ErrorTracker::default();
-    for doc in which.objects(session, &which.scope(false), false, &mut errors).await? {
+    for doc in which.objects_or_manifests(session, &mut errors).await? {
         if let Some(value) = errors.note(derive(&doc)) {
             errors.note(create(value, doc.namespace(), options, write_flags, done, session).await);
         }
