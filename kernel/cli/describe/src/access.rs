@@ -1,6 +1,9 @@
 //! Descriptions of roles, bindings and ServiceAccounts.
-use super::{configuration::heading, page::Page};
-use sampan_api::rbac::{Action, Rule};
+use super::{Related, configuration::heading, page::Page};
+use sampan_api::{
+    rbac::{Action, Rule},
+    service_account::{NAME_ANNOTATION, SECRET_TYPE},
+};
 use sampan_manifests::doc::{Doc, list, plain};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,17 +17,29 @@ pub fn role(doc: &Doc, page: &mut Page) {
     page.table(1, &RULE_HEADERS, rule_rows(list(&doc.value, "/rules").iter()));
 }
 
-pub fn account(doc: &Doc, page: &mut Page) {
+pub fn account(doc: &Doc, related: &Related, page: &mut Page) {
     heading(doc, page);
-    for (name, pointer) in [
-        ("Image pull secrets", "/imagePullSecrets"),
-        ("Mountable secrets", "/secrets"),
-    ] {
-        page.list(
-            0,
-            name,
-            list(&doc.value, pointer).iter().map(|secret| plain(&secret["name"])),
-        );
+    let are_known = !related.forbidden.contains(&"secrets");
+    let show = |reference: &Value| {
+        let name = plain(&reference["name"]);
+        let is_missing = are_known && related.secrets.iter().all(|secret| secret.name() != name);
+        if is_missing {
+            format!("{name} (not found)")
+        } else {
+            name
+        }
+    };
+    page.list(
+        0,
+        "Image pull secrets",
+        list(&doc.value, "/imagePullSecrets").iter().map(show),
+    );
+    page.list(0, "Mountable secrets", list(&doc.value, "/secrets").iter().map(show));
+    if are_known {
+        let tokens = related.secrets.iter().filter(|secret| {
+            secret.text("/type") == SECRET_TYPE && secret.at("/metadata/annotations")[NAME_ANNOTATION] == doc.name()
+        });
+        page.list(0, "Tokens", tokens.map(|secret| secret.name().to_owned()));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Descriptions of config maps, secrets and namespaces.
 use super::{Related, limits, page::Page};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use sampan_api::service_account::SECRET_TYPE;
 use sampan_manifests::doc::{Doc, entries, plain};
 use sampan_printers::columns::or_else;
 use serde_json::Value;
@@ -26,12 +27,12 @@ pub fn config_map(doc: &Doc, page: &mut Page) {
     }
     page.line(0, "\nBinaryData\n====");
     for (key, value) in entries(&doc.value, "/binaryData") {
-        page.line(0, format_args!("{key}: {} bytes", decoded_length(value)));
+        page.line(0, format_args!("{key}: {} bytes", decoded(value).len()));
     }
     page.line(0, "");
 }
 
-/// Shows the keys and sizes of a secret, never the values.
+/// Shows the keys and sizes of a secret, and no value except the token of a ServiceAccount, which kubectl shows too.
 pub fn secret(doc: &Doc, page: &mut Page) {
     heading(doc, page);
     page.line(
@@ -39,14 +40,18 @@ pub fn secret(doc: &Doc, page: &mut Page) {
         format_args!("\nType:  {}\n\nData\n====", or_else(doc.text("/type"), "Opaque")),
     );
     for (key, value) in entries(&doc.value, "/data") {
-        page.field(0, key, format_args!("{} bytes", decoded_length(value)));
+        if key == "token" && doc.text("/type") == SECRET_TYPE {
+            page.field(0, key, String::from_utf8_lossy(&decoded(value)));
+        } else {
+            page.field(0, key, format_args!("{} bytes", decoded(value).len()));
+        }
     }
 }
 
-fn decoded_length(value: &Value) -> usize {
+fn decoded(value: &Value) -> Vec<u8> {
     STANDARD
         .decode(value.as_str().unwrap_or_default().trim())
-        .map_or(0, |bytes| bytes.len())
+        .unwrap_or_default()
 }
 
 pub fn namespace(doc: &Doc, related: &Related, page: &mut Page) {

@@ -8,6 +8,11 @@ const LEFT_OUT: [&str; 5] = ["name", "namespace", "labels", "annotations", "mana
 
 pub fn describe(doc: &Doc, page: &mut Page) {
     heading(doc, page);
+    fields(doc, page);
+}
+
+/// Adds all fields except those of the heading.
+pub fn fields(doc: &Doc, page: &mut Page) {
     for (name, value) in entries(&doc.value, "") {
         if name == "metadata" {
             page.head(0, "Metadata");

@@ -40,6 +40,10 @@ pub struct Related {
     pub slices: Vec<Doc>,
     /// The ResourceQuotas and LimitRanges of a namespace.
     pub limits: Vec<Doc>,
+    /// The ResourceSlices of a node.
+    pub resource_slices: Vec<Doc>,
+    /// The Secrets of a ServiceAccount's namespace.
+    pub secrets: Vec<Doc>,
     /// The Lease of a node.
     pub lease: Option<Doc>,
     /// The resources that the user may not read.
@@ -57,17 +61,20 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "StatefulSet" => workload::stateful_set(doc, related, &mut page),
         "DaemonSet" => workload::daemon_set(doc, related, &mut page),
         "CronJob" => workload::cron_job(doc, &mut page),
-        "LimitRange" => limits::limit_range(doc, &mut page),
-        "ResourceQuota" => limits::quota(doc, &mut page),
+        "LimitRange" => limits::limit_range(0, doc, &mut page),
+        "ResourceQuota" => limits::quota(0, doc, &mut page),
         "Job" => workload::job(doc, related, &mut page),
         "Node" => node::describe(doc, related, now, &mut page),
         "Service" => network::service(doc, related, &mut page),
         "Ingress" => network::ingress(doc, related, &mut page),
+        "IngressClass" => network::ingress_class(doc, &mut page),
+        "ServiceCIDR" => network::service_cidr(doc, &mut page),
+        "IPAddress" => network::ip_address(doc, &mut page),
         "NetworkPolicy" => network::policy(doc, &mut page),
         "ConfigMap" => configuration::config_map(doc, &mut page),
         "Secret" => configuration::secret(doc, &mut page),
         "Namespace" => configuration::namespace(doc, related, &mut page),
-        "ServiceAccount" => access::account(doc, &mut page),
+        "ServiceAccount" => access::account(doc, related, &mut page),
         "CertificateSigningRequest" => certificate::describe(doc, &mut page),
         "Endpoints" => endpoints::endpoints(doc, &mut page),
         "EndpointSlice" => endpoints::slice(doc, &mut page),
@@ -76,10 +83,11 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "PriorityClass" => scheduling::priority_class(doc, &mut page),
         "HorizontalPodAutoscaler" => autoscaling::describe(doc, &mut page),
         "PodDisruptionBudget" => scheduling::disruption_budget(doc, &mut page),
-        "PersistentVolume" => storage::volume(doc, &mut page),
-        "PersistentVolumeClaim" => storage::claim(doc, related, &mut page),
+        "PersistentVolume" => storage::volume(doc, now, &mut page),
+        "PersistentVolumeClaim" => storage::claim(doc, related, now, &mut page),
         "StorageClass" => storage::class(doc, &mut page),
         "VolumeAttributesClass" => storage::attributes_class(doc, &mut page),
+        "CSINode" => storage::csi_node(doc, &mut page),
         "Plugin" => plugin::describe(doc, related, &mut page),
         _ => generic::describe(doc, &mut page),
     }

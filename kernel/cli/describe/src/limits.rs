@@ -17,17 +17,17 @@ pub fn of_namespace(related: &Related, page: &mut Page) {
         page.line(0, format_args!("\n{}", if found.is_empty() { none } else { title }));
         for doc in found {
             match resource {
-                "resourcequotas" => quota(doc, page),
-                _ => limit_range(doc, page),
+                "resourcequotas" => quota(1, doc, page),
+                _ => limit_range(1, doc, page),
             }
         }
     }
 }
 
-pub fn limit_range(doc: &Doc, page: &mut Page) {
+pub fn limit_range(level: usize, doc: &Doc, page: &mut Page) {
     const FIELDS: [&str; 5] = ["min", "max", "defaultRequest", "default", "maxLimitRequestRatio"];
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
+    page.field(level, "Name", doc.name());
+    page.field(level, "Namespace", doc.namespace());
     let mut rows = Vec::new();
     for item in list(&doc.value, "/spec/limits") {
         let amounts = FIELDS.iter().flat_map(|field| entries(&item[*field], ""));
@@ -46,23 +46,33 @@ pub fn limit_range(doc: &Doc, page: &mut Page) {
         "Default Limit",
         "Max Limit/Request Ratio",
     ];
-    page.table(0, &headers, rows);
+    page.table(level, &headers, rows);
 }
 
-pub fn quota(doc: &Doc, page: &mut Page) {
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
-    page.field_if(0, "Scopes", &texts(&doc.value, "/spec/scopes"));
+pub fn quota(level: usize, doc: &Doc, page: &mut Page) {
+    page.field(level, "Name", doc.name());
+    page.field(level, "Namespace", doc.namespace());
+    page.field_if(level, "Scopes", &texts(&doc.value, "/spec/scopes"));
+    for scope in list(&doc.value, "/spec/scopes") {
+        let pods = match scope.as_str() {
+            Some("Terminating") => "with activeDeadlineSeconds",
+            Some("NotTerminating") => "without activeDeadlineSeconds",
+            Some("BestEffort") => "of the QoS class BestEffort",
+            Some("NotBestEffort") => "of the QoS classes Burstable and Guaranteed",
+            _ => continue,
+        };
+        page.line(level, format_args!(" * Counts the pods {pods}."));
+    }
     for scope in list(&doc.value, "/spec/scopeSelector/matchExpressions") {
         let (name, operator) = (text(scope, "/scopeName"), text(scope, "/operator"));
         page.field(
-            0,
+            level,
             "Scope",
             format_args!("{name} {operator} {}", texts(scope, "/values")),
         );
     }
     let used = doc.at("/status/used");
-    let rows =
-        entries(&doc.value, "/status/hard").map(|(name, hard)| vec![name.clone(), plain(&used[name]), plain(hard)]);
-    page.table(0, &["Resource", "Used", "Hard"], rows);
+    let rows = entries(&doc.value, "/status/hard")
+        .map(|(name, hard)| vec![name.clone(), or_else(&plain(&used[name]), "0"), plain(hard)]);
+    page.table(level, &["Resource", "Used", "Hard"], rows);
 }

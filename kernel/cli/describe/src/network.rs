@@ -1,10 +1,7 @@
-//! Descriptions of Services and Ingresses with their endpoints, and of network policies.
+//! Descriptions of Services and Ingresses with their endpoints, of their classes and addresses, and of network policies.
 use super::{Related, configuration::heading, page::Page};
 use sampan_manifests::doc::{Doc, at, list, number, plain, text, texts};
-use sampan_printers::{
-    age,
-    columns::{first, or_else, or_none, selector},
-};
+use sampan_printers::columns::{first, or_else, or_none, selector};
 use serde_json::Value;
 
 pub fn service(doc: &Doc, related: &Related, page: &mut Page) {
@@ -104,25 +101,20 @@ pub fn ingress(doc: &Doc, related: &Related, page: &mut Page) {
     heading(doc, page);
     page.field(0, "Address", balanced(doc));
     page.field(0, "Ingress Class", or_none(doc.text("/spec/ingressClassName")));
-    let default = doc.at("/spec/defaultBackend");
-    page.field(
-        0,
-        "Default backend",
-        if default.is_null() {
-            "<default>".to_owned()
-        } else {
-            backend(default, related)
-        },
-    );
+    let default = match doc.at("/spec/defaultBackend") {
+        Value::Null => "<default>".to_owned(),
+        default => backend(default, related),
+    };
+    page.field(0, "Default backend", &default);
     let shown = list(&doc.value, "/spec/tls");
     if !shown.is_empty() {
         page.head(0, "TLS");
         for one in shown {
             let hosts = or_else(&texts(one, "/hosts"), "*");
-            page.line(
-                1,
-                format_args!("{} terminates {hosts}", or_else(text(one, "/secretName"), "SNI routes")),
-            );
+            match text(one, "/secretName") {
+                "" => page.line(1, format_args!("SNI routes {hosts}")),
+                secret => page.line(1, format_args!("{secret} terminates {hosts}")),
+            }
         }
     }
     page.head(0, "Rules");
@@ -134,11 +126,45 @@ pub fn ingress(doc: &Doc, related: &Related, page: &mut Page) {
         });
         std::iter::once(host).chain(paths).collect::<Vec<_>>()
     });
+    let mut rows = Vec::from_iter(rows);
+    if list(&doc.value, "/spec/rules")
+        .iter()
+        .all(|rule| rule["http"].is_null())
+    {
+        rows.push(vec!["*".to_owned(), "*".to_owned(), default]);
+    }
     page.table(1, &["Host", "Path", "Backends"], rows);
+}
+
+pub fn ingress_class(doc: &Doc, page: &mut Page) {
+    heading(doc, page);
+    page.field(0, "Controller", doc.text("/spec/controller"));
+    page.reference(0, "Parameters", doc.at("/spec/parameters"));
+}
+
+pub fn service_cidr(doc: &Doc, page: &mut Page) {
+    heading(doc, page);
+    page.field(0, "CIDRs", texts(&doc.value, "/spec/cidrs"));
+    page.conditions(
+        &doc.value,
+        &["Type", "Status", "LastTransitionTime", "Reason", "Message"],
+    );
+}
+
+pub fn ip_address(doc: &Doc, page: &mut Page) {
+    heading(doc, page);
+    page.head(0, "Parent Reference");
+    for name in ["Group", "Resource", "Namespace", "Name"] {
+        page.field(1, name, plain(&doc.at("/spec/parentRef")[name.to_lowercase()]));
+    }
 }
 
 /// Formats a backend with its endpoints: `web:http (10.42.0.5:8080,10.42.1.6:8080)`, or with the error.
 fn backend(backend: &Value, related: &Related) -> String {
+    if let Some(resource) = backend.get("resource") {
+        let [group, kind, name] = ["/apiGroup", "/kind", "/name"].map(|field| or_none(text(resource, field)));
+        return format!("APIGroup: {group}, Kind: {kind}, Name: {name}");
+    }
     let name = text(backend, "/service/name");
     let wanted = at(backend, "/service/port");
     let port = or_else(text(wanted, "/name"), &plain(at(wanted, "/number")));
@@ -163,7 +189,8 @@ fn backend(backend: &Value, related: &Related) -> String {
 pub fn policy(doc: &Doc, page: &mut Page) {
     page.field(0, "Name", doc.name());
     page.field(0, "Namespace", doc.namespace());
-    page.field(0, "Created on", age::long(doc.text("/metadata/creationTimestamp")));
+    let created = doc.text("/metadata/creationTimestamp");
+    page.field(0, "Created on", created.replace('T', " ").replace('Z', " +0000 UTC"));
     page.map(0, "Labels", doc.at("/metadata/labels"));
     page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
     page.head(0, "Spec");
@@ -212,12 +239,12 @@ fn rule(rule: &Value, peers: &str, side: &str, page: &mut Page) {
     }
     for port in ports {
         let protocol = or_else(text(port, "/protocol"), "TCP");
-        let last = match number(port, "/endPort") {
-            0 => String::new(),
-            last => format!("-{last}"),
+        let (name, last) = match number(port, "/endPort") {
+            0 => ("To Port", String::new()),
+            last => ("To Port Range", format!("-{last}")),
         };
         let port = or_else(&plain(at(port, "/port")), "<any>");
-        page.field(2, "To Port", format_args!("{port}{last}/{protocol}"));
+        page.field(2, name, format_args!("{port}{last}/{protocol}"));
     }
     let all = list(rule, &format!("/{}", peers.to_lowercase()));
     if all.is_empty() {

@@ -8,18 +8,19 @@ use sampan_kinds::node::roles;
 use sampan_manifests::doc::{Doc, entries, list, plain, text, texts};
 use sampan_printers::{Moment, age};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
     let node = &doc.value;
     page.field(0, "Name", doc.name());
     page.field(0, "Roles", roles(node));
     page.metadata(doc);
-    let taints = list(node, "/spec/taints")
-        .iter()
-        .map(|taint| match text(taint, "/value") {
-            "" => format!("{}:{}", text(taint, "/key"), text(taint, "/effect")),
-            value => format!("{}={value}:{}", text(taint, "/key"), text(taint, "/effect")),
-        });
+    let mut taints = Vec::from_iter(list(node, "/spec/taints"));
+    taints.sort_by_key(|&taint| (text(taint, "/effect"), text(taint, "/key")));
+    let taints = taints.into_iter().map(|taint| match text(taint, "/value") {
+        "" => format!("{}:{}", text(taint, "/key"), text(taint, "/effect")),
+        value => format!("{}={value}:{}", text(taint, "/key"), text(taint, "/effect")),
+    });
     page.list(0, "Taints", taints);
     page.field(0, "Unschedulable", doc.at("/spec/unschedulable") == &Value::Bool(true));
     if let Some(lease) = &related.lease {
@@ -52,6 +53,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
         page.head(0, name);
         entries(node, pointer).for_each(|(resource, amount)| page.field(1, resource, plain(amount)));
     }
+    device_pools(&related.resource_slices, page);
     system(node, page);
     page.field_if(0, "PodCIDR", doc.text("/spec/podCIDR"));
     page.field_if(0, "PodCIDRs", &texts(node, "/spec/podCIDRs"));
@@ -67,6 +69,29 @@ fn finished(pod: &Doc) -> bool {
     is_finished(pod.text("/status/phase"))
 }
 
+/// Adds the numbers of ResourceSlices and devices in each pool.
+fn device_pools(slices: &[Doc], page: &mut Page) {
+    if slices.is_empty() {
+        return;
+    }
+    let mut pools = BTreeMap::<_, Vec<usize>>::new();
+    for slice in slices {
+        let pool = pools.entry((slice.text("/spec/driver"), slice.text("/spec/pool/name")));
+        pool.or_default().push(list(&slice.value, "/spec/devices").len());
+    }
+    let rows = pools.into_iter().map(|((driver, pool), sizes)| {
+        let devices: usize = sizes.iter().sum();
+        vec![
+            driver.to_owned(),
+            pool.to_owned(),
+            sizes.len().to_string(),
+            devices.to_string(),
+        ]
+    });
+    page.head(0, "Node-Local ResourceSlices");
+    page.table(1, &["Driver", "Pool", "Slices", "Devices"], rows);
+}
+
 fn system(node: &Value, page: &mut Page) {
     page.head(0, "System Info");
     for (name, field) in [
@@ -79,6 +104,7 @@ fn system(node: &Value, page: &mut Page) {
         ("Architecture", "architecture"),
         ("Container Runtime Version", "containerRuntimeVersion"),
         ("Kubelet Version", "kubeletVersion"),
+        ("Kube-Proxy Version", "kubeProxyVersion"),
     ] {
         page.field_if(1, name, text(node, &format!("/status/nodeInfo/{field}")));
     }
@@ -136,6 +162,7 @@ fn pods(pods: &[&Doc], node: &Value, now: Moment, page: &mut Page) {
         rows,
     );
     page.head(0, "Allocated resources");
+    page.line(1, "(The sum of the limits may exceed what the node has.)");
     let (requests, limits) = sum;
     let disk = |bytes: u64| format!("{} ({}%)", format_bytes(bytes), share(bytes, all.ephemeral_storage));
     let mut rows = vec![

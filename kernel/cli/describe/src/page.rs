@@ -1,5 +1,5 @@
 //! Builder for descriptions: indented lines of fields, aligned at the end.
-use sampan_manifests::doc::{Doc, LAST_APPLIED, entries, list, plain};
+use sampan_manifests::doc::{Doc, LAST_APPLIED, entries, list, plain, text};
 use sampan_output::tabwriter;
 use sampan_printers::{age, columns::or_none};
 use serde_json::Value;
@@ -87,6 +87,17 @@ impl Page {
     pub fn created(&mut self, doc: &Doc) {
         let created = age::long(doc.text("/metadata/creationTimestamp"));
         self.field(0, "CreationTimestamp", created);
+    }
+
+    /// Adds a reference to an object by its group, kind and name, if there is one.
+    pub fn reference(&mut self, level: usize, name: &str, reference: &Value) {
+        if reference.is_object() {
+            self.head(level, name);
+            self.field_if(level + 1, "APIGroup", text(reference, "/apiGroup"));
+            self.field(level + 1, "Kind", text(reference, "/kind"));
+            self.field(level + 1, "Name", text(reference, "/name"));
+            self.field_if(level + 1, "Namespace", text(reference, "/namespace"));
+        }
     }
 
     /// Adds a list, with one value per line.

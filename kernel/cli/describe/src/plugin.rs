@@ -1,5 +1,5 @@
 //! Description of a plugin: spec, status, and statistics of its calls.
-use super::{Related, page::Page};
+use super::{Related, generic, page::Page};
 use sampan_api::{
     plugin::{ROLLED_BACK, World},
     rpc::PluginFigures,
@@ -47,8 +47,10 @@ pub fn describe(doc: &Doc, related: &Related, page: &mut Page) {
         let (kind, message) = (text(condition, "/type"), text(condition, "/message"));
         page.field_if(0, kind, message);
     }
-    if let Some(figures) = &related.figures {
-        self::figures(figures, page);
+    // `plugin describe` brings figures. `describe plugin` shows every field instead, as kubectl does.
+    match &related.figures {
+        Some(figures) => self::figures(figures, page),
+        None => generic::fields(doc, page),
     }
 }
 

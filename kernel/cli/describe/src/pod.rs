@@ -4,7 +4,7 @@ use super::{
     template::{containers, resources, seccomp, spread, tolerations},
     volumes::volumes,
 };
-use sampan_api::pod_model::qos::QosClass;
+use sampan_api::pod_model::{is_finished, qos::QosClass};
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_printers::{Moment, age, columns::or_else};
 use serde_json::Value;
@@ -69,7 +69,7 @@ pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {
 
 fn status(doc: &Doc, now: Moment, page: &mut Page) {
     let going = doc.text("/metadata/deletionTimestamp");
-    if going.is_empty() {
+    if going.is_empty() || is_finished(doc.text("/status/phase")) {
         page.field(0, "Status", doc.text("/status/phase"));
     } else {
         page.field(0, "Status", format_args!("Terminating (lasts {})", now.since(going)));

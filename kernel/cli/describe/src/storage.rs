@@ -1,55 +1,43 @@
-//! Descriptions of PersistentVolumes, claims and StorageClasses.
+//! Descriptions of PersistentVolumes, claims, their classes, and CSINodes.
 use super::{Related, page::Page, volumes};
 use sampan_api::storage::PodClaim;
-use sampan_kinds::{
-    persistent_volume::claim_of,
-    storage_class::is_default,
-    volume::{access_modes, phase},
-};
+use sampan_kinds::{persistent_volume::claim_of, storage_class::is_default, volume::access_modes};
 use sampan_manifests::doc::{Doc, at, list, plain, text, texts};
+use sampan_printers::{Moment, columns::joined};
 use serde_json::Value;
 
-pub fn volume(doc: &Doc, page: &mut Page) {
+pub fn volume(doc: &Doc, now: Moment, page: &mut Page) {
     page.field(0, "Name", doc.name());
     metadata(doc, page);
     page.field(0, "StorageClass", doc.text("/spec/storageClassName"));
-    page.field(0, "Status", phase(&doc.value));
+    page.field(0, "Status", status(doc, now));
     page.field(0, "Claim", claim_of(&doc.value));
     page.field(0, "Reclaim Policy", doc.text("/spec/persistentVolumeReclaimPolicy"));
     page.field(0, "Access Modes", access_modes(doc.at("/spec")));
     page.field(0, "VolumeMode", doc.text("/spec/volumeMode"));
     page.field(0, "Capacity", doc.text("/spec/capacity/storage"));
-    let terms = list(&doc.value, "/spec/nodeAffinity/required/nodeSelectorTerms");
-    page.list(0, "Node Affinity", terms.iter().map(term));
+    let required = list(&doc.value, "/spec/nodeAffinity/required/nodeSelectorTerms");
+    page.head_of(0, "Node Affinity", required);
+    if !required.is_empty() {
+        terms(1, "Required Terms", required, page);
+    }
     page.field(0, "Message", doc.text("/status/message"));
     page.field_if(0, "Error", doc.text("/status/data/error"));
     page.head(0, "Source");
-    for field in ["hostPath", "local", "csi"] {
-        if let Some(source) = doc.at("/spec").get(field) {
-            volumes::source(2, field, source, page);
-        }
-    }
+    volumes::persistent_source(2, doc.at("/spec"), page);
 }
 
-pub fn claim(doc: &Doc, related: &Related, page: &mut Page) {
+pub fn claim(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
     page.field(0, "Name", doc.name());
     page.field(0, "Namespace", doc.namespace());
     page.field(0, "StorageClass", doc.text("/spec/storageClassName"));
-    page.field(0, "Status", phase(&doc.value));
+    page.field(0, "Status", status(doc, now));
     page.field(0, "Volume", doc.text("/spec/volumeName"));
     metadata(doc, page);
     page.field(0, "Capacity", doc.text("/status/capacity/storage"));
     page.field(0, "Access Modes", access_modes(doc.at("/status")));
     page.field(0, "VolumeMode", doc.text("/spec/volumeMode"));
-    if let Some(source) = ["dataSource", "dataSourceRef"]
-        .iter()
-        .find_map(|field| doc.at("/spec").get(field))
-    {
-        page.head(0, "DataSource");
-        page.field_if(1, "APIGroup", text(source, "/apiGroup"));
-        page.field(1, "Kind", text(source, "/kind"));
-        page.field(1, "Name", text(source, "/name"));
-    }
+    data_source(0, doc.at("/spec"), page);
     let uses = |pod: &&Doc| {
         let claims = PodClaim::among(pod.at("/spec/volumes"), pod.namespace(), pod.name());
         claims.iter().any(|claim| claim.key == doc.key())
@@ -77,23 +65,38 @@ pub fn class(doc: &Doc, page: &mut Page) {
     page.field(0, "IsDefaultClass", if is_default(&doc.value) { "Yes" } else { "No" });
     page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
     page.field(0, "Provisioner", doc.text("/provisioner"));
-    page.map(0, "Parameters", doc.at("/parameters"));
+    page.field(0, "Parameters", joined(doc.at("/parameters")));
     page.field(0, "AllowVolumeExpansion", doc.value["allowVolumeExpansion"] == true);
-    page.list(0, "MountOptions", list(&doc.value, "/mountOptions").iter().map(plain));
+    let options = list(&doc.value, "/mountOptions");
+    page.head_of(0, "MountOptions", options);
+    options.iter().for_each(|option| page.line(1, plain(option)));
     page.field(0, "ReclaimPolicy", doc.text("/reclaimPolicy"));
     page.field(0, "VolumeBindingMode", doc.text("/volumeBindingMode"));
-    page.list(
-        0,
-        "AllowedTopologies",
-        list(&doc.value, "/allowedTopologies").iter().map(term),
-    );
+    terms(0, "AllowedTopologies", list(&doc.value, "/allowedTopologies"), page);
 }
 
 pub fn attributes_class(doc: &Doc, page: &mut Page) {
     page.field(0, "Name", doc.name());
     page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
     page.field(0, "DriverName", doc.text("/driverName"));
-    page.map(0, "Parameters", doc.at("/parameters"));
+    page.field(0, "Parameters", joined(doc.at("/parameters")));
+}
+
+pub fn csi_node(doc: &Doc, page: &mut Page) {
+    page.field(0, "Name", doc.name());
+    page.metadata(doc);
+    page.head(0, "Spec");
+    let drivers = list(&doc.value, "/spec/drivers");
+    page.head_of(1, "Drivers", drivers);
+    for driver in drivers {
+        page.head(2, text(driver, "/name"));
+        page.field(3, "Node ID", text(driver, "/nodeID"));
+        if let Some(count) = at(driver, "/allocatable/count").as_i64() {
+            page.head(3, "Allocatables");
+            page.field(4, "Count", count);
+        }
+        page.field(3, "Topology Keys", format_args!("[{}]", texts(driver, "/topologyKeys")));
+    }
 }
 
 /// Adds the template of a claim, of an ephemeral volume or a StatefulSet.
@@ -106,6 +109,19 @@ pub fn claim_template(level: usize, template: &Value, page: &mut Page) {
     page.field(level, "Capacity", text(spec, "/resources/requests/storage"));
     page.field(level, "Access Modes", format_args!("[{}]", texts(spec, "/accessModes")));
     page.field_if(level, "VolumeMode", text(spec, "/volumeMode"));
+    data_source(level, spec, page);
+}
+
+fn data_source(level: usize, spec: &Value, page: &mut Page) {
+    let source = spec.get("dataSource").unwrap_or(&spec["dataSourceRef"]);
+    page.reference(level, "DataSource", source);
+}
+
+fn status(doc: &Doc, now: Moment) -> String {
+    match doc.text("/metadata/deletionTimestamp") {
+        "" => doc.text("/status/phase").to_owned(),
+        deleted => format!("Terminating (lasts {})", now.since(deleted)),
+    }
 }
 
 fn metadata(doc: &Doc, page: &mut Page) {
@@ -118,12 +134,19 @@ fn metadata(doc: &Doc, page: &mut Page) {
     );
 }
 
-/// Formats a term that selects nodes: `zone in [a,b]`.
-fn term(term: &Value) -> String {
-    let rules = ["/matchExpressions", "/matchFields", "/matchLabelExpressions"].map(|field| list(term, field));
+/// Adds terms that select nodes, with one rule per line: `zone in [a,b]`.
+fn terms(level: usize, name: &str, terms: &[Value], page: &mut Page) {
     let rule = |rule: &Value| {
         let operator = rule["operator"].as_str().unwrap_or("In").to_lowercase();
         format!("{} {operator} [{}]", text(rule, "/key"), texts(rule, "/values"))
     };
-    rules.into_iter().flatten().map(rule).collect::<Vec<_>>().join(", ")
+    page.head_of(level, name, terms);
+    for (index, term) in terms.iter().enumerate() {
+        let rules = ["/matchExpressions", "/matchFields", "/matchLabelExpressions"].map(|field| list(term, field));
+        page.list(
+            level + 1,
+            &format!("Term {index}"),
+            rules.into_iter().flatten().map(rule),
+        );
+    }
 }

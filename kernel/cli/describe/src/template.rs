@@ -316,6 +316,14 @@ fn mounts(level: usize, spec: &Value, page: &mut Page) {
             ),
         );
     }
+    let devices = list(spec, "/volumeDevices");
+    if !devices.is_empty() {
+        page.head(level, "Devices");
+    }
+    for device in devices {
+        let (path, volume) = (text(device, "/devicePath"), text(device, "/name"));
+        page.line(level + 1, format_args!("{path} from {volume}"));
+    }
 }
 
 /// Adds tolerations, one per line: `disk=ssd:NoSchedule for 300s`.

@@ -274,7 +274,7 @@ fn a_policy_says_what_it_lets_through() {
             "PodSelector: app=web",
             "Allowing ingress traffic:",
             "To Port: 80/TCP",
-            "To Port: 5000-5010/UDP",
+            "To Port Range: 5000-5010/UDP",
             "From:",
             "IPBlock:",
             "CIDR: 10.0.0.0/8",

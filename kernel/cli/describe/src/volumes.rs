@@ -25,7 +25,7 @@ const PATH: Line = ("Path", "path", "");
 
 /// The types of sources by their fields.
 #[rustfmt::skip]
-const SOURCES: [(&str, &str, &[Line]); 11] = [
+const SOURCES: [(&str, &str, &[Line]); 12] = [
     ("emptyDir", "EmptyDir (a temporary directory that shares a pod's lifetime)",
         &[("Medium", "medium", ""), ("SizeLimit", "sizeLimit", "<unset>")]),
     ("persistentVolumeClaim", "PersistentVolumeClaim (a claim in the same namespace)",
@@ -35,6 +35,7 @@ const SOURCES: [(&str, &str, &[Line]); 11] = [
         &[("Reference", "reference", ""), ("PullPolicy", "pullPolicy", "")]),
     ("hostPath", "HostPath (bare host directory volume)", &[PATH, ("HostPathType", "type", "")]),
     ("local", "LocalVolume (a directory of a node)", &[PATH]),
+    ("nfs", "NFS (a directory of an NFS server)", &[("Server", "server", ""), PATH, READ_ONLY]),
     ("csi", "CSI (a volume of a driver)",
         &[("Driver", "driver", ""), ("FSType", "fsType", ""), ("VolumeHandle", "volumeHandle", ""), READ_ONLY]),
     ("configMap", "ConfigMap (a volume populated by a ConfigMap)", &[("Name", "name", ""), OPTIONAL]),
@@ -43,8 +44,17 @@ const SOURCES: [(&str, &str, &[Line]); 11] = [
     ("projected", "Projected (a volume that contains injected data from multiple sources)", &[]),
 ];
 
+/// Adds the source in the spec of a PersistentVolume.
+pub fn persistent_source(level: usize, spec: &Value, page: &mut Page) {
+    for (field, ..) in SOURCES {
+        if let Some(value) = spec.get(field) {
+            source(level, field, value, page);
+        }
+    }
+}
+
 /// Adds the source in a field of a volume.
-pub fn source(level: usize, field: &str, source: &Value, page: &mut Page) {
+fn source(level: usize, field: &str, source: &Value, page: &mut Page) {
     let Some((_, title, lines)) = SOURCES.iter().find(|(known, ..)| *known == field) else {
         return page.field(level, "Type", field);
     };

@@ -3,7 +3,7 @@ use super::{Related, page::Page, pod::controlled_by, storage, template};
 use sampan_manifests::doc::{Doc, at, list, number, plain, text};
 use sampan_printers::{
     age,
-    columns::{joined, or_else, or_none, selector},
+    columns::{joined, or_none, selector},
 };
 use serde_json::Value;
 
@@ -172,8 +172,8 @@ fn update_strategy(doc: &Doc, page: &mut Page) {
     page.field(0, "Update Strategy", doc.text("/spec/updateStrategy/type"));
     for (name, field) in [
         ("Partition", "partition"),
-        ("Max Unavailable", "maxUnavailable"),
-        ("Max Surge", "maxSurge"),
+        ("MaxUnavailable", "maxUnavailable"),
+        ("MaxSurge", "maxSurge"),
     ] {
         page.field_if(1, name, &plain(&doc.at("/spec/updateStrategy/rollingUpdate")[field]));
     }
@@ -189,18 +189,15 @@ pub fn stateful_set(doc: &Doc, related: &Related, page: &mut Page) {
     page.field_if(0, "Service Name", doc.text("/spec/serviceName"));
     page.field_if(0, "Pod Management Policy", doc.text("/spec/podManagementPolicy"));
     update_strategy(doc, page);
+    if let Some(policy) = doc.at("/spec").get("persistentVolumeClaimRetentionPolicy") {
+        page.head(0, "Persistent Volume Claim Retention Policy");
+        page.field(1, "WhenDeleted", text(policy, "/whenDeleted"));
+        page.field(1, "WhenScaled", text(policy, "/whenScaled"));
+    }
     page.field(0, "Pods Status", pods_status(&related.pods));
     template::describe(doc.at("/spec/template"), page);
     let claims = list(&doc.value, "/spec/volumeClaimTemplates");
-    if claims.is_empty() {
-        return page.field(0, "Volume Claims", "<none>");
-    }
-    page.map(
-        0,
-        "Claim Retention",
-        doc.at("/spec/persistentVolumeClaimRetentionPolicy"),
-    );
-    page.head(0, "Volume Claims");
+    page.head_of(0, "Volume Claims", claims);
     for claim in claims {
         page.field(1, "Name", text(claim, "/metadata/name"));
         storage::claim_template(1, claim, page);
@@ -247,7 +244,11 @@ pub fn cron_job(doc: &Doc, page: &mut Page) {
             "/spec/jobTemplate/spec/activeDeadlineSeconds",
         ),
     ] {
-        page.field(0, name, or_else(&plain(doc.at(pointer)), "<unset>"));
+        match plain(doc.at(pointer)).as_str() {
+            "" => page.field(0, name, "<unset>"),
+            seconds if pointer.ends_with("Seconds") => page.field(0, name, format_args!("{seconds}s")),
+            value => page.field(0, name, value),
+        }
     }
     page.field(0, "Selector", selector(doc.at("/spec/jobTemplate/spec/selector")));
     template::describe(doc.at("/spec/jobTemplate/spec/template"), page);

@@ -9,6 +9,7 @@ use sampan_api::{Key, rpc};
 use sampan_describe::Related;
 use sampan_kinds::namespace::LEASE_NAMESPACE;
 use sampan_manifests::doc::{Doc, list, text};
+use sampan_output::terminal;
 use sampan_session::{
     Session,
     failure::{self, ErrorTracker},
@@ -40,7 +41,9 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
     scope.check()?;
     let mut errors = ErrorTracker::default();
     let mut docs = Vec::new();
-    for (target, namespace) in args.which.targets(session)? {
+    let targets = args.which.targets(session)?;
+    let is_in_namespace = !args.all_namespaces && targets.iter().any(|(target, _)| target.kind.namespaced);
+    for (target, namespace) in targets {
         match &target.name {
             Some(name) => match session.get(&targets::key(target.kind, &namespace, name)).await {
                 Ok(doc) => docs.push(doc),
@@ -62,6 +65,9 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
             },
             None => docs.extend(session.list(&scope.selection(target.kind, session)).await?.objects),
         }
+    }
+    if docs.is_empty() && !errors.failed() {
+        terminal::note_no_resources(is_in_namespace.then_some(session.namespace.as_str()));
     }
     for (index, doc) in docs.iter().enumerate() {
         if index > 0 {
@@ -158,13 +164,14 @@ pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Relat
                 .await?;
         }
         "Node" => {
-            related.pods = reader
-                .list("pods", all().with_fields(format!("spec.nodeName={}", doc.name())))
-                .await?;
+            let on_node = || all().with_fields(format!("spec.nodeName={}", doc.name()));
+            related.pods = reader.list("pods", on_node()).await?;
+            related.resource_slices = reader.list("resourceslices.resource.k8s.io", on_node()).await?;
             related.lease = reader
                 .get("leases.coordination.k8s.io", LEASE_NAMESPACE, doc.name())
                 .await?;
         }
+        "ServiceAccount" => related.secrets = reader.list("secrets", all()).await?,
         "Namespace" => {
             for resource in ["resourcequotas", "limitranges"] {
                 related
@@ -177,8 +184,8 @@ pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Relat
     if events {
         let about = super::events::selection(doc.kind, doc.namespace(), doc.name());
         let mut found = reader.list("events", about).await?;
-        // Excludes events of earlier objects with the same name.
-        found.retain(|event| ["", doc.uid()].contains(&event.text("/involvedObject/uid")));
+        // Excludes events of earlier objects with the same name. Programs on a node give its name as its UID.
+        found.retain(|event| ["", doc.uid(), doc.name()].contains(&event.text("/involvedObject/uid")));
         related.events = (!reader.forbidden.contains(&"events")).then_some(found);
     }
     reader.forbidden.dedup();

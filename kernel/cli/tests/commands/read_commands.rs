@@ -106,6 +106,8 @@ fn describe_and_events_show_events() {
         out.contains("deployment/nginx-deployment") || out.contains("pod/nginx-deployment-")
     });
     stage.until("describe pods -l app=nginx", |out| out.contains("FailedScheduling"));
+    let observed = "get pods -l app=nginx -o jsonpath={.items[0].status.conditions[0].observedGeneration}";
+    stage.until(observed, |generation| generation == "1");
     assert!(stage.ok("events --types=Warning").contains("FailedScheduling"));
     let refused = stage.refused("describe deploy nothing");
     assert_eq!(
