@@ -16,6 +16,9 @@ use wasip2::{
 /// The most bytes of a response.
 const MAX_RESPONSE: usize = 8 << 20;
 
+/// The most bytes of one write. The host keeps a copy of each until it is sent.
+const MAX_WRITE: usize = 64 << 10;
+
 pub struct Wasi {
     pub user_agent: &'static str,
 }
@@ -101,7 +104,7 @@ fn write(body: &OutgoingBody, mut bytes: &[u8], timer: &mut Timer<'_>) -> Result
         let Ok(room) = stream.check_write() else {
             return Ok(false);
         };
-        let (now, later) = bytes.split_at(room.min(bytes.len() as u64) as usize);
+        let (now, later) = bytes.split_at(room.min(bytes.len().min(MAX_WRITE) as u64) as usize);
         if !now.is_empty() && stream.write(now).is_err() {
             return Ok(false);
         }

@@ -97,7 +97,8 @@ impl Batch {
     pub fn new(protocol: Protocol) -> Batch {
         Batch {
             protocol,
-            bytes: Vec::new(),
+            // The last line exceeds the limit. A vector that grows leaves its old blocks in the memory, which never shrinks.
+            bytes: Vec::with_capacity(2 * MAX_BYTES),
             items: Vec::new(),
         }
     }
@@ -129,14 +130,21 @@ impl Batch {
         });
     }
 
-    /// Writes the body of a request with some of the items.
-    pub fn body(&self, items: &[Item], out: &mut Vec<u8>) {
+    /// Returns the body of a request with some of the items. It is in `out` unless the batch has it in one piece.
+    pub fn body<'a>(&'a self, items: &[Item], out: &'a mut Vec<u8>) -> &'a [u8] {
+        if self.protocol == Protocol::Elasticsearch
+            && let Some((first, last)) = items.first().zip(items.last())
+            && items.windows(2).all(|pair| pair[0].line.end == pair[1].line.start)
+        {
+            return &self.bytes[first.line.start..last.line.end];
+        }
         let (open, comma, end_of_group, close) = match self.protocol {
             Protocol::Elasticsearch => ("", "", "", ""),
             Protocol::Loki => (r#"{"streams":["#, ",", "]}", "]}"),
             Protocol::Otlp => (r#"{"resourceLogs":["#, ",", "]}]}", "]}"),
         };
         out.clear();
+        out.reserve(self.bytes.capacity());
         out.extend_from_slice(open.as_bytes());
         for (number, group) in items.chunk_by(|one, next| one.head == next.head).enumerate() {
             if number > 0 {
@@ -153,6 +161,7 @@ impl Batch {
             out.extend_from_slice(end_of_group.as_bytes());
         }
         out.extend_from_slice(close.as_bytes());
+        out
     }
 }
 

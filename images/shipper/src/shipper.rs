@@ -210,9 +210,9 @@ impl<H: Host> Shipper<H> {
         while !self.batch.items.is_empty() {
             let lines = self.batch.items.len().min(self.max_lines);
             let items = &self.batch.items[..lines];
-            self.batch.body(items, &mut self.body);
+            let body = self.batch.body(items, &mut self.body);
             let input = &mut self.input;
-            let response = self.host.send(&self.receiver.request(&self.body), &mut || input.scan());
+            let response = self.host.send(&self.receiver.request(body), &mut || input.scan());
             let mut retry_after = None;
             let outcome = match response {
                 Ok(response) if response.status == 413 && lines > 1 => {
