@@ -14,6 +14,8 @@ pub mod ingress_annotations;
 pub mod json;
 pub mod key;
 pub mod kinds;
+#[cfg(feature = "rpc")]
+pub mod local_watch;
 pub mod log_filter;
 pub mod meta;
 pub mod object;

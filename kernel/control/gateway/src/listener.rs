@@ -90,15 +90,16 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
         (api.peer, api.request) = (peer, Some(rest.clone()));
         let config = config.clone();
-        async move {
+        // Boxed, so that the task of a watch does not keep room for the state of its request.
+        Box::pin(async move {
             let mut measurement = Measurement::start(request.method(), request.uri().path());
-            // Boxed, so that an idle connection does not hold the memory of the largest handler.
+            // Boxed, so that the futures around it do not each have room for the largest handler.
             let routed = Box::pin(router::route(api, &*config.is_ready, request, &mut measurement));
             let answer = deadline::within(&uri, routed).await;
             let answer = answer.unwrap_or_else(|failure| failure.response());
             let answer = response::after_flow_control(encoding.apply(answer).await, &rest);
             Ok::<_, Infallible>(measurement.finish(answer, &rest))
-        }
+        })
     });
     let stream = TokioIo::new(stream);
     let served = if is_http2 {

@@ -1,4 +1,4 @@
-//! Watches: the events of the gRPC stream as lines of JSON, as frames of protobuf, or as the messages of a WebSocket.
+//! Watches: the server's events as lines of JSON, as frames of protobuf, or as the messages of a WebSocket.
 use crate::{
     call::Call,
     output::Output,
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use http::StatusCode;
 use rand::Rng;
-use sampan_api::{Revision, rpc};
+use sampan_api::{Revision, local_watch::LocalWatch, rpc};
 use serde_json::json;
 use std::{
     ops::Range,
@@ -71,16 +71,16 @@ pub async fn watch(call: Call, handshake: Option<Handshake>) -> Result<Response,
         .number::<u64>("timeoutSeconds")?
         .filter(|seconds| *seconds > 0);
     let seconds = seconds.unwrap_or_else(|| rand::rng().random_range(DEFAULT_SECONDS));
-    let request = rpc::WatchRequest {
+    let mut request = tonic::Request::new(rpc::WatchRequest {
         selection: Some(call.target.selection(&call.query)),
         revision,
-    };
+    });
+    let local = LocalWatch::default();
+    request.extensions_mut().insert(local.clone());
     let events = match call.api.objects().watch(request).await {
-        Ok(events) => events.into_inner().left_stream(),
+        Ok(response) => local.take().unwrap_or_else(|| response.into_inner().boxed()),
         // Clients expect this error as an event.
-        Err(status) if Failure::from(status.clone()).code == StatusCode::GONE => {
-            stream::iter([Err(status)]).right_stream()
-        }
+        Err(status) if Failure::from(status.clone()).code == StatusCode::GONE => stream::iter([Err(status)]).boxed(),
         Err(status) => return Err(status.into()),
     };
     let is_json = call.output.message().is_none();

@@ -30,7 +30,7 @@ pub use watch::RecentJson;
 use super::{ApiServer, caller, offload::offload};
 use crate::ResponseStream;
 use futures::FutureExt;
-use sampan_api::{ApiError, Key, kinds, rpc};
+use sampan_api::{ApiError, Key, kinds, local_watch::LocalWatch, rpc};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -80,7 +80,12 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn watch(&self, request: Request<rpc::WatchRequest>) -> RpcResult<Self::WatchStream> {
         let who = caller(&request)?;
-        answer(self.0.watch(&who, &request.into_inner()).await)
+        let events = self.0.watch(&who, request.get_ref()).await?;
+        let Some(local) = request.extensions().get::<LocalWatch>() else {
+            return Ok(Response::new(events));
+        };
+        local.put(events);
+        Ok(Response::new(Box::pin(futures::stream::empty())))
     }
 
     async fn create(&self, request: Request<rpc::CreateRequest>) -> RpcResult<rpc::WriteResponse> {

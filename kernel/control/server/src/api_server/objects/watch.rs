@@ -56,9 +56,10 @@ impl ApiServer {
             None => self.replica.watch_only(from, vec![selection.resource.clone()])?,
         };
         let (events, receiver) = Queue::open();
-        let watcher = Watcher {
+        let mut watcher = Watcher {
             who: who.clone(),
-            selection,
+            // A clone has no spare capacity.
+            selection: selection.clone(),
             custom: custom.map(|custom| (custom, self.clone())),
             events,
             synced_revision: from,
@@ -67,10 +68,18 @@ impl ApiServer {
             serving: self.serving.child_token(),
             recent: self.recent_json.clone(),
         };
-        let first = (request.revision == 0).then_some(state);
-        tokio::spawn(watcher.run(first, changes));
+        let first = (request.revision == 0).then(|| Box::new(state));
+        let stop = watcher.serving.clone().drop_guard();
+        tokio::spawn(async move {
+            if let Err(End(Some(error))) = watcher.follow(first, changes).await {
+                watcher.events.end(error);
+            }
+        });
         let recent = self.recent_json.clone();
-        let events = receiver.map_ok(move |event| recent.encode(event));
+        let events = receiver.map_ok(move |event| {
+            let _held = &stop;
+            recent.encode(event)
+        });
         Ok(Box::pin(events.map_err(tonic::Status::from)))
     }
 }
@@ -107,38 +116,28 @@ struct Watcher {
     /// The revision up to which the client has missed nothing.
     synced_revision: Revision,
     replica: sampan_replica::ReplicaHandle,
+    /// Cancelled when the server stops, or the client is gone.
     serving: CancellationToken,
     recent: Arc<RecentJson>,
 }
 
 impl Watcher {
-    async fn run(mut self, first: Option<Snapshot>, changes: Changes) {
-        // Sending the error may block on a slow client, so `follow` drops the unsent events first.
-        if let Err(End(Some(error))) = self.follow(first, changes).await {
-            self.events.end(error).await;
-        }
-    }
-
-    async fn follow(&mut self, first: Option<Snapshot>, mut changes: Changes) -> Result<(), End> {
+    /// The futures that send are boxed, so that an idle watch has no room for them.
+    async fn follow(&mut self, first: Option<Box<Snapshot>>, mut changes: Changes) -> Result<(), End> {
         if let Some(state) = first {
-            Box::pin(self.all(state)).await?;
+            Box::pin(self.all(*state)).await?;
         }
         let mut bookmarks =
             tokio::time::interval_at(tokio::time::Instant::now() + BOOKMARK_INTERVAL, BOOKMARK_INTERVAL);
         bookmarks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // These last as long as the watch, so that a change does not register them again.
-        let mut closed = pin!(self.events.closed());
         let mut stopped = pin!(self.serving.cancelled());
         let mut leader_lost = pin!(self.replica.leader_lost());
         let token = self.who.token.as_ref();
         let mut token_ended = OptionFuture::from(token.map(|token| Box::pin(token.ended(&self.replica))));
         let error = loop {
             tokio::select! {
-                () = &mut closed => return Ok(()),
-                () = &mut stopped => {
-                    self.events.try_end(ApiError::unavailable("the control plane is shutting down"));
-                    return Ok(());
-                }
+                () = &mut stopped => break ApiError::unavailable("the control plane is shutting down"),
                 // Another server may have newer changes than this one.
                 error = &mut leader_lost => break error,
                 Some(error) = &mut token_ended, if token.is_some() => break error,
@@ -147,7 +146,7 @@ impl Watcher {
                     self.synced_revision = changes
                         .read_up_to()
                         .map_or(self.synced_revision, |read| read.max(self.synced_revision));
-                    self.bookmark().await?;
+                    Box::pin(self.bookmark()).await?;
                 }
                 batch = changes.next() => {
                     let Some(batch) = batch else {
@@ -155,7 +154,7 @@ impl Watcher {
                         let why = self.replica.watch(self.synced_revision).err();
                         break why.unwrap_or_else(|| ApiError::unavailable("the watch was interrupted: watch again"));
                     };
-                    self.send_changes(&batch.events).await?;
+                    Box::pin(self.send_changes(&batch.events)).await?;
                     self.synced_revision = batch.revision;
                 }
             }

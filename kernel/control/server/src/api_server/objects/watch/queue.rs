@@ -1,57 +1,48 @@
 //! The queue of a watch, bounded in events and bytes. Later events are read from the history.
 use super::encoding::Queued;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, channel::mpsc};
 use sampan_api::ApiError;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-const MAX_EVENTS: usize = 256;
+const MAX_EVENTS: u32 = 256;
 
 /// Bytes of the queued objects, which stay in memory after the history has dropped them. A larger object is queued alone.
 const MAX_BYTES: u32 = 2 << 20;
 
-/// Boxed, since a channel holds room for 32 items even while it is empty.
-type Item = Box<Result<(Queued, OwnedSemaphorePermit), ApiError>>;
+type Item = Result<(Queued, OwnedSemaphorePermit), ApiError>;
 
 /// The sending side of a queue.
 pub struct Queue {
-    events: mpsc::Sender<Item>,
+    /// Bounded by `bytes`. An empty channel of tokio would take four times the memory.
+    events: mpsc::UnboundedSender<Item>,
     bytes: Arc<Semaphore>,
 }
 
 impl Queue {
     /// Creates a queue and its receiving side.
     pub fn open() -> (Self, impl Stream<Item = Result<Queued, ApiError>>) {
-        let (events, receiver) = mpsc::channel::<Item>(MAX_EVENTS);
+        let (events, receiver) = mpsc::unbounded::<Item>();
         let bytes = Arc::new(Semaphore::new(MAX_BYTES as usize));
-        let received = ReceiverStream::new(receiver).map(|item| (*item).map(|(event, _permit)| event));
+        let received = receiver.map(|item| item.map(|(event, _permit)| event));
         (Queue { events, bytes }, received)
     }
 
     /// Waits for room, and queues an event. Returns false if the client is gone.
     pub async fn send(&self, event: Queued) -> bool {
         let bytes = event.object.as_ref().map_or(0, |(_, object)| object.footprint());
-        let bytes = u32::try_from(bytes).unwrap_or(MAX_BYTES).min(MAX_BYTES);
+        let bytes = u32::try_from(bytes)
+            .unwrap_or(MAX_BYTES)
+            .clamp(MAX_BYTES / MAX_EVENTS, MAX_BYTES);
         let Ok(permit) = self.bytes.clone().acquire_many_owned(bytes).await else {
             return false;
         };
-        self.events.send(Box::new(Ok((event, permit)))).await.is_ok()
+        self.events.unbounded_send(Ok((event, permit))).is_ok()
     }
 
     /// Queues the error that ends the watch.
-    pub async fn end(&self, error: ApiError) {
-        let _ = self.events.send(Box::new(Err(error))).await;
-    }
-
-    /// As [`Queue::end`], unless the queue is full.
-    pub fn try_end(&self, error: ApiError) {
-        let _ = self.events.try_send(Box::new(Err(error)));
-    }
-
-    /// Waits until the client is gone.
-    pub async fn closed(&self) {
-        self.events.closed().await;
+    pub fn end(&self, error: ApiError) {
+        let _ = self.events.unbounded_send(Err(error));
     }
 }
 
