@@ -4,14 +4,41 @@
 //! mimalloc keeps pages for each thread, and only that thread can free them. So each long-lived thread that allocates much
 //! calls this crate itself.
 #![allow(unsafe_code)] // The allocators' functions have no safe wrappers.
-use libmimalloc_sys::{mi_collect, mi_is_in_heap_region};
+use libmimalloc_sys::{mi_collect, mi_is_in_heap_region, mi_option_get, mi_option_set, mi_option_t};
 use std::{
     cell::Cell,
+    ffi::c_long,
     time::{Duration, Instant},
 };
 
 /// The interval at which a thread returns its memory.
 pub const INTERVAL: Duration = Duration::from_secs(60);
+
+/// `mi_option_purge_delay`, which the bindings lack: the milliseconds for which free memory stays in the process.
+const PURGE_DELAY: mi_option_t = 15;
+
+/// While this exists, mimalloc returns free memory at once. Otherwise new threads spread their first allocations over large
+/// buffers that were just freed, and keep all of their pages in memory.
+pub struct EagerPurge {
+    delay: c_long,
+}
+
+impl EagerPurge {
+    pub fn begin() -> Self {
+        // SAFETY: an option is one word, and other threads work with either value.
+        let delay = unsafe { mi_option_get(PURGE_DELAY) };
+        // SAFETY: as above.
+        unsafe { mi_option_set(PURGE_DELAY, 0) };
+        EagerPurge { delay }
+    }
+}
+
+impl Drop for EagerPurge {
+    fn drop(&mut self) {
+        // SAFETY: as in `begin`.
+        unsafe { mi_option_set(PURGE_DELAY, self.delay) };
+    }
+}
 
 /// Calls [`trim`], unless this thread has done so here within the [`INTERVAL`]. The first call only starts the interval.
 pub fn trim_if_due() {
@@ -33,5 +60,30 @@ pub fn trim() {
         }
         #[cfg(target_env = "gnu")]
         libc::malloc_trim(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use libmimalloc_sys::{mi_free, mi_malloc};
+
+    #[test]
+    fn a_large_block_leaves_the_process_when_it_is_freed() {
+        const BYTES: usize = 16 << 20;
+        let resident = || -> usize {
+            let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
+            statm.split(' ').nth(1).unwrap().parse().unwrap()
+        };
+        let _eager = EagerPurge::begin();
+        // SAFETY: the block has this size, and is freed once.
+        unsafe {
+            let block = mi_malloc(BYTES);
+            let before = resident();
+            block.cast::<u8>().write_bytes(1, BYTES);
+            let filled = resident();
+            mi_free(block);
+            assert!(resident() < before.midpoint(filled));
+        }
     }
 }

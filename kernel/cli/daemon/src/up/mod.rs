@@ -88,9 +88,12 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     }
+    // The start may store megabytes of plugins, and then starts a thread for each.
+    let eager_purge = sampan_heap::EagerPurge::begin();
     let Some(cluster) = full_disk::launch(settings, &mut terminate, &mut interrupt).await? else {
         return Ok(());
     };
+    drop(eager_purge);
     let ready = tokio::select! {
         ready = cluster.wait_until_ready() => Some(ready),
         _ = terminate.recv() => None,
