@@ -1,6 +1,7 @@
 //! Frees the memory and the disk space that past writes have taken.
 use super::Driver;
 use sampan_api::Revision;
+use sampan_state::Command;
 
 /// The cluster is quiet if the log has grown by at most this much between two trims.
 const QUIET_BYTES: u64 = 128 << 10;
@@ -18,10 +19,16 @@ impl Driver {
         let is_quiet = logged.abs_diff(std::mem::replace(&mut self.logged_at_trim, logged)) <= QUIET_BYTES;
         let needed = 2 * self.replica.store().bytes();
         let frees_space = logged.min((logged + 2 * self.checkpoint_bytes).saturating_sub(needed)) > MIN_FREED_BYTES;
-        // Without new entries a checkpoint would only replace the newest one.
-        let has_grown = logged > self.logged_before;
-        if is_quiet && frees_space && has_grown && self.why_full().is_none() && self.start_checkpoint() {
-            self.log.end_segment_above(MIN_FREED_BYTES);
+        if !is_quiet || !frees_space || self.why_full().is_some() {
+            return;
+        }
+        if logged > self.logged_before {
+            if self.start_checkpoint() {
+                self.log.end_segment_above(MIN_FREED_BYTES);
+            }
+        } else if self.leads().is_some() {
+            // Without a new entry a checkpoint would only replace the newest one, and an idle cluster writes none.
+            self.propose(Command::default(), Vec::new());
         }
     }
 

@@ -41,11 +41,8 @@ fn a_quiet_replica_frees_its_log_and_starts_again() {
     let replica = open(dir.path());
     put(&replica, create("small", 10));
     churn(&replica);
-    let mut label = 0;
-    let mut trimmed_log = || {
-        label += 1;
+    let trimmed_log = || {
         replica.trim(0);
-        put(&replica, relabel("small", label));
         replica.status().log_bytes
     };
     waits::until!(trimmed_log() < 1 << 20, within Duration::from_secs(60), every 10 ms, "the log stays large");
