@@ -111,6 +111,7 @@ fn kubectl_works_in_containers() {
         symlink("busybox", root.join("bin").join(tool)).unwrap();
     }
     cluster.load_busybox("busybox:1");
+    cluster.ok("image load --demo");
     let container =
         |name, script| json!({"name": name, "image": "busybox:1", "command": ["sh", "-c", script], "stdin": true});
     let pod = |name, spec| json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}}, "spec": spec});

@@ -83,7 +83,12 @@ impl Page {
             ("", only) | (only, "") => self.text.extend(["{", only, "}"]),
             _ => self.text.extend(["{", labels, ",", more, "}"]),
         }
-        let _ = writeln!(self.text, " {value}{}", self.timestamp);
+        // Most values are counts, and integers are much faster to print.
+        let _ = match value as u64 {
+            count if count < u64::MAX && (count as f64).to_bits() == value.to_bits() => write!(self.text, " {count}"),
+            _ => write!(self.text, " {value}"),
+        };
+        self.text.extend([self.timestamp.as_str(), "\n"]);
     }
 }
 

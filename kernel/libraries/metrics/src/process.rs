@@ -13,7 +13,12 @@ pub fn add(exposition: &mut Exposition) {
     let seconds = |field| stat_field(&stat, field).map(|ticks| ticks as f64 / TICKS_PER_SECOND);
     let bytes = |key| number_after(&status, key).map(|kibibytes| Value::Gauge(kibibytes * 1024));
     let boot = number_after(&read("/proc/stat"), "btime ");
-    let files = fs::read_dir("/proc/self/fd").ok();
+    // Since Linux 6.2 the size of the directory is the number of its entries, which are slow to list.
+    let files = fs::metadata("/proc/self/fd")
+        .ok()
+        .map(|dir| dir.len())
+        .filter(|count| *count > 0);
+    let files = files.or_else(|| Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64));
     let series = [
         (
             "process_cpu_seconds_total",
@@ -43,7 +48,7 @@ pub fn add(exposition: &mut Exposition) {
         (
             "process_open_fds",
             "Open file descriptors of the process",
-            files.map(|files| Value::Gauge(files.count() as u64)),
+            files.map(Value::Gauge),
         ),
         (
             "process_max_fds",

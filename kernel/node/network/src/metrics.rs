@@ -91,9 +91,37 @@ impl NetworkMetrics {
         for &(series, count) in dns.iter().chain(&self.ingress) {
             let (name, labels) = parse_series(series);
             let value = if name.ends_with("_total") { Counter } else { Gauge };
-            exposition.add(name, "", labels, value(count));
+            exposition.add(name, help_of(name), labels, value(count));
         }
         exposition.text()
+    }
+}
+
+/// Returns the help text of a metric of the DNS server or the ingress.
+fn help_of(name: &str) -> &'static str {
+    match name {
+        "sampan_dns_answers_total" => "Answers of the DNS server, by kind.",
+        "sampan_dns_cache_hits_total" => "Forwarded queries that the cache answered.",
+        "sampan_dns_joined_total" => "Forwarded queries that joined an identical one in flight.",
+        "sampan_dns_unanswered_total" => "Queries that no upstream server answered.",
+        "sampan_dns_upstream_failures_total" => "Failed attempts at an upstream server.",
+        "sampan_dns_unbelieved_total" => "Packets of upstream servers that did not match the query.",
+        "sampan_dns_malformed_total" => "Packets that were not valid requests.",
+        "sampan_dns_truncated_total" => "UDP answers that were truncated for their size.",
+        "sampan_dns_overload_total" => "Requests and connections that were refused at a limit.",
+        "sampan_ingress_requests_total" => "Responses, by the class of their status.",
+        "sampan_ingress_requests_in_flight" => "Requests that have no response yet.",
+        "sampan_ingress_no_route_total" => "Requests that matched no rule.",
+        "sampan_ingress_refused_total" => "Invalid requests.",
+        "sampan_ingress_no_backend_total" => "Requests whose Service had no endpoint.",
+        "sampan_ingress_no_filter_total" => "Requests whose filter was not loaded.",
+        "sampan_ingress_upstream_errors_total" => "Failures of backends, by kind.",
+        "sampan_ingress_retries_total" => "Requests that were sent again.",
+        "sampan_ingress_upgrades_total" => "Connections that changed their protocol, as to WebSocket.",
+        "sampan_ingress_connections_total" => "Connections of clients.",
+        "sampan_ingress_handshake_failures_total" => "TLS handshakes that failed.",
+        "sampan_ingress_malformed_total" => "Connections whose request could not be parsed.",
+        _ => "",
     }
 }
 

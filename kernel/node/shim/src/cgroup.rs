@@ -1,4 +1,5 @@
 //! Cgroups, version 1, version 2, or both at once: their location, limits, usage, and OOM kills.
+mod counter_files;
 mod detect;
 mod devices;
 mod limit;
@@ -8,7 +9,7 @@ mod usage;
 pub use detect::{ControllerState, Hierarchy, controllers};
 pub use limit::{resize, set_weight};
 pub use runtime::RuntimeCgroup;
-pub use usage::{DiskTraffic, Meter, Throttling, Usage, measure, pressure};
+pub use usage::{DiskTraffic, Meter, Throttling, Usage, pressure};
 
 use crate::{
     error::{SetupError, reason},

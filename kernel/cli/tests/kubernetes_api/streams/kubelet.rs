@@ -3,6 +3,7 @@ use crate::{
     clients::{Clients, send},
     test_server::TIMEOUT,
 };
+use serde_json::json;
 
 const PROXY: &str = "/api/v1/nodes/n1/proxy";
 const WEB: [&str; 3] = [r#"container="web""#, r#"namespace="default""#, r#"pod="web""#];
@@ -13,6 +14,12 @@ pub fn check(clients: &Clients) {
     let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].to_string();
     series(clients);
     documents(clients);
+    wasm_server(clients);
+    for path in ["/metrics".to_owned(), format!("{PROXY}/metrics")] {
+        let page = clients.get(&path).body;
+        let lacks_help = |line: &&str| line.starts_with("# HELP") && line.split_whitespace().count() < 4;
+        assert_eq!(page.lines().find(lacks_help), None);
+    }
     for name in [format!("n1:{port}"), "https:n1:".to_owned()] {
         assert_eq!(clients.get(&format!("/api/v1/nodes/{name}/proxy/healthz")).body, "ok");
     }
@@ -39,15 +46,41 @@ fn series(clients: &Clients) {
         ("", "sampan_service_frontends", none),
         ("/cadvisor", "container_cpu_usage_seconds_total", &WEB[..]),
         ("/cadvisor", "container_memory_working_set_bytes", &WEB[..]),
+        ("/cadvisor", "container_threads", &WEB[..]),
         ("/cadvisor", "container_network_transmit_bytes_total", of_pod),
         ("/resource", "node_memory_working_set_bytes", none),
         ("/resource", "pod_cpu_usage_seconds_total", of_pod),
         ("/resource", "container_start_time_seconds", &WEB[..]),
         ("/probes", "prober_probe_total", &WEB[..]),
     ] {
-        waits::until!(let page = clients.get(&format!("{PROXY}/metrics{path}")).body;
-            value(&page, name, labels) > Some(0.0), within TIMEOUT, every 100 ms, "{name} is not above 0: {page}");
+        until_positive(clients, path, name, labels);
     }
+}
+
+fn until_positive(clients: &Clients, path: &str, name: &str, labels: &[&str]) {
+    waits::until!(let page = clients.get(&format!("{PROXY}/metrics{path}")).body;
+        value(&page, name, labels) > Some(0.0), within TIMEOUT, every 100 ms, "{name} is not above 0: {page}");
+}
+
+fn wasm_server(clients: &Clients) {
+    const PODS: &str = "/api/v1/namespaces/default/pods";
+    let container = json!({"name": "hello", "image": "demo/hello:1", "imagePullPolicy": "Never",
+        "ports": [{"containerPort": 8080}]});
+    let spec = json!({"containers": [container], "terminationGracePeriodSeconds": 0});
+    clients
+        .post(PODS, &json!({"metadata": {"name": "hello"}, "spec": spec}))
+        .is(201);
+    waits::until!(clients.get(&format!("{PODS}/hello:8080/proxy/")).code == 200,
+        within TIMEOUT, every 100 ms, "the Wasm server does not answer");
+    let labels = [r#"container="hello""#, r#"pod="hello""#, r#"code="2xx""#];
+    until_positive(clients, "", "sampan_wasm_http_requests_total", &labels);
+    until_positive(
+        clients,
+        "",
+        "sampan_wasm_http_request_duration_seconds_count",
+        &labels[..2],
+    );
+    until_positive(clients, "/cadvisor", "container_memory_working_set_bytes", &labels[..2]);
 }
 
 fn documents(clients: &Clients) {

@@ -62,11 +62,11 @@ fn request(desired: &Desired, signal: Signal) -> u64 {
 /// Returns what each pod uses. Without cgroups, memory and processes count as 0.
 fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
     let on_disk = pods.iter().map(|pod| node.disk_usage(&pod.uid));
-    let cgroups: Vec<String> = pods.iter().map(|pod| node.cgroup(&pod.uid)).collect();
-    let in_cgroups = || sampan_shim::measure_cgroups(&cgroups).into_iter();
+    let cgroups = pods.iter().map(|pod| node.cgroup(&pod.uid));
+    let meter = sampan_shim::CgroupMeter::detect();
     match signal {
-        Signal::Memory => in_cgroups().map(|usage| usage.memory.unwrap_or(0)).collect(),
-        Signal::Pids => in_cgroups().map(|usage| usage.threads.unwrap_or(0)).collect(),
+        Signal::Memory => cgroups.map(|name| meter.usage(&name).memory.unwrap_or(0)).collect(),
+        Signal::Pids => cgroups.map(|name| meter.threads(&name).unwrap_or(0)).collect(),
         Signal::Space => on_disk.map(|usage| usage.bytes).collect(),
         Signal::Inodes => on_disk.map(|usage| usage.inodes).collect(),
     }

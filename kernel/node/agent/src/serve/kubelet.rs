@@ -5,6 +5,7 @@ mod cadvisor;
 mod node_series;
 mod resource;
 mod sample;
+mod stats;
 mod summary;
 
 use crate::{node::Node, reconcile};
@@ -13,9 +14,8 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_T
 use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::{List, api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::ListMeta};
 use sample::Pods;
-use serde_json::json;
 use std::{convert::Infallible, io, sync::Arc};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader, DuplexStream};
 use tokio_rustls::TlsAcceptor;
@@ -152,9 +152,14 @@ fn pod_list(node: &Node, pods: &Pods) -> String {
     let (facts, now) = (node.status_facts(), node.clock.now());
     let items = pods.iter().map(|(desired, actual)| Pod {
         status: Some(reconcile::status(desired, &mut actual.clone(), &facts, now)),
-        ..(*desired.pod).clone()
+        metadata: desired.pod.metadata.clone(),
+        spec: desired.pod.spec.clone(),
     });
-    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items.collect::<Vec<_>>()}).to_string()
+    let list = List {
+        items: items.collect(),
+        metadata: ListMeta::default(),
+    };
+    serde_json::to_string(&list).unwrap_or_default()
 }
 
 fn refused((status, message): Refusal) -> TextResponse {

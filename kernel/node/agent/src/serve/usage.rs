@@ -69,15 +69,14 @@ fn pods(node: &Node) -> Vec<rpc::PodUsage> {
     }
     // Without root, pods have no cgroups.
     if !node.config.rootless {
-        let mut cgroups: Vec<String> = Vec::new();
-        for pod in &pods {
-            let (of_pod, containers) = (node.cgroup(&pod.uid), pod.containers.iter());
-            cgroups.extend(containers.map(|container| format!("{of_pod}/{}", container.name)));
-        }
-        let containers = pods.iter_mut().flat_map(|pod| &mut pod.containers);
-        for (container, usage) in containers.zip(sampan_shim::measure_cgroups(&cgroups)) {
-            container.cpu_micros = usage.cpu_micros;
-            container.memory_bytes = usage.memory;
+        let meter = sampan_shim::CgroupMeter::detect();
+        for pod in &mut pods {
+            let of_pod = node.cgroup(&pod.uid);
+            for container in &mut pod.containers {
+                let usage = meter.usage(&format!("{of_pod}/{}", container.name));
+                container.cpu_micros = usage.cpu_micros;
+                container.memory_bytes = usage.memory;
+            }
         }
     }
     pods

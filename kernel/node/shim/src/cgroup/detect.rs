@@ -22,12 +22,12 @@ const EXPECTED_V2: [&str; 2] = ["cpuset", "io"];
 const PRIVILEGED: [&str; 3] = ["blkio", "devices", "freezer"];
 
 /// The hierarchies that have at least one of these controllers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Hierarchy {
     pub(super) mounts: Vec<Mounted>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mounted {
     pub path: PathBuf,
     pub controllers: Vec<&'static str>,

@@ -1,10 +1,11 @@
 //! Reads the processor time, the memory and the disks that a cgroup uses.
-use super::{Hierarchy, detect::Mounted};
+use super::{Hierarchy, counter_files::CounterFiles, detect::Mounted};
 use crate::process;
-use std::{fs, io::Read, path::Path};
-
-/// Bytes that are read of a file of counters. The largest, `memory.stat`, has about 2 KiB.
-const MAX_FILE: usize = 8 << 10;
+use std::{
+    fs,
+    path::Path,
+    sync::{Arc, LazyLock, OnceLock},
+};
 
 /// Resources that the processes of a cgroup use. None: this host does not measure it, or the cgroup does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,8 +14,6 @@ pub struct Usage {
     pub cpu_micros: Option<u64>,
     /// Memory without inactive file caches, in bytes. Kubernetes calls it the working set.
     pub memory: Option<u64>,
-    /// Number of threads, each of which takes a process id.
-    pub threads: Option<u64>,
     /// Memory with all file caches, and its parts: anonymous memory, and the caches. In bytes.
     pub memory_with_caches: Option<u64>,
     pub anonymous: Option<u64>,
@@ -46,29 +45,57 @@ pub struct DiskTraffic {
 
 /// Measures cgroups by their names, such as `sampan/<uid>/<container>`. The default one finds none.
 #[derive(Debug, Default)]
-pub struct Meter(Hierarchy);
+pub struct Meter {
+    hierarchy: Hierarchy,
+    files: Arc<CounterFiles>,
+}
 
 impl Meter {
+    /// Keeps the first hierarchies that it finds, since the table of mounts grows with the pods.
     pub fn detect() -> Self {
-        Meter(Hierarchy::detect())
+        static FOUND: OnceLock<Hierarchy> = OnceLock::new();
+        let hierarchy = FOUND.get().cloned().unwrap_or_else(Hierarchy::detect);
+        if !hierarchy.mounts.is_empty() {
+            FOUND.get_or_init(|| hierarchy.clone());
+        }
+        Meter {
+            hierarchy,
+            files: Arc::default(),
+        }
+    }
+
+    /// Returns a meter that keeps its files open for the next scrape.
+    pub fn for_scrapes() -> Self {
+        static FILES: LazyLock<Arc<CounterFiles>> = LazyLock::new(|| Arc::new(CounterFiles::kept_open()));
+        FILES.close_idle();
+        Meter {
+            files: FILES.clone(),
+            ..Meter::detect()
+        }
     }
 
     pub fn usage(&self, name: &str) -> Usage {
-        usage_of(&self.0, name)
+        read(&self.files, &self.hierarchy, name)
+    }
+
+    /// Returns the number of threads, each of which takes a process id.
+    pub fn threads(&self, name: &str) -> Option<u64> {
+        self.files
+            .number(&mount_of(&self.hierarchy, "pids")?.path.join(name).join("pids.current"))
     }
 
     /// Returns the swap of a cgroup in bytes, given its usage.
     pub fn swap(&self, name: &str, usage: &Usage) -> Option<u64> {
-        match mount_of(&self.0, "memory")? {
-            mount if mount.v2 => number(&mount.path.join(name).join("memory.swap.current")),
+        match mount_of(&self.hierarchy, "memory")? {
+            mount if mount.v2 => self.files.number(&mount.path.join(name).join("memory.swap.current")),
             _ => usage.swap,
         }
     }
 
     pub fn throttling(&self, name: &str) -> Option<Throttling> {
-        let mount = mount_of(&self.0, "cpu")?;
+        let mount = mount_of(&self.hierarchy, "cpu")?;
         let names = ["nr_periods", "nr_throttled", "throttled_usec", "throttled_time"];
-        let [periods, throttled, micros, nanos] = fields(&mount.path.join(name).join("cpu.stat"), names);
+        let [periods, throttled, micros, nanos] = self.files.fields(&mount.path.join(name).join("cpu.stat"), names);
         Some(Throttling {
             periods: periods?,
             throttled_periods: throttled?,
@@ -78,22 +105,19 @@ impl Meter {
 
     /// Returns nothing in version 1, where containers have no cgroup of the controller `blkio`.
     pub fn disks(&self, name: &str) -> Vec<DiskTraffic> {
-        let file = mount_of(&self.0, "io").map(|mount| mount.path.join(name).join("io.stat"));
-        let disks = file.and_then(|file| parsed(&file, |text| Some(text.lines().filter_map(disk).collect())));
+        let file = mount_of(&self.hierarchy, "io").map(|mount| mount.path.join(name).join("io.stat"));
+        let disks = file.and_then(|file| {
+            self.files
+                .parsed(&file, |text| Some(text.lines().filter_map(disk).collect()))
+        });
         disks.unwrap_or_default()
     }
-}
-
-/// Returns the usage of each of these cgroups, such as `sampan/<uid>/<container>`.
-pub fn measure(names: &[String]) -> Vec<Usage> {
-    let hierarchy = Hierarchy::detect();
-    names.iter().map(|name| usage_of(&hierarchy, name)).collect()
 }
 
 /// Returns the texts of a cgroup's pressure stall information for `cpu`, `memory` and `io`. They are empty unless the
 /// host has its controllers in version 2.
 pub fn pressure(name: &str) -> [String; 3] {
-    let hierarchy = Hierarchy::detect();
+    let hierarchy = Meter::detect().hierarchy;
     let unified = hierarchy.mounts.iter().find(|mount| mount.v2);
     ["cpu", "memory", "io"].map(|resource| {
         let file = unified.map(|mount| mount.path.join(name).join(format!("{resource}.pressure")));
@@ -107,6 +131,10 @@ fn mount_of<'a>(hierarchy: &'a Hierarchy, controller: &str) -> Option<&'a Mounte
 }
 
 pub(super) fn usage_of(hierarchy: &Hierarchy, name: &str) -> Usage {
+    read(&CounterFiles::default(), hierarchy, name)
+}
+
+fn read(files: &CounterFiles, hierarchy: &Hierarchy, name: &str) -> Usage {
     let with = |controller: &str| mount_of(hierarchy, controller);
     // Version 2 counts processor time without the controller, too.
     let cpu = with("cpu").or_else(|| hierarchy.mounts.iter().find(|mount| mount.v2));
@@ -114,18 +142,19 @@ pub(super) fn usage_of(hierarchy: &Hierarchy, name: &str) -> Usage {
         cpu_micros: with("cpuacct")
             .into_iter()
             .chain(cpu)
-            .find_map(|mount| cpu_micros(mount, name)),
-        threads: with("pids").and_then(|mount| number(&mount.path.join(name).join("pids.current"))),
-        ..with("memory").map(|mount| memory(mount, name)).unwrap_or_default()
+            .find_map(|mount| cpu_micros(files, mount, name)),
+        ..with("memory")
+            .map(|mount| memory(files, mount, name))
+            .unwrap_or_default()
     }
 }
 
-fn cpu_micros(mount: &Mounted, name: &str) -> Option<u64> {
+fn cpu_micros(files: &CounterFiles, mount: &Mounted, name: &str) -> Option<u64> {
     let dir = mount.path.join(name);
     if mount.v2 {
-        return fields(&dir.join("cpu.stat"), ["usage_usec"])[0];
+        return files.fields(&dir.join("cpu.stat"), ["usage_usec"])[0];
     }
-    let nanos = number(&dir.join("cpuacct.usage"));
+    let nanos = files.number(&dir.join("cpuacct.usage"));
     nanos.map(|nanos| nanos / 1000).or_else(|| of_processes(&dir))
 }
 
@@ -138,7 +167,7 @@ fn of_processes(dir: &Path) -> Option<u64> {
 }
 
 /// Returns the fields about memory.
-fn memory(mount: &Mounted, name: &str) -> Usage {
+fn memory(files: &CounterFiles, mount: &Mounted, name: &str) -> Usage {
     const V2: [&str; 6] = ["inactive_file", "anon", "file", "pgfault", "pgmajfault", "swap"];
     const V1: [&str; 6] = [
         "total_inactive_file",
@@ -154,8 +183,9 @@ fn memory(mount: &Mounted, name: &str) -> Usage {
     } else {
         ("memory.usage_in_bytes", V1)
     };
-    let [inactive, anonymous, caches, page_faults, major_page_faults, swap] = fields(&dir.join("memory.stat"), names);
-    let total = number(&dir.join(total));
+    let [inactive, anonymous, caches, page_faults, major_page_faults, swap] =
+        files.fields(&dir.join("memory.stat"), names);
+    let total = files.number(&dir.join(total));
     Usage {
         memory: total.map(|total| total.saturating_sub(inactive.unwrap_or(0))),
         memory_with_caches: total,
@@ -179,31 +209,6 @@ fn disk(line: &str) -> Option<DiskTraffic> {
         reads: count("rios=")?,
         writes: count("wios=")?,
     })
-}
-
-/// Parses a file of a cgroup. Linux returns it in one read, and a scrape reads a thousand of them.
-fn parsed<T>(path: &Path, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
-    let mut bytes = [0; MAX_FILE];
-    let length = fs::File::open(path).ok()?.read(&mut bytes).ok()?;
-    parse(std::str::from_utf8(&bytes[..length]).ok()?)
-}
-
-fn number(path: &Path) -> Option<u64> {
-    parsed(path, |text| text.trim().parse().ok())
-}
-
-/// Returns the numbers after these names in a file with one name and one number on each line.
-fn fields<const N: usize>(path: &Path, names: [&str; N]) -> [Option<u64>; N] {
-    let mut found: [Option<u64>; N] = [None; N];
-    parsed(path, |text| {
-        for (name, number) in text.lines().filter_map(|line| line.split_once(' ')) {
-            if let Some(index) = names.iter().position(|wanted| *wanted == name) {
-                found[index] = number.trim().parse().ok();
-            }
-        }
-        Some(())
-    });
-    found
 }
 
 #[cfg(test)]
@@ -262,7 +267,10 @@ mod tests {
         let write = |file: &str, text: &str| fs::write(dir.path().join(file), text).unwrap();
         let meter = |controllers: &[&'static str], v2| {
             let mounts = vec![mounted(dir.path(), controllers, v2)];
-            Meter(Hierarchy { mounts })
+            Meter {
+                hierarchy: Hierarchy { mounts },
+                files: Arc::default(),
+            }
         };
         let throttled = Some(Throttling {
             periods: 9,

@@ -12,11 +12,15 @@ use std::{collections::HashMap, fs};
 /// The period of a limit of processor time, in microseconds.
 const PERIOD: u64 = 100_000;
 
+/// Usual size of the series of a container.
+const ROW_BYTES: usize = 5000;
+
 /// A container, or the machine.
 #[derive(Default)]
 struct Row {
     labels: String,
     usage: CgroupUsage,
+    threads: Option<u64>,
     swap: Option<u64>,
     throttling: Option<Throttling>,
     disks: Vec<DiskTraffic>,
@@ -49,7 +53,7 @@ const METRICS: &[Metric] = &[
     (GAUGE, "container_spec_memory_limit_bytes", "Limit of memory, or 0.",
         |row| Some(row.limits?.memory.unwrap_or(0)), 1.0),
     (GAUGE, "container_start_time_seconds", "Start of the container, in Unix time.", |row| row.started_millis, 1e3),
-    (GAUGE, "container_threads", "Threads in the container.", |row| row.usage.threads, 1.0),
+    (GAUGE, "container_threads", "Threads in the container.", |row| row.threads, 1.0),
 ];
 
 /// A counter of a disk: its name, help and value.
@@ -92,6 +96,7 @@ pub fn text(node: &Node, pods: &Pods) -> String {
                 .map(|container| row(node, &meter, pod, container, now)),
         );
     }
+    page.text.reserve(rows.len() * ROW_BYTES);
     page.metric(
         COUNTER,
         "container_cpu_usage_seconds_total",
@@ -142,6 +147,7 @@ fn row(node: &Node, meter: &CgroupMeter, pod: &Pod<'_>, container: &Container<'_
             ("pod", &desired.name),
         ]),
         usage: container.usage,
+        threads: meter.threads(cgroup),
         swap: meter.swap(cgroup, &container.usage),
         throttling: quota.and_then(|_| meter.throttling(cgroup)),
         disks: meter.disks(cgroup),

@@ -38,7 +38,7 @@ pub fn meter(node: &Node) -> CgroupMeter {
     if node.config.rootless {
         return CgroupMeter::default();
     }
-    CgroupMeter::detect()
+    CgroupMeter::for_scrapes()
 }
 
 pub fn now(node: &Node) -> Millis {

@@ -1,5 +1,8 @@
 //! `/stats/summary`: the use of the node, its pods, containers and volumes, in the JSON of the kubelet's `stats/v1alpha1`.
-use super::sample::{self, Interfaces, Pod, Pods};
+use super::{
+    sample::{self, Interfaces, Pod, Pods},
+    stats,
+};
 use crate::{
     host::proc_value,
     node::Node,
@@ -14,7 +17,6 @@ use crate::{
 };
 use parking_lot::Mutex;
 use sampan_shim::{CgroupMeter, CgroupUsage};
-use serde_json::{Value, json};
 use std::{collections::HashMap, path::PathBuf};
 
 /// The shortest time over which the use of processors is averaged.
@@ -58,14 +60,14 @@ struct Details<'a> {
     /// Bytes and inodes of directories.
     sizes: HashMap<PathBuf, (u64, u64)>,
     /// The file system of the node's data.
-    disk: Value,
+    disk: Option<stats::Disk<'a>>,
 }
 
 struct Summary<'a> {
     node: &'a Node,
     meter: CgroupMeter,
     now: Millis,
-    time: String,
+    time: &'a str,
     before: HashMap<String, Rate>,
     rates: HashMap<String, Rate>,
 }
@@ -73,11 +75,12 @@ struct Summary<'a> {
 /// Without `claims` the summary has only processor and memory.
 pub fn text(node: &Node, pods: &Pods, history: &History, claims: Option<&ClaimStats>) -> String {
     let (now, before) = (sample::now(node), history.rates.lock().clone());
+    let now_text = time(now);
     let mut summary = Summary {
         node,
         meter: sample::meter(node),
         now,
-        time: time(now),
+        time: &now_text,
         before,
         rates: HashMap::new(),
     };
@@ -95,14 +98,15 @@ pub fn text(node: &Node, pods: &Pods, history: &History, claims: Option<&ClaimSt
             claims,
             interfaces: Interfaces::read(),
             sizes: history.sizes.get(&Vec::from_iter(dirs.iter().map(PathBuf::as_path))),
-            disk: (file_system_stats(&node.config.data).as_ref()).map_or(Value::Null, |disk| summary.disk(disk)),
+            disk: file_system_stats(&node.config.data).map(|disk| summary.disk(&disk)),
         }
     });
-    let mut whole = json!({"node": summary.machine(details.as_ref())});
-    whole["pods"] = pods.iter().map(|pod| summary.pod(pod, details.as_ref())).collect();
+    let whole = stats::Summary {
+        node: summary.machine(details.as_ref()),
+        pods: pods.iter().map(|pod| summary.pod(pod, details.as_ref())).collect(),
+    };
     *history.rates.lock() = summary.rates;
-    without_nulls(&mut whole);
-    whole.to_string()
+    serde_json::to_string(&whole).unwrap_or_default()
 }
 
 fn time(millis: Millis) -> String {
@@ -110,104 +114,121 @@ fn time(millis: Millis) -> String {
     jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
 }
 
-/// The kubelet leaves out what it has not measured.
-fn without_nulls(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(without_nulls),
-        Value::Object(fields) => fields.retain(|_, field| {
-            without_nulls(field);
-            !field.is_null()
-        }),
-        _ => {}
+impl<'a> Summary<'a> {
+    fn usage(&mut self, key: &str, started: Millis, usage: &CgroupUsage, limit: Option<u64>) -> stats::Usage<'a> {
+        stats::Usage {
+            start_time: time(started),
+            cpu: usage.cpu_micros.map(|micros| self.cpu(key, started, micros)),
+            memory: usage.memory.map(|used| stats::Memory {
+                time: self.time,
+                working_set_bytes: used,
+                available_bytes: limit.map(|limit| limit.saturating_sub(used)),
+                usage_bytes: usage.memory_with_caches,
+                rss_bytes: usage.anonymous,
+                page_faults: usage.page_faults,
+                major_page_faults: usage.major_page_faults,
+            }),
+        }
     }
-}
 
-impl Summary<'_> {
     /// The use of processors is the average since the summary before, or else since the start.
-    fn cpu(&mut self, key: &str, started: Millis, micros: Option<u64>) -> Value {
-        let Some(micros) = micros else { return Value::Null };
+    fn cpu(&mut self, key: &str, started: Millis, micros: u64) -> stats::Cpu<'a> {
         let start = Rate {
             at: started,
             ..Rate::default()
         };
         let rate = self.before.get(key).unwrap_or(&start).next(self.now, micros);
         self.rates.insert(key.to_owned(), rate);
-        json!({"time": self.time, "usageNanoCores": rate.nano_cores, "usageCoreNanoSeconds": micros.saturating_mul(1000)})
+        stats::Cpu {
+            time: self.time,
+            usage_nano_cores: rate.nano_cores,
+            usage_core_nano_seconds: micros.saturating_mul(1000),
+        }
     }
 
-    fn memory(&self, usage: &CgroupUsage, limit: Option<u64>) -> Value {
-        let Some(used) = usage.memory else { return Value::Null };
-        json!({"time": self.time, "availableBytes": limit.map(|limit| limit.saturating_sub(used)),
-            "usageBytes": usage.memory_with_caches, "workingSetBytes": used, "rssBytes": usage.anonymous,
-            "pageFaults": usage.page_faults, "majorPageFaults": usage.major_page_faults})
+    fn network(&self, name: String, [received, sent]: [Direction; 2]) -> stats::Network<'a> {
+        let interface = stats::Interface {
+            name,
+            rx_bytes: received[0],
+            rx_errors: received[2],
+            tx_bytes: sent[0],
+            tx_errors: sent[2],
+        };
+        stats::Network {
+            time: self.time,
+            default: interface.clone(),
+            interfaces: [interface],
+        }
     }
 
-    fn network(&self, name: &str, [received, sent]: [Direction; 2]) -> Value {
-        let interface = json!({"name": name, "rxBytes": received[0], "rxErrors": received[2], "txBytes": sent[0], "txErrors": sent[2]});
-        let mut network = interface.clone();
-        network["time"] = self.time.as_str().into();
-        network["interfaces"] = json!([interface]);
-        network
+    fn disk(&self, stats: &Stats) -> stats::Disk<'a> {
+        stats::Disk {
+            time: self.time,
+            available_bytes: stats.available,
+            capacity_bytes: stats.capacity,
+            used_bytes: stats.used,
+            inodes: stats.inodes_free + stats.inodes_used,
+            inodes_free: stats.inodes_free,
+            inodes_used: stats.inodes_used,
+        }
     }
 
-    fn disk(&self, stats: &Stats) -> Value {
-        json!({"time": self.time, "availableBytes": stats.available, "capacityBytes": stats.capacity,
-            "usedBytes": stats.used, "inodesFree": stats.inodes_free, "inodes": stats.inodes_free + stats.inodes_used,
-            "inodesUsed": stats.inodes_used})
-    }
-
-    fn machine(&mut self, details: Option<&Details<'_>>) -> Value {
+    fn machine(&mut self, details: Option<&Details<'a>>) -> stats::Node<'a> {
         let booted = proc_value("/proc/stat", "btime").unwrap_or(0) * 1000;
         let bytes = |name| proc_value("/proc/meminfo", name).map(|kibibytes| kibibytes << 10);
         let (total, mut usage) = (self.node.identity.memory, CgroupUsage::default());
         (usage.cpu_micros, usage.memory) = usage::of_machine();
         usage.memory_with_caches = bytes("MemFree:").map(|free| total.saturating_sub(free));
         usage.anonymous = bytes("AnonPages:");
-        let cpu = self.cpu("", booted, usage.cpu_micros);
-        let mut machine = json!({"nodeName": self.node.config.name, "startTime": time(booted), "cpu": cpu,
-            "memory": self.memory(&usage, Some(total))});
-        let Some(details) = details else { return machine };
-        if let Some((name, counters)) = details.interfaces.of_machine() {
-            machine["network"] = self.network(&name, counters);
+        let interface = details.and_then(|details| details.interfaces.of_machine());
+        let disk = details.and_then(|details| details.disk);
+        let pids = details.and_then(|_| Signal::Pids.measure(&self.node.config.data));
+        stats::Node {
+            usage: self.usage("", booted, &usage, Some(total)),
+            node_name: &self.node.config.name,
+            network: interface.map(|(name, counters)| self.network(name, counters)),
+            fs: disk,
+            runtime: disk.map(|image_fs| stats::Runtime { image_fs }),
+            rlimit: pids.map(|pids| stats::Pids {
+                time: self.time,
+                maxpid: pids.capacity,
+                curproc: pids.capacity - pids.available,
+            }),
         }
-        machine["fs"] = details.disk.clone();
-        machine["runtime"] = json!({"imageFs": details.disk});
-        if let Some(pids) = Signal::Pids.measure(&self.node.config.data) {
-            machine["rlimit"] =
-                json!({"time": self.time, "maxpid": pids.capacity, "curproc": pids.capacity - pids.available});
-        }
-        machine
     }
 
-    fn pod(&mut self, pod: &Pod<'_>, details: Option<&Details<'_>>) -> Value {
+    fn pod(&mut self, pod: &Pod<'a>, details: Option<&Details<'a>>) -> stats::Pod<'a> {
         let (node, desired) = (self.node, pod.desired);
         let mut containers = Vec::new();
         for container in &pod.containers {
             let spec = desired.container(container.index);
             let limit = spec.and_then(|spec| limits(&desired.pod, spec, node.identity.memory).ok()?.memory);
-            let cpu = self.cpu(container.id, container.started, container.usage.cpu_micros);
-            let [layer, logs] = [node.rootfs_dir(&desired.uid), node.logs_dir(&desired.uid)]
+            let [rootfs, logs] = [node.rootfs_dir(&desired.uid), node.logs_dir(&desired.uid)]
                 .map(|parent| details.and_then(|details| details.directories(&[parent.join(container.name)])));
-            containers.push(
-                json!({"name": container.name, "startTime": time(container.started), "cpu": cpu,
-                "memory": self.memory(&container.usage, limit), "rootfs": layer, "logs": logs}),
-            );
+            containers.push(stats::Container {
+                name: container.name,
+                usage: self.usage(container.id, container.started, &container.usage, limit),
+                rootfs,
+                logs,
+            });
         }
         let usage = self.meter.usage(&pod.cgroup);
-        let cpu = self.cpu(&desired.uid, pod.started, usage.cpu_micros);
-        let mut shown = json!({"podRef": {"name": desired.name, "namespace": desired.namespace, "uid": desired.uid},
-            "startTime": time(pod.started), "cpu": cpu, "memory": self.memory(&usage, None)});
-        shown["containers"] = containers.into();
-        let Some(details) = details else { return shown };
-        if let Some(counters) = details.interfaces.of_pod(node, &desired.uid) {
-            shown["network"] = self.network(POD_INTERFACE, counters);
+        let counters = details.and_then(|details| details.interfaces.of_pod(node, &desired.uid));
+        stats::Pod {
+            reference: stats::PodReference {
+                name: &desired.name,
+                namespace: &desired.namespace,
+                uid: &desired.uid,
+            },
+            usage: self.usage(&desired.uid, pod.started, &usage, None),
+            containers,
+            network: counters.map(|counters| self.network(POD_INTERFACE.to_owned(), counters)),
+            ephemeral_storage: details.and_then(|details| details.directories(&node.disk_dirs(&desired.uid))),
+            volume: details.map(|details| self.volumes(pod, details.claims)),
         }
-        shown["ephemeral-storage"] = details.directories(&node.disk_dirs(&desired.uid)).into();
-        shown["volume"] = self.volumes(pod, details.claims).into();
-        shown
     }
 
-    fn volumes(&self, pod: &Pod<'_>, claims: &ClaimStats) -> Vec<Value> {
+    fn volumes(&self, pod: &Pod<'a>, claims: &ClaimStats) -> Vec<stats::Volume<'a>> {
         let desired = pod.desired;
         let volumes = desired.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let measured = volumes.filter_map(|volume| {
@@ -218,28 +239,33 @@ impl Summary<'_> {
                     .as_ref()
                     .map(|_| format!("{}-{}", desired.name, volume.name))?,
             };
-            let mut shown = self.disk(claims.get(&(desired.namespace.clone(), claim.clone()))?);
-            shown["name"] = volume.name.as_str().into();
-            shown["pvcRef"] = json!({"name": claim, "namespace": desired.namespace});
-            Some(shown)
+            Some(stats::Volume {
+                name: &volume.name,
+                disk: self.disk(claims.get(&(desired.namespace.clone(), claim.clone()))?),
+                claim: stats::ClaimReference {
+                    name: claim,
+                    namespace: &desired.namespace,
+                },
+            })
         });
         measured.collect()
     }
 }
 
-impl Details<'_> {
+impl<'a> Details<'a> {
     /// Returns the figures of the node's disk with the use of these directories, once all have been measured.
-    fn directories(&self, dirs: &[PathBuf]) -> Option<Value> {
+    fn directories(&self, dirs: &[PathBuf]) -> Option<stats::Disk<'a>> {
         let (mut bytes, mut inodes) = (0_u64, 0_u64);
         for dir in dirs {
             let size = self.sizes.get(dir)?;
             bytes += size.0;
             inodes += size.1;
         }
-        let mut shown = self.disk.clone();
-        shown["usedBytes"] = bytes.into();
-        shown["inodesUsed"] = inodes.into();
-        Some(shown)
+        Some(stats::Disk {
+            used_bytes: bytes,
+            inodes_used: inodes,
+            ..self.disk?
+        })
     }
 }
 
