@@ -33,8 +33,10 @@ const MAX_REMEMBERED: usize = 8192;
 #[derive(Clone)]
 pub struct EventRecorder {
     component: Arc<str>,
-    sender: SyncSender<PendingEvent>,
-    last_warnings: Arc<parking_lot::Mutex<HashMap<Key, u64>>>,
+    /// Boxed, since the channel allocates room for all of its items at once.
+    sender: SyncSender<Box<PendingEvent>>,
+    /// By the hash of the object's key, so that an entry keeps no memory of a deleted object.
+    last_warnings: Arc<parking_lot::Mutex<HashMap<u64, u64>>>,
 }
 
 struct PendingEvent {
@@ -89,7 +91,7 @@ impl EventRecorder {
         if last_warnings.len() >= MAX_REMEMBERED {
             last_warnings.clear();
         }
-        if last_warnings.insert(about.clone(), mark) == Some(mark) {
+        if last_warnings.insert(hash(&[&about.path()]), mark) == Some(mark) {
             return false;
         }
         drop(last_warnings);
@@ -106,7 +108,7 @@ impl EventRecorder {
             reason: cut(reason),
             message: cut(message),
         };
-        if let Err(TrySendError::Full(pending)) = self.sender.try_send(pending) {
+        if let Err(TrySendError::Full(pending)) = self.sender.try_send(Box::new(pending)) {
             tracing::debug!(about = %pending.about, pending.reason, "an event was dropped: too many wait");
         }
     }
@@ -114,13 +116,14 @@ impl EventRecorder {
 
 struct Writer {
     replica: ReplicaHandle,
+    /// The counts of the current batch, which are not in the state yet.
     counts: HashMap<String, u32>,
 }
 
 impl Writer {
-    fn run(mut self, queue: &Receiver<PendingEvent>) {
+    fn run(mut self, queue: &Receiver<Box<PendingEvent>>) {
         while let Ok(first) = queue.recv() {
-            let batch: Vec<PendingEvent> = std::iter::once(first)
+            let batch: Vec<_> = std::iter::once(first)
                 .chain(queue.try_iter().take(MAX_BATCH - 1))
                 .collect();
             if batch.len() == MAX_BATCH {
@@ -128,6 +131,7 @@ impl Writer {
                 std::thread::sleep(BATCH_INTERVAL);
             }
             let plans = batch.iter().map(|pending| self.plan(pending)).collect();
+            self.counts.clear();
             if let Err(error) = self.replica.commit_blocking(plans) {
                 tracing::debug!(%error, "events could not be written");
             }
@@ -153,12 +157,7 @@ impl Writer {
         ]);
         let name = format!("{}.{mark:016x}", pending.about.name);
         let key = Key::new("events", namespace, &name);
-        if self.counts.len() >= MAX_REMEMBERED {
-            self.counts.clear();
-        }
         let known = self.replica.snapshot().get(&key);
-        // The count continues from the state, for events from before this process started or the counts were dropped.
-        // Events of the current batch are not in the state yet.
         let so_far = known.as_ref().and_then(|event| event.field_value("count").as_u64());
         let so_far = so_far.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
         let count = self.counts.entry(name).or_default();
