@@ -6,6 +6,7 @@ use super::{
     registers::named,
     settings::{interface, octets},
 };
+use imbl::{OrdMap, OrdSet};
 use sampan_sandbox::network::{Address, PodKey};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +21,56 @@ pub struct PodLink {
     pub addresses: Vec<IpAddr>,
 }
 
-pub(super) type Pods = imbl::OrdMap<PodKey, PodLink>;
+/// A part of a link. Pods that share one also share elements.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum LinkPart {
+    Interface(String),
+    Address(IpAddr),
+}
+
+impl PodLink {
+    fn parts(&self) -> impl Iterator<Item = LinkPart> {
+        let addresses = self.addresses.iter().copied().map(LinkPart::Address);
+        addresses.chain([LinkPart::Interface(self.interface.clone())])
+    }
+}
+
+/// The pods with an index; cloning them is cheap.
+#[derive(Clone, Default)]
+pub(super) struct Pods {
+    links: OrdMap<PodKey, PodLink>,
+    by_part: OrdSet<(LinkPart, PodKey)>,
+}
+
+impl Pods {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PodKey> {
+        self.links.keys()
+    }
+
+    pub(super) fn get(&self, key: &PodKey) -> Option<&PodLink> {
+        self.links.get(key)
+    }
+
+    /// Sets or removes the link of a pod.
+    pub(super) fn set(&mut self, key: &PodKey, link: Option<&PodLink>) {
+        for part in self.links.remove(key).iter().flat_map(PodLink::parts) {
+            self.by_part.remove(&(part, key.clone()));
+        }
+        if let Some(link) = link {
+            self.by_part.extend(link.parts().map(|part| (part, key.clone())));
+            self.links.insert(key.clone(), link.clone());
+        }
+    }
+
+    fn with_part(&self, part: LinkPart) -> impl Iterator<Item = &PodKey> {
+        let first = PodKey {
+            namespace: String::new(),
+            name: String::new(),
+        };
+        let found = self.by_part.range((part.clone(), first)..);
+        found.take_while(move |(other, _)| *other == part).map(|(_, key)| key)
+    }
+}
 
 /// Elements of pods, by set and key.
 type Elements = BTreeMap<(String, Vec<u8>), Element>;
@@ -60,14 +110,11 @@ fn elements(pods: &[(&PodKey, &PodLink)], policies: &Policies) -> Result<Element
     Ok(found)
 }
 
-/// Returns the pods that have an address or the interface of a changed pod: pods that share one also share elements.
+/// Returns the pods that have an address or the interface of a changed pod.
 fn affected<'a>(pods: &'a Pods, changed: &[&PodLink]) -> Vec<(&'a PodKey, &'a PodLink)> {
-    let addresses: BTreeSet<&IpAddr> = changed.iter().flat_map(|link| &link.addresses).collect();
-    let interfaces: BTreeSet<&String> = changed.iter().map(|link| &link.interface).collect();
-    let is_affected = |link: &PodLink| {
-        interfaces.contains(&link.interface) || link.addresses.iter().any(|address| addresses.contains(address))
-    };
-    pods.iter().filter(|(_, link)| is_affected(link)).collect()
+    let parts = changed.iter().flat_map(|link| link.parts());
+    let keys: BTreeSet<&PodKey> = parts.flat_map(|part| pods.with_part(part)).collect();
+    keys.into_iter().filter_map(|key| Some((key, pods.get(key)?))).collect()
 }
 
 /// Records the differences between old and new pods and their rules, of which only `keys` have changed. On failure,
@@ -112,10 +159,13 @@ mod tests {
             };
             (key, link)
         };
-        let pods: Pods = (0..100)
+        let mut pods = Pods::default();
+        for (key, link) in (0..100)
             .map(|number| pod(number, number))
-            .chain([pod(200, 7)])
-            .collect();
+            .chain([pod(200, 7), pod(201, 7), pod(201, 8)])
+        {
+            pods.set(&key, Some(&link));
+        }
         let visited = affected(&pods, &[&pod(7, 7).1]);
         let names: Vec<&str> = visited.iter().map(|(key, _)| key.name.as_str()).collect();
         assert_eq!(names, ["200", "7"]);

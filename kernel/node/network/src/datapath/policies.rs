@@ -1,4 +1,7 @@
 //! Network policies: a chain for each pod and direction, over sets of peer addresses.
+//!
+//! A changed chain is written anew, and Linux searches all sets for each of its rules. So many ingress rules are hashed into
+//! buckets, each with its own chain.
 use super::{
     changes::Changes,
     intervals::{self, Intervals},
@@ -12,10 +15,18 @@ use super::{
 };
 use imbl::OrdMap;
 use sampan_sandbox::network::{EntryKey, Family, PeerSet, PodKey, PodRules, Ports, Rule};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+};
 
 /// Maximum number of rules in the kernel for the rules of one pod.
 const MOST_RULES: usize = 50_000;
+
+/// A pod with more ingress rules has them in buckets.
+const MAX_DIRECT_RULES: usize = 16;
+const BUCKETS: u64 = 64;
 
 /// A set of peer addresses, by family.
 struct Peers {
@@ -47,6 +58,54 @@ impl PodPolicies {
     fn directions(&self) -> [(&'static str, Option<&Vec<Rule>>); 2] {
         [("in", self.ingress.as_ref()), ("out", self.egress.as_ref())]
     }
+
+    /// Returns the pod's chains by name.
+    fn chains(&self) -> BTreeMap<String, Chain<'_>> {
+        let mut chains = BTreeMap::new();
+        if let Some(rules) = &self.egress {
+            chains.insert(format!("out-{}", self.id), Chain::Egress(rules));
+        }
+        let Some(rules) = &self.ingress else { return chains };
+        let name = format!("in-{}", self.id);
+        if rules.len() <= MAX_DIRECT_RULES {
+            chains.insert(name, Chain::Ingress(rules));
+            return chains;
+        }
+        let mut buckets: BTreeMap<u64, Vec<&Rule>> = BTreeMap::new();
+        for rule in rules {
+            // A rule with peers keeps its bucket when its ports change.
+            let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(rule.peers.as_ref().ok_or(&rule.ports));
+            buckets.entry(hash % BUCKETS).or_default().push(rule);
+        }
+        let names: Vec<String> = buckets.keys().map(|number| format!("{name}-{number}")).collect();
+        chains.extend(names.iter().cloned().zip(buckets.into_values().map(Chain::Bucket)));
+        chains.insert(name, Chain::Buckets(names));
+        chains
+    }
+
+    fn check_size(&self) -> Result<(), RulesError> {
+        let size = |rule: &Rule| {
+            rule.peers.as_ref().map_or(1, |_| FAMILIES.len())
+                * rule.ports.as_ref().map_or(1, |ports| merged(ports).len())
+        };
+        let mut directions = self.ingress.iter().chain(&self.egress);
+        if directions.any(|rules| rules.iter().map(size).sum::<usize>() > MOST_RULES) {
+            return Err(RulesError::TooMany);
+        }
+        Ok(())
+    }
+}
+
+/// The content of a chain. All but a bucket drop the packets that reach their end.
+#[derive(PartialEq)]
+enum Chain<'a> {
+    Egress(&'a [Rule]),
+    Ingress(&'a [Rule]),
+    /// Jumps to the buckets with these names.
+    Buckets(Vec<String>),
+    /// Some ingress rules. They accept a packet, which skips the other buckets; egress rules cannot, since the ingress rules of
+    /// the receiver follow them.
+    Bucket(Vec<&'a Rule>),
 }
 
 /// An invalid entry, and the reason.
@@ -158,28 +217,17 @@ impl Policies {
     ) -> Result<(), InvalidRules> {
         let key = EntryKey::Rules(pod.clone());
         changes.comes_from(key.clone());
-        for direction in 0..2 {
-            let of = |ruled: &Option<Arc<PodPolicies>>| {
-                let ruled = ruled.as_ref()?;
-                let (name, rules) = ruled.directions()[direction];
-                Some((format!("{name}-{}", ruled.id), name, rules?.clone()))
-            };
-            match (of(&old), of(&new)) {
-                (Some((chain, ..)), None) => changes.delete_chain(chain),
-                (Some((.., had)), Some((.., has))) if had == has => {}
-                (had, Some((chain, name, rules))) => {
-                    let rules = self
-                        .compile(&rules, name == "in")
-                        .map_err(|error| (key.clone(), error.to_string()))?;
-                    if had.is_some() {
-                        changes.refill(&chain, rules);
-                    } else {
-                        changes.chain(&chain, None, rules);
-                    }
-                }
-                (None, None) => {}
+        let invalid = |error: RulesError| (key.clone(), error.to_string());
+        new.iter().try_for_each(|new| new.check_size()).map_err(invalid)?;
+        let mut had = old.as_deref().map(PodPolicies::chains).unwrap_or_default();
+        for (name, chain) in new.iter().flat_map(|new| new.chains()) {
+            match had.remove(&name) {
+                Some(before) if before == chain => {}
+                Some(_) => changes.refill(&name, self.compile_chain(chain).map_err(invalid)?),
+                None => changes.chain(&name, None, self.compile_chain(chain).map_err(invalid)?),
             }
         }
+        had.into_keys().for_each(|name| changes.delete_chain(name));
         match new {
             Some(new) => drop(self.rules.insert(pod.clone(), new)),
             None => drop(self.rules.remove(pod)),
@@ -199,9 +247,24 @@ impl Policies {
         Ok(())
     }
 
-    /// Compiles rules into those of a chain: allowed packets return from it, and packets that reach its end are
-    /// dropped.
-    fn compile(&self, rules: &[Rule], is_ingress: bool) -> Result<Vec<Vec<Expression>>, RulesError> {
+    fn compile_chain(&self, chain: Chain<'_>) -> Result<Vec<Vec<Expression>>, RulesError> {
+        let mut compiled = match chain {
+            Chain::Egress(rules) => self.compile(rules, false, &Verdict::Return)?,
+            Chain::Ingress(rules) => self.compile(rules, true, &Verdict::Return)?,
+            Chain::Buckets(names) => names.into_iter().map(Verdict::Jump).map(verdict).collect(),
+            Chain::Bucket(rules) => return self.compile(rules, true, &Verdict::Accept),
+        };
+        compiled.push(rule([vec![Expression::Counter], verdict(Verdict::Drop)]));
+        Ok(compiled)
+    }
+
+    /// Compiles rules into those of the kernel, which give allowed packets the verdict `allow`.
+    fn compile<'a>(
+        &self,
+        rules: impl IntoIterator<Item = &'a Rule>,
+        is_ingress: bool,
+        allow: &Verdict,
+    ) -> Result<Vec<Vec<Expression>>, RulesError> {
         let mut compiled = Vec::new();
         for allowed in rules {
             let peers = match &allowed.peers {
@@ -218,16 +281,12 @@ impl Policies {
                 None => vec![Vec::new()],
                 Some(ports) => merged(ports).into_iter().map(within).collect(),
             };
-            if compiled.len() + peers.len() * ports.len() > MOST_RULES {
-                return Err(RulesError::TooMany);
-            }
             for of_peers in &peers {
                 for of_ports in &ports {
-                    compiled.push(rule([of_peers.clone(), of_ports.clone(), verdict(Verdict::Return)]));
+                    compiled.push(rule([of_peers.clone(), of_ports.clone(), verdict(allow.clone())]));
                 }
             }
         }
-        compiled.push(rule([vec![Expression::Counter], verdict(Verdict::Drop)]));
         Ok(compiled)
     }
 }

@@ -236,6 +236,7 @@ pub(super) fn forwarding() -> Vec<Vec<Expression>> {
     rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
     rules.extend(FAMILIES.map(|family| rule([is_hairpin(family), verdict(Verdict::Accept)])));
     rules.extend(FAMILIES.map(|family| rules_of("rules-out", family)));
+    // These come last, since they may accept a packet.
     rules.extend(FAMILIES.map(|family| rules_of("rules-in", family)));
     rules
 }

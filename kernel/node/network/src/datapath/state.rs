@@ -133,15 +133,12 @@ impl State {
             .keys()
             .chain(self.pods.keys().filter(|key| !pods.contains_key(*key)));
         let keys: Vec<PodKey> = all
-            .filter(|key| pods.get(*key) != self.pods.get(*key))
+            .filter(|key| pods.get(*key) != self.pods.get(key))
             .cloned()
             .collect();
         let mut next = self.pods.clone();
         for key in &keys {
-            match pods.get(key) {
-                Some(link) => drop(next.insert(key.clone(), link.clone())),
-                None => drop(next.remove(key)),
-            }
+            next.set(key, pods.get(key));
         }
         self.set_pods(&keys, next, &self.policies.clone(), changes)
     }

@@ -128,3 +128,34 @@ fn large_sets_of_peers_change_member_by_member() {
     assert!(lab.act(|datapath| datapath.change(&[op])).unwrap().bytes < 2000);
     assert_silent(&lab.pods[0].namespace, lab.pods[1].address(), 8080);
 }
+
+#[test]
+fn a_change_of_one_among_many_ingress_rules_writes_few_of_them() {
+    or_skip!();
+    let mut lab = Lab::of(3);
+    let (key, address) = (lab.pods[2].key.clone(), lab.pods[2].address());
+    let friend = [host(lab.pods[0].address())];
+    lab.set(&Vec::from_iter(
+        (0..300).map(|number| peers(&number.to_string(), &friend)),
+    ));
+    let set = |lab: &mut Lab, count: u16, first_port: u16| {
+        let ports = (0..count).map(|number| (number, if number == 0 { first_port } else { number }));
+        let all = ports.map(|(number, port)| allow(Some(&number.to_string()), Some(&[(Protocol::Tcp, port, port)])));
+        let op = Op::Set(rules(&key, Some(all.collect()), None));
+        let done = lab.act(|datapath| datapath.change(&[op])).unwrap();
+        assert!(!done.repaired && lab.act(|datapath| datapath.is_intact()).unwrap());
+        done.bytes
+    };
+    set(&mut lab, 1, 8080);
+    let all = set(&mut lab, 300, 1);
+    assert_silent(&lab.pods[0].namespace, address, 8080);
+    let one = set(&mut lab, 300, 8080);
+    assert!(one * 10 < all, "{one} of {all} bytes");
+    assert_eq!(ask(&lab.pods[0].namespace, address, 8080).0, "pod4");
+    assert_silent(&lab.pods[1].namespace, address, 8080);
+    set(&mut lab, 1, 8080);
+    assert_eq!(ask(&lab.pods[0].namespace, address, 8080).0, "pod4");
+    if let Some(listing) = lab.listing() {
+        assert_eq!(listing.matches("chain in-").count(), 1, "{listing}");
+    }
+}
