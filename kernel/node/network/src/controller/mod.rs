@@ -8,7 +8,7 @@ use crate::{
     cluster_bounds::ClusterBounds,
     host_network::HostNetwork,
     host_ports,
-    ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer},
+    ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer, table::ChangedEntries},
     listening::ListenerOwner,
     local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
@@ -37,7 +37,7 @@ use sampan_api::{Key, plugin};
 use sampan_client::BatchWriter;
 use sampan_overlay::PeerStatus;
 use sampan_sandbox::{
-    ingress::{EntryKey, HostName, IngressPlugin, Routing},
+    ingress::{EntryKey, HostName, IngressPlugin, Op as RoutingOp, Routing},
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range},
 };
 use std::{
@@ -114,7 +114,7 @@ pub struct NetworkController {
     pub ingress_options: IngressOptions,
     pub ingress_ports: IngressPorts,
     pub filter_plugins: FilterPlugins,
-    /// The ingress must be given the routing table again, even if nothing has changed.
+    /// The ingress must be given the whole routing table again, even if nothing has changed.
     pub resuming: bool,
     /// The frontends of host ports, which no plugin decides about.
     pub host_ports: Datapath,
@@ -148,7 +148,7 @@ impl NetworkController {
     /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
-        self.serve_ingresses();
+        self.serve_ingresses(&[]);
         thread::Builder::new().name("network".to_owned()).spawn(|| self.run())
     }
 
@@ -223,7 +223,7 @@ impl NetworkController {
                     self.health_checks.update(&change);
                     self.waking.update(&change);
                     self.isolation.update(&change);
-                    self.resuming |= self.ingress_options.update(&change);
+                    self.ingress_options.update(&change);
                 }
             }
             ControllerEvent::Plugin(PluginEvent::Loaded {
@@ -326,23 +326,41 @@ impl NetworkController {
         self.host_ports = host_ports;
         if !onward.is_empty() {
             self.persister.changed();
-            self.resuming = true;
         }
-        self.serve_ingresses();
+        self.serve_ingresses(&onward);
         let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods());
         self.host_port_conflicts.report(pods, bounds, &self.slots);
         ops
     }
 
+    /// Brings the ingress' table up to date with these operations. If it has changed, returns the sockets that it needs.
+    fn update_routes(&mut self, ops: &[RoutingOp]) -> Option<Vec<SocketAddr>> {
+        let routings = || self.ingresses.sums().map(|(_, routing)| routing);
+        let hosts = self.ingress_options.take_changed_hosts();
+        if !std::mem::take(&mut self.resuming) && !self.ingress_server.has_failed() {
+            let keys = ops.iter().map(|op| match op {
+                RoutingOp::Set(entry) => entry.key(),
+                RoutingOp::Remove(key) => key.clone(),
+            });
+            let current = |key: EntryKey| (key.clone(), routings().filter_map(|routing| routing.get(&key)).last());
+            let changed: ChangedEntries<'_> = keys.chain(hosts.into_iter().map(EntryKey::Host)).map(current).collect();
+            if changed.is_empty() {
+                return None;
+            }
+            if let Some(sockets) = self.ingress_server.change(&changed, &self.ingress_options) {
+                return Some(sockets);
+            }
+        }
+        self.ingress_server
+            .set(&Routing::sum(routings()), &self.ingress_options)
+    }
+
     /// Gives the ingress its routes, and the ports that nobody else holds.
-    fn serve_ingresses(&mut self) {
+    fn serve_ingresses(&mut self, ops: &[RoutingOp]) {
+        let sockets = self.update_routes(ops);
         let routings = || self.ingresses.sums().map(|(_, routing)| routing);
         let before = self.ingress_ports.held().cloned();
-        if (std::mem::take(&mut self.resuming) || self.ingress_server.has_failed())
-            && let Some(sockets) = self
-                .ingress_server
-                .set(&Routing::sum(routings()), &self.ingress_options)
-        {
+        if let Some(sockets) = sockets {
             self.ingress_ports.want(sockets);
         }
         if self.ingress_ports.are_wanted() {

@@ -1,7 +1,7 @@
 //! Gathers changes of objects into fewer rounds while these take much processor time.
 //!
-//! Some work of a round grows with all objects: the chain of a pod has the rules of all its policies, and the ingress gets a
-//! whole table. With a round for each change, a burst of changes would cost the square of its length.
+//! Some work of a round grows with all objects: a plugin returns the rules of all policies of a pod at once. With a round
+//! for each change, a burst of changes would cost the square of its length.
 use super::ControllerEvent;
 use crate::plugins::events::PluginEvent;
 use rustix::time::{ClockId, clock_gettime};

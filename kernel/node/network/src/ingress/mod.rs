@@ -227,6 +227,18 @@ impl Ingress {
         *self.proxy.routing.write() = next;
     }
 
+    /// Like [`Ingress::set_table`], for the current table with some entries changed. Returns the new table.
+    pub fn change_table(&self, changed: &table::ChangedEntries<'_>, options: &options::IngressOptions) -> Arc<Table> {
+        let _one_at_a_time = self.changing.lock();
+        let before = self.proxy.routing.read().clone();
+        let mut table = Table::clone(&before.table);
+        let pools = table.change(changed, options);
+        let table = Arc::new(table);
+        let next = Arc::new(before.with_changes(table.clone(), &pools));
+        *self.proxy.routing.write() = next;
+        table
+    }
+
     /// Sets the certificates for new handshakes, and removes all others. Returns the invalid ones; their previous
     /// versions remain in use.
     pub fn set_certificates(&self, pairs: &BTreeMap<Secret, KeyPair>) -> Vec<CertificateError> {

@@ -7,7 +7,10 @@ use sampan_api::{
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
 };
 use sampan_sandbox::ingress::{HostName, Path};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 const RESOURCE: &str = "ingresses.networking.k8s.io";
 
@@ -38,7 +41,12 @@ pub fn route_key(host: &HostName, path: &Path) -> RouteKey {
 
 /// The options of all Ingresses.
 #[derive(Default)]
-pub struct IngressOptions(BTreeMap<Key, Annotated>);
+pub struct IngressOptions {
+    ingresses: BTreeMap<Key, Annotated>,
+    /// The Ingresses with each route, the oldest first. No set is empty.
+    by_route: BTreeMap<RouteKey, BTreeSet<(i64, Key)>>,
+    changed_hosts: BTreeSet<HostName>,
+}
 
 #[derive(PartialEq)]
 struct Annotated {
@@ -49,36 +57,52 @@ struct Annotated {
 }
 
 impl IngressOptions {
-    /// Returns whether a change matters to the routing table.
-    pub(crate) fn update(&mut self, change: &ObjectChange) -> bool {
-        &*change.key.resource == RESOURCE && self.set(&change.key, change.object.as_deref())
+    /// Applies a change of an object of any resource.
+    pub(crate) fn update(&mut self, change: &ObjectChange) {
+        if &*change.key.resource == RESOURCE {
+            self.set(&change.key, change.object.as_deref());
+        }
     }
 
     /// Sets or removes an Ingress. Returns whether its routes or options have changed.
     pub fn set(&mut self, key: &Key, ingress: Option<&Object>) -> bool {
-        let before = match ingress.and_then(Annotated::of) {
-            Some(annotated) => self.0.insert(key.clone(), annotated),
-            None => self.0.remove(key),
-        };
-        before.as_ref() != self.0.get(key)
+        let after = ingress.and_then(Annotated::of);
+        if after.as_ref() == self.ingresses.get(key) {
+            return false;
+        }
+        if let Some(before) = self.ingresses.remove(key) {
+            for route in before.routes {
+                let mut others = self.by_route.remove(&route).unwrap_or_default();
+                others.remove(&(before.created, key.clone()));
+                self.changed_hosts.insert(route.0.clone());
+                self.by_route.extend((!others.is_empty()).then_some((route, others)));
+            }
+        }
+        if let Some(after) = after {
+            for route in &after.routes {
+                let ingresses = self.by_route.entry(route.clone()).or_default();
+                ingresses.insert((after.created, key.clone()));
+                self.changed_hosts.insert(route.0.clone());
+            }
+            self.ingresses.insert(key.clone(), after);
+        }
+        true
+    }
+
+    /// Returns the hosts whose options may have changed since the last call.
+    pub(crate) fn take_changed_hosts(&mut self) -> BTreeSet<HostName> {
+        std::mem::take(&mut self.changed_hosts)
     }
 
     /// Returns the Ingresses that have a route for one of some hosts.
     pub(super) fn with_host(&self, is_meant: impl Fn(&HostName) -> bool) -> impl Iterator<Item = &Key> {
-        let all = self.0.iter();
+        let all = self.ingresses.iter();
         all.filter_map(move |(key, ingress)| ingress.routes.iter().any(|(host, _)| is_meant(host)).then_some(key))
     }
 
-    pub(super) fn by_route(&self) -> BTreeMap<&RouteKey, RouteOptions> {
-        let mut ingresses: Vec<&Annotated> = self.0.values().collect();
-        ingresses.sort_by_key(|ingress| ingress.created);
-        let mut found = BTreeMap::new();
-        for ingress in ingresses {
-            for route in &ingress.routes {
-                found.entry(route).or_insert(ingress.options);
-            }
-        }
-        found
+    pub(super) fn of(&self, route: &RouteKey) -> Option<RouteOptions> {
+        let (_, oldest) = self.by_route.get(route)?.first()?;
+        Some(self.ingresses.get(oldest)?.options)
     }
 }
 

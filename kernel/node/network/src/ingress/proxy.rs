@@ -165,7 +165,7 @@ impl Proxy {
         mut request: Request<Body>,
         context: &RequestContext,
     ) -> Result<Response<Incoming>, Response<Body>> {
-        let name = routing.table.pools().get(pool).map_or("", |pool| &pool.name);
+        let name = routing.table.pools().get(&pool).map_or("", |pool| &pool.name);
         let backends = match self.held.as_ref().filter(|held| held.holds(name)) {
             // Boxed, since few requests wait.
             Some(held) => Box::pin(self.woken_backends(held, name)).await,
@@ -207,7 +207,7 @@ impl Proxy {
     async fn woken_backends(&self, held: &Arc<HeldServices>, pool: &str) -> Vec<Arc<Upstream>> {
         let backends = || {
             let routing = self.routing.read().clone();
-            let number = routing.table.pools().iter().position(|known| known.name == pool);
+            let number = routing.table.number_of(pool);
             number.map(|number| routing.backends(number)).unwrap_or_default()
         };
         held.wait(pool, || Some(backends().first()?.address)).await;

@@ -1,10 +1,13 @@
 //! A routing table with its backends. Backends that the previous table had, too, keep their connections.
 //!
 //! Keeps the invariant I3 of `docs/ingress.md`.
-use super::{table::Table, upstream::Upstream};
+use super::{
+    table::{BackendPool, Table},
+    upstream::Upstream,
+};
+use imbl::{HashMap, OrdMap};
 use sampan_sandbox::ingress::Protocol;
 use std::{
-    collections::HashMap,
     net::SocketAddr,
     sync::{
         Arc,
@@ -16,8 +19,9 @@ use std::{
 #[derive(Default)]
 pub struct RoutingState {
     pub table: Arc<Table>,
-    pools: Vec<Pool>,
-    upstreams: HashMap<(SocketAddr, Protocol), Arc<Upstream>>,
+    pools: OrdMap<usize, Arc<Pool>>,
+    /// Each with the number of its uses in pools.
+    upstreams: HashMap<(SocketAddr, Protocol), (usize, Arc<Upstream>)>,
 }
 
 struct Pool {
@@ -31,35 +35,55 @@ const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl RoutingState {
     pub fn new(table: Arc<Table>, before: &RoutingState) -> Self {
-        let mut upstreams = HashMap::new();
-        let pools = table.pools().iter().map(|place| {
-            let mut sum = 0;
-            let backends = place.backends.iter().map(|(address, weight)| {
-                let key = (*address, place.protocol);
-                let known = || before.upstreams.get(&key).cloned();
-                let upstream = upstreams
-                    .entry(key)
-                    .or_insert_with(|| known().unwrap_or_else(|| Upstream::new(*address, place.protocol)));
-                sum += u64::from(*weight);
-                (sum, upstream.clone())
-            });
-            Pool {
-                backends: backends.collect(),
-                turn: AtomicU64::new(rand::random()),
+        let removed = before
+            .pools
+            .keys()
+            .filter(|number| !table.pools().contains_key(*number));
+        let all: Vec<usize> = table.pools().keys().chain(removed).copied().collect();
+        before.with_changes(table, &all)
+    }
+
+    /// Returns the state for a table in which only the pools with these distinct numbers differ.
+    pub fn with_changes(&self, table: Arc<Table>, changed: &[usize]) -> Self {
+        let mut next = RoutingState {
+            table: table.clone(),
+            pools: self.pools.clone(),
+            upstreams: self.upstreams.clone(),
+        };
+        for number in changed {
+            match table.pools().get(number) {
+                Some(pool) => next.set_pool(*number, pool),
+                None => drop(next.pools.remove(number)),
             }
-        });
-        let pools = pools.collect();
-        RoutingState {
-            table,
-            pools,
-            upstreams,
         }
+        let replaced = changed.iter().filter_map(|number| self.pools.get(number));
+        for (_, upstream) in replaced.flat_map(|pool| &pool.backends) {
+            let key = (upstream.address, upstream.protocol);
+            match next.upstreams.get_mut(&key) {
+                Some((uses, _)) if *uses > 1 => *uses -= 1,
+                _ => drop(next.upstreams.remove(&key)),
+            }
+        }
+        next
+    }
+
+    fn set_pool(&mut self, number: usize, pool: &BackendPool) {
+        let (mut sum, mut backends) = (0, Vec::new());
+        for (address, weight) in &pool.backends {
+            let known = self.upstreams.entry((*address, pool.protocol));
+            let (uses, upstream) = known.or_insert_with(|| (0, Upstream::new(*address, pool.protocol)));
+            *uses += 1;
+            sum += u64::from(*weight);
+            backends.push((sum, upstream.clone()));
+        }
+        let turn = AtomicU64::new(rand::random());
+        self.pools.insert(number, Arc::new(Pool { backends, turn }));
     }
 
     /// Returns the backends of a pool in the order in which to try them. Each comes first as often as its weight
     /// specifies; those that were unreachable recently come last.
     pub fn backends(&self, pool: usize) -> Vec<Arc<Upstream>> {
-        let Some(pool) = self.pools.get(pool) else {
+        let Some(pool) = self.pools.get(&pool) else {
             return Vec::new();
         };
         let Some((sum, _)) = pool.backends.last() else {
@@ -77,7 +101,7 @@ impl RoutingState {
 
     /// Closes unused connections.
     pub fn sweep(&self) {
-        self.upstreams.values().for_each(|upstream| upstream.sweep());
+        self.upstreams.values().for_each(|(_, upstream)| upstream.sweep());
     }
 }
 
@@ -91,6 +115,7 @@ mod tests {
         ingress::{Backend, Entry, Pool, Routing},
         network::Address,
     };
+    use std::collections::HashMap;
 
     fn routing(weights: &[u16], before: &RoutingState) -> RoutingState {
         let backend = |(last, weight): (u32, &u16)| Backend {
@@ -137,9 +162,10 @@ mod tests {
         let before = routing(&[1, 1], &RoutingState::default());
         let after = routing(&[1, 1, 1], &before);
         let same = after.upstreams.iter().filter(|(key, upstream)| {
-            let known = before.upstreams.get(key);
-            known.is_some_and(|known| Arc::ptr_eq(known, upstream))
+            let known = before.upstreams.get(*key);
+            known.is_some_and(|known| Arc::ptr_eq(&known.1, &upstream.1))
         });
         assert_eq!((same.count(), after.upstreams.len()), (2, 3));
+        assert_eq!(routing(&[1], &after).upstreams.len(), 1);
     }
 }

@@ -1,5 +1,5 @@
 //! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
-use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions};
+use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions, table::ChangedEntries};
 use crate::{
     NodeAddress,
     config::{IngressAddresses, NetworkConfig},
@@ -8,7 +8,7 @@ use crate::{
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
-use sampan_sandbox::ingress::{Routing, Secret, Table as InTable};
+use sampan_sandbox::ingress::{EntryKey, Routing, Secret, Table as InTable};
 use sampan_tls::KeyPair;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ use std::{
 use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
-    time::timeout,
+    time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -104,16 +104,31 @@ impl IngressServer {
         }
         let ingress = self.ingress.lock();
         let ingress = ingress.as_ref()?;
-        let table = Table::with_options(routing, options);
+        let table = Arc::new(Table::with_options(routing, options));
+        ingress.set_table(table.clone());
+        self.want_secrets(&table);
+        Some(sockets(ingress, &table))
+    }
+
+    /// Changes entries of the routing table, and returns the sockets as [`IngressServer::set`] does. None: the ingress is not
+    /// open, and needs the whole table.
+    pub fn change(&self, changed: &ChangedEntries<'_>, options: &IngressOptions) -> Option<Vec<SocketAddr>> {
+        let ingress = self.ingress.lock();
+        let ingress = ingress.as_ref()?;
+        let table = ingress.change_table(changed, options);
+        if changed.keys().any(|key| matches!(key, EntryKey::Certificate(_))) {
+            self.want_secrets(&table);
+        }
+        Some(sockets(ingress, &table))
+    }
+
+    fn want_secrets(&self, table: &Table) {
         let secrets: BTreeSet<Secret> = table.secrets().cloned().collect();
-        ingress.set_table(Arc::new(table));
         self.secrets.send_if_modified(|known| {
             let other = *known != secrets;
             *known = secrets;
             other
         });
-        let sockets = ingress.http_addresses().iter().chain(ingress.https_addresses());
-        Some(sockets.filter(|_| is_wanted).copied().collect())
     }
 
     /// Returns the counters with their names in Prometheus; none while the ingress is closed.
@@ -182,6 +197,11 @@ impl IngressServer {
     }
 }
 
+fn sockets(ingress: &Ingress, table: &Table) -> Vec<SocketAddr> {
+    let sockets = ingress.http_addresses().iter().chain(ingress.https_addresses());
+    sockets.filter(|_| table.has_hosts()).copied().collect()
+}
+
 /// Listens on all addresses, or on `few` of them if that fails, so that a problem with one family does not affect the
 /// other.
 fn start(few: &IngressAddresses, all: &IngressAddresses, config: &IngressConfig) -> Result<Ingress, IngressError> {
@@ -210,18 +230,23 @@ impl Drop for IngressServer {
     }
 }
 
-/// Fetches the Secrets periodically, and when the table names others. While the control plane is unreachable, the last
-/// certificates remain.
+/// Fetches all Secrets periodically, and the missing ones when the table names others. While the control plane is unreachable,
+/// the last certificates remain.
 async fn keep_certificates(
     ingress: Arc<Mutex<Option<Ingress>>>,
     plane: ControlPlane,
     mut wanted: watch::Receiver<BTreeSet<Secret>>,
 ) {
     let mut pairs: BTreeMap<Secret, KeyPair> = BTreeMap::new();
+    let mut refresh = Instant::now();
     loop {
+        let is_due = refresh <= Instant::now();
         let secrets = wanted.borrow_and_update().clone();
         pairs.retain(|secret, _| secrets.contains(secret));
         for secret in &secrets {
+            if !is_due && pairs.contains_key(secret) {
+                continue;
+            }
             match fetch(&plane, secret).await {
                 Ok(Some(pair)) => drop(pairs.insert(secret.clone(), pair)),
                 Ok(None) => drop(pairs.remove(secret)),
@@ -233,8 +258,11 @@ async fn keep_certificates(
                 tracing::warn!(%error, "invalid certificate");
             }
         }
+        if is_due {
+            refresh = Instant::now() + CERTIFICATE_REFRESH_INTERVAL;
+        }
         // An error means that the ingress was dropped. This task ends with it.
-        let _ = timeout(CERTIFICATE_REFRESH_INTERVAL, wanted.changed()).await;
+        let _ = timeout_at(refresh, wanted.changed()).await;
     }
 }
 

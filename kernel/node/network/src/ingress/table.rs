@@ -1,18 +1,28 @@
 //! The routing table, converted for fast matching of requests. It is equivalent to the plugins' entries.
 use super::options::{IngressOptions, RouteKey, RouteOptions, route_key};
 use sampan_sandbox::ingress::{
-    Backend, Certificate, Entry, HostName, Path, Pool, Protocol, Routing, Secret, VirtualHost,
+    Backend, Certificate, Entry, EntryKey, HostName, Path, Pool, Protocol, Routing, Secret, VirtualHost,
 };
-use std::{collections::HashMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::SocketAddr,
+    sync::Arc,
+};
 
-/// A routing table.
-#[derive(Debug, Default)]
+/// New values of entries; None: removed. Pools sort before the hosts that name them.
+pub type ChangedEntries<'a> = BTreeMap<EntryKey, Option<&'a Entry>>;
+
+/// A routing table; cloning it is cheap.
+#[derive(Clone, Debug, Default)]
 pub struct Table {
-    exact: HashMap<String, HostRoutes>,
-    wildcard: HashMap<String, HostRoutes>,
-    any: Option<HostRoutes>,
-    pools: Vec<BackendPool>,
-    certificates: HashMap<HostName, Secret>,
+    exact: imbl::HashMap<String, Arc<HostRoutes>>,
+    wildcard: imbl::HashMap<String, Arc<HostRoutes>>,
+    any: Option<Arc<HostRoutes>>,
+    pools: imbl::OrdMap<usize, Arc<BackendPool>>,
+    /// The number of each pool by its name. A pool keeps it until it is removed.
+    numbers: imbl::HashMap<String, usize>,
+    next_number: usize,
+    certificates: imbl::HashMap<HostName, Secret>,
 }
 
 /// Backends and their weights.
@@ -47,7 +57,7 @@ struct RouteTarget {
 /// The route of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RouteMatch<'a> {
-    /// Index of the pool.
+    /// Number of the pool.
     pub pool: usize,
     pub filter: Option<&'a str>,
     pub options: RouteOptions,
@@ -64,38 +74,68 @@ impl Table {
 
     /// Like [`Table::of`], with the options of Ingresses.
     pub fn with_options(routing: &Routing, options: &IngressOptions) -> Self {
-        let by_route = options.by_route();
-        let options = |route: RouteKey| by_route.get(&route).copied().unwrap_or_default();
         let mut table = Table::default();
-        let mut numbers = HashMap::new();
-        for entry in routing.entries() {
-            if let Entry::Pool(pool) = entry {
-                numbers.insert(pool.name.as_str(), table.pools.len());
-                table.pools.push(place(pool));
-            }
-        }
-        for entry in routing.entries() {
-            match entry {
-                Entry::Pool(_) => {}
-                Entry::Host(host) => {
-                    let site = HostRoutes::of(host, &numbers, options);
-                    match &host.host {
-                        HostName::Exact(name) => drop(table.exact.insert(name.clone(), site)),
-                        HostName::Wildcard(name) => drop(table.wildcard.insert(name.clone(), site)),
-                        HostName::Any => table.any = Some(site),
-                    }
-                }
-                Entry::Certificate(Certificate { host, secret }) => {
-                    table.certificates.insert(host.clone(), secret.clone());
-                }
-            }
-        }
+        table.change(
+            &routing.entries().map(|entry| (entry.key(), Some(entry))).collect(),
+            options,
+        );
         table
     }
 
-    /// Returns the pools. Their numbers are the indexes.
-    pub fn pools(&self) -> &[BackendPool] {
+    /// Applies changed entries, and returns the numbers of the pools among them.
+    pub fn change(&mut self, changed: &ChangedEntries<'_>, options: &IngressOptions) -> Vec<usize> {
+        let options = |route: RouteKey| options.of(&route).unwrap_or_default();
+        let mut pools = Vec::new();
+        for (key, entry) in changed {
+            match (key, entry) {
+                (_, Some(Entry::Pool(pool))) => {
+                    let number = *self.numbers.entry(pool.name.clone()).or_insert(self.next_number);
+                    self.next_number += 1;
+                    self.pools.insert(number, Arc::new(place(pool)));
+                    pools.push(number);
+                }
+                (EntryKey::Pool(name), None) => {
+                    let Some(number) = self.numbers.remove(name) else {
+                        continue;
+                    };
+                    self.pools.remove(&number);
+                    pools.push(number);
+                }
+                (_, Some(Entry::Host(host))) => {
+                    self.set_host(&host.host, Some(Arc::new(HostRoutes::of(host, &self.numbers, options))));
+                }
+                (EntryKey::Host(host), None) => self.set_host(host, None),
+                (_, Some(Entry::Certificate(Certificate { host, secret }))) => {
+                    self.certificates.insert(host.clone(), secret.clone());
+                }
+                (EntryKey::Certificate(host), None) => drop(self.certificates.remove(host)),
+            }
+        }
+        pools
+    }
+
+    fn set_host(&mut self, host: &HostName, site: Option<Arc<HostRoutes>>) {
+        match (host, site) {
+            (HostName::Exact(name), Some(site)) => drop(self.exact.insert(name.clone(), site)),
+            (HostName::Exact(name), None) => drop(self.exact.remove(name)),
+            (HostName::Wildcard(name), Some(site)) => drop(self.wildcard.insert(name.clone(), site)),
+            (HostName::Wildcard(name), None) => drop(self.wildcard.remove(name)),
+            (HostName::Any, site) => self.any = site,
+        }
+    }
+
+    pub fn has_hosts(&self) -> bool {
+        !self.exact.is_empty() || !self.wildcard.is_empty() || self.any.is_some()
+    }
+
+    /// Returns the pools by their numbers.
+    pub fn pools(&self) -> &imbl::OrdMap<usize, Arc<BackendPool>> {
         &self.pools
+    }
+
+    /// Returns the number of the pool with a name.
+    pub fn number_of(&self, pool: &str) -> Option<usize> {
+        self.numbers.get(pool).copied()
     }
 
     /// Returns the route for a host (in lower case, without port and trailing dot; empty if there is none) and a path.
@@ -148,7 +188,11 @@ fn place(pool: &Pool) -> BackendPool {
 }
 
 impl HostRoutes {
-    fn of(host: &VirtualHost, pools: &HashMap<&str, usize>, options: impl Fn(RouteKey) -> RouteOptions) -> Self {
+    fn of(
+        host: &VirtualHost,
+        pools: &imbl::HashMap<String, usize>,
+        options: impl Fn(RouteKey) -> RouteOptions,
+    ) -> Self {
         let mut site = HostRoutes::default();
         for route in &host.routes {
             // The check of plans ensures that the pool exists.

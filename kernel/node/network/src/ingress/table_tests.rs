@@ -54,7 +54,7 @@ fn table(entries: Vec<Entry>) -> Table {
 
 fn request_target(table: &Table, host: &str, path: &str) -> Option<String> {
     let found = table.find(host, path)?;
-    Some(table.pools()[found.pool].name.clone())
+    Some(table.pools()[&found.pool].name.clone())
 }
 
 #[test]
@@ -199,4 +199,21 @@ fn entries_that_pass_the_check_are_all_in_the_table() {
     assert_eq!(Entry::table_of(&EntryKey::Pool("a".to_owned())), Tables::Pools);
     let table = Table::of(&Routing::with(entries));
     assert_eq!(request_target(&table, "anything", "/").as_deref(), Some("a"));
+}
+
+#[test]
+fn a_change_leaves_the_other_hosts_and_the_former_table_alone() {
+    let before = table(vec![
+        site(&host("stays"), Vec::new(), Some("b")),
+        site(&host("goes"), Vec::new(), Some("a")),
+    ]);
+    let set = [site(&host("comes"), Vec::new(), Some("new")), pool("new"), pool("b")];
+    let removed = [EntryKey::Host(host("goes")), EntryKey::Pool("a".to_owned())].map(|key| (key, None));
+    let changed = set.iter().map(|entry| (entry.key(), Some(entry))).chain(removed);
+    let mut after = before.clone();
+    assert_eq!(after.change(&changed.collect(), &IngressOptions::default()).len(), 3);
+    let targets = |table| ["stays", "goes", "comes"].map(|host| request_target(table, host, "/").unwrap_or_default());
+    assert_eq!(targets(&before), ["b", "a", ""]);
+    assert_eq!(targets(&after), ["b", "", "new"]);
+    assert!(Arc::ptr_eq(&before.exact["stays"], &after.exact["stays"]));
 }
