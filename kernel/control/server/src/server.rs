@@ -414,7 +414,7 @@ fn spawn_background_tasks(
         tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
     }
     let (_, replica, closing) = parts();
-    tasks.push(tokio::spawn(roles::LOOP.run(replica, closing)));
+    tasks.push(tokio::spawn(roles::keep(replica, closing)));
     let ((_, replica, closing), tokens) = (parts(), api.authenticator.accounts.clone());
     tasks.push(tokio::spawn(kept_objects::keep(tokens, replica, closing)));
     let ((_, replica, closing), authority) = (parts(), api.authority.clone());

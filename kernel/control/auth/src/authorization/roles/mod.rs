@@ -2,11 +2,15 @@
 mod defaults;
 
 use k8s_openapi::api::rbac::v1::AggregationRule;
+use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, LabelSelector, Object, Operation, Plan, Selection, Write,
     rbac::{self, Rule},
 };
-use sampan_replica::leader_loop::LeaderLoop;
+use sampan_replica::{
+    ReplicaHandle,
+    leader_loop::{Changed, LeaderLoop},
+};
 use sampan_state::{
     Event, Snapshot,
     features::{self, Feature},
@@ -17,19 +21,77 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use tokio_util::sync::CancellationToken;
 
-pub const LOOP: LeaderLoop = LeaderLoop {
-    name: "roles",
-    resources: &[
-        rbac::CLUSTER_ROLES,
-        rbac::CLUSTER_ROLE_BINDINGS,
-        rbac::ROLES,
-        features::RESOURCE,
-    ],
-    is_relevant,
-    debounce: Duration::from_millis(5),
-    plans: |state, _| plans(state),
-};
+/// Keeps the roles whenever this member leads, until the server closes.
+pub async fn keep(replica: ReplicaHandle, closing: CancellationToken) {
+    // Set while the last pass has found nothing to write.
+    let settled = Mutex::new(None::<Inputs>);
+    let keeping = LeaderLoop {
+        name: "roles",
+        resources: &[
+            rbac::CLUSTER_ROLES,
+            rbac::CLUSTER_ROLE_BINDINGS,
+            rbac::ROLES,
+            features::RESOURCE,
+        ],
+        is_relevant,
+        debounce: Duration::from_millis(5),
+        plans: move |state: &Snapshot, changed: &Changed| {
+            let mut settled = settled.lock();
+            if settled.as_ref().is_some_and(|inputs| !inputs.include(changed, state)) {
+                return Ok(Vec::new());
+            }
+            let plans = plans(state)?;
+            *settled = plans.is_empty().then(|| Inputs::of(state)).transpose()?;
+            Ok(plans)
+        },
+    };
+    keeping.run(replica, closing).await;
+}
+
+/// What [`plans`] depends on. A change of any other role needs no pass over all roles.
+struct Inputs {
+    /// The selectors of all aggregated roles.
+    selectors: Vec<LabelSelector>,
+    /// The default objects, the aggregated roles, and the roles that these select.
+    keys: BTreeSet<Key>,
+}
+
+impl Inputs {
+    fn of(state: &Snapshot) -> Result<Self, ApiError> {
+        let all = Selection::of(rbac::CLUSTER_ROLES);
+        let mut inputs = Inputs {
+            selectors: state
+                .list(&all)
+                .filter_map(|(_, role)| selectors(&role))
+                .flatten()
+                .collect(),
+            keys: defaults::objects()?.iter().map(Object::key).collect::<Result<_, _>>()?,
+        };
+        for (key, role) in state.list(&all) {
+            if inputs.is_in_aggregation(&role) {
+                inputs.keys.insert(key);
+            }
+        }
+        Ok(inputs)
+    }
+
+    fn is_in_aggregation(&self, role: &Object) -> bool {
+        selectors(role).is_some()
+            || self
+                .selectors
+                .iter()
+                .any(|selector| selector.matches(&role.metadata.labels))
+    }
+
+    /// Returns whether a changed object was an input, or has become one.
+    fn include(&self, changed: &Changed, state: &Snapshot) -> bool {
+        let Changed::Keys(keys) = changed else { return true };
+        keys.iter()
+            .any(|key| self.keys.contains(key) || state.get(key).is_some_and(|role| self.is_in_aggregation(&role)))
+    }
+}
 
 fn is_relevant(event: &Event) -> bool {
     let is_default = |object: &Arc<Object>| object.metadata.annotations.contains_key(defaults::AUTOUPDATE);
@@ -136,4 +198,37 @@ fn aggregated(key: &Key, all: &Objects) -> Option<Vec<Rule>> {
         .into_iter()
         .flat_map(|role| rbac::rules_of(role).unwrap_or_default());
     Some(rules.filter(|rule| known.insert(rule.clone())).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::kinds;
+    use sampan_state::{Command, Store};
+    use serde_json::json;
+
+    #[test]
+    fn only_default_roles_and_those_in_an_aggregation_cause_a_pass() {
+        let mut store = Store::new("test");
+        let mut causes_pass = |name: &str, operation| {
+            let (inputs, key) = (
+                Inputs::of(&store.snapshot()).unwrap(),
+                Key::new(rbac::CLUSTER_ROLES, "", name),
+            );
+            let command = Command {
+                plans: vec![Write::new(key.clone(), operation).into()],
+                ..Command::default()
+            };
+            store.apply(store.applied() + 1, command).results[0].as_ref().unwrap();
+            inputs.include(&Changed::Keys([key].into()), &store.snapshot())
+        };
+        for name in ["view", "sum", "part"] {
+            let role = Object::new(kinds::of_resource(rbac::CLUSTER_ROLES).unwrap(), "", name);
+            assert_eq!(causes_pass(name, Operation::Create(role)), name == "view");
+        }
+        let rule = json!({"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"to": "sum"}}]}});
+        assert!(causes_pass("sum", Operation::Merge(rule)));
+        let relabel = |to: &str| causes_pass("part", Operation::Merge(json!({"metadata": {"labels": {"to": to}}})));
+        assert_eq!(["a", "sum", "b", "c"].map(relabel), [false, true, true, false]);
+    }
 }

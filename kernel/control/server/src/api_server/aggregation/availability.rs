@@ -1,6 +1,6 @@
 //! Asks each extension server for its resources, in a task of its own. The leader writes the result as the condition
 //! `Available`.
-use super::{AVAILABLE, ApiServiceSpec, RESOURCE, is_available, namespaces::DeletedNamespaces, proxy};
+use super::{AVAILABLE, ApiServiceSpec, LOOP, RESOURCE, is_available, namespaces::DeletedNamespaces, proxy};
 use crate::{
     api_server::ApiServer,
     conditions::{self, Condition},
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::select_ok;
 use sampan_api::{ApiError, Key, Object, Selection};
 use sampan_metrics::{Counter, Exposition, labels};
-use sampan_replica::Changes;
+use sampan_replica::{Changes, leader_loop::Changed};
 use sampan_state::{Event, Snapshot};
 use sampan_webhooks::WebhookError;
 use serde_json::Value;
@@ -50,19 +50,27 @@ pub fn add_availability(exposition: &mut Exposition, state: &Snapshot) {
 /// Runs a task for each APIService that has a Service, until the server closes.
 pub async fn follow(api: Arc<ApiServer>) {
     let following = async {
-        let mut tasks: HashMap<String, AbortOnDropHandle<()>> = HashMap::new();
+        // Each task with the uid of its APIService.
+        let mut tasks: HashMap<Key, (String, AbortOnDropHandle<()>)> = HashMap::new();
+        let mut known = None;
         loop {
-            let (state, mut former) = (api.replica.snapshot(), std::mem::take(&mut tasks));
-            for (key, object) in state.list(&Selection::of(RESOURCE)) {
+            let state = api.replica.snapshot();
+            let changed = LOOP.changed(known.replace(state.revision()), &state);
+            let mut former: HashMap<String, AbortOnDropHandle<()>> = match &changed {
+                Changed::All => std::mem::take(&mut tasks).into_values().collect(),
+                Changed::Keys(keys) => keys.iter().filter_map(|key| tasks.remove(key)).collect(),
+            };
+            for (key, object) in changed.objects(RESOURCE, &state) {
                 if ApiServiceSpec::of(&object).service.is_some() {
-                    let start = || AbortOnDropHandle::new(tokio::spawn(keep_checking(api.clone(), key)));
+                    let start = || AbortOnDropHandle::new(tokio::spawn(keep_checking(api.clone(), key.clone())));
                     let uid = object.metadata.uid.clone();
                     let task = former.remove(&uid).unwrap_or_else(start);
-                    tasks.insert(uid, task);
+                    tasks.insert(key, (uid, task));
                 }
             }
-            drop(former);
-            api.extensions.0.lock().retain(|uid, _| tasks.contains_key(uid));
+            for uid in former.into_keys() {
+                api.extensions.0.lock().remove(&uid);
+            }
             api.replica.changed_since(state, &[RESOURCE]).await;
         }
     };

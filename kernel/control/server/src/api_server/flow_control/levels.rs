@@ -35,38 +35,51 @@ fn number(value: &Value) -> Option<usize> {
     value.as_u64()?.try_into().ok()
 }
 
-impl Limits {
-    /// Divides the seats among levels, which are given by uid and spec.
-    pub fn of_all(levels: Vec<(Arc<str>, Value)>) -> BTreeMap<Arc<str>, Limits> {
-        let settings = |spec: &Value| if spec["type"] == "Exempt" { "exempt" } else { "limited" };
-        let shares = |spec: &Value| number(&spec[settings(spec)]["nominalConcurrencyShares"]).unwrap_or(0);
-        let sum: usize = levels.iter().map(|(_, spec)| shares(spec)).sum();
-        let limits = |spec: &Value| {
-            let (own, nominal) = (
-                &spec[settings(spec)],
-                (CONCURRENCY_LIMIT * shares(spec)).div_ceil(sum.max(1)),
-            );
-            let part = |percent: &str| number(&own[percent]).map(|percent| (nominal * percent + 50) / 100);
-            let queuing = &own["limitResponse"]["queuing"];
-            let at_least_one = |name: &str| number(&queuing[name]).unwrap_or(0).max(1);
-            Limits {
-                is_exempt: spec["type"] == "Exempt",
-                nominal,
-                lendable: part("lendablePercent").unwrap_or(0),
-                borrowable: part("borrowingLimitPercent").unwrap_or(usize::MAX),
-                queuing: queuing.is_object().then(|| Queuing {
-                    queues: at_least_one("queues"),
-                    hand: at_least_one("handSize").min(at_least_one("queues")),
-                    length: at_least_one("queueLengthLimit"),
-                }),
-            }
-        };
-        levels.into_iter().map(|(uid, spec)| (uid, limits(&spec))).collect()
+/// The spec of a level. Its seats also depend on the shares of the others.
+#[derive(Clone, Copy, Default)]
+pub struct LevelSpec {
+    is_exempt: bool,
+    pub shares: usize,
+    lendable_percent: Option<usize>,
+    borrowable_percent: Option<usize>,
+    queuing: Option<Queuing>,
+}
+
+impl LevelSpec {
+    pub fn of(spec: &Value) -> Self {
+        let is_exempt = spec["type"] == "Exempt";
+        let own = &spec[if is_exempt { "exempt" } else { "limited" }];
+        let queuing = &own["limitResponse"]["queuing"];
+        let at_least_one = |name: &str| number(&queuing[name]).unwrap_or(0).max(1);
+        LevelSpec {
+            is_exempt,
+            shares: number(&own["nominalConcurrencyShares"]).unwrap_or(0),
+            lendable_percent: number(&own["lendablePercent"]),
+            borrowable_percent: number(&own["borrowingLimitPercent"]),
+            queuing: queuing.is_object().then(|| Queuing {
+                queues: at_least_one("queues"),
+                hand: at_least_one("handSize").min(at_least_one("queues")),
+                length: at_least_one("queueLengthLimit"),
+            }),
+        }
+    }
+
+    pub fn limits(&self, all_shares: usize) -> Limits {
+        let nominal = (CONCURRENCY_LIMIT * self.shares).div_ceil(all_shares.max(1));
+        let part = |percent: usize| (nominal * percent + 50) / 100;
+        Limits {
+            is_exempt: self.is_exempt,
+            nominal,
+            lendable: self.lendable_percent.map_or(0, part),
+            borrowable: self.borrowable_percent.map_or(usize::MAX, part),
+            queuing: self.queuing,
+        }
     }
 }
 
 #[derive(Default)]
 struct Level {
+    spec: LevelSpec,
     limits: Limits,
     used: usize,
     /// The queues that are not empty, with the number of each waiting request.
@@ -159,12 +172,19 @@ pub struct Seat {
 }
 
 impl PriorityLevels {
-    /// Sets the levels. A level that remains keeps its requests; the requests of a removed level stop waiting.
-    pub fn configure(&self, limits: BTreeMap<Arc<str>, Limits>) {
+    /// Sets or removes levels by uid, and divides the seats anew. A level that remains keeps its requests; the requests of a
+    /// removed level stop waiting.
+    pub fn configure(&self, changed: BTreeMap<Arc<str>, Option<LevelSpec>>) {
         let mut levels = self.0.lock();
-        levels.by_uid.retain(|uid, _| limits.contains_key(uid));
-        for (uid, limits) in limits {
-            levels.by_uid.entry(uid).or_default().limits = limits;
+        for (uid, spec) in changed {
+            match spec {
+                Some(spec) => levels.by_uid.entry(uid).or_default().spec = spec,
+                None => drop(levels.by_uid.remove(&uid)),
+            }
+        }
+        let all_shares = levels.by_uid.values().map(|level| level.spec.shares).sum();
+        for level in levels.by_uid.values_mut() {
+            level.limits = level.spec.limits(all_shares);
         }
         levels.dispatch();
     }
@@ -230,7 +250,9 @@ mod tests {
         a["limited"]["nominalConcurrencyShares"] = json!(1);
         let b = json!({"limited": {"nominalConcurrencyShares": CONCURRENCY_LIMIT - 1, "lendablePercent": lendable_percent}});
         let seats = Arc::<PriorityLevels>::default();
-        seats.configure(Limits::of_all(vec![("a".into(), a), ("b".into(), b)]));
+        for (uid, spec) in [("a", a), ("b", b)] {
+            seats.configure([(uid.into(), Some(LevelSpec::of(&spec)))].into());
+        }
         seats
     }
 

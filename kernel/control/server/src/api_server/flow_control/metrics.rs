@@ -1,5 +1,5 @@
 //! Kubernetes' `apiserver_flowcontrol_*` series.
-use super::{LEVELS, levels::Limits};
+use super::{LEVELS, levels::LevelSpec};
 use sampan_api::Selection;
 use sampan_metrics::{Counter, Distribution, Exposition, Gauge, SECONDS, Value, labels};
 use sampan_state::Snapshot;
@@ -54,13 +54,14 @@ pub fn rejected([schema, level]: [&str; 2], reason: &str, waited: Duration) {
 pub fn add_limits(exposition: &mut Exposition, state: &Snapshot) {
     let all = Selection::of(LEVELS);
     let levels = state.list(&all);
-    let levels = levels.map(|(key, level)| (key.name, level.field_value("spec")));
-    for (name, limits) in Limits::of_all(levels.collect()) {
+    let levels = Vec::from_iter(levels.map(|(key, level)| (key.name, LevelSpec::of(&level.field_value("spec")))));
+    let all_shares = levels.iter().map(|(_, spec)| spec.shares).sum();
+    for (name, spec) in levels {
         exposition.add(
             "apiserver_flowcontrol_nominal_limit_seats",
             "Seats of a priority level, without those that it borrows",
             labels(&[("priority_level", &*name)]),
-            Value::Gauge(limits.nominal as u64),
+            Value::Gauge(spec.limits(all_shares).nominal as u64),
         );
     }
 }

@@ -11,13 +11,15 @@ pub use check::check;
 pub use metrics::add_limits;
 
 use super::ApiServer;
-use levels::{Limits, PriorityLevels};
+use levels::{LevelSpec, PriorityLevels};
 use parking_lot::RwLock;
-use sampan_api::{ApiError, Key, Reason, Selection, rbac::Action, rest::RestRequest};
+use sampan_api::{ApiError, Reason, rbac::Action, rest::RestRequest};
 use sampan_auth::{authorization::request_info::RequestInfo, pki::Identity};
+use sampan_replica::leader_loop::Changed;
 use sampan_state::Snapshot;
 use schema::FlowSchema;
 use std::{
+    collections::{BTreeMap, HashMap},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -33,9 +35,17 @@ const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
 #[derive(Default)]
 pub struct FlowControl {
-    /// The schemas whose level exists, in the order in which they apply.
-    schemas: RwLock<Vec<Arc<FlowSchema>>>,
+    index: RwLock<Index>,
     levels: Arc<PriorityLevels>,
+}
+
+#[derive(Default)]
+struct Index {
+    /// By precedence and name, which is the order in which they apply.
+    schemas: BTreeMap<(i32, Arc<str>), Arc<FlowSchema>>,
+    /// The precedence of each schema, and the uid of each level, by name.
+    precedences: HashMap<Arc<str>, i32>,
+    level_uids: HashMap<Arc<str>, Arc<str>>,
 }
 
 impl FlowControl {
@@ -49,10 +59,10 @@ impl FlowControl {
         }
         let info = RequestInfo::new(&request.method, &request.target);
         let action = info.action();
-        let Some(schema) = self.classify(who, &action) else {
+        let Some((schema, level_uid)) = self.classify(who, &action) else {
             return Ok(());
         };
-        request.flow().uids = Some([schema.uid.clone(), schema.level_uid.clone()]);
+        request.flow().uids = Some([schema.uid.clone(), level_uid.clone()]);
         let lasts = matches!(action, Action::Resource(on) if on.verb == "watch" || STREAMS.contains(&on.subresource));
         if !lasts {
             let (labels, started) = ([schema.name.as_str(), schema.level_name()], Instant::now());
@@ -60,7 +70,7 @@ impl FlowControl {
                 metrics::rejected(labels, reason, started.elapsed());
                 ApiError::new(Reason::TooManyRequests, "Too many requests, please try again later.")
             };
-            let taken = self.levels.take(&schema.level_uid, || schema.flow(who, &action));
+            let taken = self.levels.take(&level_uid, || schema.flow(who, &action));
             let (seat, turn) = taken.map_err(rejected)?;
             if let Some(turn) = turn {
                 let _waiting = metrics::WAITING.share(labels, 1);
@@ -76,35 +86,83 @@ impl FlowControl {
         Ok(())
     }
 
-    fn classify(&self, who: &Identity, action: &Action<'_>) -> Option<Arc<FlowSchema>> {
-        let schemas = self.schemas.read();
-        schemas.iter().find(|schema| schema.matches(who, action)).cloned()
+    /// Returns the first matching schema whose level exists, with the uid of that level.
+    fn classify(&self, who: &Identity, action: &Action<'_>) -> Option<(Arc<FlowSchema>, Arc<str>)> {
+        let index = self.index.read();
+        let mut matching = index.schemas.values().filter(|schema| schema.matches(who, action));
+        matching.find_map(|schema| Some((schema.clone(), index.level_uids.get(schema.level_name())?.clone())))
     }
 
-    fn configure(&self, state: &Snapshot) {
-        let (levels, schemas) = (Selection::of(LEVELS), Selection::of(SCHEMAS));
-        let levels = state.list(&levels);
-        let levels = levels.map(|(_, level)| (Arc::from(level.metadata.uid.as_str()), level.field_value("spec")));
-        self.levels.configure(Limits::of_all(levels.collect()));
-        let level_uid = |name: &str| Some(state.get(&Key::new(LEVELS, "", name))?.metadata.uid.clone());
-        let schemas = state
-            .list(&schemas)
-            .filter_map(|(_, object)| FlowSchema::of(&object, level_uid));
-        let mut schemas: Vec<Arc<FlowSchema>> = schemas.map(Arc::new).collect();
-        // Schemas of the same precedence stay in the order of their names.
-        schemas.sort_by_key(|schema| schema.precedence());
-        *self.schemas.write() = schemas;
+    /// Forgets the changed objects, and reads those of them that exist.
+    fn configure(&self, state: &Snapshot, changed: &Changed) {
+        let (index, mut levels) = (&mut *self.index.write(), BTreeMap::new());
+        match changed {
+            Changed::All => levels.extend(std::mem::take(index).level_uids.into_values().map(|uid| (uid, None))),
+            Changed::Keys(keys) => {
+                for key in keys {
+                    if key.resource == LEVELS {
+                        levels.extend(index.level_uids.remove(&key.name).map(|uid| (uid, None)));
+                    } else if let Some(precedence) = index.precedences.remove(&key.name) {
+                        index.schemas.remove(&(precedence, key.name.clone()));
+                    }
+                }
+            }
+        }
+        for (key, level) in changed.objects(LEVELS, state) {
+            let uid = Arc::<str>::from(level.metadata.uid.as_str());
+            index.level_uids.insert(key.name, uid.clone());
+            levels.insert(uid, Some(LevelSpec::of(&level.field_value("spec"))));
+        }
+        for (key, object) in changed.objects(SCHEMAS, state) {
+            let Some(schema) = FlowSchema::of(&object) else {
+                continue;
+            };
+            index.precedences.insert(key.name.clone(), schema.precedence());
+            index.schemas.insert((schema.precedence(), key.name), Arc::new(schema));
+        }
+        self.levels.configure(levels);
     }
 }
 
 /// Keeps this server's flow control in line with the objects, until the server closes.
 pub async fn follow(api: Arc<ApiServer>) {
     let following = async {
+        let mut known = None;
         loop {
             let state = api.replica.snapshot();
-            api.flow_control.configure(&state);
+            let changed = LOOP.changed(known.replace(state.revision()), &state);
+            api.flow_control.configure(&state, &changed);
             api.replica.changed_since(state, &[SCHEMAS, LEVELS]).await;
         }
     };
     api.closing.run_until_cancelled(following).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::{Key, Operation, Write, plan::Deletion};
+    use sampan_state::{Command, Store};
+    use serde_json::json;
+
+    #[test]
+    fn only_changed_schemas_are_read_again() {
+        let (mut store, control) = (Store::new("test"), FlowControl::default());
+        let mut commit = |name: &str, operation| {
+            let known = store.snapshot().revision();
+            let command = Command {
+                plans: vec![Write::new(Key::new(SCHEMAS, "", name), operation).into()],
+                ..Command::default()
+            };
+            store.apply(store.applied() + 1, command).results[0].as_ref().unwrap();
+            control.configure(&store.snapshot(), &LOOP.changed(Some(known), &store.snapshot()));
+            Vec::from_iter(control.index.read().schemas.values().cloned())
+        };
+        let new = |name| Operation::Create(crate::new_object(SCHEMAS, name).unwrap().with_field("spec", &json!({})));
+        commit("b", new("b"));
+        let before = commit("a", new("a"));
+        let after = commit("a", Operation::Merge(json!({"spec": {"matchingPrecedence": 7}})));
+        assert!(after.len() == 2 && after[0].name == "b" && Arc::ptr_eq(&before[1], &after[0]));
+        assert_eq!(commit("a", Operation::Delete(Deletion::default())).len(), 1);
+    }
 }

@@ -14,7 +14,6 @@ use std::{
 pub struct FlowSchema {
     pub name: String,
     pub uid: Arc<str>,
-    pub level_uid: Arc<str>,
     spec: Spec,
 }
 
@@ -71,13 +70,11 @@ struct Requests {
 }
 
 impl FlowSchema {
-    /// Reads a schema; `None` if `level_uid` does not know the name of its level.
-    pub fn of(object: &Object, level_uid: impl Fn(&str) -> Option<String>) -> Option<Self> {
+    pub fn of(object: &Object) -> Option<Self> {
         let spec: Spec = object.field("spec").ok()?;
         Some(FlowSchema {
             name: object.metadata.name.clone(),
             uid: object.metadata.uid.as_str().into(),
-            level_uid: level_uid(&spec.priority_level_configuration.name)?.into(),
             spec,
         })
     }
