@@ -163,9 +163,10 @@ impl PluginRegistry {
     /// Updates all assignments to `specs`. Returns `None` rather than compile a plugin while the state names other digests.
     fn try_reconcile(&self, mut specs: Vec<(Arc<Object>, PluginSpec)>, term: Option<u64>) -> Option<Vec<LoadFailure>> {
         self.keep_previous_versions(&specs);
+        let existing = digests(&specs);
         self.loaded
             .lock()
-            .retain(|name, _| specs.iter().any(|(object, _)| object.metadata.name == *name));
+            .retain(|name, _| existing.contains_key(name.as_str()));
         // In a new term no plugin may decide that an earlier term has rolled back, however long the others take to
         // load. But pods that name a new scheduler wait until it is loaded; those of the default scheduler are placed
         // from the start.
@@ -228,9 +229,6 @@ impl PluginRegistry {
     /// compiled in between: a plugin that was rolled back meanwhile would return. The change leads to another
     /// [`PluginRegistry::reconcile`].
     fn publish(&self, world: World, slot: &str, specs: &[(Arc<Object>, PluginSpec)], term: Option<u64>) {
-        if modes_in_slot(world, slot, specs) != modes_in_slot(world, slot, &self.specs()) {
-            return;
-        }
         let in_mode = |mode: Mode| {
             let fills = |spec: &PluginSpec| spec.world == world && spec.slot == slot && spec.mode == mode;
             let mut of_slot = specs.iter().filter(|(_, spec)| fills(spec));
@@ -247,6 +245,12 @@ impl PluginRegistry {
             generation,
             term,
         };
+        // Most slots are unchanged, and the check of the modes reads all plugins.
+        let is_current = |sender: &watch::Sender<SlotAssignment>| *sender.borrow() == assignment;
+        let is_published = self.slots.lock().get(&(world, slot.to_owned())).is_some_and(is_current);
+        if is_published || modes_in_slot(world, slot, specs) != modes_in_slot(world, slot, &self.specs()) {
+            return;
+        }
         let mut slots = self.slots.lock();
         let sender = slots
             .entry((world, slot.to_owned()))

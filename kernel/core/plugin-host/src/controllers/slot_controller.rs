@@ -171,6 +171,7 @@ impl Instance {
 mod tests {
     use super::*;
     use sampan_api::plugin::access::AccessVerb;
+    use sampan_sandbox::{Limits, PluginEngine};
     use serde_json::json;
 
     #[test]
@@ -202,6 +203,31 @@ mod tests {
             Settings::of(&unreadable),
         ] {
             assert!(!settings.access.allows(AccessVerb::Read, "pods") && settings.limits.is_some());
+        }
+    }
+
+    #[test]
+    fn an_idle_controller_is_stopped_and_starts_again_for_its_next_call() {
+        let world = plugin::World::Controller;
+        let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, "event-expiry").unwrap();
+        let engine = PluginEngine::new(None).unwrap();
+        let loaded = engine.load(world, bytes, &PluginSpec::default().config, Limits::for_world(world));
+        let member = LoadedPlugin {
+            name: "test".to_owned(),
+            digest: String::new(),
+            loaded: loaded.unwrap().into(),
+            is_default: true,
+            comparison: Default::default(),
+        };
+        let mut instance = Instance::make(&member, &Snapshot::default(), 0).unwrap();
+        assert!(instance.plugin.is_none(), "it has no objects");
+        for is_called in [true, true, false, false, true, false] {
+            if is_called {
+                assert_eq!(instance.start(&member).unwrap().watches().unwrap().len(), 1);
+            }
+            instance.stop_if_idle();
+            assert_eq!(instance.plugin.is_some(), is_called);
+            assert!(instance.watch_mapper.resources().eq(["namespaces"]));
         }
     }
 }
