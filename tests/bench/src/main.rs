@@ -146,7 +146,7 @@ async fn main() -> anyhow::Result<()> {
         Bench::Start => start::run().await?,
         Bench::Exec => tokio::task::spawn_blocking(exec::run).await??,
         Bench::Footprint => tokio::task::spawn_blocking(move || footprint::run(args.jobs)).await??,
-        Bench::Growth => tokio::task::spawn_blocking(move || growth::run(&args.growth)).await??,
+        Bench::Growth => return tokio::task::spawn_blocking(move || growth::run(&args.growth, args.json)).await?,
         Bench::Placement => tokio::task::spawn_blocking(placement::run).await??,
         Bench::Probes => probes::run(args.pods.unwrap_or(probes::PODS)).await?,
         Bench::Observe => {

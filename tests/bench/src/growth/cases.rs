@@ -1,9 +1,13 @@
-//! The objects of each kind. `kinds.json` has the cases; `$N` stands for an object's number, and other texts with `$` for
-//! the values in `parts.json`.
+//! The objects of each kind. `kinds.json` has the cases; `$N` stands for an object's number, the name `$ADDRESS` for an
+//! address with that number, and other texts with `$` for the values in `parts.json`.
 use anyhow::{Context, Result};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{DEFAULT_NAMESPACE, Key, KindInfo, kinds};
 use serde_json::{Value, json};
+use std::{net::Ipv6Addr, time::Duration};
+
+/// The built-in plugin whose component the Plugin objects name.
+pub const PLUGIN: &str = "event-expiry";
 
 /// The custom kind that [`definition`] adds.
 const CUSTOM_KIND: &str = "Widget";
@@ -13,6 +17,8 @@ const CUSTOM_RESOURCE: &str = "widgets.example.org";
 pub struct Case {
     /// The kind, followed by the variant if there is one.
     pub title: String,
+    /// The time for which the node gathers changes of this kind before it does their work.
+    pub delay: Duration,
     /// `None` for the custom kind.
     kind: Option<&'static KindInfo>,
     name: String,
@@ -57,6 +63,9 @@ pub fn all() -> Result<Vec<Case>> {
     let mut cases: Value = serde_json::from_str(include_str!("kinds.json"))?;
     let mut parts: Value = serde_json::from_str(include_str!("parts.json"))?;
     parts["$REQUEST"] = STANDARD.encode(sampan_tls::Request::new()?.csr_pem).into();
+    let component =
+        sampan_builtin::component(sampan_builtin::PLUGINS, PLUGIN).context("a built-in plugin is missing")?;
+    parts["$DIGEST"] = sampan_container::Digest::of(component).to_string().into();
     expand(&mut cases, &parts);
     cases.as_array().into_iter().flatten().map(Case::of).collect()
 }
@@ -68,6 +77,7 @@ impl Case {
         let relabel = || json!({"metadata": {"labels": {"changed": "true"}}});
         Ok(Case {
             title: variant.map_or_else(|| kind.to_owned(), |variant| format!("{kind} ({variant})")),
+            delay: Duration::from_millis(case["delayMs"].as_u64().unwrap_or(0)),
             kind: kind_named(kind)?,
             name: case["name"].as_str().unwrap_or("o$N").to_owned(),
             object: case["object"].clone(),
@@ -79,6 +89,13 @@ impl Case {
         self.kind == kind
     }
 
+    fn name(&self, number: usize) -> String {
+        match self.name.as_str() {
+            "$ADDRESS" => Ipv6Addr::from_bits((0x2001_0db8 << 96) + number as u128).to_string(),
+            name => name.replace("$N", &number.to_string()),
+        }
+    }
+
     pub fn key(&self, number: usize) -> Key {
         let namespace = if self.kind.is_none_or(|kind| kind.namespaced) {
             DEFAULT_NAMESPACE
@@ -88,7 +105,7 @@ impl Case {
         Key::new(
             self.kind.map_or(CUSTOM_RESOURCE, |kind| kind.resource),
             namespace,
-            &self.name.replace("$N", &number.to_string()),
+            &self.name(number),
         )
     }
 
@@ -96,12 +113,27 @@ impl Case {
         let mut object = self.object.clone();
         object["apiVersion"] = self.kind.map_or("example.org/v1", |kind| kind.api_version).into();
         object["kind"] = self.kind.map_or(CUSTOM_KIND, |kind| kind.kind).into();
-        object["metadata"]["name"] = self.name.as_str().into();
+        object["metadata"]["name"] = self.name(number).into();
         numbered(&object, number)
     }
 
     /// Returns a merge patch.
     pub fn change(&self, number: usize) -> Result<Value> {
         numbered(&self.change, number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_stored_kind_has_a_case() {
+        let cases = all().unwrap();
+        // A Member is a running server.
+        let is_stored = |kind: &&KindInfo| kind.verbs().contains(&"delete") && kind.kind != "Member";
+        for kind in kinds::all().iter().filter(is_stored) {
+            assert!(cases.iter().any(|case| case.is_of(Some(kind))), "{}", kind.kind);
+        }
     }
 }
