@@ -17,10 +17,8 @@ const FACTOR: usize = 10;
 const TARGET_RATIO: f64 = 12.0;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A step needs no further round once this many more have met the target than have missed it, or the reverse. Other work on
-/// the machine disturbs the larger size more often, so a miss takes more rounds.
-const LEAD_TO_MEET: usize = 2;
-const LEAD_TO_MISS: usize = 5;
+/// A step needs no further round once this many more have met the target than have missed it, or the reverse.
+const DECIDING_LEAD: usize = 3;
 const MAX_ROUNDS: usize = 15;
 
 /// Less growth than this counts as this much: the allocator takes memory in larger steps than a few objects need.
@@ -112,7 +110,7 @@ fn is_decided(rounds: &[Round]) -> bool {
     let is_clear = |(step, _): &(Step, &str)| {
         let missed = rounds.iter().filter(|round| round.ratio(*step) > TARGET_RATIO).count();
         let met = rounds.len() - missed;
-        met >= missed + LEAD_TO_MEET || missed >= met + LEAD_TO_MISS
+        met.abs_diff(missed) >= DECIDING_LEAD
     };
     rounds.len() == MAX_ROUNDS || STEPS.iter().all(is_clear)
 }
