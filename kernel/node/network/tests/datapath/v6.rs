@@ -1,7 +1,7 @@
 //! Tests of the datapath with IPv6.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
 use sampan_sandbox::network::{Destination, Fallback, Family, Frontend, FrontendKey, Pool, Protocol, Scope};
-use std::net::IpAddr;
+use std::{fs, net::IpAddr};
 
 const SERVICE_V6: &str = "fd00:96::10";
 const NODE_V6: &str = "2001:db8::1";
@@ -20,6 +20,9 @@ fn dual(pods: u8) -> Lab {
     lab.node.ip(&format!("route add default via {OUTSIDE_V6}"));
     for (number, pod) in (2..).zip(&mut lab.pods) {
         let (address, wire) = (format!("fd42:1::{number}"), &pod.link.interface);
+        // The lab connects its pods with IPv4 only, which leaves the node's end without IPv6.
+        let switch = format!("/proc/sys/net/ipv6/conf/{wire}/disable_ipv6");
+        lab.node.within(|| fs::write(switch, "0")).unwrap();
         lab.node.ip(&format!("addr add {GATEWAY_V6}/128 dev {wire} nodad"));
         lab.node.ip(&format!("route add {address}/128 dev {wire}"));
         pod.namespace.ip(&format!("addr add {address}/128 dev eth0 nodad"));
