@@ -156,12 +156,14 @@ fn a_chart_installs_a_plugin_and_bad_upgrades_leave_it_deciding() {
     let second = push("2", &broken);
     repository.sign_payload(&second, &KeyPair::generate().unwrap());
     upgrade("2");
+    kubectl.ok("wait plugin/marker --for=condition=PullFailed --timeout=120s");
     until_shown("SignatureRefused");
     marks("wrongly-signed");
 
     repository.sign_bundle(&second, &key);
     kubectl.ok("annotate plugin marker retry=now");
     until_shown("phase: Failed");
+    kubectl.ok("wait plugin/marker --for=condition=RolledBack --timeout=120s");
     upgrade("2");
     until_shown("rolledBack: true");
     kubectl.ok("wait plugin/marker.previous --for=condition=Active --timeout=120s");

@@ -76,7 +76,8 @@ impl SlotPlugin {
         });
         [
             self.merge(&spec, None),
-            self.status(&json!({"conditions": [condition]})),
+            // `kubectl wait` ignores all conditions beside an older generation.
+            self.status(&json!({"conditions": [condition], "observedGeneration": null})),
         ]
     }
 

@@ -47,7 +47,7 @@ pub fn ready_status(description: &Description, size: usize, image_digest: &str) 
 pub fn status_write(key: &Key, status: &PluginStatus) -> Write {
     let mut patch = json!(status);
     // A merge patch removes only the fields that it names.
-    for field in ["message", "imageDigest", "conditions"] {
+    for field in ["message", "imageDigest", "conditions", "observedGeneration"] {
         if patch.get(field).is_none() {
             patch[field] = Value::Null;
         }
