@@ -1,6 +1,6 @@
 //! The objects with which `plugin test` calls a plugin: those of files, or a sample.
 use anyhow::{Context, Result, ensure};
-use sampan_api::{DEFAULT_NAMESPACE, Key, Object};
+use sampan_api::{DEFAULT_NAMESPACE, Key, KindInfo, Object};
 use sampan_manifests::manifest::Files;
 use sampan_sandbox::controller::{Query, SnapshotReader};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ impl Objects {
             } else if object.metadata.namespace.is_empty() {
                 DEFAULT_NAMESPACE.clone_into(&mut object.metadata.namespace);
             }
-            objects.insert(doc.kind.resource, object);
+            objects.insert(&stored_resource(doc.kind), object);
         }
         Ok(objects)
     }
@@ -62,6 +62,15 @@ impl Objects {
             names.join(", ")
         );
         Ok(found)
+    }
+}
+
+/// Returns the resource by which a plugin knows a kind. A client's name for a custom kind also has the version.
+fn stored_resource(kind: &KindInfo) -> String {
+    let plural = kind.plural;
+    match kind.api_version.split_once('/') {
+        Some((group, version)) if kind.resource == format!("{plural}.{version}.{group}") => format!("{plural}.{group}"),
+        _ => kind.resource.to_owned(),
     }
 }
 
@@ -170,6 +179,25 @@ fn sample() -> Vec<(&'static str, Value)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_custom_object_of_a_file_has_the_name_of_its_definition_as_its_resource() {
+        sampan_manifests::custom_kinds::separate_this_thread();
+        let mut files = Files::default();
+        let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/operator");
+        files.filename.push(example.to_owned());
+        let objects = Objects::read(&files).unwrap();
+        assert!(
+            objects
+                .get(&Key::new("websites.example.com", "default", "blog"))
+                .is_some()
+        );
+        assert!(
+            objects
+                .get(&Key::new(DEFINITIONS, "", "websites.example.com"))
+                .is_some()
+        );
+    }
 
     #[test]
     fn queries_select_from_the_sample() {
