@@ -87,7 +87,7 @@ async fn ship(args: &ShipArgs, global: &Global) -> Result<()> {
         return Ok(());
     };
     let receiver = args.receiver.read(to)?;
-    if let Some(warning) = receiver.warning() {
+    for warning in [receiver.warning(), receiver.loopback_warning()].into_iter().flatten() {
         terminal::warn(warning);
     }
     let objects = objects::all(&receiver, &image, &args.log_dir);

@@ -7,6 +7,7 @@ use serde::Serialize;
 use std::{
     collections::BTreeMap,
     fs::File,
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
@@ -79,6 +80,17 @@ impl Receiver {
         let has_credentials = self.secret.is_some() || self.data.keys().any(|key| *key != "ca.crt");
         let warning = "with http:// the shipper sends its credentials unencrypted: use https:// in --to";
         (has_credentials && self.url.starts_with("http://")).then_some(warning)
+    }
+
+    /// Returns a warning if the URL names loopback. It is no error, since the pods of a node without root share the machine's.
+    pub fn loopback_warning(&self) -> Option<&'static str> {
+        let uri: Uri = self.url.parse().ok()?;
+        let host = uri.host()?.trim_matches(['[', ']']);
+        let is_loopback =
+            host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let warning = "on a node that runs as root, a loopback address is the shipper's own pod: \
+                       give --to another address of the receiver's machine, or a Service";
+        is_loopback.then_some(warning)
     }
 }
 
@@ -206,6 +218,20 @@ mod tests {
         assert!(warns("http://a.example:9200", Some("mine"), "ca.crt"));
         assert!(!warns("http://a.example:9200", None, "ca.crt"));
         assert!(!warns("https://a.example:9200", None, "token"));
+    }
+
+    #[test]
+    fn a_receiver_on_loopback_gets_a_warning() {
+        for (host, warns) in [
+            ("localhost", true),
+            ("127.0.0.1", true),
+            ("[::1]", true),
+            ("192.0.2.1", false),
+            ("localhost.example", false),
+        ] {
+            let receiver = ReceiverArgs::default().read(&format!("http://{host}:9200")).unwrap();
+            assert_eq!(receiver.loopback_warning().is_some(), warns, "{host}");
+        }
     }
 
     #[test]
