@@ -26,6 +26,19 @@ pub fn check(clients: &Clients) {
     // Prometheus and metrics-server connect to the first address, from a pod.
     clients.ok_with(&format!("exec web -c web -- busybox nc -w 5 {address} {port}"), "");
     rights(clients, &format!("https://{address}:{port}"));
+    server_at_its_endpoint(clients);
+}
+
+/// Prometheus scrapes the endpoints of the Service `kubernetes`. curl verifies the server's certificate for the address.
+fn server_at_its_endpoint(clients: &Clients) {
+    let endpoints = clients.get("/api/v1/namespaces/default/endpoints/kubernetes").is(200);
+    let subset = &endpoints["subsets"][0];
+    let address = subset["addresses"][0]["ip"].as_str().unwrap();
+    let server = Clients {
+        dir: clients.dir.clone(),
+        url: format!("https://{address}:{}", subset["ports"][0]["port"]),
+    };
+    assert_eq!(server.get("/metrics").code, 200);
 }
 
 /// Returns the value of the first series of a metric that has these labels.

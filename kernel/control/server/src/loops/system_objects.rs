@@ -169,16 +169,19 @@ fn service(state: &Snapshot) -> Result<Write, ApiError> {
     Ok(write)
 }
 
+/// Returns the address that a machine has towards its pods; none if it has no range for pods.
+pub fn gateway(pod_cidr: &str) -> Option<Ipv4Addr> {
+    let range = dual_stack::of_node(pod_cidr).ok()?;
+    Some(Ipv4Addr::from(u32::from(range.v4.addr()) + 1))
+}
+
 /// Returns the address at which pods reach a server's Kubernetes API. They cannot reach a loopback address or a name, so for
 /// those it is the gateway of the pods on the server's machine.
 fn endpoint_of(member: &Object) -> Option<SocketAddrV4> {
     let status = member.field_value("status");
     let (host, port) = status["kubeAPI"].as_str()?.rsplit_once(':')?;
     let direct = host.parse::<Ipv4Addr>().ok().filter(|ip| !ip.is_loopback());
-    let ip = direct.or_else(|| {
-        let range = dual_stack::of_node(member.field_value("spec")["podCIDR"].as_str()?).ok()?;
-        Some(Ipv4Addr::from(u32::from(range.v4.addr()) + 1))
-    })?;
+    let ip = direct.or_else(|| gateway(member.field_value("spec")["podCIDR"].as_str()?))?;
     Some(SocketAddrV4::new(ip, port.parse().ok()?))
 }
 

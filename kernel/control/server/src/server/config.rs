@@ -147,6 +147,8 @@ impl ServerConfig {
         if self.kube_api.is_some() {
             let ranges = self.ranges.unwrap_or_else(|| ranges::of(state));
             names.extend(system_objects::service_names(&ranges, state));
+            // This may be the Service's endpoint, to which Prometheus connects.
+            names.extend(system_objects::gateway(&self.pod_cidr).map(|ip| ip.to_string()));
         }
         let host = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
         if sampan_api::is_name(&host) {
