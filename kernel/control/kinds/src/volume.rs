@@ -1,5 +1,5 @@
 //! Rules and columns that volumes, claims, their classes and snapshots share.
-use crate::{Causes, Document, FieldValue, names::bad_name};
+use crate::{Causes, Document, FieldValue, Request, names::bad_name};
 use sampan_api::{ApiError, Key, is_name, storage};
 use sampan_printers::{
     columns::{Column, or_none, standard, wide},
@@ -113,15 +113,22 @@ pub(crate) fn name(field: String, value: &Value, causes: &mut Causes) {
     }
 }
 
-/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used. Without a class, it gets that of
-/// [`CLASS_ANNOTATION`].
-pub(crate) fn prepare_creation(object: &mut Document, finalizer: &str) {
-    if let Some(class) = object.metadata.annotations.get(CLASS_ANNOTATION).cloned()
-        && object["spec"].is_object()
-        && object["spec"]["storageClassName"].is_null()
+/// Gives a new volume or claim without a class that of [`CLASS_ANNOTATION`]. A later write of the same manifest keeps it.
+pub(crate) fn take_annotated_class(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    if let Some(class) = next.metadata.annotations.get(CLASS_ANNOTATION).cloned()
+        && next["spec"].is_object()
+        && next["spec"]["storageClassName"].is_null()
+        && request
+            .stored
+            .is_none_or(|stored| stored["spec"]["storageClassName"] == class)
     {
-        object.set_in_spec("storageClassName", class.into());
+        next.set_in_spec("storageClassName", class.into());
     }
+    Ok(())
+}
+
+/// Gives a new volume or claim its phase, and the finalizer that keeps it while it is used.
+pub(crate) fn prepare_creation(object: &mut Document, finalizer: &str) {
     if !object.metadata.finalizers.iter().any(|known| known == finalizer) {
         object.metadata.finalizers.push(finalizer.to_owned());
     }

@@ -148,6 +148,24 @@ fn a_namespace_keeps_the_label_with_its_name() {
     assert_eq!(next.metadata.labels, stored.metadata.labels);
 }
 
+/// The objects of a controller's plan are checked before [`prepare_creation`].
+#[test]
+fn the_older_annotation_names_the_class_of_a_claim_or_volume() {
+    let (state, size, modes) = (cluster(), json!({"storage": "1Gi"}), ["ReadWriteOnce"]);
+    let claim = json!({"accessModes": modes, "resources": {"requests": size}});
+    let volume = json!({"accessModes": modes, "capacity": size, "hostPath": {"path": "/a"}});
+    for (kind, spec) in [("PersistentVolumeClaim", claim), ("PersistentVolume", volume)] {
+        let metadata = json!({"name": "a", "annotations": {"volume.beta.kubernetes.io/storage-class": "slow"}});
+        let manifest = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec});
+        let (key, mut again) = read(manifest.to_string().as_bytes(), "default").unwrap();
+        let mut stored = again.clone();
+        check(&testing::request(&key, None, &state), &mut stored, |_| Ok(())).unwrap();
+        assert_eq!(stored["spec"]["storageClassName"], "slow");
+        update(&key, &stored, &mut again, &state);
+        assert_eq!(again["spec"], stored["spec"]);
+    }
+}
+
 #[test]
 fn a_namespace_has_its_finalizer() {
     let json =

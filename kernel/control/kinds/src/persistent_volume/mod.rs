@@ -26,6 +26,7 @@ pub(crate) const VOLUME: Strategy = Strategy {
     schema: include_str!("schema.txt"),
     validate,
     prepare_creation,
+    prepare: volume::take_annotated_class,
     admit,
     columns: &[
         NAME,

@@ -12,6 +12,7 @@ pub(crate) const CLAIM: Strategy = Strategy {
     schema: include_str!("schema.txt"),
     validate: |claim, causes| volume::claim_spec("spec", &claim["spec"], causes),
     prepare_creation: |claim| volume::prepare_creation(claim, "kubernetes.io/pvc-protection"),
+    prepare: volume::take_annotated_class,
     admit,
     columns: &[
         NAME,
