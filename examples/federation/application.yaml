@@ -18,7 +18,7 @@ spec:
           - {targetCluster: {clusterNames: [east]}, weight: 1}
           - {targetCluster: {clusterNames: [west]}, weight: 1}
           - {targetCluster: {clusterNames: [north]}, weight: 1}
-  # Short times, to see it happen. Both are 60 by default.
+  # Short times, to see it happen. Both are 60 by default. The toleration is at least 12 s, unless `join` has a shorter --period.
   failover: {tolerationSeconds: 3, returnSeconds: 2}
   overrideRules:
     - targetCluster: {clusterNames: [north]}

@@ -137,7 +137,9 @@ spec:
                     tolerationSeconds:
                       type: integer
                       minimum: 0
-                      description: Time that a member may be silent before others get its replicas. The default is 60.
+                      description: >-
+                        Time that a member may be silent before others get its replicas. The default is 60. At least two
+                        periods of the other members and two seconds pass.
                     returnSeconds:
                       type: integer
                       minimum: 0

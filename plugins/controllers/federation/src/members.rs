@@ -37,6 +37,13 @@ impl Member {
         self.cluster.has_condition("Ready", "True")
     }
 
+    /// Returns how long a silent member can still seem ready: a period until its worker asks, one until the request times
+    /// out, a second for the report, and one because conditions have whole seconds.
+    fn seconds_to_notice_silence(&self) -> u64 {
+        let period = self.cluster.spec()["periodSeconds"].as_u64().unwrap_or(0);
+        period.saturating_mul(2).saturating_add(2)
+    }
+
     /// Returns the spec of the Work; null without one.
     pub fn spec(&self) -> &Value {
         self.work.as_ref().map_or(&Value::Null, Object::spec)
@@ -85,9 +92,13 @@ pub fn classify(policy: &Object, all: Vec<Object>, state: &dyn Snapshot, now_ms:
     let answering = members
         .iter()
         .filter(|one| one.state == State::Ready && one.is_reachable());
+    let seconds_of = |field: &str| policy.spec()["failover"][field].as_u64().unwrap_or(DEFAULT_SECONDS);
+    // The others may have fallen silent at the same moment, without their workers knowing yet.
+    let least = answering.clone().map(Member::seconds_to_notice_silence).min();
+    let toleration = seconds_of("tolerationSeconds").max(least.unwrap_or(0));
+    let return_step = seconds_of("returnSeconds");
     let any_ready_since = answering.filter_map(since).min();
-    let mut has_lasted = |field: &str, times: u64, since: Option<u64>| {
-        let seconds = policy.spec()["failover"][field].as_u64().unwrap_or(DEFAULT_SECONDS);
+    let mut has_lasted = |seconds: u64, times: u64, since: Option<u64>| {
         let end = since.map(|since| since.saturating_add(seconds.saturating_mul(times * 1000)));
         if let Some(end) = end.filter(|end| *end > now_ms) {
             plan.requeue_after(&policy.key, end - now_ms);
@@ -100,9 +111,9 @@ pub fn classify(policy: &Object, all: Vec<Object>, state: &dyn Snapshot, now_ms:
         member.steps = match (is_reachable, member.spec()["evicted"] == true) {
             (true, false) => RETURN_STEPS,
             (true, true) => (0..RETURN_STEPS)
-                .find(|done| !has_lasted("returnSeconds", done + 1, own_since))
+                .find(|done| !has_lasted(return_step, done + 1, own_since))
                 .unwrap_or(RETURN_STEPS),
-            (false, false) if !has_lasted("tolerationSeconds", 1, silent_since) => RETURN_STEPS,
+            (false, false) if !has_lasted(toleration, 1, silent_since) => RETURN_STEPS,
             (false, _) => 0,
         };
         member.state = match (member.steps, is_reachable) {

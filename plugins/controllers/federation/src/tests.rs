@@ -207,6 +207,25 @@ fn nothing_moves_while_all_are_silent_nor_to_the_first_that_answers_again() {
 }
 
 #[test]
+fn a_short_toleration_lasts_until_the_silence_of_the_others_would_be_known() {
+    for others_answer in [false, true] {
+        let mut hub = Hub::new();
+        hub.patch(&policy_key(), json!({"spec": {"failover": {"tolerationSeconds": 3}}}));
+        for name in NAMES {
+            hub.patch(&cluster_key(name), json!({"spec": {"periodSeconds": 5}}));
+        }
+        hub.set_ready("a", false);
+        assert_eq!(hub.after(11), [3, 3, 3]);
+        if !others_answer {
+            hub.set_ready("b", false);
+            hub.set_ready("c", false);
+        }
+        let shares = hub.after(1);
+        assert_eq!(shares[1] + shares[2], if others_answer { 9 } else { 6 });
+    }
+}
+
+#[test]
 fn a_silent_member_gets_no_further_replicas() {
     let mut hub = Hub::new();
     hub.set_ready("a", false);
