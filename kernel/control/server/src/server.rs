@@ -160,14 +160,13 @@ impl Server {
         let defaults = builtins::defaults(&config.builtin_plugins);
         let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
         let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone()));
-        let admission = admission(&replica, &policies, &authority, &nodes, &closing);
         let api = Arc::new(ApiServer {
+            admission: admission(&replica, &policies, &authority, &nodes, &closing),
             cluster_name: config.cluster_name.clone(),
             policies: Arc::new(policies),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes,
-            admission,
             extensions: Default::default(),
             flow_control: Default::default(),
             authority,
@@ -187,6 +186,7 @@ impl Server {
             build: config.build.clone(),
             replica: replica.clone(),
             plugin_source: config.plugin_source.clone(),
+            builtins_stored: Default::default(),
             engine,
         });
         controllers.set_reviewer(&api);

@@ -24,7 +24,7 @@ pub use policy_loop::{PolicyHandler, PolicyLoop};
 pub use registry::{
     DefaultPlugin, LoadFailure, LoadedPlugin, PluginRegistry,
     comparison::{DifferingDecision, MAX_DIFFERENCES, Report as ComparisonReport, Side},
-    modes,
+    modes, pause_between_passes,
 };
 pub use slot_instances::{Role, SlotInstances};
 

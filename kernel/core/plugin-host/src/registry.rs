@@ -26,12 +26,23 @@ use sampan_api::{
 };
 use sampan_replica::ReplicaHandle;
 use sampan_sandbox::{CircuitBreaker, Limits, Loaded, PluginEngine};
+use sampan_state::Snapshot;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 use tokio::sync::watch;
+
+/// About ten times the processor time that a pass takes for one Plugin object.
+const PAUSE_PER_PLUGIN: Duration = Duration::from_micros(100);
+
+/// Returns the time for which changes are gathered after a pass over all Plugin objects. With a pass for each change, a burst
+/// of changes would cost the square of its length.
+pub fn pause_between_passes(state: &Snapshot) -> Duration {
+    let plugins = Selection::of(plugin::RESOURCE);
+    state.list(&plugins).map(|_| PAUSE_PER_PLUGIN).sum()
+}
 
 /// A loaded plugin.
 #[derive(Clone)]

@@ -51,6 +51,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, OnceLock},
 };
+use tokio::sync::OnceCell;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::transport::Channel;
 
@@ -61,6 +62,8 @@ pub struct ApiServer {
     pub policies: Arc<Policies>,
     pub engine: Arc<PluginEngine>,
     pub plugin_source: Option<Arc<dyn PluginSource>>,
+    /// Set once the state has the components of the built-in plugins.
+    pub(crate) builtins_stored: OnceCell<()>,
     pub events: EventRecorder,
     pub liveness: Arc<NodeLiveness>,
     pub nodes: Arc<NodeClients>,

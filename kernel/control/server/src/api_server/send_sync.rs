@@ -16,7 +16,7 @@ macro_rules! assert_fields {
 }
 
 assert_fields! {
-    cluster_name, replica, policies, engine, plugin_source, events, liveness, nodes, admission, authority, authenticator, audit,
+    cluster_name, replica, policies, engine, plugin_source, builtins_stored, events, liveness, nodes, admission, authority, authenticator, audit,
     credentials, renewer, peers, serving, calls,
     lost, closing, build, data, pages, recent_json, kube_api, extensions, flow_control
 }

@@ -10,7 +10,7 @@ use sampan_api::{
 };
 use sampan_plugin_host::{
     AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder,
-    LoadFailure, PluginRegistry, PolicyHandler, PolicyLoop,
+    LoadFailure, PluginRegistry, PolicyHandler, PolicyLoop, pause_between_passes,
 };
 use sampan_replica::{Batch, ReplicaHandle};
 use sampan_sandbox::{PluginEngine, controller::LogLine};
@@ -85,6 +85,7 @@ impl Policies {
             loops: Vec::new(),
             term: None,
             stale: true,
+            next_pass: Instant::now(),
             load_failures: Vec::new(),
             reload_at: None,
         };
@@ -196,6 +197,8 @@ struct PluginSupervisor {
     term: Option<u64>,
     /// True if the Plugin objects may have changed since the assignments were published.
     stale: bool,
+    /// The earliest time at which changes are handled.
+    next_pass: Instant,
     /// Plugins that cannot be loaded for a permanent reason. The leader rolls them back.
     load_failures: Vec<LoadFailure>,
     /// When to retry the plugins whose compilation ran out of memory or time.
@@ -242,6 +245,7 @@ impl PluginSupervisor {
             .partition::<Vec<_>, _>(|failure| failure.is_transient);
         self.load_failures = permanent;
         self.reload_at = (!transient.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
+        self.next_pass = Instant::now() + pause_between_passes(&self.replica.snapshot());
     }
 
     fn start_loop(&self, world: World, slot: &str) -> Option<JoinHandle<()>> {
@@ -287,7 +291,8 @@ impl PolicyHandler for PluginSupervisor {
 
     fn sync_plugins(&mut self, term: Option<u64>) {
         self.stale |= self.reload_at.is_some_and(|reload_at| reload_at <= Instant::now());
-        if std::mem::replace(&mut self.term, term) != term || std::mem::take(&mut self.stale) {
+        let is_due = self.stale && self.next_pass <= Instant::now();
+        if std::mem::replace(&mut self.term, term) != term || is_due {
             self.stale = false;
             self.reconcile();
         }
@@ -305,8 +310,8 @@ impl PolicyHandler for PluginSupervisor {
     }
 
     async fn woken(&mut self) {
-        match self.reload_at {
-            Some(reload_at) => tokio::time::sleep_until(reload_at.into()).await,
+        match self.stale.then_some(self.next_pass).or(self.reload_at) {
+            Some(at) => tokio::time::sleep_until(at.into()).await,
             None => std::future::pending().await,
         }
     }

@@ -8,7 +8,7 @@
 //! Keeps the invariant I6 of `docs/ingress.md`.
 mod runtime;
 
-use super::registry::{self, PluginKey};
+use super::registry::{self, PluginKey, plugins_of};
 use crate::{
     ingress::{Body, Filters, Onward, failed_filter},
     objects::{ObjectChange, ObjectIndex},
@@ -141,7 +141,7 @@ impl FilterPlugins {
         if !std::mem::take(&mut self.stale) {
             return;
         }
-        let wanted: BTreeMap<String, FilterSpec> = objects.of(plugin::RESOURCE).filter_map(wanted).collect();
+        let wanted: BTreeMap<String, FilterSpec> = plugins_of(World::Filter, objects).filter_map(wanted).collect();
         for (key, ingress) in objects.of(INGRESSES) {
             let Some(name) = ingress.metadata.annotations.get(FILTER_ANNOTATION) else {
                 continue;
@@ -172,9 +172,8 @@ impl Drop for FilterPlugins {
 }
 
 /// Returns the slot and the filter that a Plugin object specifies.
-fn wanted((key, object): (&Key, &Object)) -> Option<(String, FilterSpec)> {
-    let spec = object.field::<PluginSpec>("spec").ok()?.effective();
-    if spec.world != World::Filter || spec.mode != Mode::Active {
+fn wanted((key, object, spec): (&Key, &Object, PluginSpec)) -> Option<(String, FilterSpec)> {
+    if spec.mode != Mode::Active {
         return None;
     }
     let wanted = FilterSpec {

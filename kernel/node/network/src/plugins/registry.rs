@@ -7,7 +7,7 @@ use super::{
 use crate::objects::ObjectIndex;
 use bytes::Bytes;
 use sampan_api::{
-    ApiError,
+    ApiError, Key, Object,
     plugin::{self, Mode, PluginSpec, World},
 };
 use sampan_client::ControlPlane;
@@ -89,6 +89,15 @@ impl Drop for PluginRegistry {
     }
 }
 
+/// Returns the Plugin objects of a world of nodes, each with its effective spec.
+pub fn plugins_of(world: World, objects: &ObjectIndex) -> impl Iterator<Item = (&Key, &Object, PluginSpec)> {
+    // Each round of the network calls this, and most plugins are of other worlds.
+    let all = objects.of(plugin::RESOURCE);
+    all.filter(move |(_, object)| object.may_mention("spec", world.as_str()))
+        .filter_map(|(key, object)| Some((key, object, object.field::<PluginSpec>("spec").ok()?.effective())))
+        .filter(move |(.., spec)| spec.world == world)
+}
+
 impl PluginRegistry {
     pub fn new(engine: Arc<PluginEngine>, plane: ControlPlane, runtime: Handle, sink: EventSink) -> Self {
         PluginRegistry {
@@ -102,15 +111,9 @@ impl PluginRegistry {
 
     /// Returns the plugins assigned to each slot by the Plugin objects. Starts to load those that are missing.
     pub fn assignments(&mut self, world: World, objects: &ObjectIndex) -> BTreeMap<String, SlotAssignment> {
-        let specs = objects.of(plugin::RESOURCE);
-        let specs = specs.filter_map(|(key, object)| {
-            Some((
-                key.name.to_string(),
-                object.field::<PluginSpec>("spec").ok()?.effective(),
-            ))
-        });
-        let specs: Vec<(String, PluginSpec)> = specs
-            .filter(|(_, spec)| spec.world == world && matches!(spec.mode, Mode::Active | Mode::LastGood))
+        let specs: Vec<(String, PluginSpec)> = plugins_of(world, objects)
+            .filter(|(.., spec)| matches!(spec.mode, Mode::Active | Mode::LastGood))
+            .map(|(key, _, spec)| (key.name.to_string(), spec))
             .collect();
         let wanted = |plugin_key: &PluginKey| specs.iter().any(|(_, spec)| PluginKey::of(spec) == *plugin_key);
         self.states

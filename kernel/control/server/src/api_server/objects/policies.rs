@@ -20,7 +20,8 @@ impl ApiServer {
         if &*key.resource != plugin::RESOURCE {
             return Ok(());
         }
-        components::store(&self.replica, self.engine.precompiled()).await
+        let store = || components::store(&self.replica, self.engine.precompiled());
+        self.builtins_stored.get_or_try_init(store).await.copied()
     }
 
     /// Tests the plugin in a changed Plugin object, and returns the writes that must follow that of the object in its plan.
@@ -89,10 +90,12 @@ pub(super) fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Resul
         let message = "a plan cannot change it: patch or apply the plugin";
         return Err(invalid(&key.name, "spec.image", message));
     }
+    if spec.mode != Mode::Active {
+        return Ok(());
+    }
     let slot = SlotPlugin::all(state, spec.world, &spec.slot);
     let mut others = slot.iter().filter(|other| other.key != *key);
-    let active = others.find(|other| other.spec.mode == Mode::Active);
-    let Some(active) = active.filter(|_| spec.mode == Mode::Active) else {
+    let Some(active) = others.find(|other| other.spec.mode == Mode::Active) else {
         return Ok(());
     };
     let message = format!(

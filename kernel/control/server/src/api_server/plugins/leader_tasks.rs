@@ -11,7 +11,7 @@ use sampan_api::{
     plugin::{self, Mode, PluginSpec, PluginStatus},
     rpc::{Activation, ActivationRequest, NodeActivation},
 };
-use sampan_plugin_host::modes::confirmation;
+use sampan_plugin_host::{modes::confirmation, pause_between_passes};
 use sampan_replica::leads;
 use sampan_state::Snapshot;
 use serde_json::json;
@@ -40,8 +40,12 @@ pub async fn run(api: Arc<ApiServer>) {
             loop {
                 let state = api.replica.snapshot();
                 tasks = plugins.update_tasks(&state, tasks);
+                let changed = async {
+                    tokio::time::sleep(pause_between_passes(&state)).await;
+                    api.replica.changed_since(state, &[plugin::RESOURCE]).await;
+                };
                 tokio::select! {
-                    () = api.replica.changed_since(state, &[plugin::RESOURCE]) => {}
+                    () = changed => {}
                     gone = leadership.changed() => if gone.is_err() { return } else { break },
                 }
             }

@@ -17,7 +17,7 @@ use sampan_plugin_host::{
 use sampan_sandbox::{Description, Loaded};
 use sampan_state::{Snapshot, features::Feature};
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
 /// Checks that all servers, and the nodes if they run it, can load a component that this server has loaded.
 ///
@@ -78,8 +78,12 @@ pub fn slot_writes(
         object: Arc::new(object),
         spec: wanted.clone().effective(),
     };
-    let mut others = SlotPlugin::all(state, wanted.world, &wanted.slot);
-    others.retain(|other| other.key != *key);
+    // This reads all plugins, and most changes concern no other.
+    let others = LazyCell::new(|| {
+        let mut others = SlotPlugin::all(state, wanted.world, &wanted.slot);
+        others.retain(|other| other.key != *key);
+        others
+    });
     let stays_in_slot = (before.world, &before.slot) == (wanted.world, &wanted.slot);
     let had = before.clone().effective().mode;
     let was = if stays_in_slot { had } else { Mode::Standby };
