@@ -112,6 +112,17 @@ fn documents(clients: &Clients) {
         assert_eq!(pod["network"]["txBytes"].is_u64(), has_details, "{pod}");
         assert_eq!(summary["node"]["fs"]["capacityBytes"].is_u64(), has_details);
     }
+    // The first summary only begins to measure the directories.
+    let inodes = || {
+        let summary = clients.get(&format!("{PROXY}/stats/summary")).is(200);
+        let mut pods = summary["pods"].as_array().unwrap().iter();
+        let pod = pods.find(|pod| pod["podRef"]["uid"] == web["metadata"]["uid"]).unwrap();
+        let container = &pod["containers"][0];
+        [&container["rootfs"], &container["logs"], &pod["ephemeral-storage"]].map(|disk| disk["inodesUsed"].as_u64())
+    };
+    waits::until!(inodes().iter().all(Option::is_some), within TIMEOUT, every 100 ms, "{:?}", inodes());
+    let [rootfs, logs, whole] = inodes().map(Option::unwrap);
+    assert!(0 < logs && rootfs + logs < whole, "{rootfs} + {logs} of {whole}");
 }
 
 /// curl verifies the node's certificate for the address.
