@@ -214,7 +214,10 @@ async fn idle() -> Result<[Figure; 2]> {
         watches.extend(opened.try_collect::<Vec<_>>().await?);
     }
     let case = format!("memory of {} idle watches", watches.len());
-    Ok([gateway, figure(&case, (sampan.usage()?.1 - with) / 1e6, "MB")])
+    Ok([
+        gateway,
+        figure(&case, (sampan.process(0).anonymous_memory()? - with) / 1e6, "MB"),
+    ])
 }
 
 pub async fn run(pods: usize) -> Result<Vec<Figure>> {

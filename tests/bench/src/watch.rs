@@ -44,7 +44,7 @@ async fn measure<S: Store>() -> Result<Cost> {
     let writer = store.client(0)?;
     writer.put("first", "x").await?;
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let before = store.process(0).memory()?;
+    let before = store.process(0).anonymous_memory()?;
     let connections = (0..CONNECTIONS).map(|_| store.client(0)).collect::<Result<Vec<_>>>()?;
     let mut receivers = Vec::new();
     for number in 0..WATCHERS {
@@ -53,7 +53,7 @@ async fn measure<S: Store>() -> Result<Cost> {
         receivers.push(receiver);
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let bytes = (store.process(0).memory()? - before) / WATCHERS as f64;
+    let bytes = (store.process(0).anonymous_memory()? - before) / WATCHERS as f64;
     // Each watcher reports when it has received a change.
     let (arrived, mut arrivals) = mpsc::unbounded_channel::<Instant>();
     for mut receiver in receivers {

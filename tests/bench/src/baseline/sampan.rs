@@ -88,13 +88,13 @@ impl Sampan {
         self.processes[0].usage()
     }
 
-    /// Starts a cluster of one again with a value of `--kube-api`, and returns its memory once it is idle.
+    /// Starts a cluster of one again with a value of `--kube-api`, and returns its anonymous memory once it is idle.
     pub async fn idle_memory(&mut self, kube_api: &str) -> Result<f64> {
         self.processes[0].stop()?;
         self.processes[0] = self.server(0, &["up", "--kube-api", kube_api])?;
         until("the server has started", || async { self.status(0).await.is_ok() }).await?;
         self.rests().await?;
-        self.processes[0].memory()
+        self.processes[0].anonymous_memory()
     }
 
     /// Returns an HTTP/2 connection to the Kubernetes API of the first member.
