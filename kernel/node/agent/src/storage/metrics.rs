@@ -4,11 +4,7 @@ use rustix::fs::statvfs;
 pub use sampan_csi::Usage as Stats;
 use sampan_metrics::{Exposition, Value};
 use sampan_sandbox::storage::Backing;
-use std::{
-    collections::{BTreeMap, HashMap},
-    path::Path,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 /// The figures of volumes, by the namespace and the name of their claims.
 pub type ClaimStats = BTreeMap<(String, String), Stats>;
@@ -74,13 +70,14 @@ impl Storage {
         let directories = volumes
             .iter()
             .filter(|(layout, _)| layout.backing == Backing::Directory);
-        let paths: Vec<_> = directories.map(|(_, used)| used.path.as_path()).collect();
-        let sizes: HashMap<_, _> = paths.iter().copied().zip(self.sizes.get(&paths)).collect();
+        let sizes = self
+            .sizes
+            .get(&directories.map(|(_, used)| used.path.as_path()).collect::<Vec<_>>());
         let stats = volumes.iter().filter_map(|(layout, used)| {
             let mut stats = file_system_stats(&used.path)?;
             // The figures of a directory's file system are those of the whole disk.
             if layout.backing == Backing::Directory {
-                (stats.used, stats.inodes_used) = sizes.get(used.path.as_path()).copied().flatten()?;
+                (stats.used, stats.inodes_used) = *sizes.get(&used.path)?;
                 stats.capacity = layout.bytes;
                 stats.available = stats.available.min(layout.bytes.saturating_sub(stats.used));
             }

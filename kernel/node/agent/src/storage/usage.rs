@@ -7,10 +7,9 @@ use sampan_api::{ApiError, rpc};
 use sampan_sandbox::storage::Backing;
 use std::{
     collections::{HashMap, HashSet},
-    ffi::{OsStr, OsString},
     fs,
     os::unix::fs::MetadataExt,
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -19,10 +18,8 @@ use std::{
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// The last sizes of directories. A walk can take minutes, so metrics do not wait for one.
-///
-/// The keys are no paths, whose hashes parse their components.
 #[derive(Default)]
-pub struct DirectorySizes(Arc<Mutex<HashMap<OsString, Measurement>>>);
+pub struct DirectorySizes(Arc<Mutex<HashMap<PathBuf, Measurement>>>);
 
 #[derive(Default)]
 struct Measurement {
@@ -33,18 +30,19 @@ struct Measurement {
 }
 
 impl DirectorySizes {
-    /// Returns the bytes and inodes of each directory, if it was measured before, and begins to measure those that are due.
+    /// Returns the bytes and inodes of the directories that were measured before, and begins to measure those that are due.
     /// Forgets all other directories.
-    pub fn get(&self, dirs: &[&Path]) -> Vec<Option<(u64, u64)>> {
+    pub fn get(&self, dirs: &[&Path]) -> HashMap<PathBuf, (u64, u64)> {
         let mut known = self.0.lock();
-        let wanted: HashSet<&OsStr> = dirs.iter().map(|dir| dir.as_os_str()).collect();
-        known.retain(|dir, _| wanted.contains(dir.as_os_str()));
-        let (mut found, mut due) = (Vec::with_capacity(dirs.len()), Vec::new());
+        let wanted: HashSet<&Path> = dirs.iter().copied().collect();
+        known.retain(|dir, _| wanted.contains(dir.as_path()));
+        let mut due = Vec::new();
         for dir in dirs {
-            let last = known.get(dir.as_os_str());
-            found.push(last.and_then(|last| last.used));
-            if last.is_none_or(|last| last.at.is_some_and(|at| at.elapsed() > MAX_AGE)) {
-                known.entry(dir.into()).or_default().at = None;
+            if known
+                .get(*dir)
+                .is_none_or(|last| last.at.is_some_and(|at| at.elapsed() > MAX_AGE))
+            {
+                known.entry(dir.to_path_buf()).or_default().at = None;
                 due.push(dir.to_path_buf());
             }
         }
@@ -54,11 +52,14 @@ impl DirectorySizes {
                 for dir in due {
                     let DiskUsage { bytes, inodes } = disk_usage(&dir);
                     let (used, at) = (Some((bytes, inodes)), Some(Instant::now()));
-                    sizes.lock().insert(dir.into(), Measurement { used, at });
+                    sizes.lock().insert(dir, Measurement { used, at });
                 }
             });
         }
-        found
+        known
+            .iter()
+            .filter_map(|(dir, last)| Some((dir.clone(), last.used?)))
+            .collect()
     }
 }
 

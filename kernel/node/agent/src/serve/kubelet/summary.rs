@@ -53,22 +53,12 @@ pub struct History {
     sizes: DirectorySizes,
 }
 
-/// Bytes and inodes, once they were measured.
-type Size = Option<(u64, u64)>;
-
-/// The use of the node's disk by a pod.
-struct PodSizes {
-    /// The root file system and the logs of each running container.
-    containers: Vec<[Size; 2]>,
-    whole: Size,
-}
-
 /// Figures beside processor and memory.
 struct Details<'a> {
     claims: &'a ClaimStats,
     interfaces: Interfaces,
-    /// By the uid of a pod.
-    sizes: HashMap<&'a str, PodSizes>,
+    /// Bytes and inodes of directories.
+    sizes: HashMap<PathBuf, (u64, u64)>,
     /// The file system of the node's data.
     disk: Option<stats::Disk<'a>>,
 }
@@ -95,11 +85,21 @@ pub fn text(node: &Node, pods: &Pods, history: &History, claims: Option<&ClaimSt
         rates: HashMap::new(),
     };
     let pods = sample::running(node, pods, &summary.meter);
-    let details = claims.map(|claims| Details {
-        claims,
-        interfaces: Interfaces::read(),
-        sizes: sizes_of(node, &pods, &history.sizes),
-        disk: file_system_stats(&node.config.data).map(|disk| summary.disk(&disk)),
+    let details = claims.map(|claims| {
+        let mut dirs = Vec::new();
+        for pod in &pods {
+            let uid = &pod.desired.uid;
+            for parent in [node.rootfs_dir(uid), node.logs_dir(uid)] {
+                dirs.extend(pod.containers.iter().map(|container| parent.join(container.name)));
+            }
+            dirs.extend(node.disk_dirs(uid));
+        }
+        Details {
+            claims,
+            interfaces: Interfaces::read(),
+            sizes: history.sizes.get(&Vec::from_iter(dirs.iter().map(PathBuf::as_path))),
+            disk: file_system_stats(&node.config.data).map(|disk| summary.disk(&disk)),
+        }
     });
     let whole = stats::Summary {
         node: summary.machine(details.as_ref()),
@@ -107,32 +107,6 @@ pub fn text(node: &Node, pods: &Pods, history: &History, claims: Option<&ClaimSt
     };
     *history.rates.lock() = summary.rates;
     serde_json::to_string(&whole).unwrap_or_default()
-}
-
-/// Returns the sizes of all pods by their uids. It finds each directory once, since that of the logs takes a system call.
-fn sizes_of<'a>(node: &Node, pods: &[Pod<'a>], known: &DirectorySizes) -> HashMap<&'a str, PodSizes> {
-    let dirs_of = |pod: &Pod<'_>| {
-        let uid = &pod.desired.uid;
-        let parents = [node.rootfs_dir(uid), node.logs_dir(uid)];
-        let containers = pod.containers.iter();
-        let containers = containers.flat_map(|container| parents.iter().map(|parent| parent.join(container.name)));
-        Vec::from_iter(containers.chain(node.disk_dirs(uid)))
-    };
-    let dirs: Vec<Vec<PathBuf>> = pods.iter().map(dirs_of).collect();
-    let all = Vec::from_iter(dirs.iter().flatten().map(PathBuf::as_path));
-    let mut sizes = known.get(&all).into_iter();
-    let mut of_pods = HashMap::new();
-    for (pod, dirs) in pods.iter().zip(&dirs) {
-        let own: Vec<Size> = sizes.by_ref().take(dirs.len()).collect();
-        let (containers, parts) = own.split_at(2 * pod.containers.len());
-        let add = |(bytes, inodes), part: &Size| part.map(|part| (bytes + part.0, inodes + part.1));
-        let of_pod = PodSizes {
-            containers: containers.as_chunks().0.to_vec(),
-            whole: parts.iter().try_fold((0, 0), add),
-        };
-        of_pods.insert(pod.desired.uid.as_str(), of_pod);
-    }
-    of_pods
 }
 
 fn time(millis: Millis) -> String {
@@ -226,12 +200,11 @@ impl<'a> Summary<'a> {
     fn pod(&mut self, pod: &Pod<'a>, details: Option<&Details<'a>>) -> stats::Pod<'a> {
         let (node, desired) = (self.node, pod.desired);
         let mut containers = Vec::new();
-        let sizes = details.and_then(|details| details.sizes.get(desired.uid.as_str()));
-        for (index, container) in pod.containers.iter().enumerate() {
+        for container in &pod.containers {
             let spec = desired.container(container.index);
             let limit = spec.and_then(|spec| limits(&desired.pod, spec, node.identity.memory).ok()?.memory);
-            let own = sizes.map(|sizes| sizes.containers[index]).unwrap_or_default();
-            let [rootfs, logs] = own.map(|size| details?.disk_with(size));
+            let [rootfs, logs] = [node.rootfs_dir(&desired.uid), node.logs_dir(&desired.uid)]
+                .map(|parent| details.and_then(|details| details.directories(&[parent.join(container.name)])));
             containers.push(stats::Container {
                 name: container.name,
                 usage: self.usage(container.id, container.started, &container.usage, limit),
@@ -250,7 +223,7 @@ impl<'a> Summary<'a> {
             usage: self.usage(&desired.uid, pod.started, &usage, None),
             containers,
             network: counters.map(|counters| self.network(POD_INTERFACE.to_owned(), counters)),
-            ephemeral_storage: details.and_then(|details| details.disk_with(sizes?.whole)),
+            ephemeral_storage: details.and_then(|details| details.directories(&node.disk_dirs(&desired.uid))),
             volume: details.map(|details| self.volumes(pod, details.claims)),
         }
     }
@@ -280,9 +253,14 @@ impl<'a> Summary<'a> {
 }
 
 impl<'a> Details<'a> {
-    /// Returns the figures of the node's disk with this use.
-    fn disk_with(&self, size: Size) -> Option<stats::Disk<'a>> {
-        let (bytes, inodes) = size?;
+    /// Returns the figures of the node's disk with the use of these directories, once all have been measured.
+    fn directories(&self, dirs: &[PathBuf]) -> Option<stats::Disk<'a>> {
+        let (mut bytes, mut inodes) = (0_u64, 0_u64);
+        for dir in dirs {
+            let size = self.sizes.get(dir)?;
+            bytes += size.0;
+            inodes += size.1;
+        }
         Some(stats::Disk {
             used_bytes: bytes,
             inodes_used: inodes,
