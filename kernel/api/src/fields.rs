@@ -105,6 +105,16 @@ impl Fields {
         }
     }
 
+    /// Uses the allocations of other fields for the texts that are equal and have at most `max_bytes`.
+    pub(crate) fn share_with(&mut self, other: &Fields, max_bytes: usize) {
+        for (name, raw) in self.0.iter_mut().filter(|(_, raw)| raw.get().len() <= max_bytes) {
+            let text = other.place(name).ok().map(|at| &other.0[at].1);
+            if let Some(text) = text.filter(|text| !Arc::ptr_eq(text, raw) && text.get() == raw.get()) {
+                raw.clone_from(text);
+            }
+        }
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&str, &RawValue)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }

@@ -30,6 +30,7 @@ pub mod rpc;
 pub mod runtime_class;
 pub mod selector;
 pub mod service_account;
+mod shared;
 pub mod storage;
 pub mod time;
 pub mod wasm_annotations;
@@ -43,6 +44,7 @@ pub use object::Object;
 pub use plan::{Operation, Plan, Write};
 pub use pod_model;
 pub use selector::{FieldSelector, LabelSelector, Selection};
+pub use shared::Shared;
 
 /// The cluster's revision. Each committed plan that changes something increases it by one. It starts at 0.
 pub type Revision = u64;

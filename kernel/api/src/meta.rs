@@ -1,5 +1,5 @@
 //! Object metadata.
-use crate::{Revision, time::Timestamp};
+use crate::{Revision, Shared, time::Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
@@ -32,17 +32,17 @@ pub struct Meta {
     pub deletion_timestamp: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deletion_grace_period_seconds: Option<i64>,
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub annotations: BTreeMap<String, String>,
-    #[serde(deserialize_with = "exact_list", skip_serializing_if = "Vec::is_empty")]
-    pub owner_references: Vec<OwnerReference>,
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
-    pub finalizers: Vec<String>,
+    #[serde(skip_serializing_if = "Shared::is_empty")]
+    pub labels: Shared<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Shared::is_empty")]
+    pub annotations: Shared<BTreeMap<String, String>>,
+    #[serde(deserialize_with = "exact_list", skip_serializing_if = "Shared::is_empty")]
+    pub owner_references: Shared<Vec<OwnerReference>>,
+    #[serde(skip_serializing_if = "Shared::is_empty")]
+    pub finalizers: Shared<Vec<String>>,
     /// The owners of fields. Empty until a creation names a manager, or a server-side apply.
-    #[serde(deserialize_with = "malformed_as_empty", skip_serializing_if = "Vec::is_empty")]
-    pub managed_fields: Vec<ManagedFieldsEntry>,
+    #[serde(deserialize_with = "malformed_as_empty", skip_serializing_if = "Shared::is_empty")]
+    pub managed_fields: Shared<Vec<ManagedFieldsEntry>>,
 }
 
 /// The fields that one manager owns.
@@ -127,6 +127,23 @@ impl Meta {
             .iter()
             .find(|owner| owner.controller == Some(true))
     }
+
+    /// Uses the allocations of other metadata for the collections that are equal.
+    pub(crate) fn share_with(&mut self, other: &Meta) {
+        self.labels.share_with(&other.labels);
+        self.annotations.share_with(&other.annotations);
+        self.owner_references.share_with(&other.owner_references);
+        self.finalizers.share_with(&other.finalizers);
+        if self.managed_fields.share_with(&other.managed_fields) || self.managed_fields.is_empty() {
+            return;
+        }
+        // Entries often differ only in their times.
+        for (entry, other) in self.managed_fields.iter_mut().zip(&other.managed_fields) {
+            if entry.fields_v1 == other.fields_v1 {
+                entry.fields_v1.clone_from(&other.fields_v1);
+            }
+        }
+    }
 }
 
 pub(crate) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
@@ -138,14 +155,16 @@ where
 }
 
 /// Reads a list without spare capacity. Most objects have one owner, and a parsed list has room for four.
-fn exact_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<OwnerReference>, D::Error> {
+fn exact_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Shared<Vec<OwnerReference>>, D::Error> {
     let mut list: Vec<OwnerReference> = null_as_default(deserializer)?;
     list.shrink_to_fit();
-    Ok(list)
+    Ok(list.into())
 }
 
 /// Ignores a malformed record, as Kubernetes does. Patches in the logs of older servers may hold any value here.
-fn malformed_as_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<ManagedFieldsEntry>, D::Error> {
+fn malformed_as_empty<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Shared<Vec<ManagedFieldsEntry>>, D::Error> {
     let value = serde_json::Value::deserialize(deserializer)?;
     Ok(serde_json::from_value(value).unwrap_or_default())
 }

@@ -11,6 +11,9 @@ use std::{collections::BTreeMap, fmt};
 /// The weight of an object without labels, annotations, managers and fields.
 const EMPTY_WEIGHT: usize = 344;
 
+/// Longer fields of different objects are rarely equal, so they are not compared.
+const MAX_NEIGHBOUR_BYTES: usize = 256;
+
 /// A Kubernetes object. All fields but apiVersion, kind and metadata (`spec`, `status`, `data`, …) keep their JSON
 /// text, so a change of the metadata or status does not touch the others.
 #[derive(Clone, Debug, Default)]
@@ -177,6 +180,19 @@ impl Object {
     pub fn typed<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         let json = String::from_utf8(self.to_json()).unwrap_or_default();
         decode::from_str("", &json).map_err(|cause| self.invalid(cause))
+    }
+
+    /// Saves memory: the equal parts of this revision and an earlier one get the same allocations.
+    pub fn share_with_previous(&mut self, previous: &Object) {
+        self.metadata.share_with(&previous.metadata);
+        self.fields.share_with(&previous.fields, usize::MAX);
+    }
+
+    /// As [`Object::share_with_previous`], for the object whose key precedes this one's. The pods of one owner and the events of
+    /// one object have adjacent names, and much in common.
+    pub fn share_with_neighbour(&mut self, neighbour: &Object) {
+        self.metadata.share_with(&neighbour.metadata);
+        self.fields.share_with(&neighbour.fields, MAX_NEIGHBOUR_BYTES);
     }
 
     fn invalid(&self, cause: Cause) -> ApiError {

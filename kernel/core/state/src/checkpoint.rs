@@ -7,7 +7,6 @@ use bytes::Bytes;
 use prost::Message;
 use raft::eraftpb::ConfState;
 use sampan_api::{Object, rpc, time::Timestamp};
-use std::sync::Arc;
 
 const MAGIC: &[u8; 8] = b"SAMPCKP1";
 
@@ -268,7 +267,8 @@ impl Decoder {
                     serde_json::from_slice(&message.json).map_err(|e| CheckpointError::Damaged(e.to_string()))?;
                 let made = object.metadata.creation_timestamp.map_or(0, Timestamp::as_millis);
                 store.newest_ms = store.newest_ms.max(made);
-                store.state.put(&sampan_api::Key::from(key), Some(Arc::new(object)));
+                let key = sampan_api::Key::from(key);
+                store.state.put(&key, Some(store.state.share_new(&key, object)));
             }
             Some(Content::Blob(blob)) => store.state.keep_blob(blob),
             Some(Content::StoredResponse(answer)) => {

@@ -86,6 +86,14 @@ impl Snapshot {
         self.bytes = self.bytes + added - before.as_ref().map_or(0, weight);
     }
 
+    /// Returns an object that is about to be stored under a new key, sharing memory with the object before that key.
+    pub(crate) fn share_new(&self, key: &Key, mut object: Object) -> Arc<Object> {
+        if let Some((_, neighbour)) = self.objects.get_prev(key) {
+            object.share_with_neighbour(neighbour);
+        }
+        Arc::new(object)
+    }
+
     pub(crate) fn keep_blob(&mut self, blob: Bytes) {
         let (added, digest) = (blob.len() as u64, digest_of(&blob));
         let blob = static_blobs::find(&digest).unwrap_or(blob);

@@ -169,14 +169,14 @@ impl Store {
     fn change(&mut self, changed: Changed, revision: Revision) -> Arc<Event> {
         let Changed { key, before, after } = changed;
         let (kind, object) = match (after, &before) {
-            (Some(mut object), _) => {
+            (Some(mut object), None) => {
                 object.metadata.resource_version = revision;
-                let kind = if before.is_some() {
-                    EventKind::Modified
-                } else {
-                    EventKind::Added
-                };
-                (kind, Arc::new(object))
+                (EventKind::Added, self.state.share_new(&key, object))
+            }
+            (Some(mut object), Some(before)) => {
+                object.metadata.resource_version = revision;
+                object.share_with_previous(before);
+                (EventKind::Modified, Arc::new(object))
             }
             (None, before) => {
                 let mut last = before.as_deref().cloned().unwrap_or_default();

@@ -172,7 +172,7 @@ fn a_namespace_has_its_finalizer() {
         br#"{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"n","namespace":"x"},"status":{"phase":"odd"}}"#;
     let mut object = read(json, "default").unwrap().1;
     prepare_creation(&mut object);
-    assert_eq!(object.metadata.finalizers, [FINALIZER]);
+    assert_eq!(*object.metadata.finalizers, [FINALIZER]);
     assert_eq!(object.metadata.namespace, "");
     assert_eq!(object["status"], json!({"phase": "Active"}));
 }

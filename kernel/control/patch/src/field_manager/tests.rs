@@ -111,7 +111,7 @@ fn an_update_takes_the_fields_that_it_changes_and_can_end_the_record() {
     assert_eq!(managers(&next), ["a", "editor"]);
     let error = apply(Some(&next), "a", with("web:1"), false).unwrap_err();
     assert_eq!(error.causes[0].message, "conflict with \"editor\"");
-    next.metadata.managed_fields = vec![ManagedFieldsEntry::default()];
+    next.metadata.managed_fields = vec![ManagedFieldsEntry::default()].into();
     record_update(BUILT_IN, &stored, &mut next, "editor", now()).unwrap();
     assert!(managers(&next).is_empty());
 }

@@ -147,7 +147,7 @@ fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodIn
                 ClassEntry::new(
                     class,
                     meta.namespace.as_str().into(),
-                    Arc::new(meta.labels.clone()),
+                    Arc::new((*meta.labels).clone()),
                     owner,
                 )
             };

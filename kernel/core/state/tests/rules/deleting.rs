@@ -218,7 +218,7 @@ fn propagation_leaves_a_finalizer_for_the_garbage_collector() {
             .unwrap();
         let meta = world.get(&a).unwrap().metadata.clone();
         assert_eq!(
-            (meta.finalizers, meta.deletion_timestamp.is_some()),
+            (meta.finalizers.to_vec(), meta.deletion_timestamp.is_some()),
             (vec![finalizer.to_owned()], true)
         );
     }

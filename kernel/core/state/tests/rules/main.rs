@@ -11,4 +11,5 @@ mod history;
 mod limits;
 mod plans;
 mod replays;
+mod sharing;
 mod writing;

@@ -250,9 +250,8 @@ async fn register(
     let annotations = [(
         sampan_api::service_account::NODE_ANNOTATION.to_owned(),
         "true".to_owned(),
-    )]
-    .into();
-    object.metadata.annotations = annotations;
+    )];
+    object.metadata.annotations = annotations.into_iter().collect();
     let metadata = json!({"labels": identity.labels, "annotations": object.metadata.annotations});
     object.set_field("spec", &identity.spec());
     object.set_field("status", &status);

@@ -8,7 +8,7 @@ use crate::{
         services::ServiceIndex,
     },
 };
-use sampan_api::{Meta, meta::LAST_APPLIED, plugin, rpc::Selection};
+use sampan_api::{Meta, Shared, meta::LAST_APPLIED, plugin, rpc::Selection};
 use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
 use std::{collections::HashSet, sync::Arc};
 use tokio::{
@@ -95,7 +95,7 @@ impl WatchSubscribers {
 
 /// Removes the parts of an object that only `apply` reads. They repeat the object, and the node and each plugin would keep them.
 fn drop_records_of_apply(metadata: &mut Meta) {
-    metadata.managed_fields = Vec::new();
+    metadata.managed_fields = Shared::default();
     metadata.annotations.remove(LAST_APPLIED);
 }
 

@@ -177,7 +177,7 @@ fn a_change_of_the_metadata_needs_no_sound_fields() {
             .unwrap()
             .get(&key)
             .unwrap();
-        assert_eq!(after.metadata.finalizers, ["example.com/a"]);
+        assert_eq!(*after.metadata.finalizers, ["example.com/a"]);
         assert!(after.fields.same(&state.get(&key).unwrap().fields, |_| true));
         for (label, field) in [(json!("?"), "metadata.labels"), (json!(1), "metadata.labels.a")] {
             let error = patch(json!({"labels": {"a": label}})).err().unwrap();
