@@ -1,14 +1,14 @@
 //! Benchmark of growth: the objects of each kind are created, changed and deleted one by one, at one size and at ten times
-//! it. Each kind gets a new node with its server and agent.
+//! it, on new nodes with a server and an agent.
 //!
-//! A few objects cost milliseconds, so the two sizes alternate for several rounds. Each figure is that of the round with the
-//! median ratio.
+//! A few objects cost milliseconds, so the two sizes alternate for several rounds on one node, and each figure of processor time
+//! is that of the round with the median ratio. For memory each size has a node of its own: the history keeps earlier rounds.
 mod cases;
 
 use crate::{baseline::Process, figure::Figure, testbed::Testbed};
 use anyhow::{Result, ensure};
 use cases::Case;
-use sampan_api::{DEFAULT_NAMESPACE, Key, plugin, rpc};
+use sampan_api::{Key, plugin, rpc};
 use sampan_session::{Session, WriteOptions};
 use serde_json::json;
 use std::{collections::HashMap, fs, ops::Range, path::PathBuf, time::Duration};
@@ -17,6 +17,10 @@ const FACTOR: usize = 10;
 const TARGET_RATIO: f64 = 12.0;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The number of the first measured object. Those before it load the controllers of their kind, and make the allocator return
+/// about 2 MB that the start has left.
+const FIRST_NUMBER: usize = 11;
+
 /// A step needs no further round once this many more have met the target than have missed it, or the reverse.
 const DECIDING_LEAD: usize = 3;
 const MAX_ROUNDS: usize = 15;
@@ -24,10 +28,14 @@ const MAX_ROUNDS: usize = 15;
 /// Less growth than this counts as this much: the allocator takes memory in larger steps than a few objects need.
 const MIN_GROWTH_BYTES: f64 = 1e6;
 
-/// The size and the largest number of the writes that use up free memory, and the growth at which they end.
-const FILLER_BYTES: usize = 32 << 10;
-const MAX_FILLERS: usize = 400;
-const FILLED_BYTES: f64 = 3e6;
+/// If the smaller size grows by less than the first and the larger by more than the second, the ratio depends on those steps.
+/// Memory is then measured once more, with this many times the objects.
+const COARSE_BYTES: (f64, f64) = (2e6, 5e6);
+const COARSE_FACTOR: usize = 5;
+
+/// Makes the allocator return free memory at once. Otherwise the start's buffers count as the node's memory before the first
+/// object, and their later return hides megabytes of growth.
+const EAGER_PURGE: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "0");
 
 /// The node has finished a step when it uses less than this share of a core.
 const IDLE_SHARE: f64 = 0.05;
@@ -116,54 +124,81 @@ fn is_decided(rounds: &[Round]) -> bool {
 }
 
 fn compare(case: &Case, size: usize) -> Result<Vec<Figure>> {
-    let lab = Testbed::single(&[])?;
-    // Services and NetworkPolicies select this pod.
-    lab.pod("web", 0)?;
-    let (access, process) = (lab.access()?, lab.process(0));
-    let (start, rounds) = lab.host(0).inside(|| {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
-            let session = Session::open(&access, TIMEOUT)?;
-            prepare(&session).await?;
-            use_free_memory(&session, process).await?;
-            // The first object loads the controllers of its kind.
-            let start = measure(&session, process, case, 1..2).await?;
-            let mut rounds = Vec::new();
-            while !is_decided(&rounds) {
-                let first = 2 + rounds.len() * (1 + FACTOR) * size;
-                let small = measure(&session, process, case, first..first + size).await?;
-                let large = measure(&session, process, case, first + size..first + (1 + FACTOR) * size).await?;
-                rounds.push(Round { small, large });
-            }
-            Ok((start, rounds))
-        })
-    })?;
-    let figure = |what: String, ratio: f64| Figure {
+    let mut figures = compare_time(case, size)?;
+    figures.push(compare_memory(case, size)?);
+    Ok(figures)
+}
+
+fn figure(case: &Case, size: usize, what: &str, ratio: f64) -> Figure {
+    let title = format!("{}, {} to {size}: {what}", case.title, FACTOR * size);
+    Figure {
         target: Some(TARGET_RATIO),
-        ..Figure::new(
-            "growth",
-            &format!("{}, {} to {size}: {what}", case.title, FACTOR * size),
-            ratio,
-            "times",
-        )
-    };
-    let mut figures = Vec::new();
-    for (step, name) in STEPS {
+        ..Figure::new("growth", &title, ratio, "times")
+    }
+}
+
+fn compare_time(case: &Case, size: usize) -> Result<Vec<Figure>> {
+    let rounds = on_new_node(case, &[], async |session, process| {
+        let mut rounds = Vec::new();
+        while !is_decided(&rounds) {
+            let first = FIRST_NUMBER + rounds.len() * (1 + FACTOR) * size;
+            let small = measure(session, process, case, first..first + size).await?;
+            let large = measure(session, process, case, first + size..first + (1 + FACTOR) * size).await?;
+            rounds.push(Round { small, large });
+        }
+        Ok(rounds)
+    })?;
+    let figure_of = |(step, name): (Step, &str)| {
         let (mut sorted, count) = (Vec::from_iter(&rounds), rounds.len());
         sorted.sort_by(|one, other| one.ratio(step).total_cmp(&other.ratio(step)));
         let median = sorted[count / 2];
         let [few, many] = [&median.small, &median.large].map(|cost| cost.seconds[step as usize] * 1e3);
         let what = format!("{name}, processor time ({many:.0} to {few:.1} ms, {count} rounds)");
-        figures.push(figure(what, many / few));
+        figure(case, size, &what, many / few)
+    };
+    Ok(STEPS.map(figure_of).into())
+}
+
+fn compare_memory(case: &Case, mut size: usize) -> Result<Figure> {
+    let growth = |count: usize| {
+        on_new_node(case, &[EAGER_PURGE], async |session, process| {
+            let before = process.anonymous_memory()?;
+            let cost = measure(session, process, case, FIRST_NUMBER..FIRST_NUMBER + count).await?;
+            Ok((cost.bytes - before).max(MIN_GROWTH_BYTES))
+        })
+    };
+    let both = |size: usize| -> Result<(f64, f64)> {
+        let many = growth(FACTOR * size)?;
+        Ok((if many > MIN_GROWTH_BYTES { growth(size)? } else { many }, many))
+    };
+    let (mut few, mut many) = both(size)?;
+    if few < COARSE_BYTES.0 && many > COARSE_BYTES.1 {
+        size *= COARSE_FACTOR;
+        (few, many) = both(size)?;
     }
-    // Later rounds use the memory of the first again.
-    let Round { small, large } = &rounds[0];
-    let [few, many] = [small.bytes, large.bytes].map(|bytes| (bytes - start.bytes).max(MIN_GROWTH_BYTES));
-    figures.push(figure(
-        format!("memory ({:.1} to {:.1} MB)", many / 1e6, few / 1e6),
-        many / few,
-    ));
-    Ok(figures)
+    let what = format!("memory ({:.1} to {:.1} MB)", many / 1e6, few / 1e6);
+    Ok(figure(case, size, &what, many / few))
+}
+
+/// Starts a node with these environment variables, and does work on it once it is ready for the objects of a case.
+fn on_new_node<T: Send>(
+    case: &Case,
+    variables: &'static [(&str, &str)],
+    work: impl AsyncFnOnce(&Session, &Process) -> Result<T> + Send,
+) -> Result<T> {
+    let lab = Testbed::single_with(&[], variables)?;
+    // Services and NetworkPolicies select this pod.
+    lab.pod("web", 0)?;
+    let (access, process) = (lab.access()?, lab.process(0));
+    lab.host(0).inside(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async {
+            let session = Session::open(&access, TIMEOUT)?;
+            prepare(&session).await?;
+            measure(&session, process, case, 1..FIRST_NUMBER).await?;
+            work(&session, process).await
+        })
+    })
 }
 
 /// Creates the class of the claims, the target of the autoscalers, and the custom kind.
@@ -182,25 +217,6 @@ async fn prepare(session: &Session) -> Result<()> {
     session
         .merge(&Key::new(plugin::RESOURCE, "", cases::PLUGIN), &label, 0)
         .await?;
-    Ok(())
-}
-
-/// Writes versions of one object until the node's memory grows. The start leaves megabytes free in the allocator, which would
-/// hide the growth of the smaller size.
-async fn use_free_memory(session: &Session, process: &Process) -> Result<()> {
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "filler"}});
-    session.create(&object, WriteOptions::default()).await?;
-    let (key, mut least) = (Key::new("configmaps", DEFAULT_NAMESPACE, "filler"), f64::MAX);
-    for version in 0..MAX_FILLERS {
-        let bytes = process.anonymous_memory()?;
-        least = least.min(bytes);
-        if bytes > least + FILLED_BYTES {
-            break;
-        }
-        session
-            .merge(&key, &json!({"data": {"k": format!("{version:FILLER_BYTES$}")}}), 0)
-            .await?;
-    }
     Ok(())
 }
 

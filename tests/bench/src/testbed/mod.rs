@@ -170,6 +170,8 @@ impl Place {
 pub struct Testbed {
     nodes: Vec<Process>,
     binary: PathBuf,
+    /// Environment variables of the nodes.
+    variables: &'static [(&'static str, &'static str)],
     pub hosts: Hosts,
     home: tempfile::TempDir,
 }
@@ -199,7 +201,13 @@ impl Testbed {
     /// # Errors
     /// As [`Testbed::start`].
     pub fn single(flags: &[&str]) -> Result<Self> {
+        Testbed::single_with(flags, &[])
+    }
+
+    /// Like [`Testbed::single`], with environment variables for the node.
+    pub fn single_with(flags: &[&str], variables: &'static [(&str, &str)]) -> Result<Self> {
         let mut lab = Testbed::without_nodes(Hosts::make(MTU, false)?)?;
+        lab.variables = variables;
         let listen = format!("{}:7443", HOSTS[0]);
         lab.node(0, &[&["up", "--listen", listen.as_str()][..], flags].concat())?;
         output_of(lab.sampan(0).args(image_build(&lab.path("web"))?))?;
@@ -210,6 +218,7 @@ impl Testbed {
         Ok(Testbed {
             nodes: Vec::new(),
             binary: binary()?,
+            variables: &[],
             hosts,
             home: tempfile::tempdir()?,
         })
@@ -243,6 +252,7 @@ impl Testbed {
         let (name, data) = (format!("h{host}"), self.data(host));
         let mut command = self.sampan(host);
         command
+            .envs(self.variables.iter().copied())
             .args(verb)
             .args(["--name", &name, "--stop-pods", "--data-dir"])
             .arg(data);
