@@ -100,6 +100,16 @@ impl DeleteRequest {
     }
 }
 
+impl ListRequest {
+    /// Returns the request for the page after this one; `None` if it is the last.
+    pub fn after(self, page: &ListResponse) -> Option<Self> {
+        (!page.continue_token.is_empty()).then(|| ListRequest {
+            continue_token: page.continue_token.clone(),
+            ..self
+        })
+    }
+}
+
 impl Object {
     /// Creates the message of an object that is stored under `key`.
     pub fn new(key: &crate::Key, object: &crate::Object) -> Self {

@@ -13,6 +13,7 @@ mod field_commands;
 mod image_builds;
 mod kubernetes_manifests;
 mod lifecycle;
+mod long_lists;
 mod node_lifecycle;
 mod plugin_compiler;
 mod read_commands;

@@ -252,20 +252,16 @@ impl Client for Connection {
 
     async fn list(&self) -> Result<usize> {
         // In pages, as `sampan get` lists objects.
-        let mut request = rpc::ListRequest {
+        let request = rpc::ListRequest {
             selection: Some(all()),
             limit: PAGE,
             ..rpc::ListRequest::default()
         };
-        let mut count = 0;
-        loop {
-            let page = self.objects().list(request.clone()).await?.into_inner();
+        let (mut pages, mut count) = (self.session.pages(request).await?, 0);
+        while let Some(page) = pages.next().await? {
             count += page.objects.len();
-            if page.continue_token.is_empty() {
-                return Ok(count);
-            }
-            request.continue_token = page.continue_token;
         }
+        Ok(count)
     }
 
     async fn watch(&self, seen: mpsc::UnboundedSender<String>) -> Result<()> {

@@ -3,6 +3,7 @@
 mod certificate_warnings;
 mod connect;
 mod impersonation;
+mod pages;
 mod polling;
 mod retry;
 mod watcher;
@@ -11,6 +12,7 @@ mod writer;
 pub use certificate_warnings::ContextCertificate;
 pub use connect::{channel, credentials};
 pub use impersonation::Impersonation;
+pub use pages::Pages;
 pub use watcher::{WatchEvent, Watcher};
 pub use writer::Writer;
 
@@ -181,10 +183,10 @@ impl Session {
 
     /// Lists all selected objects, page by page.
     pub async fn list(&self, selection: &rpc::Selection) -> Result<Listing> {
-        match self.pages(selection, PAGE).await {
+        match self.list_by(selection, PAGE).await {
             // The revision of the pages has been compacted meanwhile. This cannot happen to a single page with all
             // objects.
-            Err(error) if failure::reason(&error) == Some(Reason::Expired) => self.pages(selection, 0).await,
+            Err(error) if failure::reason(&error) == Some(Reason::Expired) => self.list_by(selection, 0).await,
             // An older server lacks the kind, so it has no such objects. `get all` and `--prune` list it anyway.
             Err(error) if failure::is_not_found(&error) && kinds::of_resource(&selection.resource).is_some() => {
                 Ok(Listing::default())
@@ -193,26 +195,21 @@ impl Session {
         }
     }
 
-    async fn pages(&self, selection: &rpc::Selection, limit: u32) -> Result<Listing> {
+    async fn list_by(&self, selection: &rpc::Selection, limit: u32) -> Result<Listing> {
         let mut listing = Listing::default();
-        let mut request = rpc::ListRequest {
+        let request = rpc::ListRequest {
             selection: Some(selection.clone()),
             limit,
             ..rpc::ListRequest::default()
         };
-        loop {
-            let page = self
-                .retry(|| async { self.objects().list(request.clone()).await })
-                .await?;
+        let mut pages = self.pages(request).await?;
+        while let Some(page) = pages.next().await? {
             for object in &page.objects {
                 listing.objects.push(Doc::from_message(object)?);
             }
             listing.revision = page.revision;
-            if page.continue_token.is_empty() {
-                return Ok(listing);
-            }
-            request.continue_token = page.continue_token;
         }
+        Ok(listing)
     }
 
     /// Watches changes after `revision`; with 0, the watch begins with the existing objects.

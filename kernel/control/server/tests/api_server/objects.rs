@@ -224,6 +224,33 @@ async fn a_dry_run_computes_and_writes_nothing() {
 }
 
 #[tokio::test]
+async fn a_stream_has_the_pages_of_a_list_from_any_token_on() {
+    let bench = TestServer::start().await;
+    let mut client = bench.objects();
+    for i in 0..7 {
+        client.create(config_map(&format!("c{i}"), "1")).await.unwrap();
+    }
+    let streamed = async |request| {
+        let stream = client.0.clone().list_pages(request).await?.into_inner();
+        futures::TryStreamExt::try_collect::<Vec<rpc::ListResponse>>(stream).await
+    };
+    let mut request = rpc::ListRequest {
+        selection: own_config_maps(),
+        limit: 3,
+        ..Default::default()
+    };
+    let pages = streamed(request.clone()).await.unwrap();
+    let sizes: Vec<_> = pages.iter().map(|page| page.objects.len()).collect();
+    assert_eq!(sizes, [3, 3, 1]);
+    let rest = streamed(request.clone().after(&pages[0]).unwrap()).await.unwrap();
+    assert_eq!(rest, pages[1..]);
+    request.continue_token = "nonsense".to_owned();
+    let refusal = streamed(request).await.unwrap_err();
+    assert_eq!(refusal.code(), tonic::Code::InvalidArgument);
+    bench.stop().await;
+}
+
+#[tokio::test]
 async fn pages_show_one_revision() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();

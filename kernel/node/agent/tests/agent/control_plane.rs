@@ -397,6 +397,7 @@ fn selected(selection: &rpc::Selection, key: &Key, object: &Object) -> bool {
 
 #[tonic::async_trait]
 impl rpc::objects_server::Objects for Service {
+    type ListPagesStream = ResponseStream<rpc::ListResponse>;
     type WatchStream = ResponseStream<rpc::WatchEvent>;
 
     async fn get(&self, request: Request<rpc::GetRequest>) -> Result<Response<rpc::Object>, Status> {
@@ -494,6 +495,10 @@ impl rpc::objects_server::Objects for Service {
     }
 
     async fn list(&self, _: Request<rpc::ListRequest>) -> Result<Response<rpc::ListResponse>, Status> {
+        Err(Status::unimplemented("not of this test"))
+    }
+
+    async fn list_pages(&self, _: Request<rpc::ListRequest>) -> Result<Response<Self::ListPagesStream>, Status> {
         Err(Status::unimplemented("not of this test"))
     }
 

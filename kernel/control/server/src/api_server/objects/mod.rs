@@ -76,6 +76,13 @@ impl rpc::objects_server::Objects for Objects {
         answer(self.0.list(&who, &request.into_inner()).await)
     }
 
+    type ListPagesStream = ResponseStream<rpc::ListResponse>;
+
+    async fn list_pages(&self, request: Request<rpc::ListRequest>) -> RpcResult<Self::ListPagesStream> {
+        let who = caller(&request)?;
+        answer(self.0.clone().list_pages(who, request.into_inner()).await)
+    }
+
     type WatchStream = ResponseStream<rpc::WatchEvent>;
 
     async fn watch(&self, request: Request<rpc::WatchRequest>) -> RpcResult<Self::WatchStream> {

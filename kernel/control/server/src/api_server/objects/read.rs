@@ -4,8 +4,11 @@ use super::{
     list_at_revision::{self, Listing},
     subresources::Subresource,
 };
-use crate::api_server::{liveness::leases, offload::offload, pagination::Token};
-use futures::FutureExt;
+use crate::{
+    ResponseStream,
+    api_server::{liveness::leases, offload::offload, pagination::Token},
+};
+use futures::{FutureExt, StreamExt, stream};
 use sampan_api::{
     ApiError, FieldSelector, Key, LabelSelector, Object, Revision, Selection, kinds,
     rpc::{self, objects_client::ObjectsClient},
@@ -143,6 +146,23 @@ impl ApiServer {
             self.pages.expire(&self.replica.snapshot());
         }
         Ok(response)
+    }
+
+    /// Returns a page and all that follow it. Each is authorized and encoded when the connection has room for it.
+    pub(super) async fn list_pages(
+        self: Arc<Self>,
+        who: Identity,
+        request: rpc::ListRequest,
+    ) -> Result<ResponseStream<rpc::ListResponse>, ApiError> {
+        let first = self.list(&who, &request).await?;
+        let request = request.after(&first);
+        let rest = stream::try_unfold((self, who, request), |(server, who, request)| async move {
+            let Some(request) = request else { return Ok(None) };
+            let page = server.list(&who, &request).await?;
+            let request = request.after(&page);
+            Ok(Some((page, (server, who, request))))
+        });
+        Ok(Box::pin(stream::iter([Ok(first)]).chain(rest)))
     }
 
     /// Returns the listing that a continue token resumes.
