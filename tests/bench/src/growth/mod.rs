@@ -5,7 +5,11 @@
 //! is that of the round with the median ratio. For memory each size has a node of its own: the history keeps earlier rounds.
 mod cases;
 
-use crate::{baseline::Process, figure::Figure, testbed::Testbed};
+use crate::{
+    baseline::Process,
+    figure::{Figure, percentile},
+    testbed::Testbed,
+};
 use anyhow::{Result, ensure};
 use cases::Case;
 use sampan_api::{Key, plugin, rpc};
@@ -28,10 +32,9 @@ const MAX_ROUNDS: usize = 15;
 /// Less growth than this counts as this much: the allocator takes memory in larger steps than a few objects need.
 const MIN_GROWTH_BYTES: f64 = 1e6;
 
-/// If the smaller size grows by less than the first and the larger by more than the second, the ratio depends on those steps.
-/// Memory is then measured once more, with this many times the objects.
-const COARSE_BYTES: (f64, f64) = (2e6, 5e6);
-const COARSE_FACTOR: usize = 5;
+/// A reading varies by about 0.6 MB, which would decide the ratio of a kind whose larger size grows by more than the first of
+/// these. Both sizes are then raised until it grows by about the second.
+const RAISED_BYTES: (f64, f64) = (5e6, 50e6);
 
 /// Makes the allocator return free memory at once. Otherwise the start's buffers count as the node's memory before the first
 /// object, and their later return hides megabytes of growth.
@@ -167,15 +170,16 @@ fn compare_memory(case: &Case, mut size: usize) -> Result<Figure> {
             Ok((cost.bytes - before).max(MIN_GROWTH_BYTES))
         })
     };
-    let both = |size: usize| -> Result<(f64, f64)> {
-        let many = growth(FACTOR * size)?;
-        Ok((if many > MIN_GROWTH_BYTES { growth(size)? } else { many }, many))
-    };
-    let (mut few, mut many) = both(size)?;
-    if few < COARSE_BYTES.0 && many > COARSE_BYTES.1 {
-        size *= COARSE_FACTOR;
-        (few, many) = both(size)?;
+    let mut many = growth(FACTOR * size)?;
+    if (RAISED_BYTES.0..RAISED_BYTES.1).contains(&many) {
+        size *= (RAISED_BYTES.1 / many).ceil() as usize;
+        many = growth(FACTOR * size)?;
     }
+    let few = if many > MIN_GROWTH_BYTES {
+        percentile(&mut [growth(size)?, growth(size)?, growth(size)?], 0.5)
+    } else {
+        many
+    };
     let what = format!("memory ({:.1} to {:.1} MB)", many / 1e6, few / 1e6);
     Ok(figure(case, size, &what, many / few))
 }
