@@ -250,6 +250,8 @@ fn log(verbose: u8, server: bool) {
         .with_env_filter(filter)
         .with_ansi(terminal::draws_progress())
         .with_writer(std::io::stderr)
+        // The report of a failed write would panic, in any loop that logs after the reader of stderr has gone.
+        .log_internal_errors(false)
         .try_init();
 }
 

@@ -13,6 +13,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use sampan_api::rest::RestRequest;
+use sampan_supervision::spawn_loop;
 use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, Socket, TlsIncoming};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::net::TcpListener;
@@ -69,7 +70,7 @@ impl Gateway {
                 }
             }
         };
-        tokio::spawn(closing.clone().run_until_cancelled_owned(accept));
+        spawn_loop(closing.clone().run_until_cancelled_owned(accept));
         Ok(Gateway {
             _closing: closing.drop_guard(),
         })

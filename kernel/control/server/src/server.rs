@@ -41,6 +41,7 @@ use sampan_replica::{
 };
 use sampan_sandbox::PluginEngine;
 use sampan_state::ranges;
+use sampan_supervision::spawn_loop;
 use sampan_tls::{
     Credentials,
     files::{private_dir, read_small, write_private},
@@ -150,7 +151,7 @@ impl Server {
         let closing = CancellationToken::new();
         let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
         let renewer = certificate.renewer().clone();
-        let mut tasks = vec![tokio::spawn(members), tokio::spawn(certificate.keep(closing.clone()))];
+        let mut tasks = vec![spawn_loop(members), spawn_loop(certificate.keep(closing.clone()))];
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
         }
@@ -193,7 +194,7 @@ impl Server {
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let running = serve_clients(&api, listener, &threads).await?;
         tasks.extend(spawn_background_tasks(&api, &controllers, &config));
-        tasks.push(tokio::spawn(stop_serving_when_removed(api.clone(), again)));
+        tasks.push(spawn_loop(stop_serving_when_removed(api.clone(), again)));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
             address,
@@ -378,21 +379,21 @@ fn spawn_background_tasks(
     let (peers, build, kube_api) = (api.peers.clone(), api.build.clone(), api.kube_api.clone());
     let reporting = membership::status::keep_updated(replica.clone(), peers, build, kube_api, closing.clone());
     let mut tasks = vec![
-        tokio::spawn(watching),
-        tokio::spawn(forwarding),
-        tokio::spawn(crate::api_server::move_volumes(api.clone())),
-        tokio::spawn(reporting),
-        tokio::spawn(membership::availability::run(replica, closing)),
-        tokio::spawn(crate::api_server::follow_plugins(api.clone())),
-        tokio::spawn(retention::run(api.clone())),
-        tokio::spawn(crate::api_server::keep_time(api.clone())),
-        tokio::spawn(aggregation::follow(api.clone())),
-        tokio::spawn(flow_control::follow(api.clone())),
+        spawn_loop(watching),
+        spawn_loop(forwarding),
+        spawn_loop(crate::api_server::move_volumes(api.clone())),
+        spawn_loop(reporting),
+        spawn_loop(membership::availability::run(replica, closing)),
+        spawn_loop(crate::api_server::follow_plugins(api.clone())),
+        spawn_loop(retention::run(api.clone())),
+        spawn_loop(crate::api_server::keep_time(api.clone())),
+        spawn_loop(aggregation::follow(api.clone())),
+        spawn_loop(flow_control::follow(api.clone())),
     ];
     let (_, replica, closing) = parts();
-    tasks.push(tokio::spawn(storage_migration::run(replica, closing)));
+    tasks.push(spawn_loop(storage_migration::run(replica, closing)));
     let (_, replica, closing) = parts();
-    tasks.push(tokio::spawn(builtins::keep(
+    tasks.push(spawn_loop(builtins::keep(
         replica,
         config.builtin_plugins.clone(),
         config.build.clone(),
@@ -402,7 +403,7 @@ fn spawn_background_tasks(
     )));
     let (_, replica, closing) = parts();
     let storing = builtins::components::store_later(replica, api.engine.precompiled(), closing);
-    tasks.push(tokio::spawn(storing));
+    tasks.push(spawn_loop(storing));
     for leader_loop in [
         sampan_custom::cleanup::LOOP,
         aggregation::LOOP,
@@ -411,21 +412,21 @@ fn spawn_background_tasks(
         quota_status::LOOP,
         sampan_admission::type_checking::LOOP,
     ] {
-        tasks.push(tokio::spawn(leader_loop.run(api.replica.clone(), api.closing.clone())));
+        tasks.push(spawn_loop(leader_loop.run(api.replica.clone(), api.closing.clone())));
     }
     let (_, replica, closing) = parts();
-    tasks.push(tokio::spawn(roles::keep(replica, closing)));
+    tasks.push(spawn_loop(roles::keep(replica, closing)));
     let ((_, replica, closing), tokens) = (parts(), api.authenticator.accounts.clone());
-    tasks.push(tokio::spawn(kept_objects::keep(tokens, replica, closing)));
+    tasks.push(spawn_loop(kept_objects::keep(tokens, replica, closing)));
     let ((_, replica, closing), authority) = (parts(), api.authority.clone());
-    tasks.push(tokio::spawn(crate::signing_requests::run(authority, replica, closing)));
+    tasks.push(spawn_loop(crate::signing_requests::run(authority, replica, closing)));
     if let Some(schedule) = config.snapshots.clone() {
         let (_, replica, closing) = parts();
         let taking = take_snapshots(replica, schedule, config.cluster_name.clone(), closing);
-        tasks.push(tokio::spawn(taking));
+        tasks.push(spawn_loop(taking));
     }
     let sampling = pod_metrics::run(api.nodes.clone(), controllers.samples.clone(), api.closing.clone());
-    tasks.push(tokio::spawn(sampling));
+    tasks.push(spawn_loop(sampling));
     tasks
 }
 

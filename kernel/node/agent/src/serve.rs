@@ -131,7 +131,7 @@ fn on(node: Arc<Node>, listeners: Vec<TcpListener>) -> Result<ServeFuture, sampa
         .initial_connection_window_size(rpc::REQUEST_WINDOW);
     Ok(Box::pin(async move {
         if let Err(error) = server.serve_with_incoming(service, incoming).await {
-            tracing::error!(%error, "the node stopped serving logs and images");
+            sampan_supervision::fail(format!("the node stopped serving logs and images: {error}"));
         }
     }))
 }

@@ -10,6 +10,7 @@ use crate::{
     pod_status::{self, OwnRevisions},
 };
 use sampan_api::{Key, Object, Plan, Reason};
+use sampan_supervision::spawn_loop;
 use std::time::Duration;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -48,7 +49,7 @@ impl BatchWriter {
     /// by then are lost, see [`BatchWriter::flush`].
     pub fn start(plane: ControlPlane, node: &str, salt: u64) -> Self {
         let (requests, receiver) = mpsc::unbounded_channel();
-        tokio::spawn(BatchWriterTask::new(plane, EventCorrelator::new(node, salt), receiver).run());
+        spawn_loop(BatchWriterTask::new(plane, EventCorrelator::new(node, salt), receiver).run());
         BatchWriter { requests }
     }
 

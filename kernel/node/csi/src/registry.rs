@@ -8,6 +8,7 @@ use crate::{
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use sampan_api::is_name;
 use sampan_client::{Backoff, NodeEvent, ObjectReference};
+use sampan_supervision::supervised;
 use std::{
     collections::HashMap,
     fs, io,
@@ -66,7 +67,7 @@ impl Csi {
             });
             for (path, version) in found {
                 let entry = known.entry(path.clone());
-                entry.or_insert_with(|| (version, tasks.spawn(self.clone().keep_registering(path))));
+                entry.or_insert_with(|| (version, tasks.spawn(supervised(self.clone().keep_registering(path)))));
             }
             while tasks.try_join_next().is_some() {}
             match watched {

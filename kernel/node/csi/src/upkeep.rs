@@ -8,6 +8,7 @@ use crate::{
 };
 use sampan_api::{Key, Object, Operation, Write, json::FieldValue, rpc, storage, time::Timestamp};
 use sampan_client::{Backoff, NodeEvent, WatchEvent, list_and_watch, unix_millis};
+use sampan_supervision::spawn_loop;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -28,7 +29,7 @@ impl Csi {
     /// Starts the task of a volume in use, in place of an earlier one.
     pub(crate) fn start_upkeep(self: &Arc<Self>, record: &Arc<Publication>) {
         if let Some(in_use) = self.in_use.lock().get_mut(&record.id()) {
-            let task = tokio::spawn(self.clone().upkeep(record.clone()));
+            let task = spawn_loop(self.clone().upkeep(record.clone()));
             if let Some(earlier) = in_use.upkeep.replace(task.abort_handle()) {
                 earlier.abort();
             }

@@ -7,6 +7,7 @@ mod tests;
 
 use crate::{Devices, rpc::RegisterRequest, write_json};
 use prost::Message;
+use sampan_supervision::supervised;
 use std::{
     collections::HashMap,
     fs::{self, File},
@@ -77,7 +78,7 @@ impl Devices {
                     Err(_) => sleep(RETRY_DELAY).await,
                 },
                 Some(request) = registrations.recv() => {
-                    plugins.spawn(self.clone().follow(request));
+                    plugins.spawn(supervised(self.clone().follow(request)));
                 }
                 Some(_) = connections.join_next() => {}
                 Some(_) = plugins.join_next() => {}

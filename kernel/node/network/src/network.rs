@@ -37,6 +37,7 @@ use sampan_sandbox::{
     ipam::Pod,
     network::{Datapath, Identity, Protocol},
 };
+use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -253,7 +254,7 @@ fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
 
 /// Forwards changes of the node's address to the network controller.
 fn forward_address_changes(mut address: watch::Receiver<IpAddr>, inputs: Sender<ControllerEvent>) {
-    tokio::spawn(async move {
+    spawn_loop(async move {
         while address.changed().await.is_ok() {
             let to = *address.borrow_and_update();
             if inputs.send(ControllerEvent::Moved(to)).is_err() {

@@ -108,7 +108,9 @@ impl Overlay {
         let commands = CommandQueue::new().map_err(OverlayError::System)?;
         let driver = Driver::new(mesh, port, tun, commands.clone());
         let thread = std::thread::Builder::new().name("overlay".to_owned());
-        let thread = thread.spawn(|| driver.run()).map_err(OverlayError::System)?;
+        // A peer's packet must not end the process: the owner gets `Ended`, and starts another overlay.
+        let run = || sampan_supervision::catch(|| driver.run()).unwrap_or_default();
+        let thread = thread.spawn(run).map_err(OverlayError::System)?;
         Ok(Overlay {
             commands,
             thread: Some(thread),

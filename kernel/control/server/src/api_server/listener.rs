@@ -22,6 +22,7 @@ use sampan_api::rpc::{
     own_certificate_server::OwnCertificateServer, peers_server::PeersServer, plugins_server::PluginsServer,
     runtime_server::RuntimeServer, volumes_server::VolumesServer,
 };
+use sampan_supervision::{spawn_loop, supervised};
 use sampan_tls::{Clients, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::mpsc};
@@ -97,13 +98,13 @@ pub async fn serve(
     let tasks = [
         threads
             .accept
-            .spawn(serving.run_until_cancelled_owned(distribute).map(drop)),
-        threads.peers.spawn(serve_queue(
+            .spawn(supervised(serving.run_until_cancelled_owned(distribute).map(drop))),
+        threads.peers.spawn(supervised(serve_queue(
             servers,
             authentication(Some(Handle::current())),
             routes.clone(),
-        )),
-        tokio::spawn(serve_queue(clients, authentication(None), routes)),
+        ))),
+        spawn_loop(serve_queue(clients, authentication(None), routes)),
     ];
     Ok(RunningServer {
         local: authentication(None).layer(local.prepare()),
@@ -158,6 +159,6 @@ async fn serve_queue(queue: mpsc::UnboundedReceiver<Connection>, authentication:
         .add_routes(routes);
     let served = router.serve_with_incoming_shutdown(connections::taken_from(queue), serving.cancelled_owned());
     if let Err(error) = served.await {
-        tracing::error!(%error, "the listener failed");
+        sampan_supervision::fail(format!("the listener failed: {error}"));
     }
 }

@@ -168,7 +168,7 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Option<JoinHandle<(
         .name(name.chars().take(15).collect())
         .spawn(run);
     thread
-        .map_err(|error| tracing::error!(name, %error, "a policy loop cannot start"))
+        .map_err(|error| sampan_supervision::fail(format!("the loop {name} cannot start: {error}")))
         .ok()
 }
 

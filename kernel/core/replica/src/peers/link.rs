@@ -6,6 +6,7 @@ use prost::Message as _;
 use rand::Rng;
 use sampan_api::rpc::{PeerHeader, PeerMessages, PeerMessagesResponse, StatePiece, peers_client::PeersClient};
 use sampan_state::eraftpb::{Message, MessageType};
+use sampan_supervision::spawn_loop;
 use sampan_tls::{RejectReason, Tcp};
 use std::{
     sync::{Arc, Weak},
@@ -152,7 +153,7 @@ impl Link {
     /// Sends the state in a call of its own, so that heartbeats are not delayed.
     fn send_state(&self, peers: &Arc<Peers>, client: &mut PeersClient<Channel>, message: Message) {
         let (peers, to, client) = (peers.clone(), self.to, client.clone());
-        tokio::spawn(async move {
+        spawn_loop(async move {
             let sent = stream_state(&peers, to, client, message).await;
             if let Err(status) = &sent {
                 tracing::info!(member = to, why = status.message(), "cannot send the state to a member");

@@ -15,6 +15,7 @@ use link::Link;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Reason};
 use sampan_state::eraftpb::{Message, MessageType};
+use sampan_supervision::supervised;
 use sampan_tls::Credentials;
 use std::{
     collections::HashMap,
@@ -127,7 +128,7 @@ impl Peers {
         let mut links = self.links.lock();
         let link = links.entry(to).or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-            self.runtime.spawn(Link::new(self, to).run(receiver));
+            self.runtime.spawn(supervised(Link::new(self, to).run(receiver)));
             sender
         });
         let refused = link.try_send(message);

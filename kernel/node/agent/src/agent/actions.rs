@@ -9,36 +9,53 @@ use crate::{
     node::Node,
     pod::sources::SourceNames,
     probing::{self, hooks},
-    reconcile::{Action, Deletion, Desired, Hook, Index, Millis, ProbeKind, Report, StopCause, pull_policy},
+    reconcile::{
+        Action, Deletion, Desired, Hook, Index, Millis, ProbeKind, ProbeResult, Report, StopCause, pull_policy,
+    },
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_container::{Auth, ImageConfig, Prepared, Store};
 use sampan_shim::{Event, Phase, Reason, Request};
+use sampan_supervision::spawn_loop;
 use std::{fs, io, path::Path, sync::Arc, time::Instant};
 
 /// Number of further attempts to remove a pod's directory that gains files meanwhile.
 const REMOVE_RETRIES: usize = 10;
 
-/// Starts an action.
+const PANICKED: &str = "the node has panicked: see its log";
+
+/// Starts an action. The pod waits for its report, so its task must not die unnoticed.
 pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
     let (node, desired) = (node.clone(), entry.desired.clone());
     let link = entry.link.clone();
     let (ip, ips) = (entry.actual.ip(), entry.actual.ips.clone());
     match action {
-        Action::EnsureImage { index } => drop(tokio::spawn(ensure_image(node, desired, index))),
-        Action::CreateSandbox => drop(tokio::spawn(sandbox::create(node, desired))),
-        Action::RemoveSandbox => drop(tokio::spawn(sandbox::remove(node, desired, link))),
-        Action::Start { index, attempt } => drop(tokio::spawn(start::start(node, desired, link, ips, index, attempt))),
-        Action::Stop { index } => drop(tokio::spawn(async move {
+        Action::EnsureImage { index } => {
+            let (reason, message) = ("ErrImagePull", PANICKED.to_owned());
+            let failed = Report::ImageFailed { index, reason, message };
+            spawn_or_report(node.clone(), entry, failed, ensure_image(node, desired, index));
+        }
+        Action::CreateSandbox => drop(spawn_loop(sandbox::create(node, desired))),
+        Action::RemoveSandbox => drop(spawn_loop(sandbox::remove(node, desired, link))),
+        Action::Start { index, attempt } => drop(spawn_loop(start::start(node, desired, link, ips, index, attempt))),
+        Action::Stop { index } => drop(spawn_loop(async move {
             stop(&node.images.store, desired, link, index).await;
         })),
-        Action::Kill { index } => drop(tokio::spawn(signal(desired, link, index, libc::SIGKILL))),
+        Action::Kill { index } => drop(spawn_loop(signal(desired, link, index, libc::SIGKILL))),
         Action::Probe { index, kind, attempt } => {
             node.counters.probes.lock().entry(desired.uid.clone()).or_default();
-            drop(tokio::spawn(probe(node, desired, (ip, link), (index, kind, attempt))));
+            let result = ProbeResult::Failure(PANICKED.to_owned());
+            let failed = Report::Probed {
+                index,
+                kind,
+                attempt,
+                result,
+            };
+            let probing = probe(node.clone(), desired, (ip, link), (index, kind, attempt));
+            spawn_or_report(node, entry, failed, probing);
         }
-        Action::RunHook { index, hook, attempt } => drop(tokio::spawn(async move {
+        Action::RunHook { index, hook, attempt } => drop(spawn_loop(async move {
             let uid = desired.uid.clone();
             node.report(&uid, run_hook(desired, (ip, link), (index, hook, attempt)).await);
         })),
@@ -50,11 +67,21 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             let result = resize::resize(&node, &desired, index, changes_memory_limit);
             node.report(&desired.uid, Report::Resized { index, attempt, result });
         })),
-        Action::UpdateVolumes => drop(tokio::spawn(volumes::update(node, desired, ips))),
-        Action::MeasureStorage => drop(tokio::spawn(volumes::measure(node, desired))),
+        Action::UpdateVolumes => drop(spawn_loop(volumes::update(node, desired, ips))),
+        Action::MeasureStorage => drop(spawn_loop(volumes::measure(node, desired))),
         Action::Forget => forget(&node, entry),
         Action::Event { .. } => {}
     }
+}
+
+/// Spawns an action whose input comes from outside. Its panic fails the action, and not the process.
+fn spawn_or_report(node: Arc<Node>, pod: &PodEntry, failed: Report, action: impl Future<Output = ()> + Send + 'static) {
+    let (task, uid) = (tokio::spawn(action), pod.desired.uid.clone());
+    tokio::spawn(async move {
+        if task.await.is_err_and(|error| error.is_panic()) {
+            node.report(&uid, failed);
+        }
+    });
 }
 
 /// Converts a shim's event to a report. Returns `None` for containers that are not in the pod's spec.
@@ -315,7 +342,7 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
         move || remove_pod_dir(&dir, &volumes)
     };
     let (records, storage, pod) = (node.records.clone(), node.storage.clone(), desired.pod.clone());
-    tokio::spawn(async move {
+    spawn_loop(async move {
         // Otherwise a late record could be written into a directory that is being removed.
         records.barrier().await;
         if let Ok(Err(error)) = tokio::task::spawn_blocking(work).await

@@ -47,6 +47,7 @@ use sampan_network::{
     listening::{ListenerOwner, bind_early},
 };
 use sampan_sandbox::network::Protocol;
+use sampan_supervision::spawn_loop;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
     collections::{BTreeSet, HashSet},
@@ -193,11 +194,11 @@ impl Agent {
         let pods = adopt::adopt(&node).await;
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
         tokio::spawn(collect(node.clone()));
-        let pod_controller = tokio::spawn(PodController::new(node.clone(), receiver, pods).run());
+        let pod_controller = spawn_loop(PodController::new(node.clone(), receiver, pods).run());
         let (mut tasks, registered) = spawn_control_plane_tasks(&node, asks);
         let serving = serve::serve(node.clone(), listener, for_pods)?;
-        tasks.push(tokio::spawn(serving.follow(node.node_address.changes())));
-        tasks.extend(metrics.map(|(listener, _)| tokio::spawn(metrics::serve(node.clone(), listener))));
+        tasks.push(spawn_loop(serving.follow(node.node_address.changes())));
+        tasks.extend(metrics.map(|(listener, _)| spawn_loop(metrics::serve(node.clone(), listener))));
         replaced.await;
         Ok(Agent {
             node,
@@ -328,12 +329,12 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
     let (plane, config) = (node.plane.clone(), node.config.clone());
     let node_address = &node.node_address;
     let endpoints = node.network.as_ref().map(Network::ready_pods);
-    let endpoints = endpoints.map(|ready| tokio::spawn(follow_endpoints(ready, node.inputs.clone())));
+    let endpoints = endpoints.map(|ready| spawn_loop(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
-        tokio::spawn(eviction::monitor(node.clone())),
-        tokio::spawn(follow_until_deleted(node.clone(), ready)),
-        tokio::spawn(node_address.clone().follow(plane.clone())),
-        tokio::spawn(keep_certificate(
+        spawn_loop(eviction::monitor(node.clone())),
+        spawn_loop(follow_until_deleted(node.clone(), ready)),
+        spawn_loop(node_address.clone().follow(plane.clone())),
+        spawn_loop(keep_certificate(
             plane,
             node.credentials.clone(),
             config,
@@ -341,14 +342,14 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
             asks,
             node.counters.failed_renewals.clone(),
         )),
-        tokio::spawn(keep_address_certified(
+        spawn_loop(keep_address_certified(
             node.credentials.clone(),
             node_address.clone(),
             node.renewer.clone(),
         )),
     ];
     tasks.extend(endpoints);
-    tasks.extend((!node.config.rootless).then(|| tokio::spawn(node.devices.clone().serve())));
+    tasks.extend((!node.config.rootless).then(|| spawn_loop(node.devices.clone().serve())));
     (tasks, registered)
 }
 

@@ -6,6 +6,7 @@ use crate::{
 };
 use sampan_api::{Key, rpc};
 use sampan_client::{WatchEvent, list_and_watch};
+use sampan_supervision::spawn_loop;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -55,7 +56,7 @@ impl SourceWatches {
             if self.watches.len() < MAX_WATCHES || self.watches.contains_key(key) {
                 let watch = self.watches.entry(key.clone()).or_insert_with(|| Watch {
                     pods: HashSet::new(),
-                    task: tokio::spawn(watch(node.clone(), key.clone())),
+                    task: spawn_loop(watch(node.clone(), key.clone())),
                 });
                 watch.pods.insert(desired.uid.clone());
             }

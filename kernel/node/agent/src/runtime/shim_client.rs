@@ -1,5 +1,6 @@
 //! Async client of a shim: matches replies to calls by number, and forwards events in order.
 use sampan_shim::{Call, ContainerState, Event, MAX_LINE, Message, Outcome, Reply, Request, ShimError};
+use sampan_supervision::spawn_loop;
 use std::{collections::HashMap, io, os::fd::AsRawFd, path::Path};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -59,7 +60,7 @@ impl ShimClient {
             next: 1,
             on_event: Box::new(on_event),
         };
-        tokio::spawn(conversation.run(BufReader::with_capacity(READ_BUFFER, reader)));
+        spawn_loop(conversation.run(BufReader::with_capacity(READ_BUFFER, reader)));
         match link.call(Request::Watch).await {
             Ok(Reply::State { containers }) => Ok((link, containers)),
             Ok(_) => Err(io::Error::other("the shim did not answer with its state")),

@@ -6,6 +6,7 @@ use futures::future::OptionFuture;
 use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};
 use sampan_client::{WatchEvent, list_and_watch};
 use sampan_sandbox::storage::{Backing, Layout};
+use sampan_supervision::supervised;
 use serde_json::{Value, json};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{
@@ -58,10 +59,10 @@ impl Storage {
                         let request = (meta.generation, is_discarded(&object), target);
                         let sender = requests.entry(meta.uid.clone()).or_insert_with(|| {
                             let (sender, receiver) = watch::channel(request.clone());
-                            tasks.spawn(
+                            tasks.spawn(supervised(
                                 self.clone()
                                     .keep(Key::new(resource, &meta.namespace, &meta.name), receiver),
-                            );
+                            ));
                             sender
                         });
                         sender.send_if_modified(|known| std::mem::replace(known, request.clone()) != request);

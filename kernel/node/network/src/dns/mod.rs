@@ -30,6 +30,7 @@ use metrics::DnsMetrics;
 use parking_lot::RwLock;
 use responder::Responder;
 use sampan_api::{Key, Object};
+use sampan_supervision::spawn_loop;
 use server::Sockets;
 use std::{collections::HashSet, io, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::{sync::Notify, task::JoinHandle};
@@ -115,11 +116,11 @@ impl Dns {
         let changes = Arc::new(Notify::new());
         let mut tasks: Vec<JoinHandle<()>> = sockets
             .into_iter()
-            .map(|sockets| tokio::spawn(sockets.serve(responder.clone())))
+            .map(|sockets| spawn_loop(sockets.serve(responder.clone())))
             .collect();
         if let Some(path) = config.keep {
             let keep = persist::keep(path, config.domain, responder.clone(), changes.clone());
-            tasks.push(tokio::spawn(keep));
+            tasks.push(spawn_loop(keep));
         }
         Ok(Dns {
             responder,

@@ -112,7 +112,9 @@ async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>) {
             }
         };
         while waiting.try_join_next().is_some() {}
-        match responder.respond_now(&buffer[..length], DnsTransport::Udp) {
+        // A pod's request must not end the process.
+        let action = sampan_supervision::catch(|| responder.respond_now(&buffer[..length], DnsTransport::Udp));
+        match action.unwrap_or(ResponseAction::Nothing) {
             ResponseAction::Nothing => {}
             ResponseAction::Send(answer) => send(&socket, &answer, from).await,
             ResponseAction::Ask(request, onward) => {

@@ -42,6 +42,7 @@ use parking_lot::{Mutex, RwLock};
 use proxy::Proxy;
 use routing::RoutingState;
 use sampan_sandbox::ingress::Secret;
+use sampan_supervision::supervised;
 use sampan_tls::KeyPair;
 use std::{collections::BTreeMap, fmt, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
@@ -198,9 +199,9 @@ impl Ingress {
             .map(|(listener, _)| (listener, Some(acceptor.clone())));
         for (listener, acceptor) in plain.chain(secure) {
             let listening = listener::listen(proxy.clone(), listener, acceptor, config.limits, places.clone());
-            proxy.tasks.spawn(listening);
+            proxy.tasks.spawn(supervised(listening));
         }
-        proxy.tasks.spawn(sweep(proxy.clone()));
+        proxy.tasks.spawn(supervised(sweep(proxy.clone())));
         Ok(Ingress {
             proxy,
             http,

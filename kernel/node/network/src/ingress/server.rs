@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
 use sampan_sandbox::ingress::{EntryKey, Routing, Secret, Table as InTable};
+use sampan_supervision::spawn_loop;
 use sampan_tls::KeyPair;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -87,7 +88,7 @@ impl IngressServer {
             end: CancellationToken::new(),
         };
         let keep = keep_certificates(ingress_server.ingress.clone(), plane.clone(), wanted);
-        tokio::spawn(ingress_server.end.clone().run_until_cancelled_owned(keep));
+        spawn_loop(ingress_server.end.clone().run_until_cancelled_owned(keep));
         ingress_server
     }
 

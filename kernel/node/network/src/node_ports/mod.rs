@@ -6,6 +6,7 @@ mod loopback;
 pub use health::HealthChecks;
 pub use loopback::LoopbackPorts;
 
+use sampan_supervision::supervised;
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, runtime::Handle, task::JoinSet};
 use tokio_util::task::AbortOnDropHandle;
@@ -24,7 +25,7 @@ fn listen<F>(runtime: &Handle, address: SocketAddr, serve: impl Fn(TcpStream) ->
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    AbortOnDropHandle::new(runtime.spawn(async move {
+    AbortOnDropHandle::new(runtime.spawn(supervised(async move {
         let mut is_logged = false;
         let listener = loop {
             match crate::ingress::bind(address) {
@@ -49,5 +50,5 @@ where
                 },
             }
         }
-    }))
+    })))
 }

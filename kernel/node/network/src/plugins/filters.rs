@@ -24,6 +24,7 @@ use sampan_api::{
 };
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_sandbox::{Compiler, digest_of};
+use sampan_supervision::spawn_loop;
 use sampan_wasm::{Filter, RequestOrigin};
 use serde_json::Value;
 use std::{
@@ -99,7 +100,7 @@ impl FilterPlugins {
         let end = CancellationToken::new();
         let start_runtime = move || FilterRuntime::new(compiler.clone(), cache.clone());
         let task = keep_loaded(filters.clone(), plane, start_runtime, receiver);
-        tokio::spawn(end.clone().run_until_cancelled_owned(task));
+        spawn_loop(end.clone().run_until_cancelled_owned(task));
         FilterPlugins {
             filters,
             wanted,

@@ -10,6 +10,7 @@ use crate::{
 };
 use sampan_api::{Meta, Shared, meta::LAST_APPLIED, plugin, rpc::Selection};
 use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
+use sampan_supervision::supervised;
 use std::{collections::HashSet, sync::Arc};
 use tokio::{
     runtime::Handle,
@@ -129,7 +130,8 @@ impl Informers {
             }
         };
         let watch = futures::future::join(watch_revisions(plane, selection, revisions), pass_on);
-        self.runtime.spawn(self.end.clone().run_until_cancelled_owned(watch));
+        self.runtime
+            .spawn(supervised(self.end.clone().run_until_cancelled_owned(watch)));
     }
 }
 

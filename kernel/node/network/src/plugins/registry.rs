@@ -12,6 +12,7 @@ use sampan_api::{
 };
 use sampan_client::ControlPlane;
 use sampan_sandbox::{Limits, Loaded, PluginEngine};
+use sampan_supervision::supervised;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -154,7 +155,7 @@ impl PluginRegistry {
 
     fn load_in_background(&self, name: String, plugin_key: PluginKey, config: Value, wanted: Weak<()>) {
         let (engine, plane, sink) = (self.engine.clone(), self.plane.clone(), self.sink.clone());
-        self.runtime.spawn(async move {
+        self.runtime.spawn(supervised(async move {
             let bytes = match engine.precompiled().wasm(&plugin_key.digest) {
                 Some(built_in) => Bytes::from_static(built_in),
                 None => match fetch_while(&wanted, &plane, &name, &plugin_key).await {
@@ -188,7 +189,7 @@ impl PluginRegistry {
                 });
                 return;
             }
-        });
+        }));
     }
 
     /// Returns a plugin that is loaded already.

@@ -16,6 +16,7 @@ use held::{Hold, Holds};
 use sampan_api::Key;
 use sampan_client::ControlPlane;
 use sampan_sandbox::network::{Entry, EntryKey, Frontend, FrontendKey, Op, Protocol};
+use sampan_supervision::spawn_loop;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -184,7 +185,7 @@ impl Waking {
         let _runtime = self.runtime.enter();
         let packets = packets::HeldPackets::open(self.services.clone())?;
         let table = HoldingTable::create(packets.queue_number())?;
-        Ok((table, AbortOnDropHandle::new(tokio::spawn(packets.run()))))
+        Ok((table, AbortOnDropHandle::new(spawn_loop(packets.run()))))
     }
 }
 

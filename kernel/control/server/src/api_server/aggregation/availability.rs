@@ -11,6 +11,7 @@ use sampan_api::{ApiError, Key, Object, Selection};
 use sampan_metrics::{Counter, Exposition, labels};
 use sampan_replica::{Changes, leader_loop::Changed};
 use sampan_state::{Event, Snapshot};
+use sampan_supervision::spawn_loop;
 use sampan_webhooks::WebhookError;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -62,7 +63,7 @@ pub async fn follow(api: Arc<ApiServer>) {
             };
             for (key, object) in changed.objects(RESOURCE, &state) {
                 if ApiServiceSpec::of(&object).service.is_some() {
-                    let start = || AbortOnDropHandle::new(tokio::spawn(keep_checking(api.clone(), key.clone())));
+                    let start = || AbortOnDropHandle::new(spawn_loop(keep_checking(api.clone(), key.clone())));
                     let uid = object.metadata.uid.clone();
                     let task = former.remove(&uid).unwrap_or_else(start);
                     tasks.insert(key, (uid, task));

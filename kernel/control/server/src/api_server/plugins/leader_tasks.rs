@@ -14,6 +14,7 @@ use sampan_api::{
 use sampan_plugin_host::{modes::confirmation, pause_between_passes};
 use sampan_replica::leads;
 use sampan_state::Snapshot;
+use sampan_supervision::spawn_loop;
 use serde_json::json;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio_util::task::AbortOnDropHandle;
@@ -66,7 +67,7 @@ impl Plugins {
         let (mut tasks, selection) = (Tasks::new(), Selection::of(plugin::RESOURCE));
         for (key, object) in state.list(&selection) {
             if is_orphaned_version(state, &object) {
-                let task = tokio::spawn(
+                let task = spawn_loop(
                     self.clone()
                         .delete_orphan(key.clone(), object.metadata.resource_version),
                 );
@@ -84,7 +85,7 @@ impl Plugins {
                 .filter(|(started, _)| is_same_request(started, &object));
             let task = kept.unwrap_or_else(|| {
                 let task = self.clone().run_task(key.clone(), object.clone(), spec, awaits_nodes);
-                (object, AbortOnDropHandle::new(tokio::spawn(task)))
+                (object, AbortOnDropHandle::new(spawn_loop(task)))
             });
             tasks.insert(key, task);
         }
