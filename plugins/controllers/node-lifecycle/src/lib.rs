@@ -109,12 +109,7 @@ impl Controller for NodeLifecycle {
                     Some(at) if at <= now_ms && evicted == MAX_BATCH => next = now_ms,
                     Some(at) if at <= now_ms => {
                         evicted += 1;
-                        plan.normal(
-                            pod,
-                            "TaintManagerEviction",
-                            format!("Marking for deletion Pod {}/{}", pod.key.namespace, pod.name()),
-                        );
-                        plan.delete(pod);
+                        evict(&mut plan, pod, has_unready_taint(&taints), now_ms);
                     }
                     at => next = next.min(at.unwrap_or(u64::MAX)),
                 }
@@ -135,16 +130,42 @@ fn unready(plan: &mut Plan, node: &Key, snapshot: &dyn Snapshot, now_ms: u64) ->
         .filter(|pod| pod.has_condition("Ready", "True"))
         .collect();
     for pod in ready.iter().take(MAX_BATCH) {
-        let mut conditions = pod.status()["conditions"].as_array().cloned().unwrap_or_default();
-        for condition in conditions.iter_mut().filter(|condition| condition["type"] == "Ready") {
-            *condition = json!({
-                "type": "Ready", "status": "False", "reason": "NodeNotReady", "message": "the pod's node is not ready",
-                "lastTransitionTime": time::format(now_ms),
-            });
-        }
-        plan.patch_status(pod, json!({"conditions": conditions}));
+        plan.patch_status(pod, unready_status(pod, now_ms));
     }
     ready.len() > MAX_BATCH
+}
+
+fn unready_status(pod: &Object, now_ms: u64) -> Value {
+    let mut all = conditions::all(pod.status()).to_vec();
+    if pod.has_condition("Ready", "True") {
+        let unready = json!({
+            "type": "Ready", "status": "False", "reason": "NodeNotReady", "message": "the pod's node is not ready",
+            "lastTransitionTime": time::format(now_ms),
+        });
+        conditions::set(&mut all, unready);
+    }
+    json!({"conditions": all})
+}
+
+/// Deletes a pod that does not tolerate a taint.
+fn evict(plan: &mut Plan, pod: &Object, is_node_unready: bool, now_ms: u64) {
+    let event = format!("Marking for deletion Pod {}/{}", pod.key.namespace, pod.name());
+    plan.normal(pod, "TaintManagerEviction", event);
+    // A second write of the status would conflict with that of `unready`, so this one replaces it.
+    plan.writes.retain(|write| write.key != pod.key);
+    let unready = is_node_unready.then(|| unready_status(pod, now_ms));
+    let status = unready.as_ref().unwrap_or(pod.status());
+    let message = "Taint manager: deleting due to NoExecute taint";
+    let conditions = disrupted(status, "DeletionByTaintManager", message, now_ms);
+    plan.patch_status(pod, json!({"conditions": conditions}));
+    plan.delete(pod);
+}
+
+/// Returns the conditions of a status with `DisruptionTarget`, which the failure policy of a Job reads.
+fn disrupted(status: &Value, reason: &str, message: &str, now_ms: u64) -> Vec<Value> {
+    let target = json!({"type": "DisruptionTarget", "status": "True", "reason": reason, "message": message,
+        "lastTransitionTime": time::format(now_ms)});
+    conditions::with_last(status, target)
 }
 
 /// Emits an event if a node became ready or not ready.
@@ -167,11 +188,7 @@ fn pods_on(node: &Key, snapshot: &dyn Snapshot) -> Vec<Object> {
 /// Deletes a pod of a node that is gone or off. No agent is left to terminate the pod, so its phase is set to
 /// `Failed` first: an ended pod is deleted without a grace period.
 fn force_delete(plan: &mut Plan, pod: &Object, why: &str, now_ms: u64) {
-    let reason = json!({
-        "type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",
-        "message": format!("PodGC: {why}"), "lastTransitionTime": time::format(now_ms),
-    });
-    let conditions = conditions::with_last(pod.status(), reason);
+    let conditions = disrupted(pod.status(), "DeletionByPodGC", &format!("PodGC: {why}"), now_ms);
     plan.patch_status(
         pod,
         json!({"phase": "Failed", "reason": "NodeLost", "conditions": conditions}),

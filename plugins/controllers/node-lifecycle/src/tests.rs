@@ -219,3 +219,25 @@ fn an_unknown_key_is_refused() {
 fn golden() {
     sampan_sdk::testing::golden::<NodeLifecycle>(concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));
 }
+
+#[test]
+fn one_write_marks_an_evicted_pod_before_its_deletion() {
+    let ready = |status| json!({"conditions": [{"type": "Ready", "status": status}]});
+    for is_ready in ["True", "False"] {
+        let state = FakeSnapshot::from_json(&json!([
+            {"kind": "Node", "metadata": {"name": "n"}, "status": ready(is_ready),
+                "spec": {"taints": [{"key": "x", "effect": "NoExecute"}]}},
+            {"kind": "Pod", "metadata": {"name": "p", "namespace": "default"}, "spec": {"nodeName": "n"},
+                "status": ready("True")},
+        ]));
+        let plan = NodeLifecycle::default().reconcile(&Key::new("nodes", "", "n"), &state, 0);
+        let writes = plan.unwrap().writes.into_iter().filter(|write| write.key.name == "p");
+        let operations: Vec<_> = writes.map(|write| write.operation).collect();
+        let [Operation::PatchStatus(patch), Operation::Delete] = &operations[..] else {
+            panic!("{operations:?}");
+        };
+        let condition = |kind| conditions::find(&patch["status"], kind).unwrap();
+        assert_eq!(condition("DisruptionTarget")["reason"], "DeletionByTaintManager");
+        assert_eq!(condition("Ready")["status"], is_ready);
+    }
+}

@@ -3,7 +3,7 @@ use crate::{
     Reconciliation,
     objects::{CLASSES, NO_PROVISIONER, SELECTED_NODE, annotation, data_source, node_of, request, text},
 };
-use sampan_sdk::controller::Object;
+use sampan_sdk::{controller::Object, pod_model::conditions};
 use serde_json::{Value, json};
 
 /// Label of a class that asks nodes to report their capacity for it.
@@ -39,8 +39,7 @@ impl Reconciliation<'_> {
         let pods = self.users_of(claim).into_iter();
         let pods: Vec<Object> = pods.filter_map(|pod| self.state.get(&pod.key)).collect();
         let is_scheduled = |pod: &Object| {
-            sampan_sdk::pod_model::conditions::scheduled_by(pod.status()).is_some()
-                || pod.annotation("sampan.dev/scheduled-by").is_some()
+            conditions::scheduled_by(pod.status()).is_some() || pod.annotation("sampan.dev/scheduled-by").is_some()
         };
         let is_replaced = |pod: &Object| pod.controller().is_some() && is_scheduled(pod);
         if !pods.iter().all(is_replaced) {
@@ -49,6 +48,10 @@ impl Reconciliation<'_> {
         }
         for pod in &pods {
             let message = format!("the node has no room for the claim {}: deleting the pod", claim.name());
+            let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "DeletionByVolumeBinder",
+                "message": message, "lastTransitionTime": self.now});
+            let all = conditions::with_last(pod.status(), target);
+            self.plan.patch_status(pod, json!({"conditions": all}));
             self.plan.warning(pod, "FailedScheduling", message);
             self.plan.delete(pod);
         }

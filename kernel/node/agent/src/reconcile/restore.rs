@@ -7,6 +7,7 @@ use super::{
 };
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time};
 use sampan_api::pod_model::is_finished;
+use sampan_client::TERMINATED_BY_NODE;
 
 /// A container that the pod's shim knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,10 @@ pub fn restore(
         actual
             .conditions
             .insert(condition.type_.clone(), (condition.status == "True", since));
+        // The servers may not have received this status.
+        if condition.reason.as_deref() == Some(TERMINATED_BY_NODE) {
+            actual.disruption.clone_from(&condition.message);
+        }
     }
     actual.initialized = actual.conditions.get("Initialized").is_some_and(|(holds, _)| *holds);
     let statuses = status

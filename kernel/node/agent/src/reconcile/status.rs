@@ -250,7 +250,11 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         condition.observed_generation = desired.pod.metadata.generation;
     }
     list.extend(foreign(desired));
-    if let Some(message) = actual.disruption.clone() {
+    let mut ended = actual.containers.iter().filter_map(|container| container.state.ended());
+    // A pod that starts again after the shutdown was not evicted.
+    let is_shut_down = phase == "Failed" && ended.any(|run| run.reason == Terminated::INTERRUPTED);
+    let shutdown = is_shut_down.then(|| "The pod was terminated because its node shut down.".to_owned());
+    if let Some(message) = actual.disruption.clone().or(shutdown) {
         list.retain(|condition| condition.type_ != "DisruptionTarget");
         let value = (true, because(TERMINATED_BY_NODE, message));
         list.push(condition(actual, "DisruptionTarget", value, now));

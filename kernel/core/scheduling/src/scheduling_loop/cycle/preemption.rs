@@ -6,9 +6,8 @@ use crate::{
     refusal,
     scheduling_loop::SchedulingLoop,
 };
-use sampan_api::{Object, Operation, Plan, Revision, Write, plan::Deletion, pod_model::conditions};
+use sampan_api::{Object, Operation, Plan, Revision, Write, plan::Deletion, pod_model::conditions, time::Timestamp};
 use sampan_sandbox::scheduler::Refusal;
-use serde::Deserialize;
 use serde_json::json;
 
 impl SchedulingLoop {
@@ -21,7 +20,7 @@ impl SchedulingLoop {
             let Some(now) = state.get(&victim.key).filter(|now| *now.metadata.uid == *victim.uid) else {
                 continue;
             };
-            writes.extend(end(victim, &now, &self.slot));
+            writes.extend(end(victim, &now, &self.slot, self.replica.now_millis()));
         }
         Some(Plan { writes })
     }
@@ -57,32 +56,19 @@ impl SchedulingLoop {
 
 /// Returns the writes that delete a victim: a condition with the reason, and a graceful deletion. Both fail if the pod
 /// has changed.
-fn end(victim: &PodEntry, now: &Object, scheduler: &str) -> Vec<Write> {
+fn end(victim: &PodEntry, now: &Object, scheduler: &str, now_ms: u64) -> Vec<Write> {
     let deletion = Deletion {
         uid: victim.uid.to_string(),
         ..Deletion::default()
     };
     let deleted = Write::new(victim.key.clone(), Operation::Delete(deletion));
-    // A pod without a grace period and finalizers is removed by the plan itself, and needs no condition.
-    let has_no_grace = now.field::<Grace>("spec").is_ok_and(|grace| grace.seconds == Some(0));
-    if has_no_grace && now.metadata.finalizers.is_empty() {
-        return vec![deleted];
-    }
     let message = format!("{scheduler}: preempting to accommodate a higher priority pod");
-    let target =
-        json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler", "message": message});
+    let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
+        "message": message, "lastTransitionTime": Timestamp::from_millis(now_ms)});
     let conditions = conditions::with_last(&now.field_value("status"), target);
     let marked = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
     vec![
         Write::new(victim.key.clone(), marked).expecting(now.metadata.resource_version),
         deleted,
     ]
-}
-
-/// The grace period in a pod's spec.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Grace {
-    #[serde(rename = "terminationGracePeriodSeconds")]
-    seconds: Option<u32>,
 }

@@ -177,5 +177,22 @@ fn a_run_that_the_hosts_shutdown_has_ended_is_no_success() {
         assert_eq!(container.state.is_running(), phase == "Running", "{restart}");
         let ended = container.state.ended().or(container.last.as_ref()).unwrap();
         assert_eq!((ended.code, ended.reason.as_str()), (0, "NodeShutdown"));
+        assert_eq!(is_disrupted(&mut fixture), phase == "Failed", "{restart}");
     }
+}
+
+fn is_disrupted(fixture: &mut Fixture) -> bool {
+    let conditions = fixture.status().conditions.unwrap();
+    conditions.iter().any(|condition| condition.type_ == "DisruptionTarget")
+}
+
+#[test]
+fn an_eviction_that_the_servers_have_missed_is_still_one_after_a_restart() {
+    let mut fixture = Fixture::new(simple("Never"));
+    fixture.settle();
+    let message = "low on memory".to_owned();
+    fixture.report(Report::Evicted { message });
+    let written = fixture.status();
+    fixture.actual = restore(&fixture.desired, &written, Vec::new(), false, fixture.now);
+    assert!(is_disrupted(&mut fixture));
 }
