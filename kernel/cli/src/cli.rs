@@ -216,6 +216,9 @@ pub(crate) fn run(command: Command, global: &Global) -> Result<ExitCode> {
         demo::enter_own_network(args);
     }
     let server = matches!(command, Command::Up(_) | Command::Join(_) | Command::Demo(_));
+    if server {
+        reset_inherited_attributes();
+    }
     // A completion takes the cluster from the line that it completes.
     if !matches!(command, Command::Complete(_)) {
         sampan_session::discovery::use_cluster(global);
@@ -233,6 +236,13 @@ pub(crate) fn run(command: Command, global: &Global) -> Result<ExitCode> {
     // Does not wait for threads that are blocked on stdin or a disk.
     runtime.shutdown_background();
     code
+}
+
+fn reset_inherited_attributes() {
+    sampan_shim::inherited::reset_for_node();
+    for restriction in sampan_shim::inherited::lasting_restrictions() {
+        tracing::warn!("pods inherit `{restriction}` from this process, which may not lift it: start it without");
+    }
 }
 
 /// Sets up logging. `RUST_LOG` takes precedence over `-v`.

@@ -141,7 +141,12 @@ impl TestServer {
 
     /// Starts the control plane again with the same data.
     pub fn again(&mut self) {
-        self.up = start(up_with(self.dir.path()).args(&self.args).envs(self.env.clone()));
+        self.again_with(|up| up);
+    }
+
+    /// As [`TestServer::again`], with a changed command.
+    pub fn again_with(&mut self, change: impl FnOnce(&mut Command) -> &mut Command) {
+        self.up = start(change(up_with(self.dir.path()).args(&self.args).envs(self.env.clone())));
     }
 
     /// Returns the process ID of the control plane.

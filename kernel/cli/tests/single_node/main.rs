@@ -15,6 +15,7 @@ mod forwarding;
 mod full_disk;
 mod host_network;
 mod http_applications;
+mod inherited;
 mod installing;
 mod leftovers;
 mod listening;

@@ -20,6 +20,7 @@ pub fn proc_value(path: &str, name: &str) -> Option<u64> {
 /// Returns the lowest `oom_score_adj` that this process may set on its children: its own, unless it may lower it.
 pub fn oom_floor() -> i32 {
     const CAP_SYS_RESOURCE: u64 = 1 << 24;
+    const SCORE: &str = "/proc/self/oom_score_adj";
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let capabilities = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
     let capabilities = capabilities
@@ -28,10 +29,12 @@ pub fn oom_floor() -> i32 {
     if capabilities & CAP_SYS_RESOURCE != 0 {
         return -1000;
     }
-    fs::read_to_string("/proc/self/oom_score_adj")
-        .ok()
-        .and_then(|text| text.trim().parse().ok())
-        .unwrap_or(0)
+    let own = fs::read_to_string(SCORE).unwrap_or_default();
+    match own.trim().parse().unwrap_or(0) {
+        // A score that was raised without privileges can be lowered without them.
+        1.. if fs::write(SCORE, "0").is_ok() => 0,
+        own => own,
+    }
 }
 
 /// Unmounts all that is mounted below a directory, such as by a container with `Bidirectional`, so that a removal of the

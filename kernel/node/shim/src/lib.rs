@@ -23,6 +23,7 @@ pub mod descriptors;
 mod device;
 mod error;
 mod files;
+pub mod inherited;
 mod linked_program;
 mod net;
 mod paths;

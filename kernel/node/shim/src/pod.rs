@@ -5,7 +5,7 @@ use crate::{
     container::PodContext,
     device,
     error::{ErrorContext, SetupError},
-    files,
+    files, inherited,
     linked_program::LinkedProgram,
     net, process,
     protocol::{PodSpec, ShimInfo},
@@ -69,7 +69,7 @@ fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError
     // Close descriptors that the parent process leaked.
     let _ = sys::close_from(3, false);
     let _ = setsid();
-    umask(Mode::from_raw_mode(0o022));
+    inherited::reset_for_pod();
     set_child_subreaper(Some(getpid())).doing(|| "cannot become the subreaper of the pod's processes".to_owned())?;
     let node_mounts = pod.namespaces.then(|| fs::File::open("/proc/self/ns/mnt")).transpose();
     let node_mounts = node_mounts.doing(|| "cannot open the node's mount namespace".to_owned())?;

@@ -171,14 +171,33 @@ pub fn next_signal(fd: &OwnedFd) -> Option<u32> {
 
 /// Unblocks all signals, and sets their default handlers, as a new program expects.
 pub fn reset_signals() {
-    // SAFETY: sets default handlers and an empty mask. Invalid signal numbers are rejected, which is harmless.
+    for signal in 1..65 {
+        // SAFETY: takes numbers only. Invalid signal numbers are rejected, which is harmless.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+    accept_signals();
+}
+
+/// Unblocks all signals, and stops ignoring SIGCHLD, with which the kernel would discard the exit codes of children.
+pub fn accept_signals() {
+    // SAFETY: sets a default handler, and a mask that sigemptyset has made valid.
     unsafe {
-        for signal in 1..65 {
-            libc::signal(signal, libc::SIG_DFL);
-        }
+        libc::signal(libc::SIGCHLD, libc::SIG_DFL);
         let mut set: libc::sigset_t = mem::zeroed();
         libc::sigemptyset(&raw mut set);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const set, ptr::null_mut());
+    }
+}
+
+/// Undoes `chrt`, `ionice` and `setarch`, as far as the calling thread may.
+pub fn reset_scheduling_and_personality() {
+    const IOPRIO_WHO_PROCESS: libc::c_int = 1;
+    let priority: libc::c_int = 0;
+    // SAFETY: the kernel's `sched_param` is this one number, which lives across the call. The others take numbers only.
+    unsafe {
+        libc::syscall(libc::SYS_sched_setscheduler, 0, libc::SCHED_OTHER, &raw const priority);
+        libc::syscall(libc::SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, 0);
+        libc::personality(0);
     }
 }
 
