@@ -75,6 +75,7 @@ const HOSTILE: &[&str] = &[
     "hostile-ipam",
     "hostile-storage",
     "hostile-careless",
+    "hostile-patient",
     "hostile-controller",
 ];
 

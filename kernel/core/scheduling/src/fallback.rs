@@ -19,7 +19,10 @@ use sampan_sandbox::scheduler::{
     Effect, Label, NodeTerm, Operator, Placement, Pod, PodClass, PodGroup, Refusal, Requirement, Rule, Taint,
     Toleration, TurnedDown, Unplaced,
 };
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap},
+};
 
 /// The message for a pod whose rules are not supported here.
 pub const BEYOND: &str = "no scheduler plugin is active, and the built-in scheduler does not support pod affinity, topology \
@@ -84,9 +87,14 @@ pub fn knows(class: &PodClass) -> bool {
         && !class.spread.iter().any(must_spread)
 }
 
-/// Returns whether the rules between a pod and a node allow the node now.
+/// Returns whether the rules between a pod and a node allow the node now, beside the pods that are nominated for it.
 pub fn fits(mirror: &Mirror, pod: &Pod, class: &PodClass, node: &NodeEntry) -> bool {
-    against(pod, class, node, &node.requested, &mirror.symbols).is_empty()
+    let mut used = Cow::Borrowed(&node.requested);
+    let others = mirror.pods.nominated_for(&node.name).filter(|id| *id != pod.id);
+    for other in others.filter_map(|id| mirror.classes.get(mirror.pods.get(id)?.class)) {
+        used.to_mut().count(&other.wire, true);
+    }
+    against(pod, class, node, &used, &mirror.symbols).is_empty()
 }
 
 fn requested(mirror: &Mirror, node: u32) -> Demand {
@@ -150,7 +158,7 @@ fn against(pod: &Pod, class: &PodClass, entry: &NodeEntry, used: &Demand, symbol
     {
         return vec![Rule::Taint(taint)];
     }
-    let selected = class.node_selector.iter().all(|wanted| node.labels.contains(wanted));
+    let selected = class.node_selector.iter().all(|wanted| entry.labels.contains(wanted));
     let terms = class.required_nodes.as_ref();
     let wanted = terms.is_none_or(|terms| terms.iter().any(|term| holds(term, entry, symbols)));
     if !selected || !wanted {
@@ -228,7 +236,7 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 /// Returns whether a node meets all requirements of a term. A term without requirements matches no node.
 fn holds(term: &NodeTerm, entry: &NodeEntry, symbols: &Symbols) -> bool {
     let label = |one: &Requirement| {
-        let labels = &entry.wire.labels;
+        let labels = &entry.labels;
         labels
             .iter()
             .find(|label| label.key == one.key)

@@ -4,6 +4,7 @@
 mod configuring;
 mod disruption;
 mod isolation;
+mod limits;
 mod names;
 mod rules;
 mod shadow_diff;

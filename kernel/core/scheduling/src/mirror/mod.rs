@@ -4,6 +4,7 @@
 //! Keeps the invariant P10 of `docs/plugins.md`.
 mod cluster_events;
 pub mod delta;
+mod node_labels;
 pub mod nodes;
 mod pod_updates;
 pub mod pods;
@@ -52,6 +53,8 @@ pub struct Mirror {
     pub groups: PodGroups,
     siblings: DefaultSelectors,
     readings: PodSpecCache,
+    /// The topology keys of all pod affinities since the last resync. Those of bound pods apply to every new pod.
+    topology_keys: BTreeSet<u32>,
     dirty: DirtySet,
     pub cluster_events: ClusterEvents,
 }
@@ -228,6 +231,11 @@ impl Mirror {
             let (siblings, symbols) = (&self.siblings, &mut self.symbols);
             if let Some(class) = self.classes.get_mut(id) {
                 class.wire.siblings = siblings.of(&class.namespace, &class.labels, class.owner.as_deref(), symbols);
+                let class = &class.wire;
+                let preferred = class.preferred_affinity.iter().chain(&class.preferred_anti_affinity);
+                let required = class.affinity.iter().chain(&class.anti_affinity);
+                let terms = required.chain(preferred.map(|one| &one.term));
+                self.topology_keys.extend(terms.map(|term| term.topology_key));
             }
         }
         info

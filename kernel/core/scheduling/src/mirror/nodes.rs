@@ -1,8 +1,9 @@
 //! The nodes, by id, with the requests of their pods.
+use super::node_labels::choose;
 use crate::{
     id_allocator::IdAllocator,
     pod_spec::{
-        effect,
+        effect, named,
         resources::{self, Amounts, Demand},
     },
     symbols::Symbols,
@@ -11,7 +12,7 @@ use k8s_openapi::api::core::v1::{NodeSpec, NodeStatus};
 use sampan_api::Object;
 use sampan_sandbox::scheduler::{self as wire, MAX_LABELS, NODE_NUMBERS};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -20,11 +21,16 @@ use std::{
 pub const CORDON: &str = "node.kubernetes.io/unschedulable";
 pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
+/// Stands for the taints beyond the contract's limit, which a pod must not ignore.
+const MORE_TAINTS: &str = "sampan.dev/more-than-64-taints";
+
 /// A node as plugins receive it.
 #[derive(Debug)]
 pub struct NodeEntry {
     pub wire: wire::Node,
     pub name: Arc<str>,
+    /// All its labels, of which `wire` may lack some.
+    pub labels: Vec<wire::Label>,
     /// The sum of the requests of its pods.
     pub requested: Demand,
 }
@@ -49,6 +55,9 @@ pub struct Nodes {
     by_name: HashMap<Arc<str>, u32>,
     /// Sorted by id, which decides between equal nodes.
     entries: BTreeMap<u32, NodeEntry>,
+    /// The nodes with more labels than the contract allows, and the keys of the labels that they keep first.
+    over_label_limit: BTreeSet<u32>,
+    label_keys: BTreeSet<u32>,
 }
 
 impl Default for Nodes {
@@ -57,6 +66,8 @@ impl Default for Nodes {
             numbers: IdAllocator::below(NODE_NUMBERS),
             by_name: HashMap::new(),
             entries: BTreeMap::new(),
+            over_label_limit: BTreeSet::new(),
+            label_keys: BTreeSet::new(),
         }
     }
 }
@@ -86,6 +97,28 @@ impl Nodes {
         self.numbers.recycle_ids();
     }
 
+    pub fn over_label_limit(&self) -> impl Iterator<Item = &NodeEntry> {
+        self.over_label_limit.iter().filter_map(|id| self.get(*id))
+    }
+
+    /// Makes all nodes keep their labels with these keys, and returns the nodes that have changed.
+    pub fn choose_labels(&mut self, mut keys: BTreeSet<u32>, symbols: &Symbols) -> Vec<u32> {
+        // Earlier keys stay while they fit, so that pods of alternating classes do not change all nodes each time.
+        if keys.union(&self.label_keys).count() <= MAX_LABELS {
+            keys.extend(&self.label_keys);
+        }
+        if keys == self.label_keys {
+            return Vec::new();
+        }
+        self.label_keys = keys;
+        let update = |id: &u32| {
+            let node = self.entries.get_mut(id)?;
+            let chosen = choose(&node.labels, &self.label_keys, symbols);
+            (std::mem::replace(&mut node.wire.labels, chosen) != node.wire.labels).then_some(*id)
+        };
+        self.over_label_limit.iter().filter_map(update).collect()
+    }
+
     /// Adds or updates a node. Returns its id (0 if there are none left) and how it has changed.
     pub fn put(&mut self, object: &Object, symbols: &mut Symbols) -> (u32, Change) {
         let name = object.metadata.name.as_str();
@@ -93,18 +126,30 @@ impl Nodes {
         let Some(id) = known.or_else(|| self.numbers.allocate()) else {
             return (0, Change::None);
         };
-        let wire = read(id, object, symbols);
+        let labels = named(&object.metadata.labels, symbols);
+        let wire = read(id, object, choose(&labels, &self.label_keys, symbols), symbols);
+        self.over_label_limit.remove(&id);
+        self.over_label_limit.extend((labels.len() > MAX_LABELS).then_some(id));
         let Some(entry) = self.entries.get_mut(&id) else {
             let name: Arc<str> = name.into();
             self.by_name.insert(name.clone(), id);
             let requested = Demand::default();
-            self.entries.insert(id, NodeEntry { wire, name, requested });
+            self.entries.insert(
+                id,
+                NodeEntry {
+                    wire,
+                    name,
+                    labels,
+                    requested,
+                },
+            );
             return (id, Change::New);
         };
-        let change = compare(&entry.wire, &wire);
-        if change != Change::None {
-            entry.wire = wire;
-        }
+        let change = match compare(&entry.wire, &wire) {
+            Change::None | Change::Less if entry.labels != labels => Change::PodInfo,
+            change => change,
+        };
+        (entry.wire, entry.labels) = (wire, labels);
         (id, change)
     }
 
@@ -112,6 +157,7 @@ impl Nodes {
     pub fn remove(&mut self, name: &str) -> Option<u32> {
         let id = self.by_name.remove(name)?;
         self.entries.remove(&id);
+        self.over_label_limit.remove(&id);
         self.numbers.release(id);
         Some(id)
     }
@@ -146,20 +192,20 @@ fn compare(old: &wire::Node, new: &wire::Node) -> Change {
     }
 }
 
-/// Converts a node. One with more labels or taints than the contract allows counts as cordoned.
-fn read(id: u32, object: &Object, symbols: &mut Symbols) -> wire::Node {
+/// Converts a node. Images only change scores, so those beyond the contract's limit are left out.
+fn read(id: u32, object: &Object, labels: Vec<wire::Label>, symbols: &mut Symbols) -> wire::Node {
     let spec: NodeSpec = object.field("spec").unwrap_or_default();
     let status: NodeStatus = object.field("status").unwrap_or_default();
     let has = Amounts::of(status.allocatable.or(status.capacity).unwrap_or_default()).unwrap_or_default();
     let ready = |c: &k8s_openapi::api::core::v1::NodeCondition| c.type_ == "Ready" && c.status == "True";
-    let labels = &object.metadata.labels;
-    let taints = spec.taints.unwrap_or_default();
-    let too_much = labels.len() > MAX_LABELS || taints.len() > MAX_LABELS;
-    let label = |(key, value): (&String, &String)| wire::Label {
-        key: symbols.number(key),
-        value: symbols.number(value),
-    };
-    let labels = labels.iter().take(MAX_LABELS).map(label).collect();
+    let mut taints = spec.taints.unwrap_or_default();
+    if taints.len() > MAX_LABELS {
+        // `NoExecute` sorts first, and `PreferNoSchedule` last.
+        taints.sort_by(|one, other| one.effect.cmp(&other.effect));
+        if taints[MAX_LABELS].effect != "PreferNoSchedule" {
+            taints[MAX_LABELS - 1].key = MORE_TAINTS.to_owned();
+        }
+    }
     let mut images: Vec<wire::Image> = Vec::new();
     for image in status.images.into_iter().flatten() {
         let kib = u32::try_from(image.size_bytes.unwrap_or_default().max(0) / 1024).unwrap_or(u32::MAX);
@@ -190,7 +236,7 @@ fn read(id: u32, object: &Object, symbols: &mut Symbols) -> wire::Node {
             })
             .collect(),
         images,
-        unschedulable: spec.unschedulable.unwrap_or_default() || too_much,
+        unschedulable: spec.unschedulable.unwrap_or_default(),
         ready: status.conditions.iter().flatten().any(ready),
     }
 }

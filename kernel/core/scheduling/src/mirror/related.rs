@@ -3,7 +3,7 @@
 use super::pods::Pods;
 use crate::{
     id_allocator::IdAllocator,
-    pod_spec::{Group, Selector, select_labels, selector},
+    pod_spec::{Group, Selector, named, select_labels, selector},
     symbols::Symbols,
 };
 use k8s_openapi::{
@@ -31,14 +31,10 @@ impl Namespaces {
         self.0.keys().copied()
     }
 
-    /// Adds or updates a namespace. Returns its symbol if its labels changed. Labels beyond the limit are ignored.
+    /// Adds or updates a namespace. Returns its symbol if its labels changed.
     pub fn put(&mut self, object: &Object, symbols: &mut Symbols) -> Option<u32> {
         let name = symbols.number(&object.metadata.name);
-        let label = |(key, value): (&String, &String)| wire::Label {
-            key: symbols.number(key),
-            value: symbols.number(value),
-        };
-        let labels = object.metadata.labels.iter().take(MAX_LABELS).map(label).collect();
+        let labels = named(&object.metadata.labels, symbols);
         let namespace = wire::Namespace { name, labels };
         let same = self.0.get(&name) == Some(&namespace);
         self.0.insert(name, namespace);
@@ -94,13 +90,13 @@ impl Budgets {
         self.numbers.recycle_ids();
     }
 
-    /// Adds or updates a budget and returns its id. A budget whose selector cannot be read selects no pods.
+    /// Adds or updates a budget and returns its id. With a selector beyond the limits it protects its whole namespace.
     pub fn put(&mut self, key: &Key, object: &Object, symbols: &mut Symbols) -> Option<u32> {
         let spec: PodDisruptionBudgetSpec = object.field("spec").unwrap_or_default();
         let status: PodDisruptionBudgetStatus = object.field("status").unwrap_or_default();
         let known = self.by_key.get(key).copied();
         let id = known.or_else(|| self.numbers.allocate())?;
-        let selected = spec.selector.as_ref().and_then(|given| selector(given, symbols).ok());
+        let selected = spec.selector.map(|given| selector(&given, symbols).unwrap_or_default());
         let entry = BudgetEntry {
             namespace: key.namespace.to_string(),
             wire: wire::Budget {

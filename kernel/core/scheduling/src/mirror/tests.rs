@@ -138,15 +138,18 @@ fn pods_that_say_the_same_are_of_one_class_and_services_make_siblings() {
 }
 
 #[test]
-fn a_pod_over_the_limits_has_no_class() {
+fn a_pod_over_the_limits_is_refused_but_takes_room_once_it_is_bound() {
     let mut mirror = Mirror::default();
     let constraint = json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"});
     let constraints: Vec<Value> = (0..17).map(|_| constraint.clone()).collect();
-    let info = mirror.read(&pod(
-        "p",
-        json!({"topologySpreadConstraints": constraints, "containers": []}),
-    ));
-    assert_eq!(info.class, 0);
+    mirror.node(&node("n", "4", json!({})), false);
+    let spec = json!({"topologySpreadConstraints": constraints, "nodeName": "n",
+        "containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]});
+    let pod = pod("p", spec);
+    put(&mut mirror, &pod, 1);
+    let changes = take_changes(&mut mirror, &mut 1);
+    assert_eq!((changes.bound.len(), changes.classes[0].requests.milli_cpu), (1, 1000));
+    let info = mirror.read(&pod);
     let why = info.refused.as_ref().unwrap().to_string();
     assert_eq!(why, "17 spread constraints, and the limit is 16");
 }
@@ -203,4 +206,70 @@ fn news_says_what_a_change_of_a_node_could_help() {
         cluster_events(node("n", "1", json!({"a": "b"})), false),
         ClusterEvents::NONE
     );
+}
+
+fn features(count: usize) -> Value {
+    (0..count)
+        .map(|n| (format!("feature.example/f{n:03}"), "true"))
+        .collect()
+}
+
+#[test]
+fn a_node_keeps_the_labels_that_pods_name_and_those_of_small_families() {
+    let (mut mirror, mut labels) = (Mirror::default(), features(200));
+    labels["rack"] = "a".into();
+    mirror.node(&node("n", "1", labels.clone()), false);
+    let terms = json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "feature.example/f198"}]});
+    let apart = json!({"nodeName": "n", "affinity": {"podAntiAffinity": terms}, "containers": []});
+    put(&mut mirror, &pod("bound", apart), 1);
+    let selecting = json!({"nodeSelector": {"feature.example/f199": "true"}, "containers": []});
+    let id = put(&mut mirror, &pod("p", selecting), 1);
+    mirror.take_dirty();
+    mirror.choose_labels_for(id.into_iter());
+    let sent = take_changes(&mut mirror, &mut 1).nodes.remove(0);
+    let keys = Vec::from_iter(sent.labels.iter().map(|label| mirror.symbols.text(label.key)));
+    assert_eq!(keys[61..], ["feature.example/f198", "feature.example/f199", "rack"]);
+    assert!(!sent.unschedulable);
+
+    mirror.take_cluster_events();
+    labels["feature.example/f150"] = "false".into();
+    mirror.node(&node("n", "1", labels), false);
+    assert_eq!(mirror.take_cluster_events(), ClusterEvents::NODE_CHANGED);
+    let greedy = pod("q", json!({"nodeSelector": features(64), "containers": []}));
+    let id = put(&mut mirror, &greedy, 1);
+    let why = mirror.check_label_limit(id.into_iter()).unwrap_err().to_string();
+    assert!(why.starts_with("65 labels of one node"), "{why}");
+}
+
+#[test]
+fn taints_beyond_the_limit_name_it_if_they_exclude_pods() {
+    for (effect, last) in [
+        ("PreferNoSchedule", "63"),
+        ("NoSchedule", "sampan.dev/more-than-64-taints"),
+    ] {
+        let mut mirror = Mirror::default();
+        let taints = Vec::from_iter((0..65).map(|n| json!({"key": n.to_string(), "effect": effect})));
+        mirror.node(
+            &node("n", "1", json!({})).with_field("spec", &json!({"taints": taints})),
+            false,
+        );
+        let sent = take_changes(&mut mirror, &mut 1).nodes.remove(0);
+        assert_eq!((sent.taints.len(), sent.unschedulable), (64, false));
+        assert_eq!(mirror.symbols.text(sent.taints[63].key), last);
+    }
+}
+
+#[test]
+fn a_large_namespace_keeps_its_labels_and_a_large_budget_protects() {
+    let mut mirror = Mirror::default();
+    let metadata = json!({"name": "a", "labels": features(65)});
+    mirror.namespace(
+        &object(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})),
+        false,
+    );
+    let budget = Object::default().with_field("spec", &json!({"selector": {"matchLabels": features(65)}}));
+    mirror.budget(&Key::new("poddisruptionbudgets.policy", "a", "b"), Some(&budget));
+    let changes = take_changes(&mut mirror, &mut 1);
+    assert_eq!(changes.namespaces[0].labels.len(), 65);
+    assert_eq!(changes.budgets[0].selector, Some(Vec::new()));
 }

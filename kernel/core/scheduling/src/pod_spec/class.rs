@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{
     TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 use sampan_api::{
+    Object,
     pod_model::{containers::Role, tolerations},
     quantity::containers,
 };
@@ -67,6 +68,18 @@ pub fn read(
     Ok((class, pinned))
 }
 
+/// Returns a class within the limits for a pod beyond them. Such a pod is not scheduled, but it may be bound all the same,
+/// and then takes room on its node.
+pub fn reduced(spec: &PodSpec, pod: &Object, symbols: &mut Symbols) -> Result<wire::PodClass, LimitExceeded> {
+    let labels = (*pod.metadata.labels).clone().into_iter().take(MAX_LABELS).collect();
+    let mut of = |spec: &PodSpec| read(spec, &pod.metadata.namespace, &labels, None, symbols);
+    let (mut class, _) = of(spec).or_else(|_| of(&PodSpec::default()))?;
+    let (asks, ..) = resources::of_pod(spec).unwrap_or_default();
+    (class.requests, class.extended) = (asks.resources, asks.extended(symbols));
+    (class.priority, class.ports) = (priority(spec), ports(spec, symbols).unwrap_or_default());
+    Ok(class)
+}
+
 pub fn priority(spec: &PodSpec) -> i32 {
     let by_name = || {
         let name = spec.priority_class_name.as_deref();
@@ -77,7 +90,7 @@ pub fn priority(spec: &PodSpec) -> i32 {
         .unwrap_or_default()
 }
 
-fn named(labels: &BTreeMap<String, String>, symbols: &mut Symbols) -> Vec<wire::Label> {
+pub fn named(labels: &BTreeMap<String, String>, symbols: &mut Symbols) -> Vec<wire::Label> {
     let label = |(key, value): (&String, &String)| wire::Label {
         key: symbols.number(key),
         value: symbols.number(value),

@@ -4,7 +4,7 @@ pub mod pod_state;
 pub mod resources;
 mod select;
 
-pub use class::effect;
+pub use class::{effect, named};
 pub use pod_state::PodState;
 pub use select::{Selector, labels as select_labels, selector};
 
@@ -32,7 +32,7 @@ const LEAST: [&str; 2] = [
 #[error("{0}")]
 pub struct LimitExceeded(pub String);
 
-fn check(what: &str, count: usize, most: usize) -> Result<(), LimitExceeded> {
+pub fn check(what: &str, count: usize, most: usize) -> Result<(), LimitExceeded> {
     if count > most {
         Err(LimitExceeded(format!("{count} {what}, and the limit is {most}")))
     } else {
@@ -72,7 +72,7 @@ pub struct PodSpecCache {
 }
 
 impl PodSpecCache {
-    /// Reads a pod, and returns its class if that is new. A pod that exceeds the contract's limits has no class.
+    /// Reads a pod, and returns its class if that is new.
     pub fn read(
         &mut self,
         object: &Object,
@@ -140,6 +140,8 @@ fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodIn
         Some(error) => Err(error),
         None => class::read(&spec, &meta.namespace, &meta.labels, owner(object), symbols),
     };
+    let exceeded = read.as_ref().err().cloned();
+    let read = read.or_else(|_| class::reduced(&spec, object, symbols).map(|class| (class, None)));
     let (class, pinned, new, refused) = match read {
         Ok((class, pinned)) => {
             let entry = |class| {
@@ -152,7 +154,7 @@ fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodIn
                 )
             };
             match classes.number(class, entry) {
-                Some((id, new)) => (id, pinned, new.then_some(id), None),
+                Some((id, new)) => (id, pinned, new.then_some(id), exceeded),
                 None => (
                     0,
                     None,

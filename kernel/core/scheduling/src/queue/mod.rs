@@ -146,6 +146,11 @@ impl Queue {
         [ready, backing_off, self.pods.len().saturating_sub(ready + backing_off)]
     }
 
+    /// Returns the waiting pods of a group.
+    pub fn members(&self, group: &Group) -> impl Iterator<Item = u32> {
+        self.groups.get(group).into_iter().flatten().copied()
+    }
+
     pub fn contains(&self, id: u32) -> bool {
         self.pods.contains_key(&id)
     }
@@ -184,8 +189,7 @@ impl Queue {
         taken: &mut SchedulingBatch,
     ) -> bool {
         let held = |id: &u32| self.pods.get(id).is_some_and(|pod| pod.state == State::Held);
-        let members = self.groups.get(group).into_iter().flatten().copied();
-        let mut members: Vec<u32> = members.filter(|id| !held(id)).collect();
+        let mut members: Vec<u32> = self.members(group).filter(|id| !held(id)).collect();
         members.truncate(MAX_PODS);
         let there = needs.bound.saturating_add(members.len() as u32);
         if there < needs.least {
@@ -223,8 +227,7 @@ impl Queue {
             let pod = self.pods.get(id);
             pod.is_some_and(|pod| !matches!(pod.state, State::Held | State::Taken))
         };
-        let members = self.groups.get(&group).into_iter().flatten().copied();
-        let members: Vec<u32> = members.filter(waits).collect();
+        let members: Vec<u32> = self.members(&group).filter(waits).collect();
         let until = now + MAX_RETRY_DELAY;
         for id in &members {
             self.leave(*id, State::BackOff(until));
@@ -360,9 +363,8 @@ impl Queue {
 
     /// Makes the pods of an incomplete group ready to be counted again.
     fn gathered(&mut self, group: &Group) {
-        let members = self.groups.get(group).into_iter().flatten().copied();
         let waits = |id: &u32| self.pods.get(id).is_some_and(|pod| pod.state == State::Gathering);
-        for id in members.filter(waits).collect::<Vec<_>>() {
+        for id in self.members(group).filter(waits).collect::<Vec<_>>() {
             self.again(id);
         }
     }

@@ -98,6 +98,7 @@ pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
             }
         }
     }
+    mirror.choose_labels_for(found.iter().map(|(_, _, id, _)| *id));
     found.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
     let candidate = |(_, key, id, facts): &(u64, Key, u32, PodState)| {
         let pod = mirror.pods.get(*id)?;

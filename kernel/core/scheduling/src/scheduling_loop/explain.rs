@@ -30,6 +30,7 @@ impl SchedulingLoop {
 
     fn explain(&mut self, key: &Key, most: u32) -> Result<rpc::SchedulingExplanation, ApiError> {
         let (pod, bound) = self.simulate_arrival(key)?;
+        self.mirror.choose_labels_for(self.mirror.pods.number(key).into_iter());
         self.distribute_changes();
         let mirror = &self.mirror;
         let asked = self.instances.ask_once(Role::Active, |running| {

@@ -27,9 +27,13 @@ use crate::{
 use cycle::{failure_bisector::FailureBisector, make};
 use instance::Instance;
 use recorder::Recorder;
-use sampan_api::{Key, Object, Revision, Selection, plugin::World};
+use sampan_api::{
+    Key, Object, Revision, Selection,
+    plugin::{DEFAULT_SCHEDULER, World},
+};
 use sampan_plugin_host::{EventRecorder, LoadedPlugin, PluginRegistry, PolicyHandler, Role, SlotInstances};
 use sampan_replica::{Batch, ReplicaHandle};
+use sampan_sandbox::scheduler::MAX_LABELS;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{sync::Arc, time::Instant};
 use tokio::sync::mpsc;
@@ -217,6 +221,18 @@ impl SchedulingLoop {
             resource if volumes::RESOURCES.contains(&resource) => {}
             _ => self.mirror.object(key, object, gone),
         }
+        let labels = object.metadata.labels.len();
+        if labels > MAX_LABELS && &*key.resource == "nodes" && !gone {
+            let message = format!("plugins receive {MAX_LABELS} of its {labels} labels, first those that pods name");
+            self.report_limit(key, &message);
+        }
+    }
+
+    /// All servers and slots read an object, and one of them reports it.
+    fn report_limit(&self, key: &Key, message: &str) {
+        if self.term.is_some() && self.slot == DEFAULT_SCHEDULER {
+            self.events.warning_once(key, "SchedulerLimit", message);
+        }
     }
 
     fn pod(&mut self, key: &Key, object: &Object, gone: bool, at: Revision) {
@@ -242,6 +258,9 @@ impl SchedulingLoop {
         } else {
             self.mirror.read(object)
         };
+        if let Some(why) = info.refused.as_ref().filter(|_| !waits) {
+            self.report_limit(key, &format!("plugins receive a part of its labels and rules: {why}"));
+        }
         if waits && (info.gated || *info.scheduler != *self.slot) {
             if let Some(id) = self.mirror.pods.number(key) {
                 self.forget(id);

@@ -1,5 +1,5 @@
 //! The pods for which the active plugin found no node, and the time of their next check for starvation.
-use sampan_sandbox::scheduler::{Refusal, Rule};
+use sampan_sandbox::scheduler::{Rule, TurnedDown};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -11,7 +11,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The pause after a check is at least this many times its duration.
 const PAUSE_FACTOR: u32 = 20;
 
-/// Waiting pods that are not nominated for a node, by id.
+/// Waiting pods, by id.
 #[derive(Debug, Default)]
 pub struct UnplacedPods {
     /// True if the last refusal named the anti-affinity of other pods.
@@ -24,11 +24,11 @@ pub struct UnplacedPods {
 }
 
 impl UnplacedPods {
-    pub fn insert(&mut self, id: u32, refusal: &Refusal, now: Instant) {
+    pub fn insert(&mut self, id: u32, turned_down: &[TurnedDown], now: Instant) {
         if self.pods.is_empty() {
             self.due = self.due.max(Some(now + INTERVAL));
         }
-        let mut rules = refusal.turned_down.iter();
+        let mut rules = turned_down.iter();
         self.pods
             .insert(id, rules.any(|one| one.rule == Rule::ExistingAntiAffinity));
     }
@@ -73,23 +73,17 @@ impl UnplacedPods {
 mod tests {
     use super::*;
 
-    const REFUSAL: Refusal = Refusal {
-        nodes: 1,
-        turned_down: Vec::new(),
-        for_its_group: false,
-    };
-
     #[test]
     fn a_check_is_due_only_while_a_pod_waits_and_later_after_a_slow_one() {
         let (mut unplaced, now, second) = (UnplacedPods::default(), Instant::now(), Duration::from_secs(1));
         assert_eq!(unplaced.due(), None);
-        unplaced.insert(7, &REFUSAL, now);
-        unplaced.insert(7, &REFUSAL, now + second);
+        unplaced.insert(7, &[], now);
+        unplaced.insert(7, &[], now + second);
         assert_eq!(unplaced.due(), Some(now + INTERVAL), "a retry does not delay it");
         unplaced.checked(now, now + second);
         unplaced.remove(7);
         assert_eq!(unplaced.due(), None);
-        unplaced.insert(8, &REFUSAL, now + second);
+        unplaced.insert(8, &[], now + second);
         assert_eq!(unplaced.due(), Some(now + second * 21));
     }
 
@@ -98,7 +92,7 @@ mod tests {
         let mut unplaced = UnplacedPods::default();
         assert_eq!(unplaced.advance(), None);
         for id in [9, 2, 5] {
-            unplaced.insert(id, &REFUSAL, Instant::now());
+            unplaced.insert(id, &[], Instant::now());
         }
         let order: Vec<u32> = (0..4).filter_map(|_| unplaced.advance()).collect();
         assert_eq!(order, [2, 5, 9, 2]);

@@ -1,7 +1,7 @@
 //! Commits decisions: bindings and preemptions as plans of one Raft entry, and handles the result of each.
 //!
 //! Keeps the invariant P12 of `docs/plugins.md`.
-use super::{PlacementRequest, PlacementResponse, failure_bisector::Unit};
+use super::{PlacementRequest, PlacementResponse, check, failure_bisector::Unit, starvation};
 use crate::{
     mirror::Mirror,
     pod_spec::pod_state,
@@ -55,7 +55,7 @@ impl SchedulingLoop {
                     plans.push(plan);
                     steps.push(Step::Bind(places));
                 } else {
-                    places.iter().for_each(|(id, _)| self.queue.back_off(*id, now));
+                    places.iter().for_each(|(id, node)| self.retry_later(*id, node));
                 }
                 // Pods of a group that share a new claim follow the first one to its node at the next attempt.
                 if !writes.is_empty() {
@@ -124,16 +124,14 @@ impl SchedulingLoop {
             .mirror
             .nodes
             .get(decision.nominated)
+            .filter(|node| check::gets_room(&self.mirror, node, &answer.placement))
             .map(|node| node.name.to_string());
         let preemption = refusal::Preemption {
             node: node.clone(),
             victims: decision.victims.len(),
             never: self.mirror.pods.get(id).is_some_and(|pod| !pod.info.may_preempt),
         };
-        match node {
-            Some(_) => self.unplaced_pods.remove(id),
-            None => self.unplaced_pods.insert(id, why, now),
-        }
+        self.unplaced_pods.insert(id, &why.turned_down, now);
         let message = match self.unplaced_pods.starved.get(&id) {
             Some(note) => format!("{} {note}", refusal::summary(why, &self.mirror.symbols)),
             None => self.refusal_message(why, &preemption, &answer.policy) + &self.volume_note(id),
@@ -243,7 +241,18 @@ impl SchedulingLoop {
         if error.reason != Reason::NotFound {
             self.events.warning_once(&pod.key, "FailedScheduling", &error.message);
         }
-        self.queue.back_off(id, Instant::now());
+        self.retry_later(id, node);
+    }
+
+    /// Retries a pod that did not get its node. A plugin that insists on a node without room starves the pod.
+    fn retry_later(&mut self, id: u32, node: &str) {
+        let (mirror, now) = (&self.mirror, Instant::now());
+        let node = mirror.nodes.number(node).and_then(|node| mirror.nodes.get(node));
+        let chosen = mirror.waiting(id).zip(node);
+        if chosen.is_some_and(|(pod, node)| !starvation::has_room(mirror, &pod, node)) {
+            self.unplaced_pods.insert(id, &[], now);
+        }
+        self.queue.back_off(id, now);
     }
 
     /// Puts all pods back into the queue: nothing was committed.

@@ -2,7 +2,7 @@
 //!
 //! Keeps the invariant P11 of `docs/plugins.md`.
 use crate::{
-    mirror::{Mirror, pods::Place},
+    mirror::{Mirror, nodes::NodeEntry, pods::Place},
     placement_error::PlacementError,
 };
 use sampan_sandbox::scheduler::{Placement, Pod, Unplaced};
@@ -18,6 +18,13 @@ pub fn names(mirror: &Mirror, pods: &[Pod], placement: &Placement) -> Result<(),
         victims(mirror, pod, unplaced)?;
     }
     Ok(())
+}
+
+/// Returns whether a pod ends on a node, already or by this placement. A nomination for any other node is void.
+pub fn gets_room(mirror: &Mirror, node: &NodeEntry, placement: &Placement) -> bool {
+    let preempts = |one: &Unplaced| one.nominated == node.wire.id && !one.victims.is_empty();
+    let mut pods = mirror.pods.on(&node.name).filter_map(|id| mirror.pods.get(id));
+    placement.unplaced.iter().any(preempts) || pods.any(|pod| matches!(pod.place, Place::Bound { ending: true, .. }))
 }
 
 fn known(mirror: &Mirror, node: u32) -> Result<(), PlacementError> {

@@ -19,7 +19,7 @@ use sampan_api::{Key, Plan, Reason, plugin};
 use sampan_plugin_host::{LoadedPlugin, Role};
 use sampan_sandbox::{
     CallError,
-    scheduler::{Placement, Pod, PodGroup},
+    scheduler::{MAX_PODS, Placement, Pod, PodGroup},
 };
 use std::{
     collections::BTreeSet,
@@ -52,6 +52,7 @@ impl SchedulingLoop {
     pub(super) fn schedule(&mut self, call: Call, term: u64) {
         let pods: Vec<Pod> = call.pods().filter_map(|id| self.mirror.waiting(id)).collect();
         let groups = call.groups();
+        self.mirror.choose_labels_for(call.pods());
         let question = PlacementRequest { call, pods, groups };
         self.distribute_changes();
         let Some(mut answer) = self.ask(&question) else { return };
@@ -188,11 +189,16 @@ impl SchedulingLoop {
         for (id, there) in incomplete {
             let Some(pod) = self.mirror.pods.get(*id) else { continue };
             let Some(group) = &pod.info.group else { continue };
-            let message = format!(
-                "its pod group {} has {there} pods, and at least {} must be scheduled together. Remedy: create the others.",
-                group.name,
-                self.mirror.groups.least(group)
-            );
+            let (name, least) = (&group.name, self.mirror.groups.least(group));
+            let message = if least.saturating_sub(self.mirror.pods.bound_of(group)) as usize > MAX_PODS {
+                format!(
+                    "its pod group {name} needs {least} pods at once, and the limit is {MAX_PODS}. Remedy: split it."
+                )
+            } else {
+                format!(
+                    "its pod group {name} has {there} pods, and at least {least} must be scheduled together. Remedy: create the others."
+                )
+            };
             self.events.warning_once(&pod.key, "FailedScheduling", &message);
         }
     }
@@ -201,7 +207,8 @@ impl SchedulingLoop {
     /// and a plan with their condition, and are held until they or their claims change.
     fn is_refused(&mut self, unit: &Unit, reports: &mut Vec<(u32, Plan)>) -> bool {
         let refused = |id: &u32| self.mirror.pods.get(*id).and_then(|pod| pod.info.refused.clone());
-        let Some(why) = unit.pods.iter().find_map(refused) else {
+        let over_limit = || self.mirror.check_label_limit(unit.pods.iter().copied()).err();
+        let Some(why) = unit.pods.iter().find_map(refused).or_else(over_limit) else {
             return false;
         };
         for id in &unit.pods {
@@ -243,6 +250,10 @@ impl SchedulingLoop {
         let mut call = Call::new(&taken.pods, &taken.groups);
         let mut reports = Vec::new();
         call.units.retain(|unit| !self.is_refused(unit, &mut reports));
+        while call.units.len() > 1 && self.mirror.check_label_limit(call.pods()).is_err() {
+            let later = call.units.drain(call.units.len() / 2..);
+            later.flat_map(|unit| unit.pods).for_each(|id| self.queue.again(id));
+        }
         if let Some(term) = self.term.filter(|_| !reports.is_empty()) {
             let (ids, plans): (Vec<u32>, Vec<Plan>) = reports.into_iter().unzip();
             // If this fails, the events still have the reason.

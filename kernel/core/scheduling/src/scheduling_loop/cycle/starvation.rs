@@ -14,7 +14,10 @@ use sampan_api::{
     plugin::{self, HOLDS_PODS},
 };
 use sampan_plugin_host::{BUILTIN, LoadedPlugin};
-use sampan_sandbox::{CallError, scheduler::Pod};
+use sampan_sandbox::{
+    CallError,
+    scheduler::{MAX_PODS, Pod, PodGroup},
+};
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -116,7 +119,7 @@ impl SchedulingLoop {
     fn candidate(&self, id: u32, plugins: &Plugins) -> Option<Pod> {
         let entry = self.mirror.pods.get(id)?;
         let class = &self.mirror.classes.get(entry.class)?.wire;
-        let waits = self.unplaced_pods.contains(id) && self.queue.waits_for_retry(id) && entry.info.group.is_none();
+        let waits = self.unplaced_pods.contains(id) && self.queue.waits_for_retry(id);
         let is_known =
             plugins.knows_all_rules || (fallback::knows(class) && !self.unplaced_pods.meets_anti_affinity(id));
         self.mirror.waiting(id).filter(|_| waits && is_known)
@@ -131,7 +134,8 @@ impl SchedulingLoop {
             return None;
         }
         let pod = self.candidate(id, plugins)?;
-        let node = self.node_of_last_good(pod)?;
+        let call = self.call_for(pod)?;
+        let node = self.node_of_last_good(pod, &call)?;
         let (active, last_good) = (&plugins.active.name, &plugins.last_good);
         let note = format!(
             "The plugin {active} leaves this pod waiting, but the last good plugin {last_good} would place it on {node}. \
@@ -141,7 +145,7 @@ impl SchedulingLoop {
         // The refusal may be outdated, so this is a real attempt. Another refusal inserts the pod again.
         self.unplaced_pods.remove(id);
         self.unplaced_pods.starved.insert(id, note);
-        self.schedule(Call::new(&[id], &[]), term);
+        self.schedule(call, term);
         if self.candidate(id, plugins).is_none() {
             self.unplaced_pods.starved.remove(&id);
             self.queue.skip_backoff(id);
@@ -150,16 +154,35 @@ impl SchedulingLoop {
         Some(node)
     }
 
+    /// Returns the call that places a pod, first of its group if it has one. `None` for a group of unequal pods or with rules
+    /// between pods: a correct plugin may miss the one arrangement in which they fit.
+    fn call_for(&self, pod: Pod) -> Option<Call> {
+        let (mirror, first) = (&self.mirror, 0);
+        let Some(group) = &mirror.pods.get(pod.id)?.info.group else {
+            return Some(Call::new(&[pod.id], &[]));
+        };
+        let mut pods = vec![pod.id];
+        pods.extend(self.queue.members(group).filter(|id| *id != pod.id).take(MAX_PODS - 1));
+        let missing = mirror.groups.least(group).saturating_sub(mirror.pods.bound_of(group));
+        let (count, least) = (pods.len() as u32, missing.max(1));
+        let is_equal = |&id: &u32| self.queue.waits_for_retry(id) && mirror.waiting(id) == Some(Pod { id, ..pod });
+        let is_plain = fallback::knows(&mirror.classes.get(pod.class)?.wire) && pods.iter().all(is_equal);
+        (is_plain && least <= count).then(|| Call::new(&pods, &[PodGroup { first, count, least }]))
+    }
+
     /// Returns the node on which the last good plugin would place a pod without preemption, if it has room.
-    fn node_of_last_good(&mut self, pod: Pod) -> Option<String> {
+    fn node_of_last_good(&mut self, pod: Pod, call: &Call) -> Option<String> {
+        self.mirror.choose_labels_for(call.pods());
         self.distribute_changes();
         let mirror = &self.mirror;
+        let pods: Vec<Pod> = call.pods().filter_map(|id| mirror.waiting(id)).collect();
         let chosen = self.instances.ask_last_good(make(mirror), |instance| {
-            let placed = instance.place(mirror, &[pod], &[])?;
-            check::names(mirror, &[pod], &placed)?;
+            let placed = instance.place(mirror, &pods, &call.groups())?;
+            check::names(mirror, &pods, &placed)?;
             // Nothing of the answer is committed.
-            let mut uncertain_pods = BTreeSet::from([pod.id]);
-            let with_nominations = note_victims(&mut uncertain_pods, &placed);
+            let mut uncertain_pods = call.pods().collect();
+            let with_nominations =
+                note_victims(&mut uncertain_pods, &placed) || call.pods().any(|id| mirror.is_nominated(id));
             instance.add_pending(&mirror.uncertain(&uncertain_pods, with_nominations));
             Ok(placed.nodes.first().copied())
         });
@@ -185,14 +208,13 @@ impl SchedulingLoop {
     }
 }
 
-/// Returns whether the kernel's rules allow a node for a pod. A node that is cordoned, not ready or has a nominated pod
-/// does not count, since contract 0.1 knows neither tolerations of these states nor nominations.
-fn has_room(mirror: &Mirror, pod: &Pod, node: &NodeEntry) -> bool {
+/// Returns whether the kernel's rules allow a node for a pod. A node that is cordoned or not ready does not count,
+/// since contract 0.1 knows no tolerations of these states.
+pub fn has_room(mirror: &Mirror, pod: &Pod, node: &NodeEntry) -> bool {
     let class = mirror.classes.get(pod.class);
     node.wire.ready
         && !node.wire.unschedulable
         && class.is_some_and(|class| fallback::fits(mirror, pod, &class.wire, node))
-        && mirror.pods.nominated_for(&node.name).next().is_none()
 }
 
 fn remedy(name: &str) -> String {

@@ -9,7 +9,7 @@ use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
 /// The most nodes that the node affinity of a pod can name.
-const MAX_NODES: usize = 2048;
+pub const MAX_NODES: usize = 2048;
 
 /// Why no node can have the volumes of a pod.
 #[derive(Debug, thiserror::Error)]

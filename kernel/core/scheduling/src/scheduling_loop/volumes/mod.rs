@@ -10,7 +10,7 @@ use crate::{
     mirror::Mirror,
     pod_spec::{LimitExceeded, PodInfo, PodState},
 };
-use demand::{VolumeDemand, VolumeError};
+use demand::{MAX_NODES, VolumeDemand, VolumeError};
 use sampan_api::{
     Key, Object, Write,
     storage::{self, PodClaim},
@@ -156,6 +156,9 @@ impl SchedulingLoop {
         else {
             return String::new();
         };
+        if nodes.len() == MAX_NODES {
+            return format!(" Only the first {MAX_NODES} nodes with room for its volumes were tried.");
+        }
         let more = if nodes.len() > SHOWN { ", …" } else { "" };
         format!(
             " Its volumes allow only the node(s) {}{more}.",

@@ -1,0 +1,46 @@
+//! Tests of objects beyond the limits of the scheduler's contract.
+use crate::{
+    control_plane,
+    rules::{events, pod, scheduling_message},
+    until_decides,
+};
+use cluster::ControlPlane;
+use futures::future::join_all;
+use sampan_api::{Key, Operation, Write};
+use serde_json::{Value, json};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_many_labels_of_a_node_counts_and_other_limits_are_named() {
+    let plane = control_plane().await;
+    plane.node("n", 500).await;
+    until_decides(&plane, "scheduler").await;
+    let keys = Vec::from_iter((100..250).map(|number| format!("feature-{number}")));
+    let selecting = keys
+        .iter()
+        .map(|key| pod(&plane, key, json!({}), json!({"nodeSelector": {key: "true"}})));
+    join_all(selecting).await;
+    let labels: Value = keys.iter().map(|key| (key, "true")).collect();
+    let labelling = Operation::Merge(json!({"metadata": {"labels": labels}}));
+    plane
+        .commit(vec![Write::new(Key::new("nodes", "", "n"), labelling)])
+        .await;
+    plane.until_bound("feature").await;
+
+    for key in ["feature-170", "feature-249"] {
+        let terms = json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}]});
+        let spec = json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}});
+        let name = format!("without-{key}");
+        pod(&plane, &name, json!({}), spec).await;
+        let is_refused = |plane: &ControlPlane| scheduling_message(plane, &name).contains("didn't match");
+        plane.until("the label keeps the pod away", is_refused).await;
+    }
+
+    pod(&plane, "bound", labels, json!({"nodeName": "n"})).await;
+    let group = json!({"scheduling.x-k8s.io/pod-group": "g", "scheduling.x-k8s.io/min-member": "5000"});
+    pod(&plane, "member", group, json!({})).await;
+    for (name, reason) in [("bound", "SchedulerLimit"), ("member", "FailedScheduling")] {
+        let is_named = |plane: &ControlPlane| events(plane, name, reason).concat().contains("the limit is");
+        plane.until("the limit is named", is_named).await;
+    }
+    plane.server.shutdown().await;
+}
