@@ -284,7 +284,7 @@ impl HostNetwork {
             tracing::warn!("the overlay has stopped: restarting it");
             self.overlay_instance.overlay = None;
             if let Err(error) = self.overlay_instance.start() {
-                tracing::error!(%error, "cannot start the overlay");
+                sampan_supervision::fail(format!("cannot restart the overlay: {error}"));
             }
             // The routes were removed together with the interface.
             self.stale = true;

@@ -63,7 +63,7 @@ pub enum OverlayError {
 #[derive(Debug)]
 pub struct Overlay {
     commands: Arc<CommandQueue>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<JoinHandle<Option<()>>>,
     address: SocketAddr,
     mtu: u16,
 }
@@ -109,7 +109,7 @@ impl Overlay {
         let driver = Driver::new(mesh, port, tun, commands.clone());
         let thread = std::thread::Builder::new().name("overlay".to_owned());
         // A peer's packet must not end the process: the owner gets `Ended`, and starts another overlay.
-        let run = || sampan_supervision::catch(|| driver.run()).unwrap_or_default();
+        let run = || sampan_supervision::catch(|| driver.run());
         let thread = thread.spawn(run).map_err(OverlayError::System)?;
         Ok(Overlay {
             commands,
@@ -181,7 +181,7 @@ impl Drop for Overlay {
     fn drop(&mut self) {
         self.commands.leave(Command::Leave);
         if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
+            && thread.join().ok().flatten().is_none()
         {
             tracing::error!("the overlay's thread has panicked");
         }
