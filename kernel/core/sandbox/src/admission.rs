@@ -84,9 +84,11 @@ impl AdmissionPlugin {
             .instance
             .guarded
             .call(|store| policy.call_validate(store, request))?;
+        let more = (verdict.warnings.len() > MAX_WARNINGS).then(|| format!("only {MAX_WARNINGS} warnings are shown"));
+        let warnings = verdict.warnings.into_iter().take(MAX_WARNINGS);
         Ok(AdmissionResponse {
             denial: verdict.denial.map(bounded),
-            warnings: verdict.warnings.into_iter().take(MAX_WARNINGS).map(bounded).collect(),
+            warnings: warnings.map(bounded).chain(more).collect(),
             object: None,
         })
     }

@@ -49,7 +49,7 @@ pub(super) fn guest_key(key: &Key) -> types::Key {
 pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, InvalidAnswer> {
     if plan.writes.len().max(plan.wake_ups.len()) > MAX_WRITES || plan.events.len() > MAX_EVENTS {
         let what = invalid!(
-            "a plan of {} writes, {} events and {} wake-ups is too large",
+            "a plan of {} writes, {} events and {} wake-ups is too large: the limits are {MAX_WRITES}, {MAX_EVENTS} and {MAX_WRITES}",
             plan.writes.len(),
             plan.events.len(),
             plan.wake_ups.len()
@@ -173,6 +173,9 @@ mod tests {
     fn a_node_may_wake_thousands_of_ingresses() {
         assert_eq!(kernel_plan(wakes(10_000)).unwrap().wake_ups.len(), 10_000);
         let error = kernel_plan(wakes(10_001)).unwrap_err().to_string();
-        assert_eq!(error, "a plan of 0 writes, 0 events and 10001 wake-ups is too large");
+        assert_eq!(
+            error,
+            "a plan of 0 writes, 0 events and 10001 wake-ups is too large: the limits are 10000, 1000 and 10000"
+        );
     }
 }
