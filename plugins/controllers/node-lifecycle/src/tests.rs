@@ -202,8 +202,9 @@ fn all_pods_are_evicted() {
     let key = Key::new("nodes", "", "n");
     for (evicted, wake_ups) in [(MAX_BATCH, vec![(key.clone(), 0)]), (1, vec![]), (0, vec![])] {
         let plan = NodeLifecycle::default().reconcile(&key, &state, 0).unwrap();
-        assert!(plan.writes.iter().all(|write| write.operation == Operation::Delete));
-        assert_eq!((plan.writes.len(), plan.wake_ups[1..].to_vec()), (evicted, wake_ups));
+        let deleted = plan.writes.iter().filter(|write| write.operation == Operation::Delete);
+        assert_eq!((deleted.count(), plan.wake_ups[1..].to_vec()), (evicted, wake_ups));
+        assert_eq!(plan.writes.len(), 2 * evicted);
         state.apply(&plan);
     }
 }

@@ -1,9 +1,9 @@
 //! Tests of what the controller leaves to external provisioners, resizers and snapshotters, and of how much it reads.
 use crate::{
-    VolumeBinder,
+    Reconciliation, VolumeBinder,
     objects::{CLAIMS, NODE, PROVISIONED_BY, SELECTED_NODE, SNAPSHOTS, VOLUMES},
 };
-use sampan_sdk::controller::{Controller, FakeSnapshot, Key, Object, Plan, Query, Snapshot};
+use sampan_sdk::controller::{Controller, FakeSnapshot, Key, Object, Operation, Plan, Query, Snapshot};
 use serde_json::{Value, json};
 use std::cell::Cell;
 
@@ -183,4 +183,30 @@ fn a_change_reads_no_unrelated_claims_volumes_or_pods() {
             "{key:?} with {own:?}"
         );
     }
+}
+
+#[test]
+fn a_pod_that_leaves_a_full_node_is_marked_as_evicted() {
+    let mut volume = volume();
+    volume["metadata"]["labels"] = json!({NODE: "full"});
+    let room = json!({"storage.sampan.dev/room": r#"{"disks": {"bytes": 1}}"#});
+    let state = FakeSnapshot::from_json(&json!([class("WaitForFirstConsumer"), claim(), volume,
+        {"kind": "Node", "metadata": {"name": "full", "annotations": room}},
+        {"kind": "Node", "metadata": {"name": "empty"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}},
+        {"kind": "Pod", "spec": {"nodeName": "full", "volumes": [{"persistentVolumeClaim": {"claimName": "a"}}]},
+            "metadata": {"namespace": "shop", "name": "p", "annotations": {"sampan.dev/scheduled-by": "built-in"},
+                "ownerReferences": [{"kind": "Job", "name": "j", "uid": "u2", "controller": true}]}},
+    ]));
+    let mut run = Reconciliation {
+        state: &state,
+        now: String::new(),
+        plan: Plan::default(),
+    };
+    let (claim, volume) = (run.get_in(CLAIMS, "shop", "a"), run.get(VOLUMES, "a"));
+    run.leave_full_node(&claim.unwrap(), &volume.unwrap());
+    let operations = Vec::from_iter(run.plan.writes.iter().map(|write| &write.operation));
+    let [Operation::PatchStatus(patch), Operation::Delete, ..] = operations[..] else {
+        panic!("{operations:?}");
+    };
+    assert_eq!(patch["status"]["conditions"][0]["type"], "DisruptionTarget");
 }
