@@ -273,7 +273,13 @@ impl Driver {
         met.into_iter().flatten()
     }
 
-    fn gather_answers(&mut self, context: &[u8], applied: Applied) {
+    fn gather_answers(&mut self, context: &[u8], mut applied: Applied) {
+        if self.fault == Fault::AnswerLatest {
+            let state = self.replica.store().snapshot();
+            for committed in applied.results.iter_mut().flatten() {
+                committed.objects = committed.keys.iter().map(|key| state.get(key)).collect();
+            }
+        }
         let waiting = number_of(self.id, context).and_then(|number| self.waiters.remove(&number));
         let mut results = applied.results.into_iter();
         for waiter in waiting.into_iter().flatten() {

@@ -35,6 +35,8 @@ faults! {
     ForgetCheckpoint "forget-checkpoint";
     /// Writes are answered before they are committed.
     AnswerEarly "answer-early";
+    /// Writes are answered with the objects as they are now.
+    AnswerLatest "answer-latest";
     /// Retries with the same key are committed again.
     ForgetKeys "forget-keys";
     /// Each command is proposed twice.

@@ -3,7 +3,7 @@
 use crate::{durability::Promises, failure::Failure};
 use sampan_api::{Plan, Revision};
 use sampan_state::{
-    Applied, Command, Committed, Event, Header, Persisted, Recovered, Store, digest_of, encode_checkpoint,
+    Applied, Command, Committed, Event, EventKind, Header, Persisted, Recovered, Store, digest_of, encode_checkpoint,
     eraftpb::{ConfState, Entry, EntryType},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -262,6 +262,23 @@ impl Oracle {
         Ok(())
     }
 
+    fn check_objects(&self, committed: &Committed) -> Result<(), Failure> {
+        let revision = committed.revision;
+        for (key, answered) in committed.keys.iter().zip(&committed.objects) {
+            let mut earlier = self.events.range(..=revision).rev().flat_map(|(_, events)| events);
+            let last = earlier.find(|event| event.key == *key);
+            let left = last
+                .filter(|event| event.kind != EventKind::Deleted)
+                .map(|event| &event.object);
+            if answered.as_ref() != left {
+                return Err(Failure::new(format!(
+                    "the write of {key} at revision {revision} was answered with another object"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks at the end that a member has the final state.
     pub fn ended(&self, member: u64, store: &Store) -> Result<(), Failure> {
         if store.applied() != self.store.applied() || whole(store) != whole(&self.store) {
@@ -272,7 +289,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks that acknowledged plans are in the committed state.
+    /// Checks that acknowledged plans are in the committed state, and are answered with the objects that they left.
     pub fn acknowledged(
         &self,
         plans: &[Plan],
@@ -286,6 +303,7 @@ impl Oracle {
                     "revision {revision} was acknowledged and is not committed"
                 )));
             }
+            self.check_objects(committed)?;
             let events = self.events(committed.revision);
             for (write, key) in plan.writes.iter().zip(&committed.keys) {
                 let cell = &*write.key.resource == "configmaps";

@@ -33,6 +33,7 @@ mutants! {
     missing_syncs SkipSync;
     a_received_snapshot_that_is_not_written ForgetCheckpoint;
     answers_before_the_commit AnswerEarly;
+    answers_with_later_objects AnswerLatest;
     retries_that_are_applied_again ForgetKeys;
     proposals_made_twice ProposeTwice;
     stale_reads StaleReads;

@@ -18,13 +18,7 @@ impl ReplicaHandle {
     /// # Errors
     /// `Unavailable` if nothing was committed: no leader, a full disk, or shutting down.
     pub async fn commit(&self, plans: Vec<Plan>) -> Result<Results, ApiError> {
-        // The leader may change, and the same plans must not be committed twice.
-        let key = if self.is_alone() {
-            String::new()
-        } else {
-            format!("{:032x}", rand::random::<u128>())
-        };
-        self.commit_keyed(plans, key).await
+        self.commit_keyed(plans, String::new()).await
     }
 
     /// Commits plans as [`ReplicaHandle::commit`] does, if this member still leads in the term in which they were decided.
@@ -44,7 +38,7 @@ impl ReplicaHandle {
     ///
     /// # Errors
     /// As [`ReplicaHandle::commit`].
-    pub async fn commit_keyed(&self, plans: Vec<Plan>, idempotency_key: String) -> Result<Results, ApiError> {
+    pub async fn commit_keyed(&self, plans: Vec<Plan>, mut idempotency_key: String) -> Result<Results, ApiError> {
         if plans.is_empty() {
             return Ok(Vec::new());
         }
@@ -63,6 +57,10 @@ impl ReplicaHandle {
                 reply,
             };
             return self.send_and_wait(commit).await;
+        }
+        if idempotency_key.is_empty() {
+            // The leader may change, and the same plans must not be committed twice.
+            idempotency_key = format!("{:032x}", rand::random::<u128>());
         }
         self.retry_until_answered(|reply| Request::Commit {
             plans: plans.clone(),
@@ -136,12 +134,20 @@ impl ReplicaHandle {
         }
     }
 
-    /// Commits one plan.
+    /// Commits one plan. The result has an object for each write.
     ///
     /// # Errors
-    /// As [`ReplicaHandle::commit`], or why the plan was refused.
+    /// As [`ReplicaHandle::commit`], or why the plan was refused. `Timeout` if its objects are no longer known.
     pub async fn commit_one(&self, plan: Plan) -> Result<Committed, ApiError> {
-        self.commit(vec![plan]).await?.pop().unwrap_or_else(|| Err(closed()))
+        let committed = self.commit(vec![plan]).await?.pop().unwrap_or_else(|| Err(closed()))?;
+        if committed.objects.len() < committed.keys.len() {
+            let message = format!(
+                "the write was committed at revision {}, but its result is no longer known here: read the object again",
+                committed.revision
+            );
+            return Err(ApiError::new(Reason::Timeout, message));
+        }
+        Ok(committed)
     }
 
     /// Commits plans as [`ReplicaHandle::commit`] does, for threads. Must not be called from an asynchronous task.

@@ -2,11 +2,11 @@
 //! come within seconds: results that are much older, or too many, are dropped, by all replicas alike.
 //!
 //! Keeps the invariant S12 of `docs/state.md`.
-use crate::{Committed, Snapshot};
+use crate::{Committed, Event, Snapshot};
 use imbl::{HashMap, Vector};
-use sampan_api::{ApiError, Cause, Key};
+use sampan_api::{ApiError, Cause, Key, Revision};
 use sha2::{Digest, Sha256};
-use std::sync::Arc;
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 /// Maximum number of stored results: some seconds of the busiest cluster.
 const MAX_ENTRIES: usize = 1 << 18;
@@ -33,13 +33,29 @@ pub struct IdempotencyCache {
 }
 
 impl IdempotencyCache {
-    /// Returns the results stored for a key, with the objects as they are now.
+    /// Returns the results stored for a key, with the objects as each plan left them. A result has no objects if the history
+    /// no longer tells one of them.
     pub fn lookup(&self, key: &str, state: &Snapshot) -> Option<Vec<Result<Committed, ApiError>>> {
         let results = self.known.get(&digest(key))?;
+        let first = results.iter().flatten().next().map_or(0, |first| first.revision);
+        let changes = LazyCell::new(|| changes_by_key(state, first));
+        let object_at = |key: &Key, revision: Revision| match state.get(key) {
+            Some(object) if object.metadata.resource_version <= revision => Some(Some(object)),
+            _ if revision < state.compacted() => None,
+            _ => {
+                let next = changes
+                    .get(key)
+                    .into_iter()
+                    .flatten()
+                    .find(|event| event.revision > revision);
+                Some(next.and_then(|event| event.previous.clone()))
+            }
+        };
         let with_objects = |result: &Result<Committed, ApiError>| {
             let committed = result.as_ref().map_err(ApiError::clone)?;
+            let objects = committed.keys.iter().map(|key| object_at(key, committed.revision));
             Ok(Committed {
-                objects: committed.keys.iter().map(|key| state.get(key)).collect(),
+                objects: objects.collect::<Option<_>>().unwrap_or_default(),
                 ..committed.clone()
             })
         };
@@ -90,6 +106,15 @@ impl IdempotencyCache {
         let answer = |(at, key): &(u64, u128)| Some((*at, *key, self.known.get(key)?));
         self.given.iter().filter_map(answer)
     }
+}
+
+/// Returns the kept events after a revision, oldest first for each key.
+fn changes_by_key(state: &Snapshot, after: Revision) -> BTreeMap<Key, Vec<Arc<Event>>> {
+    let mut changes = BTreeMap::<_, Vec<_>>::new();
+    for event in state.since(after.max(state.compacted())).unwrap_or_default() {
+        changes.entry(event.key.clone()).or_default().push(event);
+    }
+    changes
 }
 
 /// Returns the approximate size of results. It decides whether a command is applied again, so a change of this formula needs a

@@ -199,6 +199,15 @@ impl Snapshot {
         self.list(&plugins).filter_map(|(_, object)| digest(&object)).collect()
     }
 
+    /// Returns the change of an object at a revision, if it is kept.
+    pub fn event(&self, revision: Revision, key: &Key) -> Option<&Event> {
+        // The events of one revision are sorted by key.
+        let found = self
+            .events
+            .binary_search_by(|event| (event.revision, &event.key).cmp(&(revision, key)));
+        Some(&self.events[found.ok()?])
+    }
+
     /// Returns all events after a revision, in order.
     ///
     /// # Errors

@@ -22,7 +22,8 @@ pub struct Committed {
     pub revision: Revision,
     /// The keys written, with generated names.
     pub keys: Vec<Key>,
-    /// The objects as written; `None` for those that were deleted.
+    /// The objects as written; `None` for those that were deleted. Empty for a repeated command whose objects have left the
+    /// history.
     pub objects: Vec<Option<Arc<Object>>>,
 }
 

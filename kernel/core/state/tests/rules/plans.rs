@@ -80,6 +80,36 @@ fn an_idempotency_key_commits_once_and_answers_alike() {
 }
 
 #[test]
+fn a_repeated_command_is_answered_with_its_own_objects_or_with_none() {
+    let mut world = World::new();
+    let write = |operation| Write::new(key("configmaps", "a"), operation);
+    let set = |value: &str| write(Operation::Merge(json!({"data": {"x": value}})));
+    let (new, delete) = (
+        create(config("a", json!({}))),
+        write(Operation::Delete(Default::default())),
+    );
+    let writes = [new.clone(), set("1"), set("1"), set("2"), delete, new, set("3")];
+    let keyed = |at: usize| Command {
+        plans: vec![writes[at].clone().into()],
+        idempotency_key: at.to_string(),
+        ..Command::default()
+    };
+    let send_all =
+        |world: &mut World| [0, 1, 2, 3, 4, 5, 6].map(|at| world.apply(keyed(at)).results.remove(0).unwrap());
+    let mut answers = send_all(&mut world);
+    assert_eq!(send_all(&mut world), answers);
+    let state = world.store.snapshot();
+    let deletion = state.event(answers[4].revision, &writes[4].key).unwrap();
+    assert_eq!(deletion.previous, answers[3].objects[0]);
+    world.apply(Command {
+        compact_to: u64::MAX,
+        ..Command::default()
+    });
+    answers[..6].iter_mut().for_each(|answer| answer.objects.clear());
+    assert_eq!(send_all(&mut world), answers);
+}
+
+#[test]
 fn old_answers_are_forgotten() {
     let mut world = World::new();
     let keyed = |key: u64| Command {

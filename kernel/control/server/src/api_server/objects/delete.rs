@@ -5,7 +5,7 @@ use super::{
     eviction,
     list_at_revision::Listing,
     read,
-    write::{deleted, response, written},
+    write::{deleted, response},
 };
 use futures::FutureExt;
 use sampan_api::{
@@ -124,10 +124,9 @@ impl ApiServer {
         let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
         let writes = namespace::terminating(&key).into_iter().chain([write]).collect();
         let committed = self.replica.commit_one(Plan { writes }).await?;
-        let left = written(&committed).and_then(|(_, object)| object);
         Ok(rpc::WriteResponse {
             warnings,
-            ..deleted(&key, &stored, left)
+            ..deleted(&key, &stored, &committed, &self.replica.snapshot())
         })
     }
 }

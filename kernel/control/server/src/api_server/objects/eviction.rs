@@ -71,10 +71,7 @@ pub(super) async fn evict(
             // the conflict.
             Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
             Err(error) => return Err(error),
-            Ok(committed) => {
-                let left = committed.objects.last().and_then(Option::as_ref);
-                return Ok(write::deleted(key, &pod, left));
-            }
+            Ok(committed) => return Ok(write::deleted(key, &pod, &committed, &replica.snapshot())),
         }
     }
 }

@@ -26,7 +26,7 @@ use sampan_kinds::{
 };
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;
-use sampan_state::{Committed, claims, would_admit};
+use sampan_state::{Committed, Snapshot, claims, would_admit};
 use std::sync::Arc;
 
 /// Size of a request below which its object is within the limit even with the record of its manager.
@@ -43,7 +43,7 @@ pub fn response(key: &Key, object: Option<&Object>, outcome: Outcome, warnings: 
 }
 
 /// Returns the key and the object of a single write.
-pub fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
+fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
     let key = committed.keys.first()?;
     Some((key, committed.objects.first().and_then(Option::as_ref)))
 }
@@ -277,6 +277,8 @@ impl ApiServer {
                 return Ok(response(&key, Some(&next), outcome, warnings));
             }
             self.to_storage(custom, &mut next).await?;
+            // The removal of the last finalizer leaves no object to answer with.
+            let last = stored.metadata.deletion_timestamp.is_some().then(|| next.clone());
             let mut plan = change.plan(&stored, next);
             plan.writes.extend(in_slot);
             match self.replica.commit_one(plan).await {
@@ -285,7 +287,7 @@ impl ApiServer {
                 Err(error) if service::was_taken(&error) && attempt < ATTEMPTS => {}
                 Err(error) => return Err(error),
                 Ok(committed) => {
-                    let response = changed(&key, &stored, &committed, warnings);
+                    let response = changed(&key, &stored, last.as_ref(), &committed, warnings);
                     return self.view_response(custom, response).await;
                 }
             }
@@ -306,21 +308,36 @@ fn would_create(replica: &ReplicaHandle, key: &Key, object: &mut Object) -> Resu
     would_admit(&state, key, object, replica.now_millis())
 }
 
-/// Returns the response to a committed change of a stored object.
-fn changed(key: &Key, stored: &Object, committed: &Committed, warnings: Vec<String>) -> rpc::WriteResponse {
+/// Returns the response to a committed change of a stored object. It has `last` if the change has removed the object.
+fn changed(
+    key: &Key,
+    stored: &Object,
+    last: Option<&Object>,
+    committed: &Committed,
+    warnings: Vec<String>,
+) -> rpc::WriteResponse {
     let object = written(committed).and_then(|(_, object)| object);
     let outcome = match object {
         Some(object) if object.metadata.resource_version == stored.metadata.resource_version => Outcome::Unchanged,
         Some(_) => Outcome::Configured,
         None => Outcome::Deleted,
     };
-    response(key, Some(object.map_or(stored, |object| &**object)), outcome, warnings)
+    response(
+        key,
+        Some(object.map_or(last.unwrap_or(stored), |object| &**object)),
+        outcome,
+        warnings,
+    )
 }
 
-/// Returns the response to a deletion: the object that remains, or the deleted one.
-pub fn deleted(key: &Key, stored: &Object, left: Option<&Arc<Object>>) -> rpc::WriteResponse {
-    match left {
-        Some(object) => response(key, Some(object), Outcome::Deleting, Vec::new()),
-        None => response(key, Some(stored), Outcome::Deleted, Vec::new()),
+/// Returns the response to a plan that ends with a deletion: the object that remains, or the deleted one. Another write may
+/// have changed that since `stored` was read.
+pub fn deleted(key: &Key, stored: &Object, committed: &Committed, state: &Snapshot) -> rpc::WriteResponse {
+    if let Some(Some(left)) = committed.objects.last() {
+        return response(key, Some(left), Outcome::Deleting, Vec::new());
     }
+    let last = state
+        .event(committed.revision, key)
+        .and_then(|event| event.previous.as_deref());
+    response(key, Some(last.unwrap_or(stored)), Outcome::Deleted, Vec::new())
 }

@@ -72,15 +72,18 @@ impl Plugins {
 
     async fn change(&self, decide: impl Fn(&Snapshot) -> Result<Change, ApiError>) -> Result<rpc::Object, ApiError> {
         for _ in 0..ATTEMPTS {
-            let change = decide(&self.api.replica.snapshot())?;
+            let state = self.api.replica.snapshot();
+            let change = decide(&state)?;
+            let mut object = state.get(&change.answer);
+            let written = change.writes.iter().position(|write| write.key == change.answer);
             if !change.writes.is_empty() {
                 match self.commit(Plan { writes: change.writes }).await {
                     Err(error) if error.reason == Reason::Conflict => continue,
                     Err(error) => return Err(error),
-                    Ok(_) => self.api.events.normal(&change.answer, change.reason, &change.message),
+                    Ok(mut objects) => object = written.map_or(object, |at| objects.swap_remove(at)),
                 }
+                self.api.events.normal(&change.answer, change.reason, &change.message);
             }
-            let object = self.api.replica.snapshot().get(&change.answer);
             let object = object.ok_or_else(|| ApiError::not_found(&change.answer))?;
             return Ok(rpc::Object::new(&change.answer, &object));
         }
