@@ -181,10 +181,18 @@ fn role(member: &rpc::Member) -> String {
 
 /// State of a server; if it does not respond, with the time since its last message to the leader.
 fn state(member: &rpc::Member) -> String {
-    if !member.stuck.is_empty() {
-        return "no room".to_owned();
+    // Servers report the cause only as text.
+    match member.stuck.as_str() {
+        "" => {}
+        why if why.starts_with("the disk is stalled") => return "disk stalled".to_owned(),
+        why if why.contains("Nothing can be written until") => return "log failed".to_owned(),
+        _ => return "no room".to_owned(),
     }
     if member.away.is_empty() {
+        // Only the leader reports a lag. After three seconds without the leader, a server refuses its clients.
+        if member.lag.is_some() && member.silent_ms > Some(3000) {
+            return "cut off".to_owned();
+        }
         // The error of a rejected write says how to proceed.
         let full = member
             .disk
@@ -302,6 +310,8 @@ mod tests {
     fn it_says_since_when_one_is_away() {
         let mut away = member("s1", 1);
         assert_eq!(state(&away), "active");
+        (away.lag, away.silent_ms) = (Some(7), Some(4000));
+        assert_eq!(state(&away), "cut off");
         away.away = "connection refused".to_owned();
         away.silent_ms = Some(125_000);
         assert_eq!(state(&away), "away for 2m5s");

@@ -1,4 +1,4 @@
-//! The deprecated kind ComponentStatus. Every server has all three components, so they are healthy while it sees a leader.
+//! The deprecated kind ComponentStatus. Every server has all three components, so they are healthy while it is ready.
 use crate::{
     backend::Backend,
     body,
@@ -45,7 +45,7 @@ pub fn has_path(path: &str) -> bool {
 }
 
 /// Answers a GET for such a path.
-pub async fn serve(api: &Backend, is_healthy: bool, request: Parts) -> Result<Response, Failure> {
+pub async fn serve(api: &Backend, problem: Option<&str>, request: Parts) -> Result<Response, Failure> {
     let target = Target::find(api, "v1", request.uri.path().trim_start_matches("/api/v1")).await?;
     let query = Query::of(&request.uri);
     if query.is_set("watch") {
@@ -53,11 +53,7 @@ pub async fn serve(api: &Backend, is_healthy: bool, request: Parts) -> Result<Re
     }
     let output = Output::negotiate(&target, &request.headers, &query)?;
     authorize(api, &target.name).await?;
-    let (status, message) = if is_healthy {
-        ("True", "ok")
-    } else {
-        ("False", "the server sees no leader")
-    };
+    let (status, message) = problem.map_or(("True", "ok"), |why| ("False", why));
     let object = |name: &str| {
         let object = json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name},
             "conditions": [{"type": "Healthy", "status": status, "message": message}]});

@@ -31,12 +31,16 @@ const MAX_STREAMS: u32 = 1000;
 /// Delay after a failure to accept, such as for lack of file descriptors.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+type HealthCheck = Box<dyn Fn() -> Option<&'static str> + Send + Sync>;
+
 pub struct GatewayConfig {
     pub services: Services,
     /// The server's certificate, and the authority of the clients' certificates.
     pub credentials: Arc<Credentials>,
-    /// Tells whether the server can serve objects, for `/readyz`.
-    pub is_ready: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Returns why the server cannot serve objects, for `/readyz`.
+    pub why_not_ready: HealthCheck,
+    /// Returns why the server itself has failed, for `/livez` and `/healthz`.
+    pub why_not_live: HealthCheck,
 }
 
 /// A running gateway. Dropping it closes its listeners and connections.
@@ -95,7 +99,7 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         Box::pin(async move {
             let mut measurement = Measurement::start(request.method(), request.uri().path());
             // Boxed, so that the futures around it do not each have room for the largest handler.
-            let routed = Box::pin(router::route(api, &*config.is_ready, request, &mut measurement));
+            let routed = Box::pin(router::route(api, &config, request, &mut measurement));
             let answer = deadline::within(&uri, routed).await;
             let answer = answer.unwrap_or_else(|failure| failure.response());
             let answer = response::after_flow_control(encoding.apply(answer).await, &rest);

@@ -4,6 +4,7 @@ use crate::{
     body::{self, RequestBody},
     call::Call,
     components, delete, discovery, extensions,
+    listener::GatewayConfig,
     metrics::Measurement,
     openapi,
     output::Output,
@@ -19,10 +20,18 @@ use http::{Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use sampan_api::{ApiError, Reason, rpc};
 
-/// Answers a request. `is_ready` returns whether the server can serve objects.
+/// Answers a health check, with `code` if it has found a problem.
+fn health(problem: Option<&'static str>, code: StatusCode) -> Response {
+    match problem {
+        Some(why) => response::text(code, why),
+        None => response::text(StatusCode::OK, "ok"),
+    }
+}
+
+/// Answers a request.
 pub async fn route(
     api: Backend,
-    is_ready: &(dyn Fn() -> bool + Sync),
+    config: &GatewayConfig,
     request: Request<Incoming>,
     measurement: &mut Measurement,
 ) -> Result<Response, Failure> {
@@ -33,13 +42,11 @@ pub async fn route(
     let first = next_segment(&mut path);
     match (first, path) {
         ("version", "" | "/") if is_get => return Ok(response::json(StatusCode::OK, &discovery::version())),
-        ("readyz", "") if is_get && !is_ready() => {
-            return Ok(response::text(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the server sees no leader",
-            ));
+        ("readyz", "") if is_get => return Ok(health((config.why_not_ready)(), StatusCode::SERVICE_UNAVAILABLE)),
+        ("healthz" | "livez", "") if is_get => {
+            return Ok(health((config.why_not_live)(), StatusCode::INTERNAL_SERVER_ERROR));
         }
-        ("healthz" | "livez" | "readyz", "" | "/ping") if is_get => return Ok(response::text(StatusCode::OK, "ok")),
+        ("healthz" | "livez" | "readyz", "/ping") if is_get => return Ok(response::text(StatusCode::OK, "ok")),
         // A role can open these to callers without credentials.
         (".well-known" | "openid", _) if is_get => return token_issuer(&api, uri.path()).await,
         _ if !api.has_certificate() && !request.headers().contains_key(header::AUTHORIZATION) => {
@@ -52,7 +59,7 @@ pub async fn route(
             return discovery::root(&api, first == "api", request.headers()).await;
         }
         "api" if is_get && components::has_path(path) => {
-            return components::serve(&api, is_ready(), request.into_parts().0).await;
+            return components::serve(&api, (config.why_not_ready)(), request.into_parts().0).await;
         }
         "api" => Some(next_segment(&mut path))
             .filter(|version| *version == "v1")

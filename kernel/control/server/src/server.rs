@@ -3,10 +3,12 @@ mod address;
 mod bootstrap;
 mod certificate;
 mod config;
+mod health;
 mod quorum;
 mod shutdown;
 
 pub use config::{NODE_GRACE, ServerConfig};
+pub use health::Health;
 pub use quorum::{MissingVoters, Quorum};
 
 use crate::{
@@ -195,6 +197,7 @@ impl Server {
         let running = serve_clients(&api, listener, &threads).await?;
         tasks.extend(spawn_background_tasks(&api, &controllers, &config));
         tasks.push(spawn_loop(stop_serving_when_removed(api.clone(), again)));
+        tasks.push(spawn_loop(health::report(api.clone(), running.health.clone())));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
             address,

@@ -192,12 +192,7 @@ impl ReplicaHandle {
     /// # Errors
     /// As [`ReplicaHandle::commit`].
     pub async fn put_blobs(&self, keep: Vec<Bytes>) -> Result<(), ApiError> {
-        self.send_and_wait(|reply| Request::Blobs {
-            keep,
-            forget: Vec::new(),
-            reply,
-        })
-        .await
+        self.change_blobs(keep, Vec::new()).await
     }
 
     /// Removes blobs from the state.
@@ -205,12 +200,15 @@ impl ReplicaHandle {
     /// # Errors
     /// As [`ReplicaHandle::commit`].
     pub async fn forget_blobs(&self, digests: Vec<String>) -> Result<(), ApiError> {
-        self.send_and_wait(|reply| Request::Blobs {
-            keep: Vec::new(),
-            forget: digests,
-            reply,
-        })
-        .await
+        self.change_blobs(Vec::new(), digests).await
+    }
+
+    async fn change_blobs(&self, keep: Vec<Bytes>, forget: Vec<String>) -> Result<(), ApiError> {
+        tokio::select! {
+            biased;
+            answer = self.send_and_wait(|reply| Request::Blobs { keep, forget, reply }) => answer,
+            error = self.leader_lost() => Err(error),
+        }
     }
 
     /// Waits until this replica's snapshots include every write acknowledged before the call, on any server.

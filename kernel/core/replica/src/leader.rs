@@ -1,6 +1,6 @@
 //! Tracks whether this member has a leader. Without one it can neither write nor read the latest state, so after
 //! [`LEADER_TIMEOUT`] its clients must use another server.
-use crate::{ReplicaHandle, cannot_catch_up, closed};
+use crate::{ReplicaHandle, cannot_catch_up, closed, stall::MAX_WRITE_DURATION};
 use sampan_api::ApiError;
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,10 @@ impl LastHeard {
 impl ReplicaHandle {
     /// Returns the error of a member without a leader.
     pub(super) fn no_leader(&self) -> ApiError {
-        if let Some(why) = self.status().stuck {
+        if self.published.is_closed() {
+            return closed();
+        }
+        if let Some(why) = self.failure().or(self.status().stuck) {
             return ApiError::unavailable(cannot_catch_up(&why));
         }
         ApiError::unavailable(format!(
@@ -40,7 +43,28 @@ impl ReplicaHandle {
         ))
     }
 
-    /// Returns whether the leader has sent a message within [`LEADER_TIMEOUT`].
+    /// Returns why this member cannot apply entries, whatever the other members do.
+    pub fn failure(&self) -> Option<String> {
+        if self
+            .slow_disk
+            .upgrade()
+            .is_some_and(|disk| disk.stalls.was_stalled_lately())
+        {
+            let dir = self.snapshots.parent().unwrap_or(&self.snapshots).display();
+            return Some(format!(
+                "the disk is stalled, a write has taken more than {MAX_WRITE_DURATION:?}: check the disk of {dir}"
+            ));
+        }
+        let status = self.published.status.read();
+        let is_left_behind = |_: &&String| !self.has_leader();
+        status
+            .blocked
+            .as_ref()
+            .or(status.stuck.as_ref().filter(is_left_behind))
+            .cloned()
+    }
+
+    /// Returns whether the leader has sent a message within [`LEADER_TIMEOUT`], and this member can follow it.
     pub fn has_leader(&self) -> bool {
         *self.published.has_leader.borrow()
     }
@@ -49,9 +73,8 @@ impl ReplicaHandle {
     /// clients.
     pub async fn leader_lost(&self) -> ApiError {
         let mut has_leader = self.published.has_leader.clone();
-        match has_leader.wait_for(|has| !has).await {
-            Ok(_) => self.no_leader(),
-            Err(_) => closed(),
-        }
+        // The result holds a lock of the channel, which `no_leader` reads.
+        drop(has_leader.wait_for(|has| !has).await);
+        self.no_leader()
     }
 }

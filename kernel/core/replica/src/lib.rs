@@ -17,6 +17,7 @@ pub mod peers;
 mod published;
 mod snapshot_chunks;
 mod snapshot_file;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -168,6 +169,8 @@ pub struct ReplicaStatus {
     pub serving: Vec<u64>,
     /// Why entries cannot be stored, such as a full disk.
     pub stuck: Option<String>,
+    /// Why no entry at all can be applied, not even a deletion.
+    pub blocked: Option<String>,
 }
 
 impl ReplicaStatus {

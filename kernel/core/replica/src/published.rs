@@ -83,12 +83,14 @@ impl Published {
 pub struct Publisher {
     pub published: Arc<Published>,
     leadership: watch::Sender<Option<u64>>,
-    has_leader: watch::Sender<bool>,
+    pub has_leader: watch::Sender<bool>,
 }
 
 impl Drop for Publisher {
     fn drop(&mut self) {
         self.published.closed.store(true, Ordering::Release);
+        // The thread for heartbeats keeps the channel open for a moment.
+        self.has_leader.send_replace(false);
         self.published
             .listeners
             .lock()

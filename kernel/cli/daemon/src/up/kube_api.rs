@@ -61,11 +61,12 @@ pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Res
             Err(error) => terminal::warn(&format!("pods cannot reach the Kubernetes API at {ip}: {error}")),
         }
     }
-    let replica = server.replica().clone();
+    let (readiness, liveness) = (server.health(), server.health());
     let config = GatewayConfig {
         services: Services::new(server.local_service()),
         credentials: server.credentials().clone(),
-        is_ready: Box::new(move || replica.status().leader != 0),
+        why_not_ready: Box::new(move || readiness.why_not_ready()),
+        why_not_live: Box::new(move || liveness.why_not_live()),
     };
     Gateway::start(listeners, config).context("the Kubernetes API cannot start")
 }

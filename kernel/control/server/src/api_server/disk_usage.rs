@@ -1,11 +1,16 @@
 //! Disk usage of a server's directory, and the free space of its file system.
+use super::ApiServer;
 use sampan_api::rpc::Disk;
-use std::{fs, io, path::Path};
+use std::{fs, path::Path};
 
-/// Measures the log and the checkpoints in a replica's directory.
-pub fn measure(dir: &Path) -> io::Result<Disk> {
-    let system = rustix::fs::statvfs(dir)?;
-    Ok(Disk {
+/// Measures the log and the checkpoints of a server. A stalled disk is left alone: the calls might hang, too.
+pub fn measure(api: &ApiServer) -> Option<Disk> {
+    if api.replica.failure().is_some() && api.replica.status().stuck.is_none() {
+        return None;
+    }
+    let dir = &api.data;
+    let system = rustix::fs::statvfs(dir).ok()?;
+    Some(Disk {
         used_bytes: bytes(&dir.join("log")) + bytes(&dir.join("snap")),
         free_bytes: system.f_bavail * system.f_frsize,
         ..Disk::default()

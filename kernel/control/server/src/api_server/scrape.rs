@@ -44,12 +44,12 @@ pub fn text(api: &ApiServer) -> String {
 
 fn add_raft(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaStatus) {
     let mut gauge = |name, help, value| exposition.add(name, help, Labels::new(), Gauge(value));
-    let leads = status.leader == status.member;
+    let leads = status.leader == status.member && api.replica.has_leader();
     gauge("sampan_leader", "1 if this server leads", u64::from(leads));
     gauge(
         "sampan_raft_has_leader",
         "1 if this server knows a leader",
-        u64::from(status.leader != 0),
+        u64::from(status.leader != 0 && api.replica.has_leader()),
     );
     gauge(
         "sampan_raft_term",
@@ -116,9 +116,9 @@ fn add_storage(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaSta
     gauge(
         "sampan_log_stuck",
         "1 while entries cannot be stored, as on a full disk",
-        u64::from(status.stuck.is_some()),
+        u64::from(status.stuck.is_some() || api.replica.failure().is_some()),
     );
-    if let Ok(disk) = disk_usage::measure(&api.data) {
+    if let Some(disk) = disk_usage::measure(api) {
         gauge(
             "sampan_disk_used_bytes",
             "Size of the log and all checkpoints",

@@ -68,12 +68,12 @@ impl ApiServer {
             member.level = self.build.level;
             member.applied = Some(status.applied);
             member.clock_ms = Some(clock::now_millis());
-            member.disk = disk_usage::measure(&self.data).ok().map(|disk| rpc::Disk {
+            member.disk = disk_usage::measure(self).map(|disk| rpc::Disk {
                 state_bytes: status.state_bytes,
                 quota_bytes: status.quota_bytes,
                 ..disk
             });
-            member.stuck = status.stuck.clone().unwrap_or_default();
+            member.stuck = self.replica.failure().or(status.stuck.clone()).unwrap_or_default();
         }
         member
     }

@@ -203,6 +203,7 @@ impl Driver {
             state_bytes: self.replica.store().bytes(),
             quota_bytes: self.config.quota_bytes,
             stuck: self.stuck(),
+            blocked: self.blocked(),
         }
     }
 
@@ -239,7 +240,8 @@ impl Driver {
         let mut next_tick = Instant::now() + TICK;
         loop {
             let first = if self.is_alone() && self.why_full().is_none() && self.outbox.due().is_none() {
-                requests.recv().map_err(|_| RecvTimeoutError::Disconnected)
+                self.slow_disk
+                    .while_idle(None, || requests.recv().map_err(|_| RecvTimeoutError::Disconnected))
             } else {
                 let heartbeats = self.blocked().is_none().then(|| self.replica.heartbeats());
                 let until = self.outbox.due().map_or(next_tick, |due| due.min(next_tick));
@@ -256,7 +258,9 @@ impl Driver {
                 next_tick = Instant::now() + TICK;
             }
             // Not only at ticks: a new leader's first write may be slow.
-            self.keep_heartbeats();
+            let has_peers = !self.is_alone();
+            self.heartbeat_thread
+                .keep(&self.slow_disk, has_peers, &publisher.has_leader);
             // The only voter serves reads even while it cannot write.
             let serves = self.blocked().is_none() || self.replica.members().voters.len() <= 1;
             if self.replica.role() == Role::Leader && serves {
@@ -302,12 +306,6 @@ impl Driver {
         self.take_deliveries();
         self.replica.tick();
         self.group_log.tick(&self.replica);
-    }
-
-    /// Starts the thread for heartbeats if this member leads others, or lets it end.
-    fn keep_heartbeats(&mut self) {
-        let leads_others = self.replica.role() == Role::Leader && !self.is_alone() && self.blocked().is_none();
-        self.heartbeat_thread.keep(&self.slow_disk, leads_others);
     }
 
     /// Checks that plans may be proposed: they were decided in the current term, and the quota has room for them.

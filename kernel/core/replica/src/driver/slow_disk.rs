@@ -2,12 +2,13 @@
 //!
 //! The replica's thread writes the log itself, because handing each write to another thread takes longer. So during a slow
 //! write it neither sends nor answers heartbeats, and the other members would take this one for dead. Meanwhile a second
-//! thread sends the leader's heartbeats, and the tasks that receive messages answer those of the leader.
+//! thread sends the leader's heartbeats, and the tasks that receive messages answer those of the leader. Once the write
+//! has stalled, heartbeats end, so that another member leads, and the second thread sends this member's clients away.
 //!
 //! While the replica's thread is idle, those tasks also answer the heartbeats that confirm reads, which saves each read two
 //! switches between threads.
 use super::SendMessage;
-use crate::leader::LEADER_TIMEOUT;
+use crate::stall::{MAX_WRITE_DURATION, StallDetector};
 use parking_lot::Mutex;
 use sampan_state::{Heartbeats, eraftpb::Message};
 use std::{
@@ -18,15 +19,13 @@ use std::{
     thread::{Builder, JoinHandle, sleep},
     time::{Duration, Instant},
 };
+use tokio::sync::watch;
 
 /// A write is slow after this time.
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Interval of the leader's heartbeats, as Raft sends them.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// After this time the disk counts as broken and heartbeats end, so that another member leads.
-const MAX_WRITE_DURATION: Duration = LEADER_TIMEOUT;
 
 /// A heartbeat goes to the replica's thread if none has for this time: it keeps Raft from an election.
 const PASS_ON_INTERVAL: Duration = Duration::from_millis(20);
@@ -39,8 +38,9 @@ pub struct SlowDisk {
     idle: Mutex<Option<Heartbeats>>,
     /// When that thread was last woken for a heartbeat of a read.
     passed_on: Mutex<Instant>,
-    /// This member leads others.
-    leads: AtomicBool,
+    /// The group has other members.
+    has_peers: AtomicBool,
+    pub stalls: StallDetector,
 }
 
 impl SlowDisk {
@@ -50,30 +50,26 @@ impl SlowDisk {
             write: Mutex::new(None),
             idle: Mutex::new(None),
             passed_on: Mutex::new(Instant::now()),
-            leads: AtomicBool::new(false),
+            has_peers: AtomicBool::new(false),
+            stalls: StallDetector::default(),
         }
     }
 
     /// Runs a write. The heartbeats must be valid until it ends.
     pub fn during<T>(&self, heartbeats: Heartbeats, write: impl FnOnce() -> T) -> T {
         if heartbeats.is_empty() {
-            return write();
+            return self.stalls.writing(write);
         }
-        let began = Instant::now();
-        *self.write.lock() = Some((began, heartbeats));
-        let written = write();
+        *self.write.lock() = Some((Instant::now(), heartbeats));
+        let written = self.stalls.writing(write);
         *self.write.lock() = None;
-        let took = began.elapsed();
-        if took > MAX_WRITE_DURATION {
-            tracing::warn!(?took, "the disk is too slow for a server: another one may lead now");
-        }
         written
     }
 
     /// Runs the wait for input. The heartbeats must be valid until it ends.
     pub fn while_idle<T>(&self, heartbeats: Option<Heartbeats>, wait: impl FnOnce() -> T) -> T {
         *self.idle.lock() = heartbeats;
-        let input = wait();
+        let input = self.stalls.waiting(wait);
         *self.idle.lock() = None;
         input
     }
@@ -117,23 +113,26 @@ impl SlowDisk {
     }
 }
 
-/// The thread that sends the leader's heartbeats. It runs only while this member leads others.
+/// The thread that sends the leader's heartbeats, and clears `has_leader` in a stall. It runs only in a group of several.
 #[derive(Default)]
 pub struct HeartbeatThread(Option<JoinHandle<()>>);
 
 impl HeartbeatThread {
     /// Starts the thread, or lets it end. Called before the driver writes.
-    pub fn keep(&mut self, disk: &Arc<SlowDisk>, leads: bool) {
-        disk.leads.store(leads, Ordering::Relaxed);
-        if !leads || self.0.as_ref().is_some_and(|thread| !thread.is_finished()) {
+    pub fn keep(&mut self, disk: &Arc<SlowDisk>, has_peers: bool, has_leader: &watch::Sender<bool>) {
+        disk.has_peers.store(has_peers, Ordering::Relaxed);
+        if !has_peers || self.0.as_ref().is_some_and(|thread| !thread.is_finished()) {
             return;
         }
-        let disk = Arc::downgrade(disk);
+        let (disk, has_leader) = (Arc::downgrade(disk), has_leader.clone());
         let run = move || {
             while let Some(disk) = disk.upgrade()
-                && disk.leads.load(Ordering::Relaxed)
+                && disk.has_peers.load(Ordering::Relaxed)
             {
                 disk.send(|heartbeats| heartbeats.messages().collect());
+                if disk.stalls.is_stalled() && has_leader.send_if_modified(std::mem::take) {
+                    tracing::error!("the disk is stalled: clients and nodes are sent to the other servers");
+                }
                 drop(disk);
                 sleep(HEARTBEAT_INTERVAL);
             }

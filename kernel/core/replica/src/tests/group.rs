@@ -96,7 +96,7 @@ async fn stays(dir: &Path, replicas: &[ReplicaHandle], on_leader: bool, name: &s
     };
     let leads = &replicas[usize::try_from(before.0).unwrap() - 1];
     let (written, ()) = tokio::join!(leads.commit_one(create(name, 1)), only_one_sync);
-    written.is_ok() && leader(replicas).await == before
+    written.is_ok() && replicas.iter().all(|one| one.failure().is_none()) && leader(replicas).await == before
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -114,6 +114,30 @@ async fn a_slow_disk_ends_no_term() {
             "while the disk of the {what} was slow, another member was elected"
         );
     }
+    for replica in &replicas {
+        replica.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn members_whose_disks_stall_send_their_clients_away_until_they_recover() {
+    let dir = tempfile::tempdir().unwrap();
+    let replicas = start(dir.path()).await;
+    for replica in &replicas {
+        replica.barrier().await.unwrap();
+    }
+    let faults = MEMBERS.map(|member| dir.path().join(member.to_string()).join("log").join(faults::STALLED));
+    faults.iter().for_each(|fault| fs::write(fault, "").unwrap());
+    replicas[0].commit_one(create("a", 1)).await.unwrap_err();
+    for replica in &replicas {
+        let lost = tokio::time::timeout(Duration::from_secs(30), replica.leader_lost()).await;
+        assert!(lost.unwrap().message.contains("the disk is stalled"));
+        replica.put_blob(Bytes::from("x")).await.unwrap_err();
+    }
+    faults.iter().for_each(|fault| fs::remove_file(fault).unwrap());
+    waits::until_async!(replicas.iter().all(|one| one.has_leader() && one.failure().is_none()),
+        within Duration::from_secs(60), every 10 ms, "a member does not recover");
+    replicas[0].commit_one(create("b", 1)).await.unwrap();
     for replica in &replicas {
         replica.shutdown().await;
     }

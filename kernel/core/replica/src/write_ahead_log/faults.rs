@@ -4,6 +4,9 @@ use std::{fs, io, path::Path, thread::sleep, time::Duration};
 /// Name of a file with the milliseconds that each sync takes.
 pub const SLOW_SYNC: &str = "slow-sync";
 
+/// Name of a file until whose removal a sync hangs.
+pub const STALLED: &str = "stalled";
+
 /// Name of a file that makes each sync fail.
 pub const BROKEN_SYNC: &str = "broken-sync";
 
@@ -18,6 +21,9 @@ pub const NO_ROOM: &str = "no-room";
 pub fn sync(dir: &Path, bytes: usize) -> io::Result<()> {
     if let Ok(millis) = fs::read_to_string(dir.join(SLOW_SYNC)) {
         sleep(Duration::from_millis(millis.parse().unwrap_or(0)));
+    }
+    while dir.join(STALLED).exists() {
+        sleep(Duration::from_millis(10));
     }
     if dir.join(BROKEN_SYNC).exists() {
         return Err(io::Error::other("a test has broken this disk"));

@@ -1,0 +1,66 @@
+//! The health of a server, as `/livez`, `/readyz` and the gRPC health service report it.
+use crate::{Server, api_server::ApiServer};
+use sampan_api::rpc::objects_server::SERVICE_NAME;
+use sampan_replica::ReplicaHandle;
+use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
+use tonic_health::{ServingStatus, server::HealthReporter};
+
+/// Interval between two updates of the gRPC health service.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The checks of a server's health. Their reasons name no path, since callers need no credentials.
+#[derive(Clone)]
+pub struct Health {
+    replica: ReplicaHandle,
+    serving: CancellationToken,
+}
+
+impl Health {
+    /// Returns why the server is not live. A missing leader does not count: a restart would bring none.
+    pub fn why_not_live(&self) -> Option<&'static str> {
+        let why = "the server cannot write to its disk: see `sampan status`";
+        self.replica.failure().map(|_| why)
+    }
+
+    /// Returns why clients should use another server.
+    pub fn why_not_ready(&self) -> Option<&'static str> {
+        if self.serving.is_cancelled() {
+            Some("the server is shutting down, or was removed")
+        } else if let Some(why) = self.why_not_live() {
+            Some(why)
+        } else if self.replica.status().leader == 0 || !self.replica.has_leader() {
+            Some("the server sees no leader")
+        } else {
+            (self.replica.snapshot().revision() == 0).then_some("the server has not received the cluster's state")
+        }
+    }
+}
+
+impl Server {
+    /// The checks of the server's health.
+    pub fn health(&self) -> Health {
+        Health {
+            replica: self.api.replica.clone(),
+            serving: self.api.serving.clone(),
+        }
+    }
+}
+
+/// Keeps the gRPC health service up to date while the server serves. An election does not show there: calls wait for it.
+pub async fn report(api: Arc<ApiServer>, reporter: HealthReporter) {
+    let mut reported = ServingStatus::Serving;
+    let pause = || api.serving.run_until_cancelled(tokio::time::sleep(REPORT_INTERVAL));
+    while pause().await.is_some() {
+        let status = if api.replica.has_leader() && api.replica.failure().is_none() {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        };
+        if std::mem::replace(&mut reported, status) != status {
+            for service in ["", SERVICE_NAME] {
+                reporter.set_service_status(service, status).await;
+            }
+        }
+    }
+}
