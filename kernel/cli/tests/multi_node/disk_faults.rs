@@ -14,8 +14,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Bytes that are cut off from a log, which are several records.
-const LOST: u64 = 3003;
+/// Bytes of a log that has many records.
+const MANY_RECORDS: u64 = 10_000;
 
 /// Returns the path of the file that fills a server's disk.
 fn filler(group: &Group, host: usize) -> PathBuf {
@@ -138,15 +138,6 @@ fn middle_of_records(path: &Path) -> u64 {
     (half + found) as u64
 }
 
-/// Returns the first offset from `from` on that divides a record. A cut in the padding behind a record would leave the
-/// record whole.
-fn within_a_record(path: &Path, from: u64) -> u64 {
-    let bytes = fs::read(path).unwrap();
-    let from = usize::try_from(from).unwrap();
-    let found = (from..bytes.len()).find(|at| at % 8 != 0 && bytes[at - 1] != 0 && bytes[*at] != 0);
-    found.unwrap() as u64
-}
-
 fn flip(path: &Path, at: u64) {
     let file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
@@ -155,57 +146,58 @@ fn flip(path: &Path, at: u64) {
 }
 
 #[test]
-fn a_log_damaged_at_its_end_is_truncated_and_one_damaged_in_its_middle_refused() {
+fn a_torn_log_is_cut_and_a_damaged_server_repairs_itself_from_the_others() {
     with_group(None, async |group| {
         let load = Load::start(group).await;
-        let victim = (group.leader().await + 1) % 3;
-        for what in ["garbage behind it", "its last record damaged", "its end lost"] {
-            tokio::time::sleep(Duration::from_millis(500)).await;
+        for (victim, what) in [(1, "torn"), (1, "last record"), (1, "end"), (0, "checkpoints")] {
+            let path = log_file(group, victim);
+            until(group, "the log has records", || end_of_records(&path) > MANY_RECORDS).await;
             group.kill(victim);
             let path = log_file(group, victim);
             let end = end_of_records(&path);
             let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
             match what {
-                "garbage behind it" => file.write_all_at(&[0xa5; 100], end).unwrap(),
-                "its last record damaged" => flip(&path, end - 9),
-                // Cuts within a record. Entries that the server had acknowledged are lost, too.
-                _ => file.set_len(within_a_record(&path, end - LOST)).unwrap(),
+                "torn" => file.write_all_at(&[0xa5; 100], end).unwrap(),
+                "last record" => flip(&path, end - 9),
+                "end" => file.set_len(end / 2).unwrap(),
+                _ => fs::remove_dir_all(group.data(victim).join("server/snap")).unwrap(),
             }
             let before = group.output(victim).len();
             group.start(victim).await;
             let message = group.output_since(victim, before);
-            assert!(
-                message.contains("a torn record at the end of the log was cut"),
-                "{message}"
-            );
-            let began = Instant::now();
+            let expected = if what == "torn" {
+                "a torn record at the end of the log was cut"
+            } else {
+                "repaired from server"
+            };
+            assert!(message.contains(expected), "{what}: {message}");
             group.settled().await;
-            println!("a log with {what}: caught up after {:?}", began.elapsed());
         }
 
-        group.kill(victim);
-        let path = log_file(group, victim);
-        let middle = middle_of_records(&path);
-        flip(&path, middle);
-        let done = group.run(victim, &format!("up {}", group.server_args(victim)));
-        assert_eq!(done.code, Some(1), "{done:?}");
-        let place = format!("of {}", path.display());
-        assert!(
-            done.err.contains("the log is damaged in its middle, at byte"),
-            "{done:?}"
-        );
-        assert!(done.err.contains(&place), "{done:?}");
-        println!("damaged at {middle}: {}", done.err.lines().last().unwrap_or_default());
-        let held = load.resumed(Instant::now()).await;
-        assert!(held < MAX_WRITE_GAP, "the other servers continue");
+        // The absent server may be the only other one with an entry, so the damaged one must not help to elect a leader.
+        group.kill(2);
+        group.kill(0);
+        let path = log_file(group, 2);
+        flip(&path, middle_of_records(&path));
+        let before = group.output(2).len();
+        group.launch(2, false);
+        group
+            .wait_for_output(2, before, "once the others have a majority")
+            .await;
+        group.start(0).await;
+        group.wait_for_output(2, before, "is ready on").await;
+        group.settled().await;
 
-        // The remedy: remove the server and join it again with an empty directory.
-        let others = [(victim + 1) % 3, (victim + 2) % 3];
-        let by = group.leader_of(&others).await;
-        group.remove(by, victim).await;
+        group.kill(2);
+        group.move_data_away(2);
+        let before = group.output(2).len();
+        let by = group.leader_of(&[0, 1]).await;
+        group.launch(2, false);
+        assert_eq!(group.wait_for_exit(2).await, Some(1));
+        assert!(group.output_since(2, before).contains("sampan member remove s2"));
+        group.remove(by, 2).await;
         let token = group.ok(by, "token create --role server --single-use");
-        group.move_data_away(victim);
-        group.join(victim, &token, by).await;
+        group.join(2, &token, by).await;
         group.settled().await;
         load.end(group).await;
     });

@@ -14,9 +14,43 @@ use std::{
 pub enum StartError {
     #[error("{} cannot be written ({source}): give this user write access, or choose another --data-dir", path.display())]
     NotWritable { path: PathBuf, source: io::Error },
-    /// The directory is locked by another process, or its files are damaged.
+    /// The directory is locked by another process, or its files cannot be read.
     #[error(transparent)]
     Replica(OpenError),
+    #[error(
+        "{damage}. Nothing was changed. `sampan up --repair` continues with all records before the damage \
+         ({lost_entries} log entries are known to be lost), and keeps the old files. Or restore a newer snapshot"
+    )]
+    Damaged { damage: String, lost_entries: u64 },
+    #[error("{damage}, and no earlier state is intact: restore a snapshot (`sampan snapshot restore`)")]
+    Destroyed { damage: String },
+    /// A later start may succeed.
+    #[error(
+        "{damage}. This server repairs itself once the others have a majority without it ({failures}). If they cannot have \
+         one, run `sampan up --force-new-cluster` on an intact server, and join again here with --rejoin. Only if none is \
+         intact, run `sampan up --force-new-cluster --repair` here"
+    )]
+    RepairWaits { damage: String, failures: String },
+    #[error("{damage}, and this server was removed from its cluster: join again with --rejoin")]
+    DamagedAndRemoved { damage: String },
+    #[error(
+        "{} has lost this server's state: mount its disk, or run `sampan member remove` for it and join again with --rejoin",
+        .0.display()
+    )]
+    Emptied(PathBuf),
+    #[error(
+        "{} is missing: copy it from another server or a backup. The only server of a cluster creates a new authority if \
+         ca.crt and ca.key are both missing; all contexts and nodes must then be created anew",
+        .0.display()
+    )]
+    NoAuthority(PathBuf),
+    #[error(
+        "the state is that of cluster {cluster}, but the file that names the cluster was lost or changed. On the server that \
+         created the cluster, write this id into {}. On another, restore enrolled.json, or run `sampan member remove` for it \
+         and join again with --rejoin",
+        path.display()
+    )]
+    OtherCluster { path: PathBuf, cluster: String },
     #[error("the address {0} is in use by another process: stop it, or choose another address with --listen")]
     AddressInUse(SocketAddr),
     #[error("cannot listen on {address}: {source}")]

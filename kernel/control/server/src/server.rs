@@ -3,8 +3,10 @@ mod address;
 mod bootstrap;
 mod certificate;
 mod config;
+mod data_dir;
 mod health;
 mod quorum;
+mod repair;
 mod shutdown;
 
 pub use config::{NODE_GRACE, ServerConfig};
@@ -14,10 +16,10 @@ pub use quorum::{MissingVoters, Quorum};
 use crate::{
     StartError,
     api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, check_write, flow_control, serve},
-    backup, builtins,
+    builtins,
     controller_api::ControllerApi,
     loops::{kept_objects, quota_status, retention, storage_migration, system_objects},
-    membership::{self, FIRST_MEMBER, pod_range, removal},
+    membership::{self, pod_range, removal},
     node_clients::NodeClients,
     plugin_supervisor::Policies,
     pod_metrics,
@@ -38,21 +40,17 @@ use sampan_auth::{
 use sampan_custom::Converters;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{
-    OpenError, ReplicaConfig, ReplicaHandle, holds_state,
+    ReplicaHandle,
     peers::{AddressBook, LocalMember, Peers, members},
 };
 use sampan_sandbox::PluginEngine;
 use sampan_state::ranges;
 use sampan_supervision::spawn_loop;
-use sampan_tls::{
-    Credentials,
-    files::{private_dir, read_small, write_private},
-};
+use sampan_tls::{Credentials, files::private_dir};
 use sampan_webhooks::WebhookClient;
 use shutdown::stop_serving_when_removed;
 use std::{
     net::SocketAddr,
-    path::Path,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -95,34 +93,11 @@ impl Server {
                 source,
             })?;
         }
-        if config.alone && !holds_state(&config.data) {
-            return Err(OpenError::NothingLeft(config.data).into());
-        }
         let precompiled = config.compiler.precompiled();
         sampan_state::set_static_blobs(move |digest| precompiled.wasm(digest));
         // The replica comes first: it locks the directory, and only the holder of the lock may write there.
-        let joined = config.enrolled.as_ref();
-        let cluster = match joined {
-            Some(enrolled) => enrolled.cluster.clone(),
-            None => cluster_id(&config.data, &config.cluster_name)?,
-        };
-        let post: Arc<OnceLock<Arc<Peers>>> = Arc::default();
-        let posting = post.clone();
-        let replica = ReplicaHandle::open_in_group(
-            &ReplicaConfig {
-                dir: config.data.clone(),
-                cluster: cluster.clone(),
-                member: joined.map_or(FIRST_MEMBER, |enrolled| enrolled.member),
-                joins: joined.is_some(),
-                alone: config.alone,
-                quota_bytes: config.quota_bytes,
-            },
-            Box::new(move |message| {
-                if let Some(peers) = posting.get() {
-                    peers.post(message);
-                }
-            }),
-        )?;
+        let post = Arc::default();
+        let (replica, cluster) = data_dir::open(&config, &post).await?;
         config.take_identity(&replica.snapshot(), replica.status().member);
         let started = Self::start_on(config, cluster, replica.clone(), &post).await;
         if started.is_err() {
@@ -389,7 +364,8 @@ fn spawn_background_tasks(
         spawn_loop(membership::availability::run(replica, closing)),
         spawn_loop(crate::api_server::follow_plugins(api.clone())),
         spawn_loop(retention::run(api.clone())),
-        spawn_loop(crate::api_server::keep_time(api.clone())),
+        spawn_loop(repair::record_members(api.clone())),
+        tokio::spawn(crate::api_server::keep_time(api.clone())),
         spawn_loop(aggregation::follow(api.clone())),
         spawn_loop(flow_control::follow(api.clone())),
     ];
@@ -475,18 +451,4 @@ fn open_audit_log(config: AuditConfig) -> Result<AuditLog, StartError> {
 async fn stop_policies(policies: &Arc<Policies>) {
     let policies = policies.clone();
     let _ = tokio::task::spawn_blocking(move || policies.shutdown()).await;
-}
-
-/// Reads the cluster's id, or creates a unique one at the first start.
-fn cluster_id(dir: &Path, name: &str) -> Result<String, StartError> {
-    let path = dir.join("cluster");
-    let failed = |source| StartError::io(&path, source);
-    match read_small(&path, 4096).map_err(failed)? {
-        Some(id) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
-        _ => {
-            let id = backup::new_cluster(name);
-            write_private(&path, id.as_bytes()).map_err(failed)?;
-            Ok(id)
-        }
-    }
 }

@@ -1,5 +1,5 @@
 //! Checkpoints on disk: files named by the log index they include, written to a temporary file and renamed.
-use crate::{OpenError, io_error};
+use crate::{Damage, OpenError, io_error};
 use bytes::Bytes;
 use sampan_state::{CheckpointError, Decoder, Header, Store, encode_checkpoint};
 use std::{
@@ -51,17 +51,32 @@ pub fn newest(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
     // An earlier process may have ended between the rename of a checkpoint and its sync. The log goes on from here, so a power
     // failure must not undo the rename.
     sampan_atomic_file::sync_dir(dir).map_err(io_error(dir))?;
-    let Some(path) = files(dir, CHECKPOINT).map_err(io_error(dir))?.pop() else {
-        return Ok(None);
-    };
+    files(dir, CHECKPOINT)
+        .map_err(io_error(dir))?
+        .pop()
+        .map(open)
+        .transpose()
+}
+
+/// Reads the newest checkpoint that is not damaged.
+pub fn newest_intact(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
+    let mut all = files(dir, CHECKPOINT)
+        .map_err(io_error(dir))?
+        .into_iter()
+        .rev()
+        .map(open);
+    all.find(|read| !matches!(read, Err(OpenError::Damaged(_)))).transpose()
+}
+
+fn open(path: PathBuf) -> Result<(Store, Header, u64), OpenError> {
     match read(&path) {
-        Ok(read) => Ok(Some(read)),
+        Ok(read) => Ok(read),
         Err(ReadError::Io(error)) => Err(io_error(&path)(error)),
         Err(ReadError::Checkpoint(CheckpointError::Newer)) => Err(OpenError::Version {
             path,
             what: super::NEWER.to_owned(),
         }),
-        Err(ReadError::Checkpoint(reason)) => Err(OpenError::Checkpoint { path, reason }),
+        Err(ReadError::Checkpoint(reason)) => Err(Damage::Checkpoint { path, reason }.into()),
     }
 }
 
@@ -96,6 +111,15 @@ pub fn read(path: &Path) -> Result<(Store, Header, u64), ReadError> {
 pub fn write(dir: &Path, header: &Header, store: &Store) -> io::Result<Written> {
     let bytes = save(&path_of(dir, header.index), header, store)?;
     prune(dir, bytes)
+}
+
+/// Writes a checkpoint, and then removes all others.
+pub fn replace_all(dir: &Path, header: &Header, store: &Store) -> io::Result<()> {
+    let path = path_of(dir, header.index);
+    save(&path, header, store)?;
+    let mut others = files(dir, CHECKPOINT)?.into_iter().filter(|other| *other != path);
+    others.try_for_each(std::fs::remove_file)?;
+    sampan_atomic_file::sync_dir(dir)
 }
 
 /// Writes a checkpoint atomically to a file of any name, and returns its size.

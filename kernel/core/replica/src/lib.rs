@@ -15,12 +15,14 @@ mod listeners;
 mod lock;
 pub mod peers;
 mod published;
+mod repair;
 mod snapshot_chunks;
 mod snapshot_file;
 mod stall;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod watermark;
 mod write_ahead_log;
 
 pub use changes::{Changes, IDLE_WAKE_UPS};
@@ -28,6 +30,7 @@ pub use checkpoints::{WRITTEN as UNFINISHED, save as save_checkpoint, write as w
 pub use driver::SendMessage;
 pub use lock::Lock;
 pub use published::Batch;
+pub use repair::{Damage, Salvage, replace_state};
 pub use snapshot_chunks::stream as state_chunks;
 pub use snapshot_file::{SnapshotFileError, read_snapshot_file};
 pub use timing::{MAX_CLOCK_SKEW_MS, StateClock};
@@ -54,8 +57,9 @@ pub type Results = Vec<Result<Committed, ApiError>>;
 /// Default quota of the state, in bytes.
 pub const DEFAULT_QUOTA: u64 = 8 << 30;
 
-/// The directory of checkpoints in the replica's directory.
+/// The directories of checkpoints and of the log in the replica's directory.
 const CHECKPOINTS: &str = "snap";
+const LOG: &str = "log";
 
 /// Requests queued for the driver; callers of a full queue wait.
 const QUEUE_CAPACITY: usize = 4096;
@@ -103,20 +107,8 @@ pub enum OpenError {
     Io { path: PathBuf, source: std::io::Error },
     #[error("{} is in use by process {pid}: stop it first, or choose another --data-dir", path.display())]
     Locked { path: PathBuf, pid: String },
-    #[error(
-        "the log is damaged in its middle, at byte {offset} of {}: what follows would be lost. Restore a snapshot, or, to \
-         accept the loss, move this file and those after it away", path.display()
-    )]
-    Corrupt { path: PathBuf, offset: u64 },
-    #[error("{}: {reason}. Move it away to start from the checkpoint before it", path.display())]
-    Checkpoint {
-        path: PathBuf,
-        reason: sampan_state::CheckpointError,
-    },
-    #[error("{}: there is a log, and no checkpoint that it continues. Restore {}/snap", path.display(), path.display())]
-    NoCheckpoint { path: PathBuf },
-    #[error("{}: the log begins after the newest checkpoint: entries up to {missing} are missing", path.display())]
-    Gap { path: PathBuf, missing: u64 },
+    #[error(transparent)]
+    Damaged(#[from] Damage),
     #[error("{} has no state to start a new cluster from: restore a snapshot (`sampan snapshot restore`)", .0.display())]
     NothingLeft(PathBuf),
     #[error("this server is already the only member: start it without --force-new-cluster")]

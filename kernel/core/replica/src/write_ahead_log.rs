@@ -1,17 +1,16 @@
 //! The log on disk: segments of records. Each batch is one record, and each record one `fdatasync`.
 //!
-//! A record is only begun when the one before is on disk. So a record with a wrong checksum is a torn tail if nothing valid
-//! follows it, and damage otherwise.
-//!
 //! Keeps the invariant S4 of `docs/state.md`.
 #[cfg(test)]
 pub mod faults;
 mod file;
 mod record;
+mod scan;
 #[cfg(test)]
 mod tests;
 
 pub use file::is_full;
+pub use scan::Scan;
 
 use crate::{OpenError, io_error};
 use prost::Message;
@@ -43,6 +42,13 @@ pub const RESERVE_BYTES: u64 = 2 << 20;
 /// A batch larger than this is split into one record for each entry.
 const SPLIT_BYTES: u64 = 32 << 20;
 
+/// A place in the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub segment: u64,
+    pub offset: u64,
+}
+
 struct Segment {
     path: PathBuf,
     number: u64,
@@ -53,6 +59,13 @@ struct Segment {
 }
 
 impl Segment {
+    fn end(&self) -> Position {
+        Position {
+            segment: self.number,
+            offset: self.bytes,
+        }
+    }
+
     fn empty(dir: &Path, number: u64) -> Self {
         Segment {
             path: dir.join(format!("{number:016x}.log")),
@@ -86,26 +99,25 @@ pub struct Segments {
 }
 
 impl Segments {
-    /// Opens the log in an existing directory, and calls `each` for every record, oldest first.
+    /// Opens a log that has been read, for writing.
     ///
     /// # Errors
-    /// If it cannot be read, or is damaged before its end.
-    pub fn open(dir: &Path, mut each: impl FnMut(Persisted)) -> Result<Self, OpenError> {
-        let numbers = numbers(dir).map_err(io_error(dir))?;
-        let mut ended: Vec<Segment> = Vec::new();
-        // The first record defines where the numbers begin.
-        let mut next = None;
-        let mut last = (Segment::empty(dir, 1), MAGIC.to_vec());
-        for number in &numbers {
-            let is_last = Some(number) == numbers.last();
-            let read = read(dir, *number, is_last, &mut next, &mut each)?;
-            if is_last {
-                last = read;
-            } else {
-                ended.push(read.0);
-            }
+    /// If it is damaged, or cannot be written.
+    pub fn open(dir: &Path, scan: Scan) -> Result<Self, OpenError> {
+        let Scan {
+            damage,
+            ended,
+            current,
+            content,
+            is_torn,
+            next,
+        } = scan;
+        if let Some(damage) = damage {
+            return Err(damage.into());
         }
-        let (current, content) = last;
+        if is_torn {
+            tracing::warn!(path = %current.path.display(), offset = current.bytes, "a torn record at the end of the log was cut");
+        }
         // Nothing may build on the last records before they are certainly on disk. A torn tail is cut off for good; it was
         // never acknowledged.
         let (file, zeroed) = file::rewrite(&current.path, &content, RESERVE_BYTES).map_err(io_error(&current.path))?;
@@ -263,6 +275,11 @@ impl Segments {
         }
     }
 
+    /// Returns the end of the last record that is on disk.
+    pub fn end(&self) -> Position {
+        self.current.end()
+    }
+
     /// Returns the size of all segments.
     pub fn bytes(&self) -> u64 {
         self.ended
@@ -276,82 +293,4 @@ impl Segments {
 /// Returns the space that a record with a payload of this size needs, with the zeros that end the log.
 fn size_of_record(payload: u64) -> u64 {
     aligned(FRAME + payload) + 8
-}
-
-/// Returns the numbers of the segments in a directory, in order. Removes files that an earlier process has not completed.
-fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    for entry in std::fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == file::UNFINISHED) {
-            std::fs::remove_file(&path)?;
-        }
-        let name = path.file_name().and_then(|name| name.to_str());
-        let number = name.and_then(|name| name.strip_suffix(".log"));
-        numbers.extend(number.and_then(|number| u64::from_str_radix(number, 16).ok()));
-    }
-    numbers.sort_unstable();
-    Ok(numbers)
-}
-
-/// Reads a segment, and returns it with its content up to the end of the last record.
-fn read(
-    dir: &Path,
-    number: u64,
-    last: bool,
-    next: &mut Option<u64>,
-    each: &mut impl FnMut(Persisted),
-) -> Result<(Segment, Vec<u8>), OpenError> {
-    let mut segment = Segment::empty(dir, number);
-    let mut bytes = std::fs::read(&segment.path).map_err(io_error(&segment.path))?;
-    if bytes.len() < MAGIC.len() && last {
-        // It was created, but never written to.
-        return Ok((segment, MAGIC.to_vec()));
-    }
-    if !bytes.starts_with(MAGIC) {
-        return Err(unknown_format(segment.path, &bytes));
-    }
-    while let Some((found, record, end)) = record::decode_at(&bytes, segment.bytes) {
-        if next.is_some_and(|next| next != found) {
-            return Err(OpenError::Corrupt {
-                path: segment.path,
-                offset: segment.bytes,
-            });
-        }
-        if let Some(entry) = record.entries.last() {
-            segment.last_index = segment.last_index.max(entry.index);
-        }
-        each(record);
-        (*next, segment.bytes) = (Some(found + 1), end);
-    }
-    let end = usize::try_from(segment.bytes).unwrap_or(usize::MAX);
-    let rest = bytes.get(end..).unwrap_or_default();
-    let torn = rest.iter().any(|byte| *byte != 0);
-    if torn && (!last || record::follows(&bytes, segment.bytes, next.unwrap_or(0))) {
-        return Err(OpenError::Corrupt {
-            path: segment.path,
-            offset: segment.bytes,
-        });
-    }
-    if torn {
-        tracing::warn!(path = %segment.path.display(), offset = end, "a torn record at the end of the log was cut");
-    }
-    bytes.resize(end, 0);
-    Ok((segment, bytes))
-}
-
-/// Returns the error of a file that does not begin with the magic.
-fn unknown_format(path: PathBuf, bytes: &[u8]) -> OpenError {
-    let newer = bytes
-        .get(..MAGIC.len())
-        .is_some_and(|magic| magic.starts_with(b"SAMPLOG") && magic > &MAGIC[..]);
-    let what = if newer {
-        super::NEWER
-    } else {
-        "it is not a log of this version of sampan"
-    };
-    OpenError::Version {
-        path,
-        what: what.to_owned(),
-    }
 }

@@ -8,7 +8,7 @@ use crate::{
     store::Store,
 };
 use raft::{Storage as _, eraftpb::ConfState};
-use sampan_api::{Key, Object};
+use sampan_api::{Key, Object, Revision};
 
 /// Revisions skipped where history is cut off. Clients may have seen revisions of the lost part: none of them may be
 /// used again for other changes, and a watch from there must end with *Expired*. No lost part has this many revisions.
@@ -68,6 +68,13 @@ pub fn reset_to_single_member(
     let term = log.term(store.applied())?;
     let header = header(&store, term, member);
     Ok((store, header))
+}
+
+/// Raises the revision of a state that was reset beyond `used`, a revision that a lost state had reached.
+pub fn skip_used_revisions(store: &mut Store, header: &mut Header, used: Revision) {
+    store.state.revision = store.state.revision.max(used.saturating_add(REVISION_GAP));
+    store.state.clear_history();
+    (header.revision, header.compacted) = (store.state.revision, store.state.compacted);
 }
 
 fn header(store: &Store, term: u64, member: u64) -> Header {

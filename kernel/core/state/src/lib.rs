@@ -33,7 +33,7 @@ pub use apply::{
     CORDON_LEVEL, EVENT_GENERATION_LEVEL, FINALIZERS_LEVEL, JOB_SELECTORS_LEVEL, MANAGED_FIELDS_LEVEL,
     QUOTA_STATUS_LEVEL, QUOTAS, RESIZE_LEVEL, lacking_resource, remove_excess_creations, would_admit,
 };
-pub use bootstrap::{REVISION_GAP, genesis, reset_to_single_member, restore_as_new_cluster};
+pub use bootstrap::{REVISION_GAP, genesis, reset_to_single_member, restore_as_new_cluster, skip_used_revisions};
 pub use checkpoint::{
     CheckpointError, ChecksumVerifier, Decoder, Header, decode as decode_checkpoint, encode as encode_checkpoint,
     result_message,

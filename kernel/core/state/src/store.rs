@@ -71,6 +71,10 @@ impl Store {
         self.index
     }
 
+    pub fn revision(&self) -> Revision {
+        self.state.revision
+    }
+
     /// Returns a snapshot of the current state.
     pub fn snapshot(&self) -> Snapshot {
         self.state.clone()

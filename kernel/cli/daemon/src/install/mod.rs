@@ -41,6 +41,7 @@ const NEW_FILE: &str = "\
 #[command(after_help = EXAMPLES)]
 #[command(mut_arg("config_file", |flag| flag.help("Configuration file to write [default: /etc/sampan/config.yaml]")))]
 #[command(mut_arg("force_new_cluster", |flag| flag.hide(true)))]
+#[command(mut_arg("repair", |flag| flag.hide(true)))]
 pub struct InstallArgs {
     /// Join the cluster of the server at this address
     #[arg(long, value_name = "HOST:PORT")]
@@ -64,6 +65,9 @@ impl InstallArgs {
     fn check(&self, unit: &Unit, global: &Global) -> Result<()> {
         if self.up.force_new_cluster {
             bail!("--force-new-cluster cannot be used with `sampan install`: use it once with `sampan up`");
+        }
+        if self.up.repair {
+            bail!("--repair cannot be used with `sampan install`: use it once with `sampan up`");
         }
         let of_join = ["token", "token_file", "role", "learner", "rejoin"];
         let given = of_join.into_iter().find(|id| config_file::is_given(&self.given, id));

@@ -162,6 +162,9 @@ pub struct UpArgs {
     /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
     #[arg(long)]
     pub(crate) force_new_cluster: bool,
+    /// Continue with the records before the damage, if the only server's log or checkpoint is damaged (`up` only)
+    #[arg(long)]
+    pub(crate) repair: bool,
     /// Terminate the pods when this process ends
     #[arg(long)]
     pub(super) stop_pods: bool,
@@ -283,6 +286,7 @@ impl UpArgs {
             shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),
             snapshots,
             force_new_cluster: self.force_new_cluster,
+            repair: self.repair,
             ..Settings::new(data)
         })
     }

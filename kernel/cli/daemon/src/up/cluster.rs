@@ -70,6 +70,7 @@ impl Cluster {
             if settings.force_new_cluster {
                 bail!("--force-new-cluster cannot be used on a node: use it on a remaining server");
             }
+            anyhow::ensure!(!settings.repair, "--repair cannot be used on a node, which has no log");
             return Self::launch_node(settings, enrolled).await;
         }
         complete_ranges(&mut settings, enrolled.as_ref())?;

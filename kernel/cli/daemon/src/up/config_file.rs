@@ -17,7 +17,8 @@ use std::{
 const GLOBAL_KEYS: [&str; 2] = ["config", "verbose"];
 
 /// The flags of `up` that are no keys, with the reasons.
-const NO_KEYS: [(&str, &str); 3] = [
+const NO_KEYS: [(&str, &str); 4] = [
+    ("repair", "it accepts a loss of data; run `sampan up --repair` once"),
     (
         "server",
         "the data directory has the servers' addresses; `sampan install --server HOST:PORT` changes them",

@@ -1,6 +1,7 @@
-//! A start on a full disk: it is repeated until there is room.
+//! A start on a full disk: it is repeated until there is room. So is one that needs other servers for a repair.
 use super::{Cluster, Settings, notify, print_line};
 use anyhow::Result;
+use sampan_server::StartError;
 use std::{io, time::Duration};
 use tokio::signal::unix::Signal;
 
@@ -12,7 +13,7 @@ pub fn is_cause_of(error: &anyhow::Error) -> bool {
     causes.any(|cause| matches!(cause.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
 }
 
-/// Launches the cluster, and waits for room if that needs some. Returns `None` if a signal ends the wait.
+/// Launches the cluster, and waits for room or a repair if needed. Returns `None` if a signal ends the wait.
 ///
 /// # Errors
 /// As [`Cluster::launch`].
@@ -21,6 +22,9 @@ pub async fn launch(settings: Settings, terminate: &mut Signal, interrupt: &mut 
     loop {
         let status = match Cluster::launch(settings.clone()).await {
             Err(error) if is_cause_of(&error) => format!("waiting for room on the disk: {error:#}"),
+            Err(error) if matches!(error.downcast_ref(), Some(StartError::RepairWaits { .. })) => {
+                format!("waiting for the other servers: {}", error.root_cause())
+            }
             launched => return launched.map(Some),
         };
         if std::mem::take(&mut is_first) {

@@ -75,6 +75,9 @@ impl JoinFlags {
                 "--force-new-cluster cannot be used with `sampan join`: use it with `sampan up` on a remaining server"
             );
         }
+        if up.repair {
+            bail!("--repair cannot be used with `sampan join`: use it with `sampan up`");
+        }
         if self.learner && matches!(self.role, RoleArg::Node) {
             bail!("--learner requires --role server");
         }

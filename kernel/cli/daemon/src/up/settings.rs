@@ -78,6 +78,8 @@ pub struct Settings {
     pub snapshots: Option<SnapshotSchedule>,
     /// Continue with this server alone, after the loss of the others.
     pub force_new_cluster: bool,
+    /// Continue with the intact part of a damaged state.
+    pub repair: bool,
     pub audit: Option<sampan_auth::audit::AuditConfig>,
     pub issuer: sampan_auth::authentication::IssuerConfig,
     pub oidc: Option<sampan_auth::authentication::OidcConfig>,
@@ -124,6 +126,7 @@ impl Settings {
             shutdown_grace: Duration::from_secs(2),
             snapshots: None,
             force_new_cluster: false,
+            repair: false,
             audit: None,
             issuer: Default::default(),
             oidc: None,
@@ -147,6 +150,7 @@ impl Settings {
         config.cluster_name.clone_from(cluster_name);
         config.name.clone_from(name);
         config.enrolled = enrolled;
+        config.repair = self.repair;
         config.alone = self.force_new_cluster;
         config.quota_bytes = self.quota_bytes;
         config.node_grace = self.node_grace;

@@ -109,7 +109,8 @@ pub enum EnrollError {
     Tls(#[from] CredentialsError),
     #[error("the cluster at {address} refused the join: {error}")]
     Refused { address: String, error: ApiError },
-    #[error("{} is damaged ({reason}): remove this machine from the cluster, empty the directory, and join again", path.display())]
+    #[error("{} is damaged ({reason}): restore it, or move it away, remove this machine from the cluster, and join \
+             again with --rejoin and its --name, which keeps its volumes", path.display())]
     Damaged { path: PathBuf, reason: String },
     #[error(transparent)]
     Pki(#[from] pki::PkiError),

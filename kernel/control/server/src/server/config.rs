@@ -36,6 +36,8 @@ pub struct ServerConfig {
     /// Start a new group of this one member with the data on disk, because the other servers are lost
     /// (`--force-new-cluster`).
     pub alone: bool,
+    /// Continue with the intact part of a damaged state that no other server has (`--repair`).
+    pub repair: bool,
     /// True if a node beside the server runs pods that need addresses.
     pub runs_pods: bool,
     /// Range of those pods' addresses. If it is empty, the machine keeps its range in the cluster, or gets a free one.
@@ -86,6 +88,7 @@ impl ServerConfig {
             advertise: String::new(),
             enrolled: None,
             alone: false,
+            repair: false,
             runs_pods: false,
             pod_cidr: String::new(),
             max_pods: 0,

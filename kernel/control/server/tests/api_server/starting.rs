@@ -59,6 +59,34 @@ async fn a_server_keeps_its_name_when_the_host_gets_another() {
 }
 
 #[tokio::test]
+async fn the_only_server_replaces_no_damaged_file_unasked() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join("server").join(name);
+    let refusal = async || Server::start(config(dir.path())).await.err().unwrap().to_string();
+    let server = Server::start(config(dir.path())).await.unwrap();
+    let objects = server.replica().snapshot().len();
+    server.shutdown().await;
+    let identity = || ["ca.key", "cluster"].map(|name| std::fs::read(path(name)).unwrap());
+    let before = identity();
+    std::fs::rename(path("ca.crt"), path("away")).unwrap();
+    assert!(refusal().await.contains("ca.crt is missing"));
+    std::fs::rename(path("away"), path("ca.crt")).unwrap();
+    std::fs::remove_file(path("cluster")).unwrap();
+    Server::start(config(dir.path())).await.unwrap().shutdown().await;
+    assert_eq!(identity(), before);
+    std::fs::write(path("snap/0000000000000001.checkpoint"), "rubbish").unwrap();
+    assert!(refusal().await.contains("sampan up --repair"));
+    let repairing = ServerConfig {
+        repair: true,
+        ..config(dir.path())
+    };
+    let server = Server::start(repairing).await.unwrap();
+    let state = server.replica().snapshot();
+    assert!(state.len() >= objects && state.revision() > 1_000_000_000);
+    server.shutdown().await;
+}
+
+#[tokio::test]
 async fn it_ends_at_once() {
     let bench = TestServer::start().await;
     let end = tokio::time::timeout(Duration::from_secs(4), bench.stop());

@@ -16,9 +16,7 @@ pub fn force_new_cluster(
     store: Store,
     recovered: Recovered,
 ) -> Result<(Store, Recovered), OpenError> {
-    let others = |key: &Key, object: &Object| {
-        *key.resource == *peers::RESOURCE && peers::Peer::of(object).is_none_or(|peer| peer.id != config.member)
-    };
+    let others = |key: &Key, object: &Object| peers::is_other_member(key, object, config.member);
     let changed = |recovered: &Recovered| {
         let mut entries = recovered.entries.iter();
         entries.any(|entry| entry.entry_type() != EntryType::EntryNormal)
@@ -34,7 +32,8 @@ pub fn force_new_cluster(
     }
     let hard_state = recovered.hard_state.clone();
     let (store, header) = reset_to_single_member(store, recovered, config.member, |key, object| !others(key, object))?;
-    checkpoints::write(snapshots, &header, &store).map_err(io_error(snapshots))?;
+    // An older checkpoint and the log would bring back the other members, and revisions that were used.
+    checkpoints::replace_all(snapshots, &header, &store).map_err(io_error(snapshots))?;
     tracing::warn!(
         index = header.index,
         revision = header.revision,

@@ -9,7 +9,7 @@ mod outbox;
 mod persisting;
 mod quota;
 mod reads;
-mod recovery;
+pub mod recovery;
 pub mod request;
 mod reserve;
 mod size;
@@ -18,7 +18,7 @@ mod trimming;
 pub mod waiters;
 
 use crate::{
-    CHECKPOINTS, OpenError, ReplicaConfig, ReplicaStatus,
+    CHECKPOINTS, LOG, OpenError, ReplicaConfig, ReplicaStatus,
     checkpoints::{Background, TempFile},
     deliveries::Deliveries,
     dir_sync, io_error,
@@ -26,6 +26,7 @@ use crate::{
     lock::Lock,
     published::Publisher,
     timing::StateClock,
+    watermark::{Watermark, WatermarkFile},
     write_ahead_log::Segments,
 };
 use bytes::Bytes;
@@ -81,6 +82,7 @@ pub struct Driver {
     _lock: Lock,
     pub(super) replica: Replica,
     pub(super) log: Segments,
+    watermark: WatermarkFile,
     pub(super) snapshots: PathBuf,
     pub(super) waiters: Waiters,
     pub(super) reads: Reads,
@@ -118,17 +120,18 @@ impl Driver {
         std::fs::create_dir_all(&config.dir).map_err(io_error(&config.dir))?;
         let lock = Lock::take(&config.dir)?;
         let snapshots = config.dir.join(CHECKPOINTS);
-        let dir = config.dir.join("log");
+        let dir = config.dir.join(LOG);
         for dir in [&snapshots, &dir] {
             std::fs::create_dir_all(dir).map_err(io_error(dir))?;
         }
         dir_sync::sync_with_parents(&config.dir).map_err(io_error(&config.dir))?;
+        let reached = Watermark::read(&config.dir);
         let OnDisk {
             store,
             recovered,
             log,
             checkpoint_bytes,
-        } = recover(config, &snapshots, &dir)?;
+        } = recover(config, &snapshots, &dir, reached)?;
         let (store, recovered) = if config.alone {
             force_new_cluster::force_new_cluster(config, &snapshots, store, recovered)?
         } else {
@@ -155,6 +158,7 @@ impl Driver {
             logged_at_trim: 0,
             checkpoint_failed: None,
             log,
+            watermark: WatermarkFile::new(reached),
             snapshots,
             waiters: Waiters::new(config.member, crate::clock::now_millis() << 20),
             proposed: 0,
@@ -169,6 +173,7 @@ impl Driver {
         };
         driver.drain();
         driver.timing.follow(&driver.replica);
+        driver.raise_watermark();
         driver.trim_if_alone();
         driver.unless_blocked(dir)
     }
@@ -286,6 +291,7 @@ impl Driver {
             // last.
             answers.into_iter().for_each(|answer| answer());
             woken.into_iter().for_each(|listener| listener.wake());
+            self.raise_watermark();
             if let Some(reply) = ended {
                 drop((self, publisher));
                 let _ = reply.send(());

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     checkpoints,
+    watermark::Watermark,
     write_ahead_log::{Segments, is_full},
 };
 use prost::Message as _;
@@ -211,6 +212,25 @@ impl Driver {
             Err(error) => {
                 self.received = Some(file);
                 Err(error)
+            }
+        }
+    }
+
+    /// Records how far the log and the state have come. Callers are answered first, and do not wait for it.
+    pub(super) fn raise_watermark(&mut self) {
+        let (last, store) = (self.watermark.last, self.replica.store());
+        let mark = Watermark {
+            synced: self.log.end(),
+            // After a start, the last entries are applied only once a leader is heard.
+            applied: store.applied().max(last.applied),
+            revision: store.revision().max(last.revision),
+        };
+        // A blocked replica may have a received state that is not on disk.
+        if mark != last && self.blocked().is_none() {
+            let write = || self.watermark.write(&self.config.dir, mark);
+            if let Err(error) = self.slow_disk.during(self.replica.heartbeats(), write) {
+                // The older watermark is still true, and the log reports the faults of the disk.
+                tracing::debug!(%error, "cannot write the watermark");
             }
         }
     }

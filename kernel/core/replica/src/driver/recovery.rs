@@ -1,5 +1,9 @@
 //! Loads a replica's state from disk, or creates that of a new one.
-use crate::{OpenError, ReplicaConfig, checkpoints, io_error, write_ahead_log::Segments};
+use crate::{
+    Damage, OpenError, ReplicaConfig, checkpoints, io_error,
+    watermark::Watermark,
+    write_ahead_log::{Scan, Segments},
+};
 use sampan_state::{Header, Recovered, Store, eraftpb::ConfState, genesis};
 use std::path::Path;
 
@@ -12,53 +16,56 @@ pub struct OnDisk {
     pub checkpoint_bytes: u64,
 }
 
-/// Reads the state from disk, or creates it.
-pub fn recover(config: &ReplicaConfig, snapshots: &Path, dir: &Path) -> Result<OnDisk, OpenError> {
+/// Reads the state from disk, or creates it. Damaged files stay as they are.
+pub fn recover(config: &ReplicaConfig, snapshots: &Path, dir: &Path, reached: Watermark) -> Result<OnDisk, OpenError> {
     let (store, header, checkpoint_bytes) = match checkpoints::newest(snapshots)? {
         Some(checkpoint) => checkpoint,
+        None if reached.applied > 0 => return Err(Damage::NoCheckpoint(snapshots.to_owned()).into()),
         None if config.alone => return Err(OpenError::NothingLeft(config.dir.clone())),
         // A joining member receives the state from the leader.
         None if config.joins => (Store::new(&config.cluster), Header::default(), 0),
         None => first_state(config, dir, snapshots)?,
     };
+    let (recovered, scan) = read_log(dir, header, reached)?;
+    Ok(OnDisk {
+        store,
+        recovered,
+        log: Segments::open(dir, scan)?,
+        checkpoint_bytes,
+    })
+}
+
+/// Reads the entries that continue a checkpoint, up to the first missing one.
+pub fn read_log(dir: &Path, header: Header, reached: Watermark) -> Result<(Recovered, Scan), OpenError> {
     let mut recovered = Recovered {
         members: header.members.unwrap_or_default(),
         checkpoint_index: header.index,
         checkpoint_term: header.term,
         ..Recovered::default()
     };
-    let mut gap = None;
-    let log = Segments::open(dir, |batch| {
-        let next = recovered
+    let last_index = |recovered: &Recovered| recovered.entries.last().map_or(header.index, |entry| entry.index);
+    let mut has_gap = false;
+    let mut scan = Scan::read(dir, reached.synced, |batch| {
+        has_gap |= batch
             .entries
-            .last()
-            .map_or(recovered.checkpoint_index, |entry| entry.index)
-            + 1;
-        if batch.entries.first().is_some_and(|entry| entry.index > next) {
-            gap.get_or_insert(next);
+            .first()
+            .is_some_and(|entry| entry.index > last_index(&recovered) + 1);
+        if !has_gap {
+            recovered.absorb(batch);
         }
-        recovered.absorb(batch);
     })?;
-    match gap {
-        Some(missing) => Err(OpenError::Gap {
-            path: dir.to_owned(),
-            missing,
-        }),
-        None => Ok(OnDisk {
-            store,
-            recovered,
-            log,
-            checkpoint_bytes,
-        }),
+    let last = last_index(&recovered);
+    if has_gap || last < recovered.hard_state.commit.max(reached.applied) {
+        let path = dir.to_owned();
+        scan.damage.get_or_insert(Damage::Gap { path, last });
     }
+    Ok((recovered, scan))
 }
 
 /// Writes the first checkpoint of a new group.
 fn first_state(config: &ReplicaConfig, log: &Path, snapshots: &Path) -> Result<(Store, Header, u64), OpenError> {
     if log.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(OpenError::NoCheckpoint {
-            path: config.dir.clone(),
-        });
+        return Err(Damage::NoCheckpoint(snapshots.to_owned()).into());
     }
     let members = ConfState {
         voters: vec![config.member],

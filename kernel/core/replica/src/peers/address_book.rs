@@ -46,6 +46,11 @@ pub fn members(state: &Snapshot) -> Vec<Peer> {
         .collect()
 }
 
+/// Returns whether an object is the Member of another server than `own`.
+pub(crate) fn is_other_member(key: &Key, object: &Object, own: u64) -> bool {
+    *key.resource == *RESOURCE && Peer::of(object).is_none_or(|peer| peer.id != own)
+}
+
 /// Returns the Member object of a server.
 pub fn member(state: &Snapshot, id: u64) -> Option<(Key, Arc<Object>)> {
     state

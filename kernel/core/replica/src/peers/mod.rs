@@ -6,6 +6,7 @@ mod address_book;
 mod channels;
 mod link;
 
+pub(crate) use address_book::is_other_member;
 pub use address_book::{AddressBook, Peer, RESOURCE, is_better, member, members};
 pub use link::{MAX_MESSAGE_BYTES, member_host};
 

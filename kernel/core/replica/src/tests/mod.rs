@@ -6,6 +6,7 @@ mod following;
 mod group;
 mod killing;
 mod quota;
+mod repairing;
 mod trimming;
 
 use crate::{ReplicaConfig, ReplicaHandle};

@@ -16,6 +16,9 @@ pub const FRAME: u64 = 16;
 /// Size limit of a record; an entry is at most half of this.
 const MAX_RECORD_BYTES: u64 = 256 << 20;
 
+/// The smallest unit that a disk writes whole or not at all.
+const SECTOR: usize = 512;
+
 /// Encodes a record with its number.
 ///
 /// # Errors
@@ -49,33 +52,62 @@ pub fn aligned(bytes: u64) -> u64 {
     bytes.next_multiple_of(8)
 }
 
+/// Decodes the header of a record: length, checksum and number.
+fn frame(bytes: &[u8]) -> Option<(u32, u32, u64)> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let (crc, rest) = rest.split_first_chunk()?;
+    let number = u64::from_le_bytes(*rest.first_chunk()?);
+    Some((u32::from_le_bytes(*length), u32::from_le_bytes(*crc), number))
+}
+
 /// Decodes the record at a position: its number, and its end.
 pub fn decode_at(bytes: &[u8], at: u64) -> Option<(u64, Persisted, u64)> {
     let rest = bytes.get(usize::try_from(at).ok()?..)?;
-    let (length, rest) = rest.split_first_chunk::<4>()?;
-    let (crc, rest) = rest.split_first_chunk::<4>()?;
-    let (number, rest) = rest.split_first_chunk::<8>()?;
-    let (length, number) = (u64::from(u32::from_le_bytes(*length)), u64::from_le_bytes(*number));
+    let (length, crc, number) = frame(rest)?;
+    let length = u64::from(length);
     if length == 0 || length > MAX_RECORD_BYTES {
         return None;
     }
-    let payload = rest.get(..usize::try_from(length).ok()?)?;
-    if checksum(number, payload).to_le_bytes() != *crc {
+    let payload = rest[FRAME as usize..].get(..usize::try_from(length).ok()?)?;
+    if checksum(number, payload) != crc {
         return None;
     }
     Some((number, Persisted::decode(payload).ok()?, at + aligned(FRAME + length)))
 }
 
-/// Returns whether a valid record follows anywhere after a position. The checksum is only calculated where the number is
+/// Returns whether the invalid record at a position was written completely, and has changed since. An interrupted write leaves
+/// some of the zeros that were there before: at the record's end, or in a whole sector.
+pub fn was_complete(bytes: &[u8], at: usize, expected: Option<u64>) -> bool {
+    let begin = at + FRAME as usize;
+    let Some((length, crc, number)) = bytes.get(at..).and_then(frame) else {
+        return false;
+    };
+    let expected = expected.unwrap_or(number);
+    // A payload ends with a number of Raft's hard state, and protobuf omits those that are zero.
+    let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    if written > begin && checksum(expected, &bytes[begin..written]) == crc {
+        // Only the length or the number has changed.
+        return true;
+    }
+    let end = begin.saturating_add(length as usize);
+    let is_whole = number == expected && length > 0 && bytes.get(end - 1).is_some_and(|last| *last != 0);
+    let sectors = bytes.get(at.next_multiple_of(SECTOR)..end).unwrap_or_default();
+    is_whole
+        && sectors
+            .chunks(SECTOR)
+            .all(|sector| sector.iter().any(|byte| *byte != 0))
+}
+
+/// Returns the position of the next valid record after a position. The checksum is only calculated where the number is
 /// plausible, since a torn record may be large.
-pub fn follows(bytes: &[u8], at: u64, next: u64) -> bool {
+pub fn find_next(bytes: &[u8], at: u64, next: u64) -> Option<u64> {
     let coming = next..next.saturating_add(1 << 32);
     let mut place = usize::try_from(at).unwrap_or(usize::MAX).saturating_add(8);
     while let Some((number, _)) = bytes.get(place + 8..).and_then(|rest| rest.split_first_chunk::<8>()) {
         if coming.contains(&u64::from_le_bytes(*number)) && decode_at(bytes, place as u64).is_some() {
-            return true;
+            return Some(place as u64);
         }
         place += 8;
     }
-    false
+    None
 }

@@ -1,5 +1,6 @@
 //! Tests of the log with torn, damaged and missing records.
 use super::*;
+use crate::Damage;
 use sampan_state::eraftpb::Entry;
 use std::{fs::OpenOptions, os::unix::fs::MetadataExt};
 
@@ -16,16 +17,20 @@ fn record(index: u64) -> Persisted {
     }
 }
 
+fn open(dir: &Path, each: impl FnMut(Persisted)) -> Result<Segments, OpenError> {
+    Segments::open(dir, Scan::read(dir, Position::default(), each)?)
+}
+
 fn indexes(dir: &Path) -> Result<Vec<u64>, OpenError> {
     let mut found = Vec::new();
-    Segments::open(dir, |record| {
+    open(dir, |record| {
         found.extend(record.entries.iter().map(|entry| entry.index))
     })?;
     Ok(found)
 }
 
 fn filled(dir: &Path, count: u64) -> PathBuf {
-    let mut log = Segments::open(dir, |_| {}).unwrap();
+    let mut log = open(dir, |_| {}).unwrap();
     (1..=count).for_each(|index| log.append(&record(index)).unwrap());
     log.current.path.clone()
 }
@@ -35,7 +40,7 @@ fn appended_entries_are_read_back() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path(), 100);
     assert_eq!(indexes(dir.path()).unwrap(), (1..=100).collect::<Vec<_>>());
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     log.append(&record(101)).unwrap();
     assert_eq!(indexes(dir.path()).unwrap().len(), 101);
 }
@@ -44,11 +49,9 @@ fn appended_entries_are_read_back() {
 fn a_torn_tail_is_cut() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 10);
-    let end = Segments::open(dir.path(), |_| {}).unwrap().current.bytes;
+    let end = open(dir.path(), |_| {}).unwrap().current.bytes;
     let file = OpenOptions::new().write(true).open(&path).unwrap();
-    // Changes the last record's payload, and appends half a record.
-    file.write_all_at(&[9; 8], end - 16).unwrap();
-    file.write_all_at(&200_u32.to_le_bytes(), end).unwrap();
+    file.write_all_at(&[0; 16], end - 16).unwrap();
     assert_eq!(indexes(dir.path()).unwrap(), (1..=9).collect::<Vec<_>>());
     assert_eq!(indexes(dir.path()).unwrap().len(), 9, "and stays cut");
 }
@@ -61,7 +64,7 @@ fn damage_in_the_middle_refuses() {
     file.write_all_at(&[9; 8], 200).unwrap();
     let error = indexes(dir.path()).unwrap_err();
     assert!(
-        matches!(error, OpenError::Corrupt { offset, .. } if offset < 200),
+        matches!(error, OpenError::Damaged(Damage::Record { offset, .. }) if offset < 200),
         "{error}"
     );
 }
@@ -81,7 +84,7 @@ fn a_log_of_a_newer_build_is_refused() {
 #[test]
 fn segments_roll_and_old_ones_go() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     let large = |index| Persisted {
         entries: vec![Entry {
             index,
@@ -105,13 +108,13 @@ fn segments_roll_and_old_ones_go() {
 }
 
 #[test]
-fn every_cut_and_every_changed_byte_of_the_last_record_leaves_the_others() {
+fn every_cut_of_the_last_record_is_a_torn_write_and_every_changed_bit_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 3);
     let whole = std::fs::read(&path).unwrap()[..4096].to_vec();
-    let end = usize::try_from(Segments::open(dir.path(), |_| {}).unwrap().current.bytes).unwrap();
+    let end = usize::try_from(open(dir.path(), |_| {}).unwrap().current.bytes).unwrap();
     let begin = end - usize::try_from(aligned(FRAME + record(3).encoded_len() as u64)).unwrap();
-    for at in begin..end {
+    for at in begin..begin + FRAME as usize + record(3).encoded_len() {
         let mut cut = whole.clone();
         cut[at..].fill(0);
         std::fs::write(&path, &cut).unwrap();
@@ -120,8 +123,38 @@ fn every_cut_and_every_changed_byte_of_the_last_record_leaves_the_others() {
         let mut changed = whole.clone();
         changed[at] ^= 1;
         std::fs::write(&path, &changed).unwrap();
-        let found = indexes(dir.path()).unwrap();
-        assert!(found == [1, 2] || found == [1, 2, 3], "changed at {at}: {found:?}");
+        let found = indexes(dir.path());
+        assert!(
+            matches!(found, Err(OpenError::Damaged(_))),
+            "changed at {at}: {found:?}"
+        );
+    }
+}
+
+/// A disk writes the sectors of a record in any order, and a sector may end within the record's header.
+#[test]
+fn a_last_record_that_lacks_any_of_its_sectors_is_torn() {
+    let sized = |index, bytes| {
+        let mut record = record(index);
+        record.entries[0].data = vec![7; bytes].into();
+        record
+    };
+    for first in [100, 460, 468, 476] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), |_| {}).unwrap();
+        log.append(&sized(1, first)).unwrap();
+        let begin = usize::try_from(log.current.bytes).unwrap();
+        log.append(&sized(2, 1200)).unwrap();
+        let whole = std::fs::read(&log.current.path).unwrap()[..2048].to_vec();
+        for missing in 1..16 {
+            let mut torn = whole.clone();
+            (begin..2048)
+                .filter(|at| missing >> (at / 512) & 1 == 1)
+                .for_each(|at| torn[at] = 0);
+            std::fs::write(&log.current.path, &torn).unwrap();
+            let scan = Scan::read(dir.path(), Position::default(), drop).unwrap();
+            assert!(scan.damage.is_none(), "sectors {missing:b} from byte {begin}");
+        }
     }
 }
 
@@ -137,7 +170,7 @@ fn zeros_and_changes_in_the_middle_refuse_wherever_they_are() {
         std::fs::write(&path, &damaged).unwrap();
         let error = indexes(dir.path()).unwrap_err().to_string();
         assert!(
-            error.contains("damaged in its middle, at byte") && error.contains("0001.log"),
+            error.contains("damaged at byte") && error.contains("0001.log"),
             "{error}"
         );
     }
@@ -146,7 +179,7 @@ fn zeros_and_changes_in_the_middle_refuse_wherever_they_are() {
 #[test]
 fn a_missing_segment_refuses() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     let large = |index| Persisted {
         entries: vec![Entry {
             index,
@@ -161,7 +194,7 @@ fn a_missing_segment_refuses() {
     std::fs::remove_file(&log.ended[1].path).unwrap();
     assert!(matches!(
         indexes(dir.path()),
-        Err(OpenError::Corrupt { offset: HEADER, .. })
+        Err(OpenError::Damaged(Damage::RecordsMissing { offset: HEADER, .. }))
     ));
 }
 
@@ -169,7 +202,7 @@ fn a_missing_segment_refuses() {
 fn entries_that_are_too_large_for_one_record_become_several() {
     use sampan_state::eraftpb::HardState;
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     let entry = |index| Entry {
         index,
         term: 1,
@@ -187,7 +220,7 @@ fn entries_that_are_too_large_for_one_record_become_several() {
     })
     .unwrap();
     let mut records = Vec::new();
-    Segments::open(dir.path(), |record| records.push(record)).unwrap();
+    open(dir.path(), |record| records.push(record)).unwrap();
     let commits: Vec<_> = records
         .iter()
         .map(|r| (r.entries[0].index, r.hard_state.as_ref().unwrap().commit))
@@ -204,7 +237,7 @@ fn a_large_torn_record_of_random_bytes_is_cut_quickly() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 3);
     let mut whole = std::fs::read(&path).unwrap();
-    let end = usize::try_from(Segments::open(dir.path(), |_| {}).unwrap().current.bytes).unwrap();
+    let end = usize::try_from(open(dir.path(), |_| {}).unwrap().current.bytes).unwrap();
     whole.truncate(end);
     let mut random = seeded::Random::xorshift(88_172_645_463_325_252);
     for _ in 0..1 << 20 {
@@ -219,7 +252,7 @@ fn a_large_torn_record_of_random_bytes_is_cut_quickly() {
 #[test]
 fn the_last_segment_is_written_to_disk_again_at_each_start() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     log.append(&record(1)).unwrap();
     std::fs::write(dir.path().join(faults::BROKEN_SYNC), "").unwrap();
     log.append(&record(2)).unwrap_err();
@@ -231,7 +264,7 @@ fn the_last_segment_is_written_to_disk_again_at_each_start() {
     drop(log);
     assert_eq!(indexes(dir.path()).unwrap(), [1, 2]);
     assert_ne!(inode(), before, "the records are in a new file");
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     log.append(&record(3)).unwrap();
     assert_eq!(indexes(dir.path()).unwrap(), [1, 2, 3]);
 }
@@ -239,7 +272,7 @@ fn the_last_segment_is_written_to_disk_again_at_each_start() {
 #[test]
 fn without_room_the_log_goes_on_where_space_is_reserved_and_grows_later() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     let large = |index| Persisted {
         entries: vec![Entry {
             index,
@@ -265,7 +298,7 @@ fn without_room_the_log_goes_on_where_space_is_reserved_and_grows_later() {
 #[test]
 fn a_large_batch_goes_on_where_it_found_no_room() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Segments::open(dir.path(), |_| {}).unwrap();
+    let mut log = open(dir.path(), |_| {}).unwrap();
     let batch = |entries: &[(u64, usize)]| Persisted {
         entries: entries
             .iter()

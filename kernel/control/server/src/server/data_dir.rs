@@ -1,0 +1,108 @@
+//! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
+use super::{ServerConfig, repair};
+use crate::{StartError, backup, membership::FIRST_MEMBER};
+use sampan_replica::{OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
+use sampan_tls::files::{read_small, write_private};
+use std::{
+    path::Path,
+    sync::{Arc, OnceLock},
+};
+
+/// The file with the cluster's id, on the server that has created the cluster.
+const CLUSTER: &str = "cluster";
+
+/// Opens the replica, which sends its messages through `post`. Returns it with the cluster's id.
+pub async fn open(
+    config: &ServerConfig,
+    post: &Arc<OnceLock<Arc<Peers>>>,
+) -> Result<(ReplicaHandle, String), StartError> {
+    if config.alone && !config.repair && !holds_state(&config.data) {
+        return Err(OpenError::NothingLeft(config.data.clone()).into());
+    }
+    let joined = config.enrolled.as_ref();
+    let first_id = joined.map_or(FIRST_MEMBER, |enrolled| enrolled.member);
+    let mut own = ReplicaConfig {
+        dir: config.data.clone(),
+        cluster: match joined {
+            Some(enrolled) => enrolled.cluster.clone(),
+            None => cluster_id(&config.data, &config.cluster_name)?,
+        },
+        member: repair::member_id(&config.data)?.unwrap_or(first_id),
+        joins: joined.is_some(),
+        alone: config.alone,
+        quota_bytes: config.quota_bytes,
+    };
+    let open = |own: &ReplicaConfig| {
+        let post = post.clone();
+        let send = move |message| {
+            if let Some(peers) = post.get() {
+                peers.post(message);
+            }
+        };
+        ReplicaHandle::open_in_group(own, Box::new(send))
+    };
+    if own.joins && !holds_state(&own.dir) {
+        // The whole directory may be gone, and a member must not start without the entries that it has confirmed.
+        require_authority(&own.dir).map_err(|_| StartError::Emptied(own.dir.clone()))?;
+    }
+    repair::resume(config, &mut own).await?;
+    let replica = match open(&own) {
+        Err(OpenError::Damaged(damage)) => {
+            repair::run(config, &mut own, damage.to_string()).await?;
+            open(&own)?
+        }
+        opened => opened?,
+    };
+    let checked = check_identity(&own, &replica).await;
+    if checked.is_err() {
+        replica.shutdown().await;
+    }
+    checked.map(|cluster| (replica, cluster))
+}
+
+/// Checks that the authority and the cluster's id are those of the state, and returns the id.
+async fn check_identity(own: &ReplicaConfig, replica: &ReplicaHandle) -> Result<String, StartError> {
+    let (header, _) = replica.state().await.map_err(StartError::Bootstrap)?;
+    let status = replica.status();
+    let is_alone = status.voters == [own.member] && status.learners.is_empty();
+    // The only server gets a new authority if both files were moved away. A start that was interrupted between the two has
+    // created no Member yet.
+    let has_served = !sampan_replica::peers::members(&replica.snapshot()).is_empty();
+    if !is_alone || has_served && own.dir.join("ca.key").exists() {
+        require_authority(&own.dir)?;
+    }
+    if header.cluster == own.cluster {
+        return Ok(header.cluster);
+    }
+    let path = own.dir.join(CLUSTER);
+    if !is_alone {
+        let cluster = header.cluster;
+        return Err(StartError::OtherCluster { path, cluster });
+    }
+    tracing::warn!(path = %path.display(), "the cluster's id was missing or damaged, and is taken from the state");
+    write_private(&path, header.cluster.as_bytes()).map_err(|source| StartError::io(&path, source))?;
+    Ok(header.cluster)
+}
+
+/// Fails if opening the authority would create a new one, which no other machine trusts.
+pub fn require_authority(dir: &Path) -> Result<(), StartError> {
+    let missing = ["ca.crt", "ca.key"]
+        .map(|name| dir.join(name))
+        .into_iter()
+        .find(|path| !path.exists());
+    missing.map_or(Ok(()), |path| Err(StartError::NoAuthority(path)))
+}
+
+/// Reads the cluster's id, or creates a unique one at the first start.
+fn cluster_id(dir: &Path, name: &str) -> Result<String, StartError> {
+    let path = dir.join(CLUSTER);
+    let failed = |source| StartError::io(&path, source);
+    match read_small(&path, 4096).map_err(failed)? {
+        Some(id) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
+        _ => {
+            let id = backup::new_cluster(name);
+            write_private(&path, id.as_bytes()).map_err(failed)?;
+            Ok(id)
+        }
+    }
+}
