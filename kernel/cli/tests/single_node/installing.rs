@@ -107,6 +107,15 @@ fn with_hosts(test: fn(&Host<'_>, &Host<'_>)) {
     }
 }
 
+fn starts_no_cluster_without_its_data(host: &Host<'_>) {
+    let systemctl = |verb| host.command("./systemctl", verb).output().unwrap();
+    systemctl("stop");
+    fs::rename(host.path("data"), host.path("unmounted")).unwrap();
+    let printed = String::from_utf8(systemctl("start").stderr).unwrap();
+    assert!(printed.contains("this machine belongs to a cluster"), "{printed}");
+    fs::rename(host.path("unmounted"), host.path("data")).unwrap();
+}
+
 const OWN_FILES: &str =
     "--config-file config.yaml --data-dir data --log-dir data/node/log --kubelet-dir data/node/kubelet";
 
@@ -146,6 +155,9 @@ fn an_installed_cluster_keeps_its_pods_until_it_is_uninstalled() {
         }
         first.sampan(0, "wait node/b --for=condition=Ready --timeout=0");
 
+        for host in [first, second] {
+            starts_no_cluster_without_its_data(host);
+        }
         second.sampan(0, "uninstall --purge");
         first.sampan(0, "uninstall");
         assert_eq!([first.network_state(), second.network_state()], before);

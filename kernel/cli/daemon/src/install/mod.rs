@@ -107,6 +107,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     let is_running = systemd::is_running()
         .await
         .context("`sampan install` needs systemd; with another init system, let it run `sampan up`")?;
+    let joins = args.join.is_some();
     if let Some(address) = args.join {
         join(address, &args.join_flags, &file, is_running).await?;
     }
@@ -119,6 +120,9 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
         println!("the earlier unit is in {}", copy.display());
     }
     systemd::write(&path, file.text(), 0o600)?;
+    if joins {
+        up::lost_data::mark(&path, &settings.data);
+    }
     systemd::write(&systemd::unit_path(), &unit_text, 0o644)?;
     println!("wrote {} and {}", path.display(), systemd::unit_path().display());
     systemctl(&["daemon-reload"]).await?;
@@ -128,6 +132,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     spinner.finish_and_clear();
     let cause = match started {
         Ok(Ok(ready)) => {
+            up::lost_data::mark(&path, &settings.data);
             println!("{ready}");
             return Ok(());
         }

@@ -69,6 +69,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     }
     // These files are removed last: a repeated call needs them to find the data directory.
     if other.is_none() {
+        remove_file(&up::lost_data::marker(&path))?;
         if args.purge {
             remove_file(&path)?;
             // The directory stays if it has other files.

@@ -287,6 +287,7 @@ impl UpArgs {
             snapshots,
             force_new_cluster: self.force_new_cluster,
             repair: self.repair,
+            config_file: self.config_file,
             ..Settings::new(data)
         })
     }

@@ -10,6 +10,7 @@ mod data_dir;
 mod full_disk;
 mod join;
 mod kube_api;
+pub(crate) mod lost_data;
 mod max_pods;
 mod memory;
 mod notify;
@@ -78,12 +79,13 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     let mut interrupt = signal(SignalKind::interrupt())?;
     let config = contexts::path(global.config.as_deref())?;
     // Fails early if the config file is malformed, which must not be overwritten.
-    Contexts::load(&config)?;
+    let contexts = Contexts::load(&config)?;
+    lost_data::check(&settings, &contexts).await?;
     if settings.force_new_cluster {
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
     settings.compiler = compile::in_child_process();
-    let data = settings.data.clone();
+    let (data, config_file) = (settings.data.clone(), settings.config_file.clone());
     tokio::select! {
         () = clock::wait(&data) => {}
         _ = terminate.recv() => return Ok(()),
@@ -102,6 +104,10 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     };
     if let Some(ready) = ready {
         clock::record(&data);
+        // `install` also marks a single server. Without a service, emptying its directory is the way to start over.
+        if let Some(file) = config_file.filter(|_| cluster.servers().len() != 1) {
+            lost_data::mark(&file, &data);
+        }
         if let Err(error) = ready.and_then(|()| announce(&cluster, &config, started)) {
             cluster.stop(false).await;
             return Err(error);

@@ -80,6 +80,8 @@ pub struct Settings {
     pub force_new_cluster: bool,
     /// Continue with the intact part of a damaged state.
     pub repair: bool,
+    /// The file of `--config-file`.
+    pub config_file: Option<PathBuf>,
     pub audit: Option<sampan_auth::audit::AuditConfig>,
     pub issuer: sampan_auth::authentication::IssuerConfig,
     pub oidc: Option<sampan_auth::authentication::OidcConfig>,
@@ -127,6 +129,7 @@ impl Settings {
             snapshots: None,
             force_new_cluster: false,
             repair: false,
+            config_file: None,
             audit: None,
             issuer: Default::default(),
             oidc: None,
