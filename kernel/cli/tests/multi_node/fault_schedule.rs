@@ -1,7 +1,7 @@
 //! Test of a cluster at work that meets one fault after the other and heals by itself. Clients write all the time, and
 //! during each fault an administrator rolls out a Deployment.
 mod record;
-mod sync_faults;
+pub mod sync_faults;
 
 use crate::{
     disk_faults::{fill, free, write_much},

@@ -38,6 +38,7 @@ mod server_isolation;
 mod server_startup;
 mod sessions;
 mod shared_volumes;
+mod stalled_disk;
 mod steady_clients;
 #[path = "../single_node/tools.rs"]
 mod tools;

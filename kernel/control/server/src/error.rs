@@ -19,9 +19,10 @@ pub enum StartError {
     Replica(OpenError),
     #[error(
         "{damage}. Nothing was changed. `sampan up --repair` continues with all records before the damage \
-         ({lost_entries} log entries are known to be lost), and keeps the old files. Or restore a newer snapshot"
+         (log entries lost: {}), and keeps the old files. Or restore a snapshot, if one is newer than those records",
+        lost_entries.map_or("unknown".to_owned(), |count| count.to_string())
     )]
-    Damaged { damage: String, lost_entries: u64 },
+    Damaged { damage: String, lost_entries: Option<u64> },
     #[error("{damage}, and no earlier state is intact: restore a snapshot (`sampan snapshot restore`)")]
     Destroyed { damage: String },
     /// A later start may succeed.

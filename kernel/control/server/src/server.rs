@@ -170,9 +170,8 @@ impl Server {
         controllers.set_reviewer(&api);
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let running = serve_clients(&api, listener, &threads).await?;
-        tasks.extend(spawn_background_tasks(&api, &controllers, &config));
+        tasks.extend(spawn_background_tasks(&api, &running, &controllers, &config));
         tasks.push(spawn_loop(stop_serving_when_removed(api.clone(), again)));
-        tasks.push(spawn_loop(health::report(api.clone(), running.health.clone())));
         tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
         Ok(Server {
             address,
@@ -345,6 +344,7 @@ fn connect_peers(
 /// Starts the tasks that run until the server closes.
 fn spawn_background_tasks(
     api: &Arc<ApiServer>,
+    running: &RunningServer,
     controllers: &ControllerApi,
     config: &ServerConfig,
 ) -> Vec<JoinHandle<()>> {
@@ -364,7 +364,8 @@ fn spawn_background_tasks(
         spawn_loop(membership::availability::run(replica, closing)),
         spawn_loop(crate::api_server::follow_plugins(api.clone())),
         spawn_loop(retention::run(api.clone())),
-        spawn_loop(repair::record_members(api.clone())),
+        spawn_loop(health::report(api.clone(), running.health.clone())),
+        tokio::spawn(repair::record_members(api.clone())),
         tokio::spawn(crate::api_server::keep_time(api.clone())),
         spawn_loop(aggregation::follow(api.clone())),
         spawn_loop(flow_control::follow(api.clone())),

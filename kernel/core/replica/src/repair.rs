@@ -13,7 +13,7 @@ use sampan_atomic_file::sync_dir;
 use sampan_state::{
     CheckpointError, Header, REVISION_GAP, Store, genesis, reset_to_single_member, skip_used_revisions,
 };
-use sampan_tls::files::private_dir;
+use sampan_tls::files::{private_dir, write_private};
 use std::{
     cell::RefCell,
     fs, io,
@@ -43,8 +43,8 @@ pub struct Salvage {
     pub header: Header,
     /// The other members that the state had.
     pub others: Vec<Peer>,
-    /// Number of applied entries that it lacks, at least.
-    pub lost_entries: u64,
+    /// Number of applied entries that it lacks, at least; `None` without a watermark.
+    pub lost_entries: Option<u64>,
 }
 
 impl Salvage {
@@ -53,6 +53,9 @@ impl Salvage {
     /// # Errors
     /// If a file cannot be read, or a newer build has written it.
     pub fn read(config: &ReplicaConfig, _: &Lock) -> Result<Option<Self>, OpenError> {
+        for dir in [LOG, CHECKPOINTS].map(|part| config.dir.join(part)) {
+            private_dir(&dir).map_err(io_error(&dir))?;
+        }
         let reached = Watermark::read(&config.dir);
         let (store, header) = match checkpoints::newest_intact(&config.dir.join(CHECKPOINTS))? {
             Some((store, header, _)) => (store, header),
@@ -73,7 +76,7 @@ impl Salvage {
         let (mut store, mut header) = reset_to_single_member(store, recovered, config.member, keep)?;
         skip_used_revisions(&mut store, &mut header, reached.revision);
         Ok((!store.snapshot().is_empty()).then(|| Salvage {
-            lost_entries: committed.saturating_sub(header.index),
+            lost_entries: (reached.applied > 0).then(|| committed.saturating_sub(header.index)),
             others: others.into_inner(),
             store,
             header,
@@ -97,7 +100,7 @@ pub fn replace_state(dir: &Path, _: &Lock, header: &Header, store: &Store) -> Re
         checkpoints::replace_all(&dir.join(CHECKPOINTS), header, store)?;
         fs::read_dir(dir.join(LOG))?.try_for_each(|segment| fs::remove_file(segment?.path()))?;
         sync_dir(&dir.join(LOG))?;
-        sampan_tls::files::write_private(&dir.join(watermark::FILE), &[])
+        write_private(&dir.join(watermark::FILE), &[])
     };
     replace().map_err(io_error(dir))?;
     Ok(aside)
@@ -110,7 +113,7 @@ fn link_files(from: &Path, to: &Path) -> io::Result<()> {
         let file = file?;
         let kept = to.join(file.file_name());
         if !kept.exists() && fs::hard_link(file.path(), &kept).is_err() {
-            sampan_tls::files::write_private(&kept, &fs::read(file.path())?)?;
+            write_private(&kept, &fs::read(file.path())?)?;
         }
     }
     sync_dir(to)

@@ -74,10 +74,9 @@ pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
                  To create a new cluster, give another --name",
                 found.server
             ),
-            Ok(_) => {}
-            Err(_) => terminal::warn(&format!(
+            _ => terminal::warn(&format!(
                 "creating a new cluster in {shown}. This machine may have been a server of the context \"{}\", whose \
-                 servers do not answer",
+                 servers do not answer, or have no member \"{name}\"",
                 access.context
             )),
         }

@@ -1,5 +1,6 @@
 // A library for LD_PRELOAD that makes syncs slow or lets them fail, while the file $SYNC_FAULT exists. The file holds a part
-// of the paths that are affected, a delay in milliseconds, and an error number or 0.
+// of the paths that are affected, a delay in milliseconds, and an error number or 0. A negative delay lasts until
+// the file is removed.
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +20,10 @@ static int sync_with_fault(long call, int fd) {
     if (error) {
         errno = error;
         return -1;
+    }
+    if (millis < 0) {
+        while (access(getenv("SYNC_FAULT"), F_OK) == 0) usleep(10000);
+        return syscall(call, fd);
     }
     // Only one sync is slow, and the test sees that it has ended.
     usleep(millis * 1000);

@@ -5,7 +5,7 @@ use crate::{
 };
 use std::{fs, path::PathBuf, process::Command};
 
-fn fault_file(group: &Group, host: usize) -> PathBuf {
+pub fn fault_file(group: &Group, host: usize) -> PathBuf {
     group.home(host).join("sync-fault")
 }
 

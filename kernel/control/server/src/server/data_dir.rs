@@ -1,7 +1,7 @@
 //! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
 use super::{ServerConfig, repair};
 use crate::{StartError, backup, membership::FIRST_MEMBER};
-use sampan_replica::{OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
+use sampan_replica::{Damage, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
 use sampan_tls::files::{read_small, write_private};
 use std::{
     path::Path,
@@ -33,6 +33,9 @@ pub async fn open(
         quota_bytes: config.quota_bytes,
     };
     let open = |own: &ReplicaConfig| {
+        if repair::has_had_state(&own.dir) && !holds_state(&own.dir) {
+            return Err(Damage::NoCheckpoint(own.dir.clone()).into());
+        }
         let post = post.clone();
         let send = move |message| {
             if let Some(peers) = post.get() {

@@ -51,6 +51,11 @@ pub fn member_id(dir: &Path) -> Result<Option<u64>, StartError> {
     read(&dir.join(ID))
 }
 
+/// Returns whether a server has run with a state in this directory.
+pub fn has_had_state(dir: &Path) -> bool {
+    dir.join(MEMBERS).exists()
+}
+
 /// Keeps the file with the members up to date until the server closes.
 pub async fn record_members(api: Arc<ApiServer>) {
     let mut recorded = Vec::new();

@@ -320,3 +320,20 @@ async fn field_selectors_know_the_fields_of_a_kind() {
     );
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn the_removal_of_the_last_finalizer_is_answered_with_its_own_object() {
+    let bench = TestServer::start().await;
+    let mut client = bench.objects();
+    let mut kept = config_map("c", "1");
+    kept["metadata"]["finalizers"] = json!(["example.com/keep"]);
+    client.create(kept).await.unwrap();
+    let deleting = written(&client.delete("configmaps", "c").await.unwrap());
+    let patch = json!({"metadata": {"finalizers": null}});
+    let answer = client.patch("configmaps", "c", PatchType::Merge, patch).await.unwrap();
+    assert_eq!(answer.outcome(), Outcome::Deleted);
+    let metadata = &written(&answer)["metadata"];
+    assert!(metadata["finalizers"].is_null(), "{metadata}");
+    assert_eq!(metadata["uid"], deleting["metadata"]["uid"]);
+    bench.stop().await;
+}

@@ -12,7 +12,8 @@ fn fill(dir: &Path) {
     for number in 1..=8 {
         put(&replica, create(&format!("object-{number}"), 10));
         if number == 4 {
-            let (header, store) = futures::executor::block_on(replica.state()).unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+            let (header, store) = runtime.block_on(replica.state()).unwrap();
             write_checkpoint(&dir.join("snap"), &header, &store).unwrap();
         }
     }
@@ -45,7 +46,7 @@ fn repair(dir: &Path) -> (usize, u64, u64) {
     put(&replica, create("after", 10));
     close(&replica);
     assert!(fs::read(kept.join(SEGMENT)).ok() == log, "the old log is kept");
-    (state.len(), salvage.lost_entries, state.revision())
+    (state.len(), salvage.lost_entries.unwrap(), state.revision())
 }
 
 #[track_caller]
