@@ -102,20 +102,22 @@ impl Reading<'_> {
             addresses.truncate(1);
         }
         // As in Kubernetes, the endpoints of a headless Service without a selector may be of any family.
-        let anything = is_headless && !has_requested_families && texts(&before["ipFamilies"]).is_empty();
-        let no_selector = spec["selector"].as_object().is_none_or(Map::is_empty);
+        let needs_no_range = is_headless && spec["selector"].as_object().is_none_or(Map::is_empty);
         let policy = match asked {
-            "" if anything && no_selector && is_dual => REQUIRE,
+            "" if needs_no_range && !has_requested_families && is_dual => REQUIRE,
             "" => SINGLE,
             policy => policy,
         };
-        if policy == REQUIRE && !is_dual {
+        if policy == REQUIRE && !is_dual && !needs_no_range {
             self.cause(
                 "ipFamilyPolicy",
                 format!("this cluster only has {}: use {PREFER} instead", name(false)),
             );
-        } else if policy != SINGLE && is_dual && families.len() == 1 {
+        } else if (policy == REQUIRE || (policy == PREFER && is_dual)) && families.len() == 1 {
             families.push(!families[0]);
+        }
+        if !needs_no_range {
+            self.check_ranges(&families);
         }
         self.check(&families, &addresses);
         Wanted {
@@ -197,13 +199,16 @@ impl Reading<'_> {
         })
     }
 
-    fn check(&mut self, families: &[bool], addresses: &[IpAddr]) {
+    fn check_ranges(&mut self, families: &[bool]) {
         for (at, is_v6) in families.iter().enumerate() {
             if self.ranges.of_family(*is_v6).is_none() {
                 let message = format!("this cluster has no {} range", name(*is_v6));
                 self.cause(&format!("ipFamilies[{at}]"), message);
             }
         }
+    }
+
+    fn check(&mut self, families: &[bool], addresses: &[IpAddr]) {
         for (at, (is_v6, address)) in families.iter().zip(addresses).enumerate() {
             if address.is_ipv6() != *is_v6 {
                 let message = format!(

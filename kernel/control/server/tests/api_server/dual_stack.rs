@@ -187,6 +187,25 @@ async fn a_second_family_comes_and_goes_and_the_first_stays() {
 }
 
 #[tokio::test]
+async fn a_headless_service_without_a_selector_needs_no_range() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    for (name, policy, families, expected) in [
+        ("both", "RequireDualStack", json!(["IPv4", "IPv6"]), "IPv4,IPv6"),
+        ("required", "RequireDualStack", Value::Null, "IPv4,IPv6"),
+        ("preferred", "PreferDualStack", json!(["IPv6", "IPv4"]), "IPv6,IPv4"),
+        ("single", "SingleStack", json!(["IPv6"]), "IPv6"),
+    ] {
+        let spec = json!({"clusterIP": "None", "ipFamilyPolicy": policy, "ipFamilies": families});
+        let mut stored = written(&client.create(service(name, &spec)).await.unwrap());
+        assert_eq!(summary(&stored), format!("{policy} {expected} None"));
+        assert_eq!(written(&client.replace(stored.clone()).await.unwrap()), stored);
+        stored["spec"]["selector"] = json!({"app": "web"});
+        client.replace(stored).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
 async fn a_cluster_of_one_family_says_so() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
