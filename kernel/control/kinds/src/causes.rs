@@ -191,7 +191,9 @@ impl Causes {
             };
             self.add(format!("{field}.matchExpressions[{at}].values"), message);
         }
-        let selector = serde_json::from_value(value.clone()).unwrap_or_default();
+        // A null among the labels, which stands for an empty text, must not hide the expressions.
+        let expressions = serde_json::json!({"matchExpressions": value["matchExpressions"]});
+        let selector = serde_json::from_value(expressions).unwrap_or_default();
         if let Err(error) = LabelSelector::from_json(&selector) {
             self.add(field, error.message);
         }

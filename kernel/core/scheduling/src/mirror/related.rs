@@ -6,11 +6,8 @@ use crate::{
     pod_spec::{Group, Selector, named, select_labels, selector},
     symbols::Symbols,
 };
-use k8s_openapi::{
-    api::policy::v1::{PodDisruptionBudgetSpec, PodDisruptionBudgetStatus},
-    apimachinery::pkg::apis::meta::v1::LabelSelector,
-};
-use sampan_api::{Key, Object};
+use k8s_openapi::{api::policy::v1::PodDisruptionBudgetSpec, apimachinery::pkg::apis::meta::v1::LabelSelector};
+use sampan_api::{Key, Object, json::FieldValue};
 use sampan_sandbox::scheduler::{self as wire, MAX_LABELS};
 use serde::Deserialize;
 use std::{
@@ -93,7 +90,8 @@ impl Budgets {
     /// Adds or updates a budget and returns its id. With a selector beyond the limits it protects its whole namespace.
     pub fn put(&mut self, key: &Key, object: &Object, symbols: &mut Symbols) -> Option<u32> {
         let spec: PodDisruptionBudgetSpec = object.field("spec").unwrap_or_default();
-        let status: PodDisruptionBudgetStatus = object.field("status").unwrap_or_default();
+        // The type of the whole status fails on a condition without a time.
+        let status = object.field_value("status");
         let known = self.by_key.get(key).copied();
         let id = known.or_else(|| self.numbers.allocate())?;
         let selected = spec.selector.map(|given| selector(&given, symbols).unwrap_or_default());
@@ -103,14 +101,12 @@ impl Budgets {
                 id,
                 namespace: symbols.number(&key.namespace),
                 selector: selected,
-                allowed: status.disruptions_allowed.unwrap_or_default(),
+                allowed: i32::try_from(status["disruptionsAllowed"].number()).unwrap_or_default(),
                 disrupted: Vec::new(),
             },
-            disrupted: status
-                .disrupted_pods
-                .into_iter()
-                .flatten()
-                .map(|(name, _)| name)
+            disrupted: status["disruptedPods"]
+                .entries()
+                .map(|(name, _)| name.clone())
                 .collect(),
         };
         self.by_key.insert(key.clone(), id);
@@ -302,6 +298,14 @@ impl DefaultSelectors {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_budget_is_read_whatever_its_conditions_hold() {
+        let status = json!({"disruptionsAllowed": 2, "conditions": [{"type": "Seen", "status": "True"}]});
+        let (mut budgets, budget) = (Budgets::default(), Object::default().with_field("status", &status));
+        let id = budgets.put(&Key::new("budgets", "shop", "a"), &budget, &mut Symbols::default());
+        assert_eq!(budgets.entries[&id.unwrap()].wire.allowed, 2);
+    }
 
     #[test]
     fn a_pod_is_compared_with_few_of_many_services() {

@@ -131,9 +131,12 @@ fn refused(why: String) -> ApiError {
     }
 }
 
-/// Returns whether a budget selects a pod. An absent selector selects none, an empty one all.
+/// Returns whether a budget selects a pod. An absent selector selects none, an empty or invalid one all.
 fn is_about(budget: &Object, pod: &Object) -> bool {
-    LabelSelector::of(budget).is_some_and(|selector| selector.matches(&pod.metadata.labels))
+    match LabelSelector::of(budget) {
+        Some(selector) => selector.matches(&pod.metadata.labels),
+        None => !budget.field_value("spec")["selector"].is_null(),
+    }
 }
 
 /// Returns the write that adds the pod's `DisruptionTarget` condition. It fails if the pod has changed, since it replaces
@@ -146,4 +149,18 @@ fn disrupted(key: &Key, pod: &Object, now: Timestamp) -> Write {
     let conditions = conditions::with_last(&pod.field_value("status"), target);
     let patch_status = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
     Write::new(key.clone(), patch_status).expecting(pod.metadata.resource_version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_with_an_invalid_selector_protects_all_pods() {
+        let protects = |spec| is_about(&Object::default().with_field("spec", &spec), &Object::default());
+        assert!(protects(
+            json!({"selector": {"matchExpressions": [{"key": "a", "operator": "Is"}]}})
+        ));
+        assert!(!protects(json!({})));
+    }
 }
