@@ -1,6 +1,6 @@
 //! API objects on the client: a JSON tree and its kind.
 use crate::custom_kinds;
-use sampan_api::{ApiError, Key, KindInfo, rpc};
+use sampan_api::{ApiError, Key, KindInfo, plan::POLICY_ANNOTATION, pod_model::conditions, rpc};
 use serde_json::Value;
 
 pub use sampan_api::meta::LAST_APPLIED;
@@ -36,6 +36,17 @@ impl Doc {
     pub fn without_managed_fields(mut self) -> Self {
         if let Some(Value::Object(metadata)) = self.value.get_mut("metadata") {
             metadata.remove("managedFields");
+        }
+        self
+    }
+
+    /// Adds to a bound pod the annotation with its scheduler's digest. It is not stored: tools would report it as drift.
+    #[must_use]
+    pub fn with_policy_annotation(mut self) -> Self {
+        if self.built_in_kind() == "Pod"
+            && let Some(digest) = conditions::scheduled_by(&self.value["status"]).map(Value::from)
+        {
+            self.value["metadata"]["annotations"][POLICY_ANNOTATION] = digest;
         }
         self
     }

@@ -74,7 +74,8 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
             println!("\n");
         }
         let related = related(doc, args.show_events, session).await?;
-        print!("{}", sampan_describe::describe(doc, &related, Moment::now()));
+        let shown = doc.clone().with_policy_annotation();
+        print!("{}", sampan_describe::describe(&shown, &related, Moment::now()));
     }
     errors.finish()
 }

@@ -161,8 +161,9 @@ fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, 
 }
 
 impl GetArgs {
-    /// Returns the part of an object that is printed.
+    /// Returns an object as it is printed.
     fn visible(&self, doc: Doc) -> Doc {
+        let doc = doc.with_policy_annotation();
         match self.output {
             Some(Format::Yaml | Format::Json) if !self.show_managed_fields => doc.without_managed_fields(),
             _ => doc,

@@ -276,3 +276,17 @@ fn explain_shows_why_a_pod_waits() {
     );
     assert!(stage.refused("explain pod none --scheduling").contains("not found"));
 }
+
+#[test]
+fn get_shows_the_scheduler_of_a_pod_as_an_annotation() {
+    let stage = TestServer::new();
+    let pod =
+        "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {nodeName: a, containers: [{name: c, image: i}]}}";
+    assert_eq!(stage.feed("create -f -", pod).code, 0);
+    let bound =
+        r#"{"status":{"conditions":[{"type":"PodScheduled","status":"True","message":"scheduled by sha256:a"}]}}"#;
+    let words = ["patch", "pod/p", "--subresource=status", "--type=merge", "-p", bound];
+    assert_eq!(stage.run_with(&words, "", &[]).code, 0);
+    let shown = stage.ok("get pod p -o jsonpath={.metadata.annotations}");
+    assert_eq!(shown, r#"{"sampan.dev/scheduled-by":"sha256:a"}"#);
+}

@@ -21,7 +21,10 @@ pub use service_account::{automounts, require_account};
 
 use crate::{Causes, Document, FieldValue, Request, Strategy};
 use sampan_api::{
-    ApiError, Key, Object, Reason, Selection, pod_model::qos::QosClass, runtime_class::HANDLER_ANNOTATION,
+    ApiError, Key, Object, Reason, Selection,
+    plan::POLICY_ANNOTATION,
+    pod_model::{conditions, qos::QosClass},
+    runtime_class::HANDLER_ANNOTATION,
     storage::PodClaim,
 };
 use sampan_state::{
@@ -80,6 +83,7 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     wasm::admit(request, pod)?;
     if let Some(stored) = request.stored {
         runtime_class::keep_handler(stored, pod);
+        drop_shown_policy(stored, pod);
         return Ok(());
     }
     service_account::admit(key, pod, state);
@@ -100,6 +104,18 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
         }
     }
     Ok(())
+}
+
+/// Takes back the annotation that `sampan get` derives from the status, so that its output can be written back.
+fn drop_shown_policy(stored: &Document, pod: &mut Document) {
+    let annotations = &mut pod.metadata.annotations;
+    let given = annotations.get(POLICY_ANNOTATION);
+    if given.is_some_and(|given| conditions::scheduled_by(&stored["status"]) == Some(given.as_str())) {
+        match stored.metadata.annotations.get(POLICY_ANNOTATION) {
+            Some(before) => annotations.insert(POLICY_ANNOTATION.to_owned(), before.clone()),
+            None => annotations.remove(POLICY_ANNOTATION),
+        };
+    }
 }
 
 /// Returns the refusal of a new pod, which may have no name yet.
