@@ -11,14 +11,7 @@ pub struct Unwritable(#[source] Box<dyn std::error::Error + Send + Sync>);
 /// # Errors
 /// If the serializer fails, which should not happen for JSON trees.
 pub fn to_text(value: &Value) -> Result<String, Unwritable> {
-    let options = serde_saphyr::ser_options! {
-        indent_step: 2,
-        compact_list_indent: true,
-        folded_wrap_chars: usize::MAX,
-        min_fold_chars: usize::MAX,
-    };
-    let mut text = String::new();
-    serde_saphyr::to_fmt_writer_with_options(&mut text, value, options).map_err(|error| Unwritable(error.into()))?;
+    let mut text = sampan_gateway::yaml::to_text(value).map_err(|error| Unwritable(error.into()))?;
     if !text.ends_with('\n') {
         text.push('\n');
     }

@@ -21,7 +21,7 @@ mod metrics;
 mod offload;
 mod openapi;
 mod output;
-mod protobuf;
+pub mod protobuf;
 mod query;
 mod read;
 mod response;

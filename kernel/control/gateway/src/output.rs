@@ -3,19 +3,18 @@
 use crate::{
     autoscalers, events,
     offload::offload,
-    protobuf::{
-        self,
-        table::{Message, Table},
-    },
+    protobuf,
     query::Query,
     response::{self, JSON, Response},
     status::Failure,
     table::Columns,
     target::{Target, kind_of_subresource},
+    yaml,
 };
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
 use sampan_api::{ApiError, rpc};
+use sampan_kinds::go_types::table::{Message, Table};
 use sampan_printers::Moment;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
@@ -311,7 +310,7 @@ impl Output {
     fn encode(&self, code: StatusCode, json: Bytes) -> Result<Response, Failure> {
         Ok(match self.format {
             Format::Json => response::bytes(code, JSON, json),
-            Format::Yaml => response::bytes(code, YAML, serde_saphyr::to_string(&parse(&json)?).map_err(malformed)?),
+            Format::Yaml => response::bytes(code, YAML, yaml::to_text(&parse(&json)?).map_err(malformed)?),
             Format::Protobuf(of) => response::bytes(code, protobuf::MEDIA_TYPE, protobuf::object(of, &json)?),
         })
     }

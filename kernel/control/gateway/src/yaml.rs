@@ -1,6 +1,10 @@
 //! The dialect of YAML in manifests. `sampan` reads files in it, too, so that both APIs take the same text.
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_saphyr::{Error, Options, budget::BudgetBreach};
+use serde::{
+    Serialize, Serializer,
+    de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor},
+};
+use serde_json::Value;
+use serde_saphyr::{DoubleQuoted, Error, Options, SerializeError, budget::BudgetBreach};
 use std::fmt;
 
 /// Maximum nesting of collections.
@@ -59,6 +63,39 @@ pub fn is_over_budget(error: &Error) -> bool {
     }
 }
 
+/// Formats a JSON tree in kubectl's style.
+///
+/// # Errors
+/// If the serializer fails, which should not happen for JSON trees.
+pub fn to_text(value: &Value) -> Result<String, SerializeError> {
+    let options = serde_saphyr::ser_options! {
+        indent_step: 2,
+        compact_list_indent: true,
+        folded_wrap_chars: usize::MAX,
+        min_fold_chars: usize::MAX,
+    };
+    serde_saphyr::to_string_with_options(&Quoting(value), options)
+}
+
+/// Quotes the texts that could not be read back otherwise: Go's parser refuses a block that begins with a tab, and `sampan`
+/// takes a no-break space for a mistake.
+struct Quoting<'a>(&'a Value);
+
+impl Serialize for Quoting<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::String(text)
+                if text.trim_start_matches([' ', '\n']).starts_with('\t') || text.contains('\u{a0}') =>
+            {
+                DoubleQuoted(text).serialize(serializer)
+            }
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Quoting)),
+            Value::Object(fields) => serializer.collect_map(fields.iter().map(|(name, value)| (name, Quoting(value)))),
+            other => other.serialize(serializer),
+        }
+    }
+}
+
 /// A document as JSON text. A tree of values would take a hundred times the memory.
 pub(crate) struct Json(pub Vec<u8>);
 
@@ -71,7 +108,7 @@ impl<'de> Deserialize<'de> for Json {
 }
 
 impl Json {
-    fn scalar<E: serde::de::Error>(&mut self, value: impl serde::Serialize) -> Result<(), E> {
+    fn scalar<E: serde::de::Error>(&mut self, value: impl Serialize) -> Result<(), E> {
         serde_json::to_writer(&mut self.0, &value).map_err(E::custom)
     }
 
@@ -144,7 +181,12 @@ impl<'de> Visitor<'de> for &mut Json {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
+
+    #[test]
+    fn a_text_that_begins_with_a_tab_is_quoted() {
+        let text = to_text(&serde_json::json!({"a": "\tb\n", "c": "d\n\te\n"})).unwrap();
+        assert_eq!(text, "a: \"\\tb\\n\"\nc: |\n  d\n  \te\n");
+    }
 
     fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Box<Error>> {
         serde_saphyr::from_str_with_options(text, options(text, 3 << 20, 1_000_000)).map_err(Box::new)

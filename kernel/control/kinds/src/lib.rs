@@ -7,6 +7,7 @@ mod agent_level;
 mod causes;
 mod default_class;
 mod document;
+pub mod go_types;
 mod names;
 pub mod schema;
 mod strategy;

@@ -57,6 +57,8 @@ pub struct Strategy {
     pub spec_defaults: fn(&mut Value) -> bool,
     /// True if a controller replaces all pods when `spec.template` changes, so defaults alone must not change it.
     pub rolls_out_template: bool,
+    /// The resource in which the controller keeps the earlier templates.
+    pub history: Option<&'static str>,
     /// Compares the stored object with the next one. Both have their defaults.
     pub check_immutable: fn(&Document, &Document, &mut Causes),
     /// Paths of the fields that only a new object can change.
@@ -89,6 +91,7 @@ impl Strategy {
         defaults: &[],
         spec_defaults: |_| false,
         rolls_out_template: false,
+        history: None,
         check_immutable: |_, _, _| {},
         immutable: &[],
         check_change: |_, _| Ok(()),

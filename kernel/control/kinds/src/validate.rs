@@ -1,10 +1,12 @@
 //! Validates an object of any kind: its types by the schema, its metadata, and the rules of its strategy.
 use crate::{
-    Causes, Document, document,
+    Causes, Document,
+    admission::normalize_values,
+    document, go_types,
     names::{bad_name, bad_path_name},
     schema, table,
 };
-use sampan_api::{ApiError, Cause, Meta, Object, Reason, is_name, rbac, rpc::FieldValidation};
+use sampan_api::{ApiError, Cause, KindInfo, Meta, Object, Reason, is_name, rbac, rpc::FieldValidation};
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -34,11 +36,39 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
         rules(document, &mut causes);
         (strategy.validate_manifest)(document, &mut causes);
     }
+    // The rules of a kind have the more precise messages.
+    if causes.0.is_empty() {
+        go_types::check(document, &mut causes);
+    }
     causes.conclude(document)?;
     let mut warnings = unknown_fields(document, report.unknown, unknown)?;
     warnings.extend(report.ignored);
     (strategy.warn)(document, &mut warnings);
     Ok(warnings)
+}
+
+/// As [`request`], for the manifest of a call. It also accepts a manifest that is valid in the form in which it is stored, or
+/// has only the errors of the object that it replaces.
+pub fn call(
+    document: &Document,
+    metadata: &Value,
+    unknown: FieldValidation,
+    replaced: Option<&Object>,
+) -> Result<Vec<String>, ApiError> {
+    request(document, metadata, unknown).or_else(|error| {
+        if error.reason != Reason::Invalid {
+            return Err(error);
+        }
+        let (stored, mut normal) = (replaced.map(Document::from), document.clone());
+        normalize_values(stored.as_ref(), &mut normal);
+        match (request(&normal, metadata, unknown), stored) {
+            (Err(left), Some(stored)) => {
+                unless_known(left, changed(&stored)).and_then(|()| unknown_in(document, unknown))
+            }
+            (Err(left), None) if left.reason == Reason::Invalid => Err(error),
+            (result, _) => result,
+        }
+    })
 }
 
 /// As [`request`], for a document that a step has changed.
@@ -61,7 +91,32 @@ pub fn planned(document: &Document) -> Result<(), ApiError> {
     if causes.0.is_empty() {
         rules(document, &mut causes);
     }
+    if causes.0.is_empty() && document.metadata.controller().is_none() {
+        go_types::check(document, &mut causes);
+    }
     causes.conclude(document)
+}
+
+/// Checks the types in the status of a plan, or in its merge patch. `stored` returns the stored status, whose errors are not
+/// reported.
+///
+/// # Errors
+/// `Invalid` with each value that typed readers could not read.
+pub fn planned_status(
+    kind: &KindInfo,
+    name: &str,
+    status: &Value,
+    stored: impl FnOnce() -> Value,
+) -> Result<(), ApiError> {
+    let check = |status: &Value| {
+        let mut causes = Causes::default();
+        go_types::check_status(kind, status, &mut causes);
+        if causes.0.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(&Object::new(kind, "", name), causes.0))
+    };
+    check(status).or_else(|error| unless_known(error, check(&stored())))
 }
 
 /// As [`planned`], for the metadata alone.

@@ -1,12 +1,12 @@
 //! The definitions of built-in kinds: the content comes from Sampan's table of types, the names from the table of protobuf
 //! messages, which is walked beside it.
 use super::Version;
-use crate::{
-    autoscalers, events,
-    protobuf::table::{self, Message, Table},
-};
+use crate::{autoscalers, events};
 use sampan_api::{kinds, rpc};
-use sampan_kinds::schema::{Field, FieldType, ListMerge, Schema, Type};
+use sampan_kinds::{
+    go_types::table::{self, Message, Table},
+    schema::{Field, FieldType, ListMerge, Schema, Type},
+};
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 

@@ -1,18 +1,17 @@
-//! Translates between Kubernetes' protobuf and JSON, by the table of messages in `messages.txt`.
+//! Translates between Kubernetes' protobuf and JSON, by the table of messages of `sampan-kinds`.
 //!
 //! Typed clients of client-go send built-in kinds in no other format, and prefer it in responses.
 mod decode;
 mod encode;
-pub mod table;
 #[cfg(test)]
 mod tests;
-pub mod wire;
+pub(crate) mod wire;
 
 use decode::{Decoder, bytes, text};
 use encode::put_message;
 use sampan_api::ApiError;
+use sampan_kinds::go_types::table::{self, Message, Table};
 use std::sync::LazyLock;
-use table::{Message, Table};
 use wire::{Encoded, put_field, put_nested};
 
 pub const MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf";

@@ -1,7 +1,7 @@
 //! Tests of decoder and encoder: examples, and random objects of every message.
 use super::{
     decode::MAX_DEPTH,
-    table::{self, Message, Shape, Table, Type},
+    table::{Message, Shape, Table, Type},
     to_json,
     wire::{
         Encoded::{self, Bytes, Fixed64, Varint},
@@ -27,20 +27,6 @@ fn body(api_version: &str, kind: &str, object: &[u8]) -> Vec<u8> {
 
 fn decode(api_version: &str, kind: &str, fields: &[(u32, Encoded<'_>)]) -> Result<Value, ApiError> {
     to_json(&body(api_version, kind, &encode(fields))).map(|json| serde_json::from_slice(&json).unwrap())
-}
-
-#[test]
-fn the_table_has_its_format() {
-    let table = table::parse(table::TEXT).unwrap();
-    assert!(
-        table
-            .messages
-            .iter()
-            .all(|it| it.fields.is_sorted_by_key(|field| field.number))
-    );
-    let embedded = |of: &Message| of.fields.iter().filter(|field| field.name.is_none()).count();
-    assert!(table.messages.iter().all(|of| embedded(of) <= 1));
-    assert!(table::parse("package v1 p\nPod\n 1 spec Missing").is_err());
 }
 
 #[test]

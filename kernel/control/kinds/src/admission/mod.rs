@@ -1,11 +1,13 @@
 //! The built-in admission of a write of any kind. It calls the steps of the kind's strategy in their order.
 mod planned_pods;
+mod stored_form;
 #[cfg(test)]
 mod tests;
 
 pub use planned_pods::admit_planned_pod;
+pub use stored_form::{keep_stored_form, normalize_values};
 
-use crate::{Causes, Document, Request, Strategy, pod, schema, table, validate};
+use crate::{Causes, Document, Request, Strategy, go_types, pod, schema, table, validate};
 use sampan_api::{ApiError, DEFAULT_NAMESPACE, Key, KindInfo, Object, kinds, plan::Propagation};
 use sampan_state::{
     Snapshot,
@@ -83,8 +85,11 @@ pub fn check(
             keep_template(&given, &next.clone(), next);
         }
         completed = stored.map(with_defaults);
+        if let Some(completed) = &mut completed {
+            go_types::align_document(completed, next);
+        }
     }
-    // An object of an older server may lack its defaults, which is no change.
+    // An object of an older server may lack its defaults or have explicit zeros, which is no change.
     let before = completed.as_ref().or(stored);
     if let Some(before) = before {
         if (&before.api_version, &before.kind) != (&next.api_version, &next.kind) {
@@ -156,7 +161,7 @@ fn template(workload: &Document) -> &Value {
     &workload["spec"]["template"]
 }
 
-/// Keeps the form of a template that only lacked its defaults: the controller of a workload would take the completed one for
+/// Keeps the form of a template that only lacked its defaults, or has another spelling: the controller of a workload would take the completed one for
 /// another, and replace all pods. `completed` is the stored object with its defaults. A new ReplicaSet keeps the form that
 /// its Deployment has.
 fn keep_template(stored: &Document, completed: &Document, next: &mut Document) {

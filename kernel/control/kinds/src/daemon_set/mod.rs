@@ -11,6 +11,7 @@ pub(crate) const DAEMON_SET: Strategy = Strategy {
     validate,
     defaults: &[("DaemonSetUpdateStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
+    history: Some("controllerrevisions.apps"),
     immutable: &["spec.selector"],
     columns: &[
         NAME,

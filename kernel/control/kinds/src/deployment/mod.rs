@@ -11,6 +11,7 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     validate,
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
+    history: Some("replicasets.apps"),
     immutable: &["spec.selector"],
     columns: &[
         NAME,

@@ -44,7 +44,7 @@ fn pod(stored: &Value, next: &Value, causes: &mut Causes) {
     let tolerations = |spec: &Value| {
         let mut list = spec["tolerations"].items().to_vec();
         for toleration in list.iter_mut().filter_map(Value::as_object_mut) {
-            toleration.remove("tolerationSeconds");
+            toleration.retain(|name, value| name != "tolerationSeconds" && *value != "");
         }
         list
     };

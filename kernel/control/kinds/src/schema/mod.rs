@@ -8,6 +8,7 @@ mod read;
 mod tests;
 
 pub use path::Path;
+pub(crate) use read::{MAX_REPORTED, shown, wrong_scalar};
 pub use read::{SchemaReport, check, check_document, complete, set_defaults};
 
 use crate::{strategy::Defaulter, table};

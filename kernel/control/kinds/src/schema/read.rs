@@ -6,7 +6,7 @@ use sampan_api::{Cause, KindInfo, Object, quantity, time::Timestamp};
 use serde_json::{Map, Value};
 
 /// Limit of each list in a report: a small object can have millions of wrong values.
-const MAX_REPORTED: usize = 100;
+pub const MAX_REPORTED: usize = 100;
 
 /// The problems that a check of an object has found.
 #[derive(Debug, Default, PartialEq)]
@@ -265,7 +265,7 @@ fn report<T>(list: &mut Vec<T>, entry: impl FnOnce() -> T) {
 }
 
 /// Returns what is expected instead, if a value does not have a type without fields.
-fn wrong_scalar(of: &FieldType, value: &Value) -> Option<&'static str> {
+pub fn wrong_scalar(of: &FieldType, value: &Value) -> Option<&'static str> {
     let text = value.as_str();
     let (right, expected) = match of {
         FieldType::Bool => (value.is_boolean(), "true or false"),
@@ -312,7 +312,7 @@ fn cause(path: Path<'_>, message: String) -> Cause {
 }
 
 /// Returns the start of a value as text, for a message.
-fn shown(value: &Value) -> String {
+pub fn shown(value: &Value) -> String {
     const MAX_CHARS: usize = 60;
     let mut text = value.to_string();
     if let Some((end, _)) = text.char_indices().nth(MAX_CHARS) {

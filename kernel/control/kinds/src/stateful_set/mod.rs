@@ -19,6 +19,7 @@ pub(crate) const STATEFUL_SET: Strategy = Strategy {
     validate_manifest,
     defaults: &[("StatefulSetUpdateStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
+    history: Some("controllerrevisions.apps"),
     check_immutable,
     columns: &[
         NAME,

@@ -21,7 +21,7 @@ use field_set::FieldSet;
 use owners::Owners;
 use sampan_api::{ApiError, Object, meta::ManagedOperation, time::Timestamp};
 use sampan_kinds::{
-    Document,
+    Document, go_types,
     schema::{self, Schema},
 };
 use shape::Shape;
@@ -66,7 +66,7 @@ impl<V: CustomVersion> Apply<'_, V> {
             owners.store(&mut object);
             return Ok(object);
         };
-        let live = completed(stored.clone()).to_value();
+        let mut live = completed(stored.clone()).to_value();
         let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
         let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
         let claims_the_same = applied == claimed;
@@ -83,6 +83,7 @@ impl<V: CustomVersion> Apply<'_, V> {
         merge::prune(shape, &mut merged, &applied, &owned);
         let mut next = completed(Object::from_value(&merged)?);
         let merged = next.to_value();
+        go_types::align(&mut live, &merged);
         if !self.force {
             owners.check(&FieldSet::changed(shape, Some(&live), &merged).intersection(&claimed))?;
         }

@@ -1,6 +1,8 @@
 //! Server-side apply of the subresource `status`. Its managers have entries of their own, beside those of the object.
 use super::{Apply, CustomVersion, FieldSet, Owners, merge, shape_of};
 use sampan_api::{ApiError, Object, meta::ManagedOperation};
+use sampan_kinds::go_types;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const SUBRESOURCE: &str = "status";
@@ -45,9 +47,13 @@ impl<V: CustomVersion> Apply<'_, V> {
         let mut owned = claimed.clone();
         owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
 
-        let mut merged = serde_json::Value::clone(&live);
+        let mut merged = Value::clone(&live);
         merge::merge(shape, &mut merged, &given);
         merge::prune(shape, &mut merged, &in_status(applied), &in_status(owned));
+        let object = |status: &Value| json!({"apiVersion": stored.api_version, "kind": stored.kind, "status": status});
+        let mut aligned = object(&live);
+        go_types::align(&mut aligned, &object(&merged));
+        let live = aligned["status"].take();
         let changed = in_object(FieldSet::changed(shape, Some(&live), &merged));
         if !self.force {
             owners.check(&changed.intersection(&claimed))?;

@@ -29,6 +29,7 @@ mod pod_gc;
 mod pod_sources;
 mod resizing;
 mod roles;
+mod round_trips;
 mod services;
 mod spelling;
 mod starting;

@@ -36,6 +36,12 @@ impl Manifest {
             warnings,
         })
     }
+
+    /// Turns the manifest into a new object.
+    pub fn prepare_creation(&mut self) {
+        admission::prepare_creation(&mut self.document);
+        admission::normalize_values(None, &mut self.document);
+    }
 }
 
 /// Returns the circumstances of a write that happens now.

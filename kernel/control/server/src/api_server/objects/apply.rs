@@ -66,13 +66,14 @@ impl ApiServer {
         let is_current = [0, stored.metadata.resource_version].contains(&manifest.document.metadata.resource_version);
         let wanted = without_server_fields(&manifest.document).to_value();
         let lists = stored.kind_info().map_or(Lists::Atomic, Lists::of);
-        let next = merged(lists, &wanted, &stored).ok()?.into_object();
+        let mut next = merged(lists, &wanted, &stored).ok()?;
+        admission::normalize_values(Some(&Document::from(&*stored)), &mut next);
         // kubectl spells the same manifest differently in the annotation.
         let content = |mut object: Object| {
             object.metadata.annotations.remove(LAST_APPLIED);
             object.to_value()
         };
-        let is_unchanged = is_current && content(next) == content(Object::clone(&stored));
+        let is_unchanged = is_current && content(next.into_object()) == content(Object::clone(&stored));
         is_unchanged.then(|| response(key, Some(&stored), Outcome::Unchanged, manifest.warnings))
     }
 
@@ -101,7 +102,7 @@ impl ApiServer {
         let metadata = &mut manifest.document.metadata;
         metadata.resource_version = 0;
         metadata.annotations.insert(LAST_APPLIED.to_owned(), wanted.to_string());
-        admission::prepare_creation(&mut manifest.document);
+        manifest.prepare_creation();
         self.create_object(who, manifest, dry_run).await
     }
 

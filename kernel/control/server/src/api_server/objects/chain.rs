@@ -5,7 +5,7 @@ use sampan_api::{ApiError, Key, Object};
 use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
-    admission::{check_resize, warning},
+    admission::{check_resize, keep_stored_form, normalize_values, warning},
     pod,
 };
 use sampan_state::Snapshot;
@@ -29,7 +29,9 @@ impl ApiServer {
         }
         let check = |object: &mut Document| {
             signing_requests::admit(&request, object, &state)?;
-            admission::check(request.key, None, object, &state)
+            admission::check(request.key, None, object, &state)?;
+            keep_stored_form(&admission::request(request.key, None, &state), object);
+            Ok(())
         };
         add_new(
             warnings,
@@ -51,10 +53,12 @@ impl ApiServer {
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
         let check = |object: &mut Document| {
+            normalize_values(Some(stored), object);
             signing_requests::admit(&request, object, state)?;
             let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
             let resized = resized.transpose()?;
             admission::check(request.key, resized.as_ref().or(Some(stored)), object, state)?;
+            keep_stored_form(&admission::request(request.key, Some(stored), state), object);
             if request.subresource != "ephemeralcontainers" {
                 pod::ephemeral::refuse_new(request.key, Some(stored), object)?;
             }

@@ -81,6 +81,17 @@ impl ApiServer {
         default_namespace: &str,
         unknown: FieldValidation,
     ) -> Result<Manifest, ApiError> {
+        self.read_replacement(json, default_namespace, unknown, None).await
+    }
+
+    /// As [`ApiServer::read_manifest`], but accepts the errors that the replaced object has.
+    pub(super) async fn read_replacement(
+        &self,
+        json: &[u8],
+        default_namespace: &str,
+        unknown: FieldValidation,
+        replaced: Option<&Object>,
+    ) -> Result<Manifest, ApiError> {
         let (mut document, metadata) = Document::parse(json)?;
         let custom = self.kind_of_manifest(&document).await?;
         let mut warnings = match &custom {
@@ -88,7 +99,7 @@ impl ApiServer {
                 let fields = prune(custom, &mut document, metadata)?.unknown;
                 validate::unknown_fields(&document, fields, unknown)?
             }
-            None => validate::request(&document, &metadata, unknown)?,
+            None => validate::call(&document, &metadata, unknown, replaced)?,
         };
         let mut manifest = Manifest::new(document, custom, default_namespace)?;
         if manifest.key.resource == definition::RESOURCE {

@@ -10,7 +10,7 @@ use super::{
     change::check_uid,
     policies,
 };
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Write, kinds, time::Timestamp};
+use sampan_api::{ApiError, Cause, Key, KindInfo, Object, Operation, Write, kinds, time::Timestamp};
 use sampan_custom::KindVersion;
 use sampan_kinds::{Document, admission, check_depth, pod, validate};
 use sampan_patch::{difference, field_manager};
@@ -76,7 +76,16 @@ impl<'a> PlanAdmission<'a> {
             return self.write_custom(kind, write);
         }
         let key = &write.key;
-        check_key(key)?;
+        let kind = check_key(key)?;
+        let check_status = |status: &Value| {
+            let stored = || {
+                state
+                    .get(key)
+                    .map(|stored| stored.field_value("status"))
+                    .unwrap_or_default()
+            };
+            validate::planned_status(kind, &key.name, status, stored)
+        };
         super::signing_requests::check_planned(write)?;
         match &mut write.operation {
             Operation::Create(object) => {
@@ -96,8 +105,12 @@ impl<'a> PlanAdmission<'a> {
                 }
                 let status = object.fields.get("status").map_or("", |status| status.get());
                 check_depth(status.as_bytes())?;
+                check_status(&object.field_value("status"))?;
             }
-            Operation::MergeStatus(patch) => check_depth(patch.to_string().as_bytes())?,
+            Operation::MergeStatus(patch) => {
+                check_depth(patch.to_string().as_bytes())?;
+                check_status(&patch["status"])?;
+            }
             Operation::Delete(options) => admission::check_deletion(key, options.propagation)?,
             Operation::Bind(_) => {}
         }
@@ -218,8 +231,8 @@ fn record_update(custom: Option<&KindVersion>, stored: &Object, next: &mut Objec
     )
 }
 
-/// Checks that a key has the full name of a resource, and a namespace if the resource has namespaces.
-fn check_key(key: &Key) -> Result<(), ApiError> {
+/// Checks that a key has the full name of a resource, and a namespace if the resource has namespaces. Returns its kind.
+fn check_key(key: &Key) -> Result<&'static KindInfo, ApiError> {
     let kind = kinds::of_resource(&key.resource).ok_or_else(|| match kinds::of_name(&key.resource) {
         Ok(kind) => ApiError::bad_request(format!(
             "a plan must name resources in full: \"{}\", not \"{}\"",
@@ -228,7 +241,7 @@ fn check_key(key: &Key) -> Result<(), ApiError> {
         Err(error) => error,
     })?;
     if kind.namespaced != key.namespace.is_empty() {
-        return Ok(());
+        return Ok(kind);
     }
     let rule = if kind.namespaced {
         "needs a namespace"

@@ -13,7 +13,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_kinds::{Document, admission, schema, validate};
+use sampan_kinds::{Document, schema, validate};
 use sampan_patch::field_manager::Apply;
 use sampan_state::features::{self, Feature};
 use serde_json::Value;
@@ -118,7 +118,7 @@ impl ApiServer {
             let mut manifest = self
                 .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                 .await?;
-            admission::prepare_creation(&mut manifest.document);
+            manifest.prepare_creation();
             manifest.document.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
             self.create_object(who, manifest, request.dry_run).await
         };

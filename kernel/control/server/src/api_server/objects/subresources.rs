@@ -20,7 +20,7 @@ use sampan_auth::{
     pki::Identity,
 };
 use sampan_custom::KindVersion;
-use sampan_kinds::{Document, check_depth, namespace, pod, validate};
+use sampan_kinds::{Document, check_depth, go_types, namespace, pod, validate};
 use sampan_patch::Patch;
 use serde_json::json;
 
@@ -173,7 +173,14 @@ impl ApiServer {
         change.authorize(who, &self.replica.snapshot())?;
         check_depth(&request.json)?;
         let given = Object::from_json(&request.json)?;
-        self.change_view(who, change, subresource, |_| Ok(given.clone())).await
+        let view = |stored: &Object| {
+            let mut view = given.clone();
+            if subresource.writes_status() {
+                go_types::keep_status(stored, &mut view);
+            }
+            Ok(view)
+        };
+        self.change_view(who, change, subresource, view).await
     }
 
     /// Patches the view of a subresource.

@@ -19,11 +19,7 @@ use sampan_auth::{
     pki::Identity,
 };
 use sampan_custom::KindVersion;
-use sampan_kinds::{
-    Document,
-    admission::{self, document_of},
-    check_depth, namespace, pod, service,
-};
+use sampan_kinds::{Document, admission::document_of, check_depth, namespace, pod, service};
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;
 use sampan_state::{Committed, Snapshot, claims, would_admit};
@@ -65,9 +61,9 @@ impl ApiServer {
         let mut manifest = self
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
+        rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
+        manifest.prepare_creation();
         let document = &mut manifest.document;
-        rights::authorize_creation(&self.replica, who, &manifest.key, document)?;
-        admission::prepare_creation(document);
         if !request.field_manager.is_empty() {
             let now = Timestamp::from_millis(self.replica.now_millis());
             field_manager::record_creation(manifest.custom.as_ref(), document, &request.field_manager, now)?;
@@ -146,9 +142,15 @@ impl ApiServer {
             Verb::Update
         };
         let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        let replaced = self.replica.snapshot().get(&key);
         Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
         let manifest = self
-            .read_manifest(&request.json, &request.default_namespace, request.field_validation())
+            .read_replacement(
+                &request.json,
+                &request.default_namespace,
+                request.field_validation(),
+                replaced.as_deref(),
+            )
             .await?;
         let expect = manifest.document.metadata.resource_version;
         let change = Change {

@@ -1,4 +1,5 @@
 //! Parses `messages.txt` on first use. README.md describes its format.
+use serde_json::Value;
 use std::{collections::HashMap, sync::LazyLock};
 
 pub struct Message {
@@ -21,7 +22,67 @@ pub struct Field {
     pub value: Type,
     /// False if Go sends a zero for a value that is not set.
     pub keeps_zero: bool,
+    /// True if a zero value differs from an absent one.
+    pub is_pointer: bool,
     pub retains_keys: bool,
+}
+
+impl Field {
+    /// Describes the items of a list, or the values of a map.
+    #[must_use]
+    pub fn item(self) -> Field {
+        Field {
+            name: None,
+            shape: Shape::One,
+            keeps_zero: true,
+            ..self
+        }
+    }
+
+    pub(super) fn message(self) -> Option<&'static Message> {
+        Table::get().message(self.value).filter(|_| self.shape == Shape::One)
+    }
+
+    /// Returns true for a map or a message, which are objects in JSON.
+    pub(super) fn has_members(self) -> bool {
+        self.shape == Shape::Map || self.message().is_some_and(|of| !of.is_union)
+    }
+
+    /// Describes a value of a map, or a field of a message.
+    pub(super) fn member(self, name: &str) -> Option<Field> {
+        if self.shape == Shape::Map {
+            return Some(self.item());
+        }
+        Table::get().field(self.message()?, name).copied()
+    }
+
+    /// Returns the field of a union that takes this value. Any other field stands for itself.
+    #[must_use]
+    pub fn alternative(self, value: &Value) -> Field {
+        let takes = |field: &&Field| {
+            (field.shape == Shape::List, field.value == Type::Bool) == (value.is_array(), value.is_boolean())
+        };
+        let union = self.message().filter(|of| of.is_union);
+        union
+            .and_then(|of| of.fields.iter().find(takes))
+            .copied()
+            .unwrap_or(self)
+    }
+
+    pub(super) fn is_zero(self, value: &Value) -> bool {
+        match self.value {
+            Type::Bool => *value == false,
+            Type::Int32 | Type::Int64 => *value == 0,
+            Type::String | Type::Bytes => *value == "",
+            Type::IntOrString => *value == 0 || *value == "",
+            _ => false,
+        }
+    }
+
+    /// Returns whether the value is a zero that Kubernetes does not store.
+    pub(super) fn omits(self, value: &Value) -> bool {
+        !self.keeps_zero && self.shape == Shape::One && self.is_zero(value)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,13 +109,16 @@ pub enum Type {
     Message(u16),
 }
 
+#[derive(Default)]
 pub struct Table {
     pub messages: Vec<Message>,
+    /// The position of each message, by API version and name.
+    indexes: HashMap<(&'static str, &'static str), u16>,
 }
 
-pub(super) const TEXT: &str = include_str!("messages.txt");
+const TEXT: &str = include_str!("messages.txt");
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| parse(TEXT).unwrap_or(Table { messages: Vec::new() }));
+static TABLE: LazyLock<Table> = LazyLock::new(|| parse(TEXT).unwrap_or_default());
 
 impl Table {
     pub fn get() -> &'static Table {
@@ -62,9 +126,7 @@ impl Table {
     }
 
     pub fn find(&self, api_version: &str, name: &str) -> Option<&Message> {
-        self.messages
-            .iter()
-            .find(|it| it.name == name && it.api_version == api_version)
+        self.messages.get(usize::from(*self.indexes.get(&(api_version, name))?))
     }
 
     pub fn message(&self, value: Type) -> Option<&Message> {
@@ -84,7 +146,7 @@ impl Table {
 }
 
 /// Returns the table, or the first line that does not have its format. A test checks that there is none.
-pub(super) fn parse(text: &'static str) -> Result<Table, &'static str> {
+fn parse(text: &'static str) -> Result<Table, &'static str> {
     let (mut messages, mut fields, mut package) = (Vec::new(), Vec::new(), ("", ""));
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("package ") {
@@ -111,7 +173,7 @@ pub(super) fn parse(text: &'static str) -> Result<Table, &'static str> {
         let field = parse_field(line, find).ok_or(line)?;
         message.fields.push(field);
     }
-    Ok(Table { messages })
+    Ok(Table { messages, indexes })
 }
 
 fn parse_field(line: &'static str, find: impl Fn(&'static str) -> Option<u16>) -> Option<Field> {
@@ -141,7 +203,27 @@ fn parse_field(line: &'static str, find: impl Fn(&'static str) -> Option<u16>) -
         name: (name != "-").then_some(name),
         shape,
         value,
-        keeps_zero: words.clone().any(|word| word == "zero"),
+        keeps_zero: words.clone().any(|word| matches!(word, "zero" | "pointer")),
+        is_pointer: words.clone().any(|word| word == "pointer"),
         retains_keys: words.any(|word| word == "retainKeys"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_has_its_format() {
+        let table = parse(TEXT).unwrap();
+        assert!(
+            table
+                .messages
+                .iter()
+                .all(|it| it.fields.is_sorted_by_key(|field| field.number))
+        );
+        let embedded = |of: &Message| of.fields.iter().filter(|field| field.name.is_none()).count();
+        assert!(table.messages.iter().all(|of| embedded(of) <= 1));
+        assert!(parse("package v1 p\nPod\n 1 spec Missing").is_err());
+    }
 }

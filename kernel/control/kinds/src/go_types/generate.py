@@ -47,9 +47,9 @@ class Package:
         return name in self.with_own_json or name in self.lists
 
     def go_field(self, message, name, number):
-        """Returns the JSON name, whether a zero was meant, and the patch strategy."""
+        """Returns the JSON name, the mark of a field whose zero is kept, and the patch strategy."""
         if self.is_union(message):
-            return name, True, ""
+            return name, "pointer", ""
         for go_name, go_type, text in GO_FIELD.findall(self.structs[message]):
             tags = dict(re.findall(r'(\w+):"([^"]*)"', text))
             if tags.get("protobuf", ",").split(",")[1:2] == [number] or (
@@ -57,7 +57,8 @@ class Package:
             ):
                 json_name, *options = tags["json"].split(",")
                 omitted = "omitempty" in options or "omitzero" in options
-                return json_name or "-", go_type.startswith("*") or not omitted, tags.get("patchStrategy", "")
+                mark = "pointer" if go_type.startswith("*") else "" if omitted else "zero"
+                return json_name or "-", mark, tags.get("patchStrategy", "")
         sys.exit(f"{self.name}.{message} has no Go field with the number {number}")
 
 
@@ -74,9 +75,9 @@ def describe(packages, package, message, wanted):
             wanted.append((home, of))
             of = of if home == package.name else f"{packages[home].api_version}.{of}"
         of = BUILT_IN.get(full, of)
-        json_name, keeps_zero, strategy = package.go_field(message, name, number)
+        json_name, mark, strategy = package.go_field(message, name, number)
         words = [number, json_name, {"optional": of, "repeated": f"[{of}]", "": f"{{{of}}}"}[label]]
-        words += ["zero"] * (keeps_zero and label == "optional" and not is_message)
+        words += [mark] * (label == "optional" and (mark == "pointer" or (mark == "zero" and not is_message)))
         words += ["retainKeys"] * ("retainKeys" in strategy)
         lines.append(" " + " ".join(words))
     return lines

@@ -1,0 +1,61 @@
+//! Chooses the form in which the object of a call is stored, so that another spelling of the same object is no change. Plans
+//! are stored as they are written, since controllers compare their own JSON with the stored one.
+use super::{strategy_of, template};
+use crate::{Document, Request, go_types};
+use sampan_api::{Key, Object, Selection};
+use serde_json::Value;
+
+/// Removes the zeros that Kubernetes does not store, and gives unchanged fields their stored form. It precedes
+/// [`check`](super::check).
+pub fn normalize_values(stored: Option<&Document>, next: &mut Document) {
+    go_types::normalize(stored, next);
+    if let Some(stored) = stored {
+        go_types::keep_stored(stored, next);
+    }
+}
+
+/// Gives the fields that are unchanged with their defaults their stored form, and a pod template the form that it has in the
+/// workload's history. It follows [`check`](super::check).
+pub fn keep_stored_form(request: &Request<'_>, next: &mut Document) {
+    if let Some(stored) = request.stored {
+        go_types::keep_stored(stored, next);
+    }
+    let is_new = |stored: &Document| !stored.has_same(next, "spec") && template(stored) != template(next);
+    if let Some(history) = strategy_of(next).history
+        && request.stored.is_none_or(is_new)
+        && let Some(known) = known_template(request, history, template(next))
+    {
+        next.set_in_spec("template", known);
+    }
+}
+
+/// Returns the last written equivalent template among the revisions that a workload has, or may adopt.
+fn known_template(request: &Request<'_>, history: &str, wanted: &Value) -> Option<Value> {
+    let Request { key, state, .. } = *request;
+    let selection = Selection::within(history, &key.namespace);
+    let prefix = Key::new(history, &key.namespace, &format!("{}-", key.name));
+    let named = state.list_after(&selection, Some(&prefix));
+    let named = named.take_while(|(found, _)| found.name.starts_with(&*prefix.name));
+    named
+        .filter(|(_, revision)| {
+            revision
+                .metadata
+                .controller()
+                .is_none_or(|owner| *owner.name == *key.name)
+        })
+        .filter_map(|(_, revision)| Some((revision.metadata.resource_version, template_of(&revision)?)))
+        .filter(|(_, known)| go_types::is_same_template(known, wanted))
+        .max_by_key(|(written, _)| *written)
+        .map(|(_, known)| known)
+}
+
+/// Returns the template of a ReplicaSet or ControllerRevision, without the additions of its controller.
+fn template_of(revision: &Object) -> Option<Value> {
+    let (field, path, parent, added) = match revision.kind.as_str() {
+        "ReplicaSet" => ("spec", "/template", "/metadata/labels", "pod-template-hash"),
+        _ => ("data", "/spec/template", "", "$patch"),
+    };
+    let mut template = revision.field_value(field).pointer_mut(path)?.take();
+    template.pointer_mut(parent)?.as_object_mut()?.remove(added);
+    Some(template)
+}
