@@ -19,7 +19,11 @@ pub use custom::{CustomSchema, CustomVersion, ListType};
 
 use field_set::FieldSet;
 use owners::Owners;
-use sampan_api::{ApiError, Object, meta::ManagedOperation, time::Timestamp};
+use sampan_api::{
+    ApiError, Object,
+    meta::{ManagedFieldsEntry, ManagedOperation},
+    time::Timestamp,
+};
 use sampan_kinds::{
     Document, go_types,
     schema::{self, Schema},
@@ -159,6 +163,24 @@ pub fn record_update(
     }
     owners.store(next);
     Ok(())
+}
+
+/// Keeps the stored record if an admitted apply would change nothing but its times. Admission may restore what a manifest
+/// leaves empty, such as `clusterIP: ""`.
+pub fn keep_times(custom: Option<&impl CustomVersion>, stored: &Object, next: &mut Object) {
+    let (recorded, given) = (&stored.metadata.managed_fields, &next.metadata.managed_fields);
+    let timeless = |entry: &ManagedFieldsEntry| ManagedFieldsEntry {
+        time: None,
+        ..entry.clone()
+    };
+    let sorted = |entries: &[ManagedFieldsEntry]| {
+        let mut entries = Vec::from_iter(entries.iter().map(timeless));
+        entries.sort_by_cached_key(|entry| (entry.manager.clone(), entry.operation, entry.subresource.clone()));
+        entries
+    };
+    if has_same_owned_fields(custom, stored, next) && sorted(recorded) == sorted(given) {
+        next.metadata.managed_fields.clone_from(recorded);
+    }
 }
 
 /// Returns whether two versions of an object agree in all that an update can own.

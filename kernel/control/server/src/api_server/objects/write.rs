@@ -271,6 +271,8 @@ impl ApiServer {
             if let Some(manager) = manager {
                 let now = Timestamp::from_millis(self.replica.now_millis());
                 field_manager::record_update(custom, &stored, &mut next, manager, now)?;
+            } else if !change.is_of_status() {
+                field_manager::keep_times(custom, &stored, &mut next);
             }
             let in_slot = self.try_policy(&key, Some(&stored), &next).await?;
             if dry_run {

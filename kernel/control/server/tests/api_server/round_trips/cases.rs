@@ -194,3 +194,17 @@ async fn values_that_typed_readers_cannot_read_are_refused() {
         "spec.selector"
     );
 }
+
+#[tokio::test]
+async fn a_repeated_apply_of_an_empty_address_writes_nothing() {
+    let server = TestServer::start().await;
+    let (mut client, mut service) = (server.objects(), of_kind("Service", 1));
+    service["spec"]["clusterIP"] = "".into();
+    let mut earlier = written(&client.apply_as("test", &service).await.unwrap());
+    earlier["metadata"]["managedFields"][0]["time"] = "2026-03-01T12:00:00Z".into();
+    let stored = written(&client.replace(earlier).await.unwrap());
+    assert_eq!(
+        violation("apply", &stored, client.apply_as("test", &service).await),
+        None
+    );
+}
