@@ -4,6 +4,7 @@
 //! a [`Document`], which is parsed once. `docs/extending.md` shows how to add a kind.
 pub mod admission;
 mod agent_level;
+pub mod annotations;
 mod causes;
 mod default_class;
 mod document;

@@ -1,4 +1,4 @@
-//! The controller `ingress-events`: records warning events for Ingresses whose class, certificates or Services cannot be used.
+//! The controller `ingress-events`: records warning events for Ingresses whose class, annotations, certificates or Services cannot be used.
 //!
 //! Every node serves all Ingresses, so the leader reports once for all. The plugins on the nodes decide how requests are served.
 mod problems;
@@ -188,5 +188,25 @@ mod tests {
         assert!(found.len() == 1 && found[0].starts_with("ClassMissing: "), "{found:?}");
         objects.push(object(CLASSES, "nginx", json!({"controller": "example.com/nginx"})));
         assert!(events(&IngressEvents::default(), &objects, 0).is_empty());
+    }
+
+    #[test]
+    fn annotations_that_are_not_honoured_are_reported() {
+        let found = |class: &str| {
+            let mut ingress = ingress(class, &json!({"number": 80}));
+            ingress.json["metadata"]["annotations"] =
+                json!({"haproxy.org/auth-type": "basic-auth", "haproxy.org/check": "true"});
+            let mut service = object("services", "web", Value::Null);
+            service.json["metadata"]["annotations"] = json!({"konghq.com/plugins": "login"});
+            events(&IngressEvents::default(), &[ingress, service], 0).join("\n")
+        };
+        for expected in [
+            "RestrictionUnsupported: requests",
+            "RestrictionUnsupported: Service",
+            "no effect: haproxy.org/check",
+        ] {
+            assert!(found("sampan").contains(expected), "{}", found("sampan"));
+        }
+        assert!(found("haproxy").contains("cannot enforce the annotation haproxy.org/auth-type"));
     }
 }

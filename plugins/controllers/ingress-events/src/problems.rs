@@ -1,4 +1,5 @@
 //! Finds what keeps an Ingress from being served.
+use network_annotations::{Meaning, ingress as annotations};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
@@ -10,8 +11,6 @@ pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
 /// The Ingress class that Sampan serves, with the same rules as in the plugin `ingress`.
 const CLASS: &str = "sampan";
 const CONTROLLER: &str = "sampan.dev/ingress";
-const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
-const DEFAULT_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 
 /// Maximum number of problems reported for one Ingress.
 const MAX_PROBLEMS: usize = 10;
@@ -31,29 +30,45 @@ pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certific
     let mut names = ingress.spec()["ingressClassName"]
         .as_str()
         .into_iter()
-        .chain(ingress.annotation(CLASS_ANNOTATION));
-    let is_ours = match names.find(|name| !name.is_empty()) {
-        Some(name) => match classes.iter().find(|class| class.name() == name) {
-            Some(class) => is_served(class),
-            None if name == CLASS => true,
-            None => return vec![class_missing(name, &classes)],
-        },
-        None => {
-            // Of several default classes the newest counts, then the first by name.
-            let defaults = classes
-                .iter()
-                .rev()
-                .filter(|class| class.annotation(DEFAULT_ANNOTATION) == Some("true"));
-            defaults.max_by_key(|class| class.created_ms()).is_none_or(is_served)
-        }
-    };
-    if !is_ours {
-        return Vec::new();
+        .chain(ingress.annotation(annotations::CLASS));
+    let name = names.find(|name| !name.is_empty());
+    let facts = classes.iter().map(|class| annotations::Class {
+        name: class.name().to_owned(),
+        controller: class.spec()["controller"].as_str().unwrap_or_default().to_owned(),
+        is_default: class.annotation(annotations::DEFAULT_CLASS) == Some("true"),
+        created_ms: class.created_ms(),
+    });
+    match annotations::is_served(name, &Vec::from_iter(facts)) {
+        Some(true) => {}
+        Some(false) => return Vec::new(),
+        None => return vec![class_missing(ingress, name.unwrap_or_default(), &classes)],
     }
-    let mut problems = of_secrets(ingress, snapshot, certificates);
+    let mut problems = Vec::from_iter(restrictions(ingress, ""));
+    problems.extend(of_secrets(ingress, snapshot, certificates));
     problems.extend(of_services(ingress, snapshot));
+    let ignored = Vec::from_iter(keys_with(Meaning::NoEffect, ingress).take(MAX_PROBLEMS));
+    problems.extend((!ignored.is_empty()).then(|| Problem {
+        reason: "AnnotationIgnored",
+        message: format!(
+            "annotations of another controller have no effect: {}",
+            ignored.join(", ")
+        ),
+    }));
     problems.truncate(MAX_PROBLEMS);
     problems
+}
+
+fn keys_with(meaning: Meaning, object: &Object) -> impl Iterator<Item = &str> {
+    let all = network_annotations::of(&object.json);
+    all.filter_map(move |(key, value)| (annotations::meaning(key, value) == meaning).then_some(key))
+}
+
+/// Returns the restrictions of an Ingress or of a Service behind it. `place` begins each message.
+fn restrictions(object: &Object, place: &str) -> impl Iterator<Item = Problem> {
+    keys_with(Meaning::Restriction, object).map(move |key| Problem {
+        reason: "RestrictionUnsupported",
+        message: format!("{place}{}", annotations::refusal(key)),
+    })
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -64,7 +79,11 @@ fn is_served(class: &Object) -> bool {
     class.spec()["controller"] == CONTROLLER
 }
 
-fn class_missing(name: &str, classes: &[Object]) -> Problem {
+fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
+    let then = restrictions(ingress, ". Then ")
+        .next()
+        .map(|problem| problem.message)
+        .unwrap_or_default();
     let served = classes
         .iter()
         .find(|class| is_served(class))
@@ -73,7 +92,7 @@ fn class_missing(name: &str, classes: &[Object]) -> Problem {
         reason: "ClassMissing",
         message: format!(
             "requests get status 404: IngressClass \"{name}\" not found: set ingressClassName to \"{served}\", or \
-             create the class with the controller {CONTROLLER}"
+             create the class with the controller {CONTROLLER}{then}"
         ),
     }
 }
@@ -121,7 +140,11 @@ fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
             continue;
         };
         let is_wanted = |port: &Value| port[field] == wanted && port["protocol"].as_str().unwrap_or("TCP") == "TCP";
-        let (reason, what) = match snapshot.get(&Key::new("services", &ingress.key.namespace, name)) {
+        let service = snapshot.get(&Key::new("services", &ingress.key.namespace, name));
+        if let Some(service) = &service {
+            problems.extend(restrictions(service, &format!("Service \"{name}\": ")));
+        }
+        let (reason, what) = match service {
             None => ("ServiceMissing", "not found".to_owned()),
             Some(service) if items(&service.spec()["ports"]).any(is_wanted) => continue,
             Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),

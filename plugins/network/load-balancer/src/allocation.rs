@@ -1,5 +1,5 @@
 //! Allocates addresses of the pool to Services: one per address family, each to one Service.
-use crate::{LoadBalancer, addresses, age, families, others, pool};
+use crate::{LoadBalancer, addresses, age, families, others, pool, requests};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
@@ -19,16 +19,29 @@ impl LoadBalancer {
         known: &BTreeSet<IpAddr>,
         snapshot: &dyn Snapshot,
     ) -> Result<BTreeSet<IpAddr>, String> {
-        let taken = taken(service, known, snapshot);
+        let others = others(service, snapshot);
+        let taken = taken(service, known, &others);
+        let requested = others.iter().flat_map(requests::addresses);
+        let reserved = &taken | &requested.filter_map(|(_, text)| text.parse().ok()).collect();
         let families = families(service);
-        let asked = self.asked(service, &families, &taken)?;
+        let mut asked = Vec::new();
+        for (source, text) in requests::addresses(service) {
+            match self.asked((source, text), &families, &taken, &asked) {
+                Ok(address) => asked.push(address),
+                // An annotation may be left from another cluster, so it takes no working address away.
+                Err(why) if source != requests::FIELD && !known.is_empty() => {
+                    plan.warning(service, "AllocationFailed", why)
+                }
+                Err(why) => return Err(why),
+            }
+        }
         let (mut given, mut missing) = (BTreeSet::new(), Vec::new());
         for is_v6 in families {
             let of_family = |address: &&IpAddr| address.is_ipv6() == is_v6;
             let fits = |address: &&IpAddr| self.pool.contains(**address) && !taken.contains(*address);
             let asked = asked.iter().find(of_family);
             let has = asked.or_else(|| known.iter().filter(of_family).find(fits));
-            match has.copied().or_else(|| self.pool.free(is_v6, &taken)) {
+            match has.copied().or_else(|| self.pool.free(is_v6, &reserved)) {
                 Some(address) => drop(given.insert(address)),
                 None => missing.push(is_v6),
             }
@@ -46,13 +59,15 @@ impl LoadBalancer {
         Ok(given)
     }
 
-    /// Returns the address that a Service requests, if any.
-    fn asked(&self, service: &Object, families: &[bool], taken: &BTreeSet<IpAddr>) -> Result<Option<IpAddr>, String> {
-        let asked = service.spec()["loadBalancerIP"].as_str();
-        let Some(asked) = asked.filter(|text| !text.is_empty()) else {
-            return Ok(None);
-        };
-        let said = format!("loadBalancerIP {asked}");
+    /// Checks an address that a Service requests after the `earlier` ones.
+    fn asked(
+        &self,
+        (source, asked): (&str, &str),
+        families: &[bool],
+        taken: &BTreeSet<IpAddr>,
+        earlier: &[IpAddr],
+    ) -> Result<IpAddr, String> {
+        let said = format!("{source} {asked}");
         let address: IpAddr = asked.parse().map_err(|_| format!("{said} is not an IP address"))?;
         if !families.contains(&address.is_ipv6()) {
             let family = pool::family(address.is_ipv6());
@@ -60,10 +75,16 @@ impl LoadBalancer {
                 "{said} is of {family}, and ipFamilies of the Service has none of it"
             ));
         }
+        if earlier
+            .iter()
+            .any(|other| *other != address && other.is_ipv6() == address.is_ipv6())
+        {
+            return Err(format!("{said} is a second address of its family: request only one"));
+        }
         match (self.pool.contains(address), taken.contains(&address)) {
             (false, _) => Err(format!("{said} is not in the pool of load balancers")),
             (true, true) => Err(format!("{said} is used by another Service")),
-            (true, false) => Ok(Some(address)),
+            (true, false) => Ok(address),
         }
     }
 
@@ -99,11 +120,11 @@ impl LoadBalancer {
 
 /// Returns the addresses of other Services. If two Services got the same address at the same time, the older one keeps
 /// it.
-fn taken(service: &Object, known: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> BTreeSet<IpAddr> {
+fn taken(service: &Object, known: &BTreeSet<IpAddr>, others: &[Object]) -> BTreeSet<IpAddr> {
     let mut taken = BTreeSet::new();
-    for other in others(service, snapshot) {
-        let came_first = age(&other) < age(service);
-        let all = addresses(&other).into_iter();
+    for other in others {
+        let came_first = age(other) < age(service);
+        let all = addresses(other).into_iter();
         taken.extend(all.filter(|address| came_first || !known.contains(address)));
     }
     taken

@@ -32,7 +32,11 @@ pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
         return;
     }
     let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "status"]));
-    let nodes = nodes.iter().filter(|node| takes_traffic(node));
+    let is_closed = |node: &Object| {
+        node.condition("NetworkDegraded")
+            .is_some_and(|found| found["reason"] == "IngressUnavailable")
+    };
+    let nodes = nodes.iter().filter(|node| takes_traffic(node) && !is_closed(node));
     let of_both = |node| {
         [false, true]
             .into_iter()

@@ -11,6 +11,7 @@ mod holders;
 mod ingresses;
 mod nodes;
 mod pool;
+mod requests;
 
 use pool::Pool;
 use sampan_sdk::{
@@ -22,9 +23,6 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 /// The resource of EndpointSlices.
 const SLICES: &str = "endpointslices.discovery.k8s.io";
-
-/// The `loadBalancerClass` of this controller. Services of other classes are ignored.
-const CLASS: &str = "sampan.dev/nodes";
 
 /// The label of nodes that receive no traffic from outside the cluster.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
@@ -114,18 +112,25 @@ impl LoadBalancer {
             }
             return;
         }
-        if !class.is_empty() && class != CLASS {
+        if !network_annotations::service::is_served(class) {
             return;
         }
-        if let Err(why) = self.check_no_overlap(snapshot) {
+        let refusal = requests::refusal(service);
+        if let (None, Err(why)) = (&refusal, self.check_no_overlap(snapshot)) {
             // Present addresses are kept until the configuration is corrected.
             return plan.warning(service, "AllocationFailed", why);
         }
-        let wanted = if self.pool.is_empty() {
-            nodes::addresses(plan, service, &mut held, snapshot)
+        let wanted = if let Some(why) = refusal {
+            Err(why)
+        } else if self.pool.is_empty() {
+            let given = nodes::addresses(plan, service, &mut held, snapshot);
+            given.inspect(|given| requests::check_without_pool(plan, service, given))
         } else {
             self.of_pool(plan, service, &known, snapshot)
         };
+        if wanted.as_ref() != Ok(&known) {
+            self.check_foreign(plan, service, snapshot);
+        }
         let gives_back = match &wanted {
             // A port of the Service may have become free. Its former ports are not recorded, so this is always assumed.
             Ok(wanted) if *wanted == known => self.pool.is_empty() && !known.is_empty(),
@@ -162,6 +167,32 @@ impl LoadBalancer {
 }
 
 impl LoadBalancer {
+    /// Emits an event if the status has an address that is neither of the pool nor of a node, and is thus replaced.
+    fn check_foreign(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
+        let mut foreign = addresses(service);
+        foreign.retain(|address| !self.pool.contains(*address));
+        if foreign.is_empty() {
+            return;
+        }
+        let count = foreign.len();
+        for node in snapshot.list(&Query::all("nodes").only(&["status.addresses"])) {
+            let own = node.status()["addresses"].as_array();
+            foreign.retain(|address| {
+                !own.into_iter()
+                    .flatten()
+                    .any(|own| own["address"] == address.to_string())
+            });
+        }
+        // Beside addresses of nodes, an unknown one is that of a node that was deleted.
+        if let Some(address) = foreign.first().filter(|_| foreign.len() == count) {
+            let message = format!(
+                "{address} is removed from the status, since it is neither of the pool nor of a node: if another controller is \
+                 to serve the Service, set its spec.loadBalancerClass"
+            );
+            plan.warning(service, "AddressReplaced", message);
+        }
+    }
+
     /// Reconciles the Services that lack an address, since one may have become free.
     fn wake_waiting(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot) {
         let all = load_balancers().only(&["metadata", "spec.ipFamilies", "status"]);
@@ -172,11 +203,15 @@ impl LoadBalancer {
         }
     }
 
-    /// Returns whether a Service lacks an address: it has none, or not one for each of its families that the pool has.
+    /// Returns whether a Service lacks an address: it has none, not a requested one, or not one for each of its families that the pool has.
     fn waits(&self, service: &Object) -> bool {
         let known = addresses(service);
         let lacks = |is_v6: &bool| self.pool.has(*is_v6) && !known.iter().any(|address| address.is_ipv6() == *is_v6);
-        known.is_empty() || families(service).iter().any(lacks)
+        let is_missing = |(_, text): (&str, &str)| {
+            text.parse()
+                .is_ok_and(|asked| self.pool.contains(asked) && !known.contains(&asked))
+        };
+        known.is_empty() || requests::addresses(service).any(is_missing) || families(service).iter().any(lacks)
     }
 }
 
@@ -203,7 +238,7 @@ fn load_balancers() -> Query {
 
 /// Returns the other Services of the type LoadBalancer.
 fn others(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
-    let all = load_balancers().only(&["metadata", "spec.type", "spec.ports", "status"]);
+    let all = load_balancers().only(&["metadata", "spec.type", "spec.ports", "spec.loadBalancerIP", "status"]);
     let mut all = snapshot.list(&all);
     all.retain(|other| other.key != service.key);
     all

@@ -8,6 +8,9 @@ use sampan_sdk::{
     network::{NamespacedName, NetworkPolicy, Pod, PolicyPort, PolicyRule, Ports, Protocol, Rule, View},
 };
 
+/// The kernel's limit of the ports in one rule.
+const MAX_PORTS: usize = 1000;
+
 /// A port that a rule refers to by name.
 pub struct NamedPort<'a> {
     pub name: &'a str,
@@ -76,9 +79,7 @@ fn one(
     }
     ports.sort();
     ports.dedup();
-    if !ports.is_empty() {
-        rules.push(allow(Some(ports)));
-    }
+    rules.extend(ports.chunks(MAX_PORTS).map(|ports| allow(Some(ports.to_vec()))));
     rules
 }
 

@@ -4,6 +4,7 @@
 //! It follows the documentation of kube-proxy: <https://kubernetes.io/docs/reference/networking/virtual-ips/>.
 mod distribution;
 
+use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
 use sampan_sdk::network::{
     Address, Backend, Change, Description, Destination, Endpoints, Entry, Fallback, Family, Frontend, FrontendKey,
     NamespacedName, Network, Pool, Range, Scope, Service as Object, ServicePort, Table, TrafficPolicy, View,
@@ -14,6 +15,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// The label of Services that another proxy handles.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+
+/// The kernel's limit of backends per pool. It refuses a plan beyond its limits as a whole, with all other Services.
+const MAX_BACKENDS: usize = 10_000;
 
 #[derive(Default)]
 pub struct Service;
@@ -156,17 +160,20 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
 
 /// Returns the backends that receive connections under a traffic policy.
 fn pool(endpoints: &Endpoints, policy: TrafficPolicy, view: &View) -> Pool {
-    let backends = endpoints.chosen(policy).filter_map(|endpoint| {
-        Some(Backend {
-            address: reachable(endpoint.address, endpoint.local, view)?,
-            port: endpoint.port,
-            weight: 1,
-            local: endpoint.local,
-            terminating: endpoint.terminating,
-        })
-    });
+    let backends = endpoints
+        .chosen(policy)
+        .filter(|endpoint| endpoint.port != 0)
+        .filter_map(|endpoint| {
+            Some(Backend {
+                address: reachable(endpoint.address, endpoint.local, view)?,
+                port: endpoint.port,
+                weight: 1,
+                local: endpoint.local,
+                terminating: endpoint.terminating,
+            })
+        });
     Pool {
-        backends: backends.collect(),
+        backends: backends.take(MAX_BACKENDS).collect(),
         otherwise: if endpoints.is_empty() {
             Fallback::Reject
         } else {
@@ -180,7 +187,12 @@ fn pool(endpoints: &Endpoints, policy: TrafficPolicy, view: &View) -> Pool {
 fn reachable(address: Address, is_local: bool, view: &View) -> Option<Address> {
     let ip = IpAddr::from(address);
     if !ip.is_loopback() {
-        return Some(address);
+        let is_special = match ip {
+            IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
+            IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.to_ipv4_mapped().is_some(),
+        };
+        // The kernel refuses a plan with such a backend.
+        return (!is_special && !ip.is_unspecified() && !ip.is_multicast()).then_some(address);
     }
     let gateway = view.pod_ranges.iter().find_map(|range| match range.address {
         Address::V4(base) => base.checked_add(1).map(Address::V4),
@@ -192,7 +204,16 @@ fn reachable(address: Address, is_local: bool, view: &View) -> Option<Address> {
 /// Returns the ranges that may connect through the load balancer; empty for all. If all configured ranges are invalid,
 /// nobody may connect.
 fn sources(service: &Object) -> Vec<Range> {
-    let texts = &service.spec.load_balancer_source_ranges;
+    let mut texts = Vec::from_iter(service.spec.load_balancer_source_ranges.iter().map(String::as_str));
+    if let Some(annotated) = service
+        .metadata
+        .annotations
+        .get(SOURCE_RANGES)
+        .filter(|_| texts.is_empty())
+    {
+        texts.extend(network_annotations::list(annotated));
+    }
+    texts.truncate(MAX_SOURCE_RANGES);
     let read: Vec<Range> = texts.iter().filter_map(|text| range(text.trim())).collect();
     if read.is_empty() && !texts.is_empty() {
         return range("255.255.255.255/32").into_iter().collect();

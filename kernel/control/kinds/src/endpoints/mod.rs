@@ -8,7 +8,7 @@ use sampan_printers::{
     json::plain,
 };
 use serde_json::Value;
-use std::net::IpAddr;
+use std::{fmt::Display, net::IpAddr};
 
 pub(crate) const ENDPOINTS: Strategy = Strategy {
     kinds: &["Endpoints"],
@@ -26,7 +26,7 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
 
 pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     kinds: &["EndpointSlice"],
-    validate_manifest: |slice, causes| causes.one_of("addressType", &slice["addressType"], &["IPv4", "IPv6", "FQDN"]),
+    validate_manifest: validate_slice,
     columns: &[
         NAME,
         standard("ADDRESSTYPE", |o, _| o["addressType"].text().to_owned()),
@@ -46,7 +46,12 @@ fn validate(object: &Document, causes: &mut Causes) {
         let mut count = 0;
         for field in ["addresses", "notReadyAddresses"] {
             for (number, one) in subset[field].indexed() {
-                address(&format!("subsets[{at}].{field}[{number}]"), one, causes);
+                address(
+                    format_args!("subsets[{at}].{field}[{number}].ip"),
+                    one["ip"].text(),
+                    one,
+                    causes,
+                );
                 count += 1;
             }
         }
@@ -60,21 +65,41 @@ fn validate(object: &Document, causes: &mut Causes) {
     }
 }
 
-fn address(path: &str, address: &Value, causes: &mut Causes) {
-    let text = address["ip"].text();
+/// Refuses the ports and addresses that nodes could not serve.
+fn validate_slice(slice: &Document, causes: &mut Causes) {
+    causes.one_of("addressType", &slice["addressType"], &["IPv4", "IPv6", "FQDN"]);
+    for (at, port) in slice["ports"].indexed() {
+        causes.protocol(&format!("ports[{at}]"), port);
+        if port["port"].number() != 0 {
+            causes.port_number(format_args!("ports[{at}].port"), port["port"].number());
+        }
+    }
+    for (at, endpoint) in slice["endpoints"].indexed().filter(|_| slice["addressType"] != "FQDN") {
+        for (number, ip) in endpoint["addresses"].indexed() {
+            address(
+                format_args!("endpoints[{at}].addresses[{number}]"),
+                ip.text(),
+                endpoint,
+                causes,
+            );
+        }
+    }
+}
+
+fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Causes) {
     let is_link_local = |ip| match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
     let is_of_host = |ip: IpAddr| !ip.is_unspecified() && !ip.is_multicast();
     // A pod on the host's network has its node's address, which may be link-local.
-    let is_pod = address["targetRef"]["kind"] == "Pod";
+    let is_pod = endpoint["targetRef"]["kind"] == "Pod";
     if !text
         .parse()
         .is_ok_and(|ip| is_of_host(ip) && (is_pod || !is_link_local(ip)))
     {
         let message = format!("\"{text}\" is not a routable address of a host: expected one such as 192.0.2.1");
-        causes.add(format!("{path}.ip"), message);
+        causes.add(field, message);
     }
 }
 
@@ -145,5 +170,14 @@ mod tests {
             wrong_fields(json!({"addresses": addresses, "ports": [{"port": 1}, {"name": "b", "port": 70_000}]})),
             ["subsets[0].ports[0].name", "subsets[0].ports[1].port"]
         );
+    }
+
+    #[test]
+    fn a_slice_that_nodes_cannot_read_is_refused() {
+        let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "db"},
+            "addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1", "0.0.0.0"]}],
+            "ports": [{"port": 70_000}, {"protocol": "HTTP"}]});
+        let expected = ["ports[0].port", "ports[1].protocol", "endpoints[0].addresses[1]"];
+        assert_eq!(crate::testing::wrong_fields(&slice), expected);
     }
 }

@@ -151,7 +151,7 @@ fn service(at: &str, service: &Value, causes: &mut Causes) {
     let number = service["port"]["number"].number();
     match (name, number) {
         ("", 0) => causes.add(format!("{at}.port"), "required: name or number"),
-        (_, 1..) if !name.is_empty() => causes.add(format!("{at}.port"), "must not have both name and number"),
+        (_, ..=-1 | 1..) if !name.is_empty() => causes.add(format!("{at}.port"), "must not have both name and number"),
         ("", 1..=65_535) => {}
         ("", number) => causes.add(
             format!("{at}.port.number"),

@@ -30,7 +30,8 @@ pub fn complete(key: &Key, pod: &mut Document, state: &Snapshot, toleration_seco
         }
         true
     });
-    service_account::admit(key, pod, state);
+    // A mutation may yet remove a forbidden Secret. The strategy checks the final pod.
+    let _ = service_account::admit(key, pod, state);
     let mut admitted = pod.to_object();
     // A mutation may still bring the pod within its limits, so refusals wait until the write is applied. Only the status, which
     // is not taken, depends on the time.

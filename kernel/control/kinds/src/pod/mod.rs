@@ -84,9 +84,9 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     if let Some(stored) = request.stored {
         runtime_class::keep_handler(stored, pod);
         drop_shown_policy(stored, pod);
-        return Ok(());
+        return service_account::admit_update(key, stored, pod, state);
     }
-    service_account::admit(key, pod, state);
+    service_account::admit(key, pod, state)?;
     runtime_class::admit(key, pod, state)?;
     containers::admit(pod, state)?;
     volumes::admit(pod, state)?;

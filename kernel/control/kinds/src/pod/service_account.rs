@@ -6,6 +6,7 @@ use super::forbidden;
 use crate::{Document, FieldValue};
 use sampan_api::{
     ApiError, Key, Object,
+    pod_model::references,
     service_account::{self, DEFAULT_ACCOUNT, MOUNT_PATH, VOLUME_PREFIX},
 };
 use sampan_state::{
@@ -17,6 +18,7 @@ use serde_json::{Value, json, value::RawValue};
 use std::cell::RefCell;
 
 const PULL_SECRETS: &str = "imagePullSecrets";
+const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 const AUTOMOUNT: &str = "automountServiceAccountToken";
 
 thread_local! {
@@ -33,7 +35,7 @@ struct AccountFields {
 }
 
 /// Completes a new pod. Its node may then read the Secrets for pulling images, and request its token.
-pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) {
+pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
     // The spec of most pods is not parsed.
     let given: AccountFields = if pod.may_mention("spec", "serviceAccountName") || pod.may_mention("spec", AUTOMOUNT) {
         pod.parts("spec")
@@ -46,6 +48,9 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) {
         &key.namespace,
         name.unwrap_or(DEFAULT_ACCOUNT),
     ));
+    if let Some(account) = account.as_ref().filter(|account| restricts_secrets(account)) {
+        check_secrets(&pod["spec"], account).map_err(|why| forbidden(key, pod, &why))?;
+    }
     let of_account = |field: &str| {
         account
             .as_ref()
@@ -68,6 +73,54 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) {
         _ if !state.all_nodes_fetch_tokens() || !features::enabled(state, Feature::Access) => {}
         _ => add_volume(pod, name.unwrap_or(DEFAULT_ACCOUNT)),
     }
+    Ok(())
+}
+
+/// Checks the Secrets of the ephemeral containers that an update adds.
+pub fn admit_update(key: &Key, stored: &Document, pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
+    const LIST: &str = "ephemeralContainers";
+    if !pod.may_mention("spec", LIST) || pod["spec"][LIST] == stored["spec"][LIST] {
+        return Ok(());
+    }
+    let name = pod["spec"]["serviceAccountName"]
+        .as_str()
+        .filter(|name| !name.is_empty());
+    let account = state.get(&Key::new(
+        service_account::RESOURCE,
+        &key.namespace,
+        name.unwrap_or(DEFAULT_ACCOUNT),
+    ));
+    let Some(account) = account.filter(|account| restricts_secrets(account)) else {
+        return Ok(());
+    };
+    check_secrets(&json!({LIST: pod["spec"][LIST]}), &account).map_err(|why| forbidden(key, pod, &why))
+}
+
+fn restricts_secrets(account: &Object) -> bool {
+    let value = account.metadata.annotations.get(MOUNTABLE_SECRETS);
+    value.is_some_and(|value| ["true", "t", "1"].contains(&&*value.to_ascii_lowercase()))
+}
+
+/// Returns a message if a spec uses a Secret that an account does not list.
+fn check_secrets(spec: &Value, account: &Object) -> Result<(), String> {
+    let pulls = spec[PULL_SECRETS].items().iter().map(|secret| secret["name"].text());
+    for (field, used) in [
+        ("secrets", Vec::from_iter(references::secrets(spec))),
+        (PULL_SECRETS, pulls.collect()),
+    ] {
+        let listed = account.field_value(field);
+        if let Some(name) = used
+            .iter()
+            .find(|name| !listed.items().iter().any(|one| one["name"] == **name))
+        {
+            let account = &account.metadata.name;
+            return Err(format!(
+                "the Secret \"{name}\" is not allowed, because the service account {account} has the annotation \
+                 {MOUNTABLE_SECRETS}: add it to the account's {field}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that the account of a new pod exists, in the state or by `is_planned`. Other objects pass. The account `default` need

@@ -3,6 +3,7 @@ use crate::{
     Causes, Document, FieldValue,
     names::{bad_dns_label, bad_name, bad_port_name, is_dns_label, is_letter_label, is_port_name},
 };
+use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
 use sampan_api::{is_name, ranges};
 use serde_json::Value;
 use std::net::IpAddr;
@@ -45,6 +46,13 @@ pub fn validate(object: &Document, causes: &mut Causes) {
         external(format!("spec.externalIPs[{at}]"), address.text(), causes);
     }
     sources(spec, causes);
+    if let Some(text) = object.metadata.annotations.get(SOURCE_RANGES) {
+        source_ranges(
+            &format!("metadata.annotations.{SOURCE_RANGES}"),
+            network_annotations::list(text),
+            causes,
+        );
+    }
 }
 
 /// Checks a Service's name, which must start with a letter since it becomes a DNS label of RFC 1035.
@@ -105,13 +113,23 @@ fn external(field: String, text: &str, causes: &mut Causes) {
 /// Checks `loadBalancerSourceRanges`.
 fn sources(spec: &Value, causes: &mut Causes) {
     let field = "spec.loadBalancerSourceRanges";
-    let mut found = spec["loadBalancerSourceRanges"].indexed().peekable();
+    let mut found = spec["loadBalancerSourceRanges"]
+        .items()
+        .iter()
+        .map(FieldValue::text)
+        .peekable();
     if found.peek().is_some() && spec["type"] != "LoadBalancer" {
         let message = "has no effect without a load balancer: set type: LoadBalancer, or leave it out";
         return causes.add(field, message);
     }
-    for (at, range) in found {
-        let range = range.text();
+    source_ranges(field, found, causes);
+}
+
+fn source_ranges<'a>(field: &str, found: impl Iterator<Item = &'a str>, causes: &mut Causes) {
+    for (at, range) in found.enumerate() {
+        if at == MAX_SOURCE_RANGES {
+            return causes.add(field, format!("at most {MAX_SOURCE_RANGES} ranges: join adjacent ones"));
+        }
         if ranges::any(range.trim()).is_none() {
             let message = format!("\"{range}\" is not a range of addresses: expected one such as 192.0.2.0/24");
             causes.add(format!("{field}[{at}]"), message);

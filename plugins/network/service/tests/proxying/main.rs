@@ -1,5 +1,6 @@
 //! Tests the frontends of Services on the node `here`.
 mod distribution;
+mod limits;
 mod random;
 
 use sampan_sdk::{

@@ -6,7 +6,7 @@ use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
     admission::{check_resize, keep_stored_form, normalize_values, warning},
-    pod,
+    annotations, pod,
 };
 use sampan_state::Snapshot;
 
@@ -40,6 +40,7 @@ impl ApiServer {
         // A mutation may have named another account.
         pod::require_account(key, next, &state, |_| false)?;
         add_new(warnings, Vec::from_iter(warning(next)));
+        add_new(warnings, annotations::warnings(next, &state));
         Ok(key.sibling(&next.metadata.name))
     }
 
@@ -82,6 +83,9 @@ impl ApiServer {
             self.admission.chain(state).admit(&request, next, check).await?
         };
         add_new(warnings, more);
+        if request.subresource.is_empty() {
+            add_new(warnings, annotations::warnings(next, state));
+        }
         add_new(warnings, Vec::from_iter(warning(next)));
         Ok(())
     }

@@ -1,0 +1,92 @@
+//! The annotations that Sampan knows by name. Those for ingress controllers and load balancers are in `network_annotations`.
+
+/// Stands for all kinds.
+pub const ANY: &str = "";
+
+/// Sampan's own annotations, each with the kinds on which it has an effect. The pods' validation checks those of Wasm.
+#[rustfmt::skip]
+pub const OWN: &[(&str, &str)] = &[
+    ("ingress.sampan.dev/filter", "Ingress"),
+    ("ingress.sampan.dev/rewrite", "Ingress"),
+    ("ingress.sampan.dev/ssl-redirect", "Ingress"),
+    ("ingress.sampan.dev/timeout-seconds", "Ingress"),
+    ("sampan.dev/holds-pods", "Plugin"),
+    ("sampan.dev/ip-address", "Pod"),
+    ("sampan.dev/restart-on-change", "Deployment, StatefulSet, DaemonSet"),
+    ("sampan.dev/sample-seconds", "HorizontalPodAutoscaler"),
+    ("storage.sampan.dev/move-to", "PersistentVolume"),
+    // The cluster writes these.
+    ("federation.sampan.dev/ca", ANY),
+    ("federation.sampan.dev/cluster", ANY),
+    ("federation.sampan.dev/hub", ANY),
+    ("sampan.dev/builtin", ANY),
+    ("sampan.dev/config-versions", ANY),
+    ("sampan.dev/previous-plugin", ANY),
+    ("sampan.dev/runtime-handler", ANY),
+    ("sampan.dev/scale-target", ANY),
+    ("sampan.dev/scheduled-by", ANY),
+    ("sampan.dev/service-account-tokens", ANY),
+    ("sampan.dev/wakes", ANY),
+    ("storage.sampan.dev/claim-namespace", ANY),
+    ("storage.sampan.dev/delete-data", ANY),
+    ("storage.sampan.dev/last-pod", ANY),
+    ("storage.sampan.dev/modify-to", ANY),
+    ("storage.sampan.dev/node", ANY),
+    ("storage.sampan.dev/provisioning", ANY),
+    ("storage.sampan.dev/room", ANY),
+    ("storage.sampan.dev/second-copy", ANY),
+    ("storage.sampan.dev/source", ANY),
+    ("storage.sampan.dev/stuck-since", ANY),
+    ("storage.sampan.dev/unique-name", ANY),
+    ("storage.sampan.dev/used", ANY),
+    ("storage.sampan.dev/volume-hash", ANY),
+];
+
+pub const APPARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
+
+/// The annotations that need a pod's own interface.
+pub const OF_INTERFACE: [&str; 3] = [
+    "kubernetes.io/ingress-bandwidth",
+    "kubernetes.io/egress-bandwidth",
+    "sampan.dev/ip-address",
+];
+
+const SECCOMP: &str = "use securityContext.seccompProfile";
+const TOPOLOGY: &str = "use spec.trafficDistribution";
+const LABEL: &str = "set it as a label";
+
+/// Annotations without effect: the kind, the beginning of the key, and the remedy.
+#[rustfmt::skip]
+pub const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
+    ("Pod", "seccomp.security.alpha.kubernetes.io/", SECCOMP),
+    ("Pod", "container.seccomp.security.alpha.kubernetes.io/", SECCOMP),
+    ("Pod", "security.alpha.kubernetes.io/", "use securityContext.sysctls"),
+    ("Pod", "scheduler.alpha.kubernetes.io/critical-pod", "use priorityClassName"),
+    ("Pod", "scheduler.alpha.kubernetes.io/", "use affinity, nodeSelector and tolerations of the spec"),
+    ("Pod", "pod.alpha.kubernetes.io/init-containers", "use initContainers"),
+    ("Pod", "pod.beta.kubernetes.io/", "use initContainers, hostname and subdomain of the spec"),
+    ("Pod", "kubernetes.io/config.mirror", "there are no static pods"),
+    ("Pod", "k8s.v1.cni.cncf.io/networks", "a pod has one interface, and no CNI plugin runs"),
+    ("Pod", "cni.projectcalico.org/ip", "use the annotation sampan.dev/ip-address"),
+    ("Pod", "io.kubernetes.cri", "no CRI runtime runs: use runtimeClassName and securityContext"),
+    ("Namespace", "scheduler.alpha.kubernetes.io/node-selector", "its pods may run on any node: give them a nodeSelector, or require one with an admission policy"),
+    ("Namespace", "scheduler.alpha.kubernetes.io/defaultTolerations", "give the pods tolerations"),
+    ("Namespace", "scheduler.alpha.kubernetes.io/tolerationsWhitelist", "its pods may have any toleration: restrict them with an admission policy"),
+    ("Namespace", "net.beta.kubernetes.io/network-policy", "use a NetworkPolicy"),
+    ("Namespace", "pod-security.kubernetes.io/", LABEL),
+    ("Node", "scheduler.alpha.kubernetes.io/", "use spec.taints"),
+    ("Node", "alpha.kubernetes.io/provided-node-ip", "start the node with --advertise"),
+    ("Node", "node.kubernetes.io/exclude-from-external-load-balancers", LABEL),
+    ("Service", "service.kubernetes.io/topology-mode", TOPOLOGY),
+    ("Service", "service.kubernetes.io/topology-aware-hints", TOPOLOGY),
+    ("Service", "service.alpha.kubernetes.io/tolerate-unready-endpoints", "use spec.publishNotReadyAddresses"),
+    ("Service", "service.beta.kubernetes.io/external-traffic", "use spec.externalTrafficPolicy"),
+    ("Service", "service.kubernetes.io/service-proxy-name", LABEL),
+    ("PersistentVolume", "pv.beta.kubernetes.io/gid", "use securityContext.supplementalGroups of the pods"),
+    ("PersistentVolume", "volume.alpha.kubernetes.io/node-affinity", "use spec.nodeAffinity"),
+    (ANY, "volume.beta.kubernetes.io/mount-options", "use mountOptions of the volume or its class"),
+    (ANY, "volume.alpha.kubernetes.io/storage-class", "use spec.storageClassName"),
+    ("StorageClass", "storageclass.beta.kubernetes.io/is-default-class", "use storageclass.kubernetes.io/is-default-class"),
+    (ANY, "federation.sampan.dev/template", LABEL),
+    (ANY, "sampan.dev/external-metrics", LABEL),
+];

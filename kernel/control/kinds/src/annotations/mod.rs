@@ -1,0 +1,196 @@
+//! Warnings about well-known annotations, which count as fields. Annotations that other programs read on their own get none.
+mod known;
+#[cfg(test)]
+mod tests;
+
+use crate::{Document, FieldValue};
+use known::{ANY, APPARMOR, OF_INTERFACE, OWN, WITHOUT_EFFECT};
+use network_annotations::{Meaning, ingress, service};
+use sampan_api::{Selection, ingress_annotations::timeout, kinds::nearest, meta::LAST_APPLIED, wasm_annotations};
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+/// Limit of the warnings about one object, which become headers of a response.
+const MAX_WARNINGS: usize = 32;
+
+const NO_EFFECT: &str = "has no effect";
+
+/// Returns the warnings about the annotations of an admitted object, and of its template of pods.
+pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
+    if object.is_custom() {
+        return Vec::new();
+    }
+    let (kind, mut warnings) = (object.kind.as_str(), Vec::new());
+    let is_served = kind == "Ingress" && may_be_served(object, state);
+    for (key, value) in object
+        .metadata
+        .annotations
+        .iter()
+        .filter(|(key, _)| *key != LAST_APPLIED)
+    {
+        let specific = match kind {
+            "Ingress" if is_served => of_ingress(key, value),
+            "Service" => of_service(&object["spec"], key, value, state),
+            "Pod" if is_of_pods(key) => of_pod(&object["spec"], key),
+            _ => None,
+        };
+        let warning = specific.or_else(|| by_name(kind, key));
+        warnings.extend(warning.map(|warning| format!("metadata.annotations[{key}]: {warning}")));
+    }
+    if let Some(path) = template_path(kind) {
+        let template = object.at(path);
+        for (key, _) in network_annotations::of(template) {
+            let warning = of_pod(&template["spec"], key).or_else(|| by_name("Pod", key));
+            warnings.extend(warning.map(|warning| format!("{path}.metadata.annotations[{key}]: {warning}")));
+        }
+    }
+    if warnings.len() > MAX_WARNINGS {
+        warnings.sort_by_key(|warning| warning.contains(NO_EFFECT));
+        let rest = warnings.split_off(MAX_WARNINGS).len();
+        warnings.push(format!("{rest} more annotations are not honoured"));
+    }
+    warnings
+}
+
+fn no_effect(why: &str) -> Option<String> {
+    Some(format!("{NO_EFFECT}: {why}"))
+}
+
+fn template_path(kind: &str) -> Option<&'static str> {
+    match kind {
+        "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "ReplicationController" | "Job" => {
+            Some("spec.template")
+        }
+        "CronJob" => Some("spec.jobTemplate.spec.template"),
+        "PodTemplate" => Some("template"),
+        _ => None,
+    }
+}
+
+fn is_of_pods(key: &str) -> bool {
+    key.starts_with(APPARMOR) || key.starts_with(wasm_annotations::PREFIX) || OF_INTERFACE.contains(&key)
+}
+
+fn without_effect(kind: &str, key: &str) -> Option<String> {
+    let mut rows = WITHOUT_EFFECT.iter();
+    let (.., remedy) = rows.find(|(of, prefix, _)| [kind, ANY].contains(of) && key.starts_with(prefix))?;
+    no_effect(remedy)
+}
+
+/// Returns the warning that a key gets on a kind, whatever its value.
+fn by_name(kind: &str, key: &str) -> Option<String> {
+    if is_of_pods(key) {
+        return no_effect("set it on a pod, or on a workload's template of pods").filter(|_| kind != "Pod");
+    }
+    if let Some((_, kinds)) = OWN.iter().find(|(own, _)| *own == key) {
+        let fits = *kinds == ANY || kinds.split(", ").any(|one| one == kind);
+        return if fits {
+            None
+        } else {
+            no_effect(&format!("it is for {kinds}"))
+        };
+    }
+    without_effect(kind, key).or_else(|| misspelt(key))
+}
+
+fn misspelt(key: &str) -> Option<String> {
+    let (domain, name) = key.split_once('/')?;
+    let own = || OWN.iter().map(|(own, _)| *own).chain([wasm_annotations::ALLOWED_HOSTS]);
+    let same_name = own().find(|own| own.split_once('/').is_some_and(|(_, own)| own == name));
+    let is_ours = domain == "sampan.dev" || domain.ends_with(".sampan.dev");
+    if !is_ours && same_name.is_none() {
+        return None;
+    }
+    match nearest(key, own()).or(same_name.filter(|_| is_ours)) {
+        Some(near) => no_effect(&format!("did you mean \"{near}\"?")),
+        None => no_effect("Sampan has no such annotation").filter(|_| is_ours),
+    }
+}
+
+fn of_pod(spec: &Value, key: &str) -> Option<String> {
+    if OF_INTERFACE.contains(&key) && spec["hostNetwork"] == true {
+        return no_effect("a pod with hostNetwork has no interface of its own");
+    }
+    let name = key.strip_prefix(APPARMOR)?;
+    let lists = ["containers", "initContainers", "ephemeralContainers"];
+    let exists = lists
+        .iter()
+        .flat_map(|list| spec[list].items())
+        .any(|container| container["name"] == name);
+    no_effect("the pod has no container of this name").filter(|_| !exists)
+}
+
+fn classes(state: &Snapshot) -> Vec<ingress::Class> {
+    let selection = Selection::of("ingressclasses.networking.k8s.io");
+    let classes = state.list(&selection).map(|(_, class)| ingress::Class {
+        name: class.metadata.name.clone(),
+        controller: class.field_value("spec")["controller"].text().to_owned(),
+        is_default: class
+            .metadata
+            .annotations
+            .get(ingress::DEFAULT_CLASS)
+            .is_some_and(|is| is == "true"),
+        created_ms: class.metadata.creation_timestamp.map_or(0, |time| time.as_millis()),
+    });
+    classes.collect()
+}
+
+/// Returns false if an Ingress is of another controller. A missing class may yet be created for Sampan.
+fn may_be_served(object: &Document, state: &Snapshot) -> bool {
+    let annotated = object.metadata.annotations.get(ingress::CLASS).map(String::as_str);
+    ingress::is_served(
+        object["spec"]["ingressClassName"].as_str().or(annotated),
+        &classes(state),
+    ) != Some(false)
+}
+
+fn of_ingress(key: &str, value: &str) -> Option<String> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#".contains(&byte);
+    match ingress::meaning(key, value) {
+        Meaning::Restriction => Some(ingress::refusal(key)),
+        Meaning::NoEffect if key.contains("rewrite") || key.ends_with("use-regex") => no_effect(
+            "paths are no regular expressions, and ingress.sampan.dev/rewrite replaces the prefix that matched",
+        ),
+        Meaning::NoEffect => no_effect("it is for another ingress controller"),
+        Meaning::Accepted if key == ingress::NGINX_TIMEOUT => no_effect(&timeout(value).err()?.to_string()),
+        Meaning::Accepted
+            if key == "ingress.sampan.dev/rewrite" && !(value.starts_with('/') && value.bytes().all(is_plain)) =>
+        {
+            no_effect("expected a path that begins with /, without spaces, ? and #")
+        }
+        Meaning::Accepted => None,
+    }
+}
+
+fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<String> {
+    let has_other_controller = || {
+        let classes = classes(state);
+        classes
+            .iter()
+            .any(|class| ingress::is_served(Some(&class.name), &classes) == Some(false))
+    };
+    match ingress::meaning(key, value) {
+        Meaning::Restriction if !has_other_controller() => {
+            return Some(format!(
+                "if an Ingress leads to this Service, {}",
+                ingress::refusal(key)
+            ));
+        }
+        Meaning::NoEffect if !has_other_controller() => return of_ingress(key, value),
+        _ => {}
+    }
+    if spec["type"] != "LoadBalancer" {
+        let needs_balancer = key == service::SOURCE_RANGES || service::ADDRESSES.contains(&key);
+        return no_effect("it needs the type LoadBalancer").filter(|_| needs_balancer);
+    }
+    match service::meaning(key, value) {
+        _ if !service::is_served(spec["loadBalancerClass"].text()) => None,
+        Meaning::Restriction => Some(service::refusal(key)),
+        Meaning::NoEffect => without_effect("Service", key)
+            .or_else(|| no_effect("it is for another load balancer, which spec.loadBalancerClass would have to name")),
+        Meaning::Accepted if key == service::SOURCE_RANGES && !spec["loadBalancerSourceRanges"].items().is_empty() => {
+            no_effect("spec.loadBalancerSourceRanges goes first")
+        }
+        Meaning::Accepted => None,
+    }
+}

@@ -1,0 +1,135 @@
+//! Tests of the warnings about annotations, and of the annotations that admission enforces.
+use super::*;
+use crate::testing::{cluster, request, wrong_fields};
+use sampan_api::{Key, Object, Operation, Plan, Write, kinds};
+use serde_json::json;
+
+fn manifest(kind: &str, annotations: Value, spec: Value) -> Value {
+    let info = kinds::of_name(kind).unwrap();
+    let namespace = if info.namespaced { "default" } else { "" };
+    json!({"apiVersion": info.api_version, "kind": kind, "spec": spec,
+        "metadata": {"name": "default", "namespace": namespace, "annotations": annotations}})
+}
+
+fn with(state: Snapshot, object: Value) -> Snapshot {
+    let object = Object::from_value(&object).unwrap();
+    let write = Write::new(object.key().unwrap(), Operation::Create(object));
+    state.after(&Plan::from(write), 0).unwrap()
+}
+
+fn warned(object: Value, state: &Snapshot) -> String {
+    warnings(&Document::from_value(object).unwrap(), state).join("\n")
+}
+
+/// The kind, the annotation, its value, and a word of the warning; `-` for no warning.
+const CASES: &str = "\
+Ingress nginx.ingress.kubernetes.io/auth-type basic 403
+Ingress nginx.ingress.kubernetes.io/auth-url http://login 403
+Ingress nginx.ingress.kubernetes.io/whitelist-source-range 192.0.2.0/24 403
+Ingress nginx.ingress.kubernetes.io/allowlist-source-range 192.0.2.0/24 403
+Ingress nginx.ingress.kubernetes.io/denylist-source-range 0.0.0.0/0 403
+Ingress nginx.ingress.kubernetes.io/auth-tls-verify-client on hosts
+Ingress nginx.ingress.kubernetes.io/server-snippet deny hosts
+Ingress traefik.ingress.kubernetes.io/router.middlewares login 403
+Ingress traefik.ingress.kubernetes.io/router.entrypoints office 403
+Ingress haproxy.org/allow-list 192.0.2.0/24 403
+Ingress konghq.com/plugins login 403
+Ingress alb.ingress.kubernetes.io/scheme internal 403
+Ingress ingress.sampan.dev/filters gate 403
+Ingress ingres.sampan.dev/fitler gate 403
+Ingress ingress.sampan.dev/rewirte / mean
+Ingress ingress.sampan.dev/rewrite v2 path
+Ingress nginx.ingress.kubernetes.io/rewrite-target /$2 ingress.sampan.dev/rewrite
+Ingress nginx.ingress.kubernetes.io/proxy-read-timeout 1m seconds
+Ingress projectcontour.io/num-retries 3 effect
+Ingress traefik.ingress.kubernetes.io/router.entrypoints websecure -
+Ingress nginx.ingress.kubernetes.io/whitelist-source-range 0.0.0.0/0,::/0 -
+Ingress nginx.ingress.kubernetes.io/enable-modsecurity false -
+Ingress ingress.sampan.dev/filter gate -
+Ingress cert-manager.io/cluster-issuer ca -
+Ingress external-dns.alpha.kubernetes.io/hostname a -
+Service service.beta.kubernetes.io/aws-load-balancer-internal 0.0.0.0/0 enforce
+Service service.beta.kubernetes.io/aws-load-balancer-scheme internet-facing effect
+Service service.kubernetes.io/topology-mode Auto trafficDistribution
+Service konghq.com/plugins login 403
+Service ingress.sampan.dev/filter gate Ingress
+Service metallb.io/loadBalancerIPs 192.0.2.1 -
+Service prometheus.io/scrape true -
+Pod seccomp.security.alpha.kubernetes.io/pod runtime/default seccompProfile
+Pod container.apparmor.security.beta.kubernetes.io/none runtime/default name
+Pod kubernetes.io/egress-bandwidth 1M hostNetwork
+Pod example.com/node a -
+Deployment wasm.sampan.dev/allowed-hosts a template
+Deployment sampan.io/restart-on-change true mean
+Deployment sampan.dev/restart-on-change true -
+Namespace scheduler.alpha.kubernetes.io/node-selector a=b nodeSelector
+PersistentVolumeClaim volume.alpha.kubernetes.io/storage-class a storageClassName";
+
+#[test]
+fn only_annotations_that_are_not_honoured_get_a_warning() {
+    for case in CASES.lines() {
+        let [kind, key, value, word]: [&str; 4] = Vec::from_iter(case.split(' ')).try_into().unwrap();
+        let spec = json!({"type": "LoadBalancer", "hostNetwork": true});
+        let found = warned(manifest(kind, json!({key: value}), spec), &cluster());
+        assert!(
+            if word == "-" {
+                found.is_empty()
+            } else {
+                found.contains(word)
+            },
+            "{case}: {found}"
+        );
+    }
+    let template = json!({"template": {"metadata": {"annotations": {"sampan.dev/ip-adress": "a"}}}});
+    let found = warned(
+        manifest("CronJob", json!({}), json!({"jobTemplate": {"spec": template}})),
+        &cluster(),
+    );
+    assert!(found.contains("sampan.dev/ip-address"), "{found}");
+}
+
+#[test]
+fn objects_of_other_controllers_get_no_warning() {
+    let state = with(
+        cluster(),
+        manifest("IngressClass", json!({}), json!({"controller": "example.com/kong"})),
+    );
+    let annotations = json!({"konghq.com/plugins": "login", "metallb.io/address-pool": "a"});
+    let spec = json!({"ingressClassName": "default", "type": "LoadBalancer", "loadBalancerClass": "example.com/lb"});
+    for kind in ["Ingress", "Service"] {
+        assert_eq!(warned(manifest(kind, annotations.clone(), spec.clone()), &state), "");
+    }
+}
+
+#[test]
+fn source_ranges_must_be_valid_and_within_the_limit() {
+    let spec = json!({"type": "LoadBalancer", "ports": [{"port": 80}]});
+    for (ranges, wrong) in [
+        ("10.0.0.0/8, ::/0", 0),
+        ("office", 1),
+        (&*"10.0.0.0/8,".repeat(1001), 1),
+    ] {
+        let object = manifest("Service", json!({service::SOURCE_RANGES: ranges}), spec.clone());
+        assert_eq!(wrong_fields(&object).len(), wrong);
+    }
+}
+
+#[test]
+fn an_account_may_restrict_the_secrets_of_its_pods() {
+    let mut account = manifest(
+        "ServiceAccount",
+        json!({"kubernetes.io/enforce-mountable-secrets": "true"}),
+        Value::Null,
+    );
+    account["secrets"] = json!([{"name": "own"}]);
+    let state = with(with(cluster(), manifest("Namespace", json!({}), json!({}))), account);
+    let key = Key::new("pods", "default", "default");
+    let pod = |spec| Document::from_value(manifest("Pod", json!({}), spec)).unwrap();
+    let admits = |stored, spec| (crate::pod::POD.admit)(&request(&key, stored, &state), &mut pod(spec)).is_ok();
+    let uses = |list: &str, name: &str| json!({list: [{"envFrom": [{"secretRef": {"name": name}}]}]});
+    let stored = pod(json!({}));
+    assert!(admits(None, uses("containers", "own")));
+    assert!(!admits(None, uses("containers", "other")));
+    assert!(!admits(None, json!({"imagePullSecrets": [{"name": "own"}]})));
+    assert!(!admits(Some(&stored), uses("ephemeralContainers", "other")));
+}

@@ -1,0 +1,132 @@
+//! Annotations for ingress controllers. Restrictions are recognised by words in their names, since each controller has
+//! its own spelling and adds new ones.
+use crate::{Meaning, admits_all, has_any, is_off, is_within, list};
+
+/// Names the slot of the filter plugin that requests pass first.
+pub const FILTER: &str = "ingress.sampan.dev/filter";
+
+/// Names the class of an Ingress whose spec does not.
+pub const CLASS: &str = "kubernetes.io/ingress.class";
+
+/// Marks the default IngressClass.
+pub const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
+
+pub const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout";
+
+/// The domains of ingress controllers. Those of ingress-nginx, Traefik, ALB and Azure's gateway are below the first.
+#[rustfmt::skip]
+const CONTROLLERS: &[&str] = &[
+    "ingress.kubernetes.io", "ingress.sampan.dev", "nginx.org", "nginx.com", "f5.com", "traefik.io", "haproxy.org",
+    "haproxy.com", "haproxy-ingress.github.io", "router.openshift.io", "konghq.com", "projectcontour.io",
+    "contour.heptio.com", "apisix.apache.org", "ingress.pomerium.io", "ingress.cilium.io", "higress.io",
+    "ingress.citrix.com", "ingress.appscode.com", "ingress.bluemix.net", "ingress.gcp.kubernetes.io", "k8s.ngrok.com",
+    "bunkerweb.io",
+];
+
+/// The beginnings of controllers' annotations in domains that other programs use, too.
+#[rustfmt::skip]
+const PREFIXES: &[&str] = &[
+    "kubernetes.io/ingress.", "zalando.org/skipper-", "networking.gke.io/v1beta1.FrontendConfig",
+    "networking.gke.io/managed-certificates",
+];
+
+const ALLOW_LISTS: &[&str] = &["whitelist", "white-list", "allowlist", "allow-list", "inbound-cidrs"];
+
+#[rustfmt::skip]
+const RESTRICTIONS: &[&str] = &[
+    // Logins, and certificates of clients. With passthrough the backend checks these.
+    "auth", "jwt", "oidc", "client-ca", "mtls", "tls.options", "passthrough", "allowed_", "satisfy", "csrf",
+    // Addresses of clients, and private listeners.
+    "deny", "blacklist", "black-list", "block", "source-range", "security-group", "private-ip", "entrypoints",
+    "entry-points",
+    // Firewalls, and conditions on requests.
+    "waf", "modsecurity", "owasp", "app-protect", "conditions.", "predicate", "http-allow-methods",
+    // Configuration that may contain any of these.
+    "snippet", "middleware", "plugin", "filter", "policies", "traffic-policy", "modules", "config-backend",
+    "config-frontend", "skipper-routes",
+];
+
+/// Returns the name of a controller's annotation, without its domain.
+fn name_of(key: &str) -> Option<&str> {
+    let (domain, name) = key.split_once('/')?;
+    (is_within(domain, CONTROLLERS) || PREFIXES.iter().any(|prefix| key.starts_with(prefix))).then_some(name)
+}
+
+/// Returns the meaning of an annotation of an Ingress, or of a Service behind one.
+pub fn meaning(key: &str, value: &str) -> Meaning {
+    if [FILTER, CLASS, NGINX_TIMEOUT].contains(&key) || needs_https(key, value, true) {
+        return Meaning::Accepted;
+    }
+    // A misspelt key must not turn a login off.
+    if key == "sampan.dev/filter" || (key.len().abs_diff(FILTER.len()) <= 2 && strsim::osa_distance(key, FILTER) <= 2) {
+        return Meaning::Restriction;
+    }
+    let Some(name) = name_of(key) else {
+        return Meaning::Accepted;
+    };
+    let is_restriction = match name {
+        "ssl-redirect" | "force-ssl-redirect" | "ingress.allow-http" => return Meaning::Accepted,
+        "router.entrypoints" if list(value).any(|one| one == "web" || one == "http") => return Meaning::Accepted,
+        "scheme" => value == "internal",
+        "policy" | "methods" | "snis" => true,
+        "allow_public_unauthenticated_access" => false,
+        // The solver of cert-manager admits all clients in this way.
+        _ if has_any(name, ALLOW_LISTS) && admits_all(value) => return Meaning::Accepted,
+        _ => has_any(name, ALLOW_LISTS) || has_any(name, RESTRICTIONS) || name.starts_with("headers."),
+    };
+    match (is_restriction, is_off(value)) {
+        (true, false) => Meaning::Restriction,
+        (false, _) if !key.starts_with("ingress.sampan.dev/") => Meaning::NoEffect,
+        _ => Meaning::Accepted,
+    }
+}
+
+/// Returns whether an annotation forbids plain HTTP. `has_tls`: the Ingress has `spec.tls`.
+pub fn needs_https(key: &str, value: &str, has_tls: bool) -> bool {
+    let is_secure = |one| ["websecure", "https", "grpcs", "wss"].contains(&one);
+    match name_of(key).unwrap_or_default() {
+        "ssl-redirect" => !is_off(value) && (has_tls || !key.starts_with("nginx.")),
+        "force-ssl-redirect" | "redirect-to-https" | "http-to-https" | "router.tls" => !is_off(value),
+        "force-https" => value == "enabled",
+        "ingress.allow-http" => value == "false",
+        "router.entrypoints" | "protocols" => !is_off(value) && list(value).all(is_secure),
+        "listen-ports" => value.contains("\"HTTPS\"") && !value.contains("\"HTTP\""),
+        _ => false,
+    }
+}
+
+/// Returns whether a restriction is for whole hosts, and so also for the paths of other Ingresses.
+pub fn covers_hosts(key: &str) -> bool {
+    has_any(key, &["server-snippet", "auth-tls", "client-ca"])
+}
+
+/// Returns the consequence of a restriction and the remedy, for warnings and events.
+pub fn refusal(key: &str) -> String {
+    let whose = if covers_hosts(key) { "hosts" } else { "paths" };
+    format!(
+        "requests to the {whose} of the Ingress get status 403, because Sampan cannot enforce the annotation {key}, which may \
+         restrict access: replace it with a filter ({FILTER}), use the class of a controller that enforces it, or remove it \
+         to admit everyone"
+    )
+}
+
+/// The fields of an IngressClass that decide about its Ingresses.
+pub struct Class {
+    pub name: String,
+    pub controller: String,
+    pub is_default: bool,
+    pub created_ms: u64,
+}
+
+/// Returns whether Sampan serves the Ingresses of a class, or those without one. None: the class does not exist. `classes`
+/// are ordered by name.
+pub fn is_served(class: Option<&str>, classes: &[Class]) -> Option<bool> {
+    let is_ours = |class: &Class| class.controller == "sampan.dev/ingress";
+    let Some(name) = class.filter(|name| !name.is_empty()) else {
+        // Of several default classes the newest counts, then the first by name.
+        let defaults = classes.iter().rev().filter(|class| class.is_default);
+        return Some(defaults.max_by_key(|class| class.created_ms).is_none_or(is_ours));
+    };
+    let found = classes.iter().find(|class| class.name == name);
+    found.map(is_ours).or((name == "sampan").then_some(true))
+}
