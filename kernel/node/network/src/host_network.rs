@@ -5,19 +5,26 @@ use crate::{
     NetworkConfig,
     datapath::{DatapathError, KernelDatapath, Listener, PodLink, Settings},
     firewall::{Firewall, HostFirewall},
+    health::{HealthReporter, Part},
     interfaces::{self, Gateway, InterfaceError, PodCidr, netlink::Netlink},
     local_pod::LocalPod,
 };
 use sampan_api::dual_stack::{ClusterRanges, DualStackRange};
 use sampan_overlay::{Drops, Overlay, OverlayError, Peer, PeerStatus, Reason};
-use sampan_sandbox::network::{Address, Datapath, FrontendKey, Op, PodKey, Range};
+use sampan_sandbox::network::{Address, Datapath, Entry, FrontendKey, Op, PodKey, PodRules, Range};
 use sampan_tls::Credentials;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
+
+/// Delay before a missing part is set up again.
+const START_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Time for which the kernel may refuse changes before the node is not ready.
+const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 
 /// An error in the setup of the network.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +37,7 @@ pub enum HostNetworkError {
     Datapath(#[from] DatapathError),
 }
 
-/// The network's resources on this machine. Parts that could not be set up are missing, and listed in `problems`.
+/// The network's resources on this machine. Parts that could not be set up are missing, reported, and tried again.
 pub struct HostNetwork {
     overlay_instance: OverlayInstance,
     kernel: Option<KernelDatapath>,
@@ -39,7 +46,13 @@ pub struct HostNetwork {
     /// The datapath in the kernel may differ from the wanted one.
     stale: bool,
     pods_stale: bool,
-    problems: Vec<String>,
+    /// The rules of the pods are unknown, so they get no new connections.
+    is_closed: bool,
+    settings: Settings,
+    health: HealthReporter,
+    /// The time of the next attempt to set up missing parts.
+    retry: Option<Instant>,
+    refused_since: Option<Instant>,
 }
 
 /// The overlay and its configuration.
@@ -70,16 +83,21 @@ impl OverlayInstance {
 }
 
 impl HostNetwork {
-    /// Sets up the overlay and the datapath. Never fails: see [`HostNetwork::problems`].
-    pub fn start(config: &NetworkConfig, range: PodCidr, credentials: Arc<Credentials>) -> Self {
+    /// Sets up the overlay and the datapath. Never fails: `health` gets the problems.
+    pub fn start(
+        config: &NetworkConfig,
+        range: PodCidr,
+        credentials: Arc<Credentials>,
+        health: HealthReporter,
+    ) -> Self {
         let owner = config.data.to_string_lossy();
         let tun = overlay_name(&owner);
-        let mut overlay_instance = OverlayInstance {
+        let overlay_instance = OverlayInstance {
             config: sampan_overlay::Config {
                 name: config.name.clone(),
                 bind: config.overlay,
                 credentials,
-                tun: tun.clone(),
+                tun,
                 ranges: range.ranges().iter().collect(),
                 mtu: u16::try_from(interfaces::mtu()).unwrap_or(u16::MAX),
             },
@@ -88,38 +106,65 @@ impl HostNetwork {
             overlay: None,
             peers: Vec::new(),
         };
-        let mut problems = Vec::new();
-        if let Err(error) = overlay_instance.start() {
-            problems.push(error.to_string());
-        }
-        let tun = overlay_instance.overlay.is_some().then_some(tun);
-        let settings = settings(&owner, range, config.ranges, tun);
-        let kernel = KernelDatapath::open(settings);
-        let kernel = kernel.map_err(|error| problems.push(error.to_string())).ok();
-        for problem in &problems {
-            tracing::error!(problem, "the pod network is incomplete");
-        }
-        let mut firewall = firewall(&owner, range);
-        firewall.allow();
-        HostNetwork {
-            firewall,
+        let mut network = HostNetwork {
+            firewall: firewall(&owner, range),
             overlay_instance,
-            kernel,
+            kernel: None,
             pods: BTreeMap::new(),
             stale: true,
             pods_stale: false,
-            problems,
+            is_closed: false,
+            settings: settings(&owner, range, config.ranges),
+            health,
+            retry: Some(Instant::now()),
+            refused_since: None,
+        };
+        network.start_missing();
+        network.firewall.allow();
+        network
+    }
+
+    /// Sets up the parts that are missing, if an attempt is due. Returns whether it was: the datapath may then need its
+    /// listeners again.
+    pub fn start_missing(&mut self) -> bool {
+        if self.retry.take_if(|at| *at <= Instant::now()).is_none() {
+            return false;
         }
+        let instance = &mut self.overlay_instance;
+        if instance.overlay.is_none() {
+            self.health
+                .set(Part::Overlay, instance.start().err().map(|error| error.to_string()));
+            // The routes were removed together with the interface.
+            self.stale |= instance.overlay.is_some();
+        }
+        let interface = instance.overlay.as_ref().map(|_| instance.config.tun.clone());
+        if self.kernel.is_none() || interface != self.settings.overlay_interface {
+            self.settings.overlay_interface = interface;
+            let kernel = KernelDatapath::open(self.settings.clone());
+            self.health
+                .set(Part::Datapath, kernel.as_ref().err().map(ToString::to_string));
+            (self.kernel, self.stale) = (kernel.ok(), true);
+        }
+        self.retry = (self.kernel.is_none() || instance.overlay.is_none()).then(|| Instant::now() + START_RETRY_DELAY);
+        true
     }
 
-    /// Returns the problems found at the start, for users.
-    pub fn problems(&self) -> &[String] {
-        &self.problems
+    fn restart_overlay(&mut self) {
+        (self.overlay_instance.overlay, self.retry) = (None, Some(Instant::now()));
     }
 
-    /// Returns the UDP address of the overlay.
+    pub fn has_datapath(&self) -> bool {
+        self.kernel.is_some()
+    }
+
+    /// Denies all new connections of pods, or ends that.
+    pub fn set_closed(&mut self, is_closed: bool) {
+        self.stale |= std::mem::replace(&mut self.is_closed, is_closed) != is_closed;
+    }
+
+    /// Returns the UDP address of the overlay, also while it waits to listen there.
     pub fn listens(&self) -> Option<SocketAddr> {
-        self.overlay_instance.overlay.as_ref().map(Overlay::local_addr)
+        Some(self.overlay_instance.config.bind).filter(|bind| bind.port() != 0)
     }
 
     /// Returns whether changes still have to be applied to the kernel.
@@ -148,7 +193,12 @@ impl HostNetwork {
 
     /// Returns the time at which [`HostNetwork::settle`] has work to do, even if nothing changes.
     pub fn due(&self) -> Option<Instant> {
-        self.kernel.as_ref().and_then(KernelDatapath::due)
+        self.kernel
+            .as_ref()
+            .and_then(KernelDatapath::due)
+            .into_iter()
+            .chain(self.retry)
+            .min()
     }
 
     /// Applies operations to the kernel; or all of `sum`, if the state of the kernel is unknown.
@@ -159,7 +209,11 @@ impl HostNetwork {
             return;
         }
         let links = || links(self.pods.values());
-        let done = if self.stale {
+        let done = if self.is_closed {
+            let links = links();
+            let closed = Vec::from_iter(links.keys().map(deny_all));
+            kernel.replace_with(sum().entries().chain(&closed), &links).map(drop)
+        } else if self.stale {
             kernel.replace(&sum(), &links()).map(drop)
         } else {
             let pods = if std::mem::take(&mut self.pods_stale) {
@@ -170,9 +224,16 @@ impl HostNetwork {
             pods.and_then(|()| kernel.change(ops).map(drop))
         };
         match done {
-            Ok(()) => (self.stale, self.pods_stale) = (false, false),
+            Ok(()) => {
+                (self.stale, self.pods_stale, self.refused_since) = (false, false, None);
+                self.health.set(Part::Datapath, None);
+            }
             Err(error) => {
                 tracing::error!(%error, "cannot change the datapath: the previous one remains");
+                if self.refused_since.get_or_insert_with(Instant::now).elapsed() >= REFUSAL_GRACE {
+                    self.health
+                        .set(Part::Datapath, Some(format!("cannot change the datapath: {error}")));
+                }
                 self.stale = true;
             }
         }
@@ -246,18 +307,13 @@ impl HostNetwork {
 
     /// Moves the overlay to another address of this machine.
     pub fn moved(&mut self, address: IpAddr) {
-        let Some(overlay) = &mut self.overlay_instance.overlay else {
-            return;
-        };
-        let bound = overlay.local_addr();
-        let to = if bound.ip().is_unspecified() {
-            bound
-        } else {
-            SocketAddr::new(address, bound.port())
-        };
-        match overlay.rebind(to) {
-            Ok(()) => self.overlay_instance.config.bind = to,
-            Err(error) => tracing::error!(%error, "the overlay cannot listen on the machine's new address"),
+        let OverlayInstance { config, overlay, .. } = &mut self.overlay_instance;
+        if !config.bind.ip().is_unspecified() {
+            config.bind.set_ip(address);
+        }
+        if let Some(Err(error)) = overlay.as_mut().map(|overlay| overlay.rebind(config.bind)) {
+            tracing::error!(%error, "the overlay cannot listen on the machine's new address");
+            self.restart_overlay();
         }
     }
 
@@ -282,12 +338,7 @@ impl HostNetwork {
         let ended = |overlay: &Overlay| matches!(overlay.drops(), Err(OverlayError::Ended));
         if self.overlay_instance.overlay.as_ref().is_some_and(ended) {
             tracing::warn!("the overlay has stopped: restarting it");
-            self.overlay_instance.overlay = None;
-            if let Err(error) = self.overlay_instance.start() {
-                sampan_supervision::fail(format!("cannot restart the overlay: {error}"));
-            }
-            // The routes were removed together with the interface.
-            self.stale = true;
+            self.restart_overlay();
         }
     }
 
@@ -305,6 +356,14 @@ impl HostNetwork {
     }
 }
 
+fn deny_all(pod: &PodKey) -> Entry {
+    Entry::Rules(PodRules {
+        pod: pod.clone(),
+        ingress: Some(Vec::new()),
+        egress: Some(Vec::new()),
+    })
+}
+
 fn overlay_name(owner: &str) -> String {
     interfaces::owned_name("so", owner, "overlay")
 }
@@ -318,10 +377,10 @@ fn firewall(owner: &str, range: PodCidr) -> HostFirewall {
 }
 
 /// Returns the datapath's settings. The names in them are derived from the node's directory, `owner`.
-fn settings(owner: &str, range: PodCidr, cluster: ClusterRanges, overlay_interface: Option<String>) -> Settings {
+fn settings(owner: &str, range: PodCidr, cluster: ClusterRanges) -> Settings {
     Settings {
         table: interfaces::owned_name("sampan-", owner, "table"),
-        overlay_interface,
+        overlay_interface: None,
         pod_interface_prefix: interfaces::pod_prefix(owner),
         pod_ranges: ranges_of(range.ranges()),
         cluster_ranges: ranges_of(cluster.pods),
@@ -334,7 +393,7 @@ fn settings(owner: &str, range: PodCidr, cluster: ClusterRanges, overlay_interfa
 /// Removes the network resources of an agent that was killed, if no agent will use them again.
 pub fn sweep(config: &NetworkConfig, range: PodCidr) {
     let owner = config.data.to_string_lossy();
-    if let Ok(kernel) = KernelDatapath::open(settings(&owner, range, config.ranges, None)) {
+    if let Ok(kernel) = KernelDatapath::open(settings(&owner, range, config.ranges)) {
         let _ = kernel.clear();
     }
     firewall(&owner, range).clear();

@@ -12,6 +12,7 @@ mod controller;
 pub mod datapath;
 pub mod dns;
 pub mod firewall;
+mod health;
 mod host_network;
 mod host_ports;
 pub mod ingress;
@@ -30,6 +31,7 @@ mod waking;
 
 pub use cluster_bounds::ClusterBounds;
 pub use config::{IngressAddresses, NetworkConfig};
+pub use health::NetworkHealth;
 pub use host_network::sweep;
 pub use host_ports::of as host_ports;
 pub use local_pod::{HostPort, LocalPod};

@@ -4,7 +4,8 @@ use crate::{
     cluster_bounds::ClusterBounds,
     compare::{ComparisonError, PluginComparer, PluginComparison},
     controller::{ControllerEvent, NetworkController, host_port_conflicts::HostPortConflicts},
-    dns::{Dns, DnsConfig},
+    dns::{Dns, DnsConfig, PORT as DNS_PORT},
+    health::{HealthReporter, NetworkHealth, Part},
     host_network::{self, HostNetwork},
     ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer},
     interfaces::{AddressPool, Addresses, PodCidr},
@@ -21,7 +22,7 @@ use crate::{
         isolation::{Isolation, Rules},
         listeners::Listeners,
         machine_ports::MachinePorts,
-        persist::{self, NetworkPersister},
+        persist::NetworkPersister,
         registry::{PluginKey, PluginRegistry},
     },
     trace::{Packet, PacketLocation, TraceStep},
@@ -64,8 +65,6 @@ const FIRST_PLUGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time that a pod of a namespace with NetworkPolicies waits in addition, before its sandbox fails.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
 
-const DNS_PORT: u16 = 53;
-
 /// Why the network cannot start, or cannot serve a pod.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
@@ -85,7 +84,7 @@ pub struct PreparedNetwork {
     host_network: HostNetwork,
     dns: Option<Arc<Dns>>,
     range: PodCidr,
-    established: watch::Sender<bool>,
+    health: HealthReporter,
 }
 
 /// The running network.
@@ -99,27 +98,27 @@ pub struct Network {
     ready_pods: watch::Receiver<Arc<BTreeSet<String>>>,
     dns: Option<Arc<Dns>>,
     synced: watch::Receiver<bool>,
-    /// True once there are plans of plugins, now or from before the last start.
-    established: watch::Receiver<bool>,
+    health: HealthReporter,
 }
 
 impl PreparedNetwork {
     /// Sets up the overlay, the datapath and the DNS server, as far as possible. Blocks for some milliseconds. Must be
     /// called within a tokio runtime.
     pub fn make(config: &NetworkConfig, range: PodCidr, credentials: Arc<Credentials>) -> Self {
-        let host_network = HostNetwork::start(config, range, credentials);
+        let health = HealthReporter::default();
+        let host_network = HostNetwork::start(config, range, credentials, health.clone());
         let listens = range.gateway().iter().map(|address| SocketAddr::new(address, DNS_PORT));
         let mut wanted = DnsConfig::new(listens.collect());
         let all = [range.ranges(), config.ranges.pods, config.ranges.services];
         wanted.ranges = all.into_iter().flat_map(DualStackRange::iter).collect();
         wanted.keep = Some(config.data.join("dns.json"));
-        let dns = Dns::start(wanted);
-        let dns = dns.map_err(|error| tracing::error!(%error, "cannot start the DNS server for pods"));
+        let dns = Dns::start_retrying(wanted, health.clone());
+        let dns = dns.map_err(|error| health.set(Part::Dns, Some(error.to_string())));
         PreparedNetwork {
             host_network,
             dns: dns.ok().map(Arc::new),
             range,
-            established: watch::Sender::new(false),
+            health,
         }
     }
 
@@ -128,13 +127,9 @@ impl PreparedNetwork {
         self.host_network.listens()
     }
 
-    /// Returns a receiver whose value is true once the node has plans of the plugins, now or from before the last start.
-    pub fn established(&self) -> watch::Receiver<bool> {
-        self.established.subscribe()
-    }
-
-    pub fn problems(&self) -> &[String] {
-        self.host_network.problems()
+    /// Returns the state of the network, and its changes.
+    pub fn health(&self) -> watch::Receiver<NetworkHealth> {
+        self.health.subscribe()
     }
 
     /// Returns the address of the DNS server for pods.
@@ -176,29 +171,29 @@ impl PreparedNetwork {
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let ready_pods = subscribers.ready_pods.subscribe();
         let informers = Informers::start(plane.clone(), subscribers);
-        let file = config.data.join("network.json");
-        let (slots, ingresses, peers, reserved) = persist::restore(&file);
-        self.established.send_replace(slots.sums().next().is_some());
-        let cluster_bounds = ClusterBounds::new(&config.name, config.ranges.services);
+        let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
+        if restored.slots.sums().next().is_some() {
+            self.health.establish();
+        }
         self.add_sockets(&node_address.listening);
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
         let filter_plugins = FilterPlugins::new(plane.clone(), writer.clone(), compiler, cache);
-        let stored = slots.sums().flat_map(|(_, datapath)| datapath.entries());
+        let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
         let waking = waking(plane, inputs.clone());
         let controller = NetworkController {
             me: identity(config, self.range),
             cluster: host_network::ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
-            cluster_bounds,
+            cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services),
             registry: PluginRegistry::new(engine, plane.clone(), Handle::current(), events),
-            loopback_ports: LoopbackPorts::new(self.range.gateway(), &config.ingress, stored),
-            health_checks: HealthChecks::new(&config.name, config.ranges.is_dual()),
+            loopback_ports: LoopbackPorts::new(self.range.gateway(), &config.ingress, stored, &self.health),
+            health_checks: HealthChecks::new(&config.name, config.ranges.is_dual(), &self.health),
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
-            ingress_options: IngressOptions::default(),
-            ingress_ports: IngressPorts::new(&config.ingress, reserved.ingress),
-            slots,
-            ingresses,
+            ingress_options: IngressOptions::resuming(restored.options),
+            ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
+            slots: restored.slots,
+            ingresses: restored.ingresses,
             ipam: ipam.clone(),
             ingress_server: IngressServer::new(config, node_address, plane, filter_plugins.filters(), &waking),
             waking,
@@ -207,18 +202,18 @@ impl PreparedNetwork {
             host_ports: Datapath::default(),
             informers,
             host_network: self.host_network,
-            peers,
-            persister: NetworkPersister::new(file),
+            peers: restored.peers,
+            persister,
             failure_reporter: failures::event_reporter(writer.clone()),
             failures: BTreeMap::new(),
             waiting: Vec::new(),
-            isolation: Isolation::default(),
+            isolation: Isolation::resuming(restored.isolation),
             looks: Vec::new(),
-            established: self.established.clone(),
+            health: self.health.clone(),
             adopting: true,
             adopted: None,
             listeners: Listeners::new(plane, &node_address.listening),
-            machine_ports: MachinePorts::resuming(reserved.machines),
+            machine_ports: MachinePorts::resuming(restored.reserved.machines),
             writer: writer.clone(),
         };
         forward_address_changes(node_address.changes(), inputs.clone());
@@ -232,7 +227,7 @@ impl PreparedNetwork {
             ready_pods,
             dns,
             synced,
-            established: self.established.subscribe(),
+            health: self.health,
         })
     }
 }
@@ -284,6 +279,11 @@ impl Network {
         let _ = self.inputs.send(ControllerEvent::PodUp { pod, ready: None });
     }
 
+    /// Notes that the agent has a pod from its own records. It may start with the stored rules, if these know it.
+    pub fn restored(&self, uid: &str) {
+        self.isolation.restored(uid);
+    }
+
     /// Ends the discovery of existing pods. The future completes when this agent's datapath has replaced the previous
     /// one, which may redirect ports that the node listens on now.
     pub fn adopted(&self) -> impl Future<Output = ()> + use<> {
@@ -300,11 +300,11 @@ impl Network {
     /// A message for users, if the plans are not applied in time and the pod's namespace has NetworkPolicies.
     pub async fn pod_up(&self, pod: LocalPod) -> Result<(), NetworkError> {
         let (ready, applied) = oneshot::channel();
-        let (key, ready) = (pod.key(), Some(ready));
+        let (key, uid, ready) = (pod.key(), pod.uid.clone(), Some(ready));
         // If the controller has stopped, the wait ends at once.
         let _ = self.inputs.send(ControllerEvent::PodUp { pod, ready });
         let timeouts = (self.plugin_timeout(), POLICY_TIMEOUT);
-        match self.isolation.wait(&key.namespace, applied, timeouts).await {
+        match self.isolation.wait((&key.namespace, &uid), applied, timeouts).await {
             Rules::Applied => {}
             Rules::Late => tracing::warn!(
                 pod = &*key.name,
@@ -317,7 +317,7 @@ impl Network {
 
     /// Returns the maximum time that a pod waits for the plugins.
     fn plugin_timeout(&self) -> Duration {
-        if *self.established.borrow() {
+        if self.health.is_established() {
             PLUGIN_TIMEOUT
         } else {
             FIRST_PLUGIN_TIMEOUT

@@ -100,6 +100,7 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
         network::nft(root),
         network::firewall(root, args.listen.port()),
         network::tun(root),
+        network::dns(root),
         network::port(args.listen),
         kernel::inotify(),
         kernel::limits(pods.unwrap_or(DEFAULT_MAX_PODS), root),

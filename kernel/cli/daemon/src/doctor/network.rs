@@ -64,7 +64,7 @@ pub fn nft(root: bool) -> Finding {
     }
     match sampan_network::datapath::available() {
         Ok(()) => Finding::ok(check, "available"),
-        Err(error) => Finding::warn(
+        Err(error) => Finding::fail(
             check,
             error.to_string(),
             "modprobe nf_tables; needed for Services and network policies",
@@ -117,10 +117,25 @@ pub fn tun(root: bool) -> Finding {
             format!("not checked: needs root ({error})"),
             "sudo sampan doctor",
         ),
-        Err(error) => Finding::warn(
+        Err(error) => Finding::fail(
             check,
             format!("/dev/net/tun: {error}"),
-            "modprobe tun; needed for the pod network between nodes",
+            "modprobe tun; needed for the pod network",
+        ),
+    }
+}
+
+pub fn dns(root: bool) -> Finding {
+    let check = "DNS port";
+    if !root {
+        return Finding::warn(check, "not checked: needs root", "sudo sampan doctor");
+    }
+    match sampan_network::dns::check_port() {
+        Ok(()) => Finding::ok(check, "free for the name server of pods"),
+        Err(error) => Finding::fail(
+            check,
+            format!("the name server of pods cannot have port 53: {error}"),
+            "restrict the machine's name server to its own addresses; for dnsmasq: bind-interfaces and listen-address",
         ),
     }
 }

@@ -69,6 +69,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
         Ok((link, states)) => (Some(link), states),
         Err(_) => (None, read_exit_states(&desired, &shim_dir)),
     };
+    node.network.iter().for_each(|network| network.restored(uid));
     let survivors = survivors(&desired, &states);
     let actual = restore(&desired, &status, survivors, link.is_some(), node.clock.now());
     if link.is_some() {

@@ -15,7 +15,7 @@ use std::{
 };
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
-const CLUSTER_FILES: [&str; 3] = ["servers", "network.json", "dns.json"];
+const CLUSTER_FILES: [&str; 4] = ["servers", "network.json", "network.journal", "dns.json"];
 
 /// A node's directory. No agent can start in it while this exists.
 pub struct StoppedNode {

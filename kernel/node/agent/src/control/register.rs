@@ -7,12 +7,13 @@ use super::{
     warnings::{Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
 };
 use crate::{clock::Clock, config::AgentConfig, host::proc_value, pressure::Conditions};
+use futures::future::OptionFuture;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, pod_model::conditions, rpc, time::Timestamp,
 };
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
-use sampan_network::{NodeAddress, PreparedNetwork, interfaces::PodCidr};
+use sampan_network::{NetworkHealth, NodeAddress, PreparedNetwork, interfaces::PodCidr};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -34,10 +35,8 @@ pub struct NodeInfo {
     pub pod_cidr: String,
     /// The status without conditions.
     pub status: Value,
-    /// Why pods have no network, or only part of it. Empty if it is complete.
-    pub lacking: String,
-    /// Whether the network plugins have configured the node. None without root.
-    network_established: Option<watch::Receiver<bool>>,
+    /// None without root.
+    network: Option<watch::Receiver<NetworkHealth>>,
     /// CPU in milli-CPUs, and memory in bytes.
     pub milli_cpu: u64,
     pub memory: u64,
@@ -118,8 +117,7 @@ impl NodeInfo {
             labels,
             pod_cidr,
             status,
-            lacking: network.map(|network| network.problems().join("; ")).unwrap_or_default(),
-            network_established: network.map(PreparedNetwork::established),
+            network: network.map(PreparedNetwork::health),
             milli_cpu: cpus * 1000,
             memory,
             disk,
@@ -150,16 +148,7 @@ impl NodeInfo {
     }
 
     fn has_network(&self) -> bool {
-        self.network_established.as_ref().is_none_or(|is| *is.borrow())
-    }
-
-    async fn wait_for_network(&self) -> Result<(), ApiError> {
-        if let Some(mut established) = self.network_established.clone()
-            && established.wait_for(|is| *is).await.is_err()
-        {
-            return Err(ApiError::internal("the node's network has stopped"));
-        }
-        Ok(())
+        self.network.as_ref().is_none_or(|health| health.borrow().is_ready())
     }
 
     fn key(&self) -> Key {
@@ -177,16 +166,29 @@ impl NodeInfo {
             })
         };
         let [memory, disk, pids] = self.pressure.borrow().status(wall, now);
+        let health = self.network.as_ref().map(|health| health.borrow().clone());
+        let lacking = health.as_ref().and_then(NetworkHealth::lacking);
         let mut status = self.status.clone();
         status["conditions"] = json!([
             memory,
             disk,
             pids,
-            match self.lacking.as_str() {
-                "" => condition("NetworkUnavailable", false, "NetworkIsUp", "pods have their network"),
-                lacking => condition("NetworkUnavailable", true, "NetworkIsLacking", lacking),
+            match &lacking {
+                None => condition("NetworkUnavailable", false, "NetworkIsUp", "pods have their network"),
+                Some(lacking) => condition("NetworkUnavailable", true, "NetworkIsLacking", lacking),
             },
-            if self.has_network() {
+            match health.as_ref().and_then(NetworkHealth::degraded) {
+                None => condition(
+                    "NetworkDegraded",
+                    false,
+                    "NetworkIsComplete",
+                    "all ports and plugins work"
+                ),
+                Some((reason, message)) => condition("NetworkDegraded", true, reason, &message),
+            },
+            if let Some(lacking) = &lacking {
+                condition("Ready", false, "NetworkIsLacking", lacking)
+            } else if health.is_none_or(|health| health.is_established) {
                 condition("Ready", true, "KubeletReady", "the agent is ready")
             } else {
                 let message = "the network plugins have not configured the node yet: see `sampan plugin list`";
@@ -285,8 +287,20 @@ async fn register(
     }
 }
 
-/// Adds the stored conditions of other types to a status, such as those of a problem detector.
+/// Adds the stored conditions of other types to a status, such as those of a problem detector. The conditions that follow
+/// the network get the time of their last change, from which evictions count.
 fn with_other_conditions(mut status: Value, stored: &Value) -> Value {
+    for own in status["conditions"].as_array_mut().into_iter().flatten() {
+        let kind = own["type"].as_str().filter(|kind| !kind.ends_with("Pressure"));
+        let time = match kind.and_then(|kind| conditions::find(stored, kind)) {
+            Some(before) if before["status"] == own["status"] => before.get("lastTransitionTime"),
+            Some(_) => own.get("lastHeartbeatTime"),
+            None => None,
+        };
+        if let Some(time) = time.cloned() {
+            own["lastTransitionTime"] = time;
+        }
+    }
     let is_other = |one: &&Value| conditions::find(&status, one["type"].as_str().unwrap_or_default()).is_none();
     let others = conditions::all(stored).iter().filter(is_other);
     let all: Vec<Value> = conditions::all(&status).iter().chain(others).cloned().collect();
@@ -319,6 +333,8 @@ pub async fn keep_registered(
         pressure.mark_unchanged();
         devices.mark_unchanged();
         let identity = identity.at(&node_address);
+        let mut network = identity.network.clone();
+        network.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let line = plane.connection();
         let registering = async {
             register(&plane, &identity, since, &mut uid).await?;
@@ -329,7 +345,7 @@ pub async fn keep_registered(
             retry.reset();
             outage = Outage::default();
             ready.send_replace(true);
-            stay_ready(&plane, &identity, since, &mut uid).await
+            stay_ready(&plane, &identity, since, &mut uid, network).await
         };
         let (servers, clock) = (&identity.known_servers, &identity.clock);
         let beating = send_heartbeats(&plane, &identity.name, servers, clock, &mut interval);
@@ -374,32 +390,31 @@ fn log_failure(plane: &ControlPlane, identity: &NodeInfo, error: &ApiError, outa
     }
 }
 
-/// Updates the node's object when its network has become ready, and whenever it is marked as not ready afterwards.
+/// Updates the node's object when the state of its network changes, and whenever its condition Ready is not the true one.
 async fn stay_ready(
     plane: &ControlPlane,
     identity: &NodeInfo,
     since: u64,
     uid: &mut Option<String>,
+    mut network: Option<watch::Receiver<NetworkHealth>>,
 ) -> Result<(), RegisterError> {
     let (changes, mut seen) = mpsc::channel(8);
     let selection = rpc::Selection::of("nodes").with_fields(format!("metadata.name={}", identity.name));
     let watch = list_and_watch(plane.clone(), selection, changes);
     let react = async {
-        let mut lacks_network = !identity.has_network();
         loop {
             let is_current = tokio::select! {
                 change = seen.recv() => match change {
                     Some(WatchEvent::Applied(object)) => {
                         let is_own = uid.as_ref() == Some(&object.metadata.uid);
-                        is_own && (lacks_network || is_ready(&object.field_value("status")))
+                        is_own && says_ready(&object.field_value("status"), identity.has_network())
                     }
                     Some(WatchEvent::Deleted(_)) => false,
                     Some(WatchEvent::Synced(all)) => !all.is_empty(),
                     None => return Ok(()),
                 },
-                established = identity.wait_for_network(), if lacks_network => {
-                    established?;
-                    lacks_network = false;
+                Some(changed) = OptionFuture::from(network.as_mut().map(watch::Receiver::changed)) => {
+                    changed.map_err(|_| ApiError::internal("the node's network has stopped"))?;
                     false
                 }
             };
@@ -414,12 +429,8 @@ async fn stay_ready(
     }
 }
 
-fn is_ready(status: &Value) -> bool {
-    let conditions = status.get("conditions").and_then(Value::as_array);
-    conditions
-        .into_iter()
-        .flatten()
-        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+fn says_ready(status: &Value, is_ready: bool) -> bool {
+    conditions::find(status, "Ready").is_some_and(|ready| ready["status"] == if is_ready { "True" } else { "False" })
 }
 
 #[cfg(test)]
@@ -433,7 +444,7 @@ mod tests {
         let identity = NodeInfo::detect(&config, "127.0.0.1:4711".parse().unwrap(), None);
         assert!(identity.milli_cpu >= 1000 && identity.memory > 1 << 26);
         let status = identity.status_now(1_772_366_400_000, 1_772_366_460_000);
-        assert!(is_ready(&status));
+        assert!(says_ready(&status, true));
         let status: k8s_openapi::api::core::v1::NodeStatus = serde_json::from_value(status).unwrap();
         assert_eq!(status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port, 4711);
         assert_eq!(status.addresses.unwrap()[0].address, "127.0.0.1");

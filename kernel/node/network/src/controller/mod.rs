@@ -3,9 +3,11 @@
 mod activation;
 pub mod host_port_conflicts;
 mod pacing;
+mod storing;
 
 use crate::{
     cluster_bounds::ClusterBounds,
+    health::{HealthReporter, Part},
     host_network::HostNetwork,
     host_ports,
     ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer, table::ChangedEntries},
@@ -24,7 +26,7 @@ use crate::{
         listeners::Listeners,
         machine_ports::MachinePorts,
         peers::Peers,
-        persist::{NetworkPersister, ReservedPorts},
+        persist::NetworkPersister,
         registry::PluginRegistry,
         slots::Slots,
     },
@@ -38,7 +40,7 @@ use sampan_client::BatchWriter;
 use sampan_overlay::PeerStatus;
 use sampan_sandbox::{
     ingress::{EntryKey, HostName, IngressPlugin, Op as RoutingOp, Routing},
-    network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range},
+    network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range, Table},
 };
 use std::{
     collections::BTreeMap,
@@ -51,7 +53,7 @@ use std::{
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 /// Delay before a change that the kernel has refused is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -133,8 +135,7 @@ pub struct NetworkController {
     pub waiting: Vec<(LocalPod, oneshot::Sender<()>)>,
     pub isolation: Isolation,
     pub looks: Vec<Inspection>,
-    /// True once there are plans of plugins.
-    pub established: watch::Sender<bool>,
+    pub health: HealthReporter,
     /// Existing pods are still being discovered.
     pub adopting: bool,
     /// Notified when the first datapath is applied.
@@ -156,7 +157,8 @@ impl NetworkController {
         let mut look = Instant::now() + VERIFY_INTERVAL;
         let mut pace = Pacing::new(Instant::now());
         loop {
-            let wake = if self.host_network.has_pending_work() && !self.adopting {
+            let retries = self.host_network.has_pending_work() || self.ingress_server.failure().is_some();
+            let wake = if retries && !self.adopting {
                 look.min(Instant::now() + RETRY_DELAY)
             } else {
                 look
@@ -175,7 +177,7 @@ impl NetworkController {
             }
             let mut queued: Vec<ControllerEvent> = first.into_iter().chain(self.inputs.try_iter()).collect();
             // Neither the node's start nor a new pod waits.
-            let is_paced = self.waiting.is_empty() && *self.established.borrow();
+            let is_paced = self.waiting.is_empty() && self.health.is_established();
             if is_paced {
                 pace.gather(&self.inputs, &mut queued);
             }
@@ -192,6 +194,9 @@ impl NetworkController {
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
+            if self.host_network.start_missing() {
+                self.listeners.repeat();
+            }
             let entries = self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
             self.waking.hold(&ops, entries);
             self.settle(&ops);
@@ -199,9 +204,7 @@ impl NetworkController {
             if let Some(began) = began {
                 pace.charge(pacing::thread_time().saturating_sub(began), Instant::now());
             }
-            if self.persister.is_due() {
-                self.persist();
-            }
+            self.persist();
             for look in std::mem::take(&mut self.looks) {
                 look(&self);
             }
@@ -318,15 +321,13 @@ impl NetworkController {
         onward.extend(more);
         failures.extend(failed);
         failures.iter().for_each(|failure| self.failed(failure));
+        self.store_plans(&ops, &onward);
         self.health_checks.reconcile(&self.objects);
         self.loopback_ports.apply(&ops);
         self.loopback_ports.set_host_ports(self.host_network.pods());
         let host_ports = host_ports::datapath(self.host_network.pods());
         ops.extend(self.host_ports.changes_to(&host_ports));
         self.host_ports = host_ports;
-        if !onward.is_empty() {
-            self.persister.changed();
-        }
         self.serve_ingresses(&onward);
         let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods());
         self.host_port_conflicts.report(pods, bounds, &self.slots);
@@ -337,7 +338,7 @@ impl NetworkController {
     fn update_routes(&mut self, ops: &[RoutingOp]) -> Option<Vec<SocketAddr>> {
         let routings = || self.ingresses.sums().map(|(_, routing)| routing);
         let hosts = self.ingress_options.take_changed_hosts();
-        if !std::mem::take(&mut self.resuming) && !self.ingress_server.has_failed() {
+        if !std::mem::take(&mut self.resuming) && self.ingress_server.failure().is_none() {
             let keys = ops.iter().map(|op| match op {
                 RoutingOp::Set(entry) => entry.key(),
                 RoutingOp::Remove(key) => key.clone(),
@@ -358,6 +359,12 @@ impl NetworkController {
     /// Gives the ingress its routes, and the ports that nobody else holds.
     fn serve_ingresses(&mut self, ops: &[RoutingOp]) {
         let sockets = self.update_routes(ops);
+        self.health.set(Part::Ingress, self.ingress_server.failure().cloned());
+        let partial = "the ingress cannot listen at the node's second address: free its ports, and restart the node";
+        self.health.set(
+            Part::IngressFamily,
+            self.ingress_server.lacks_family.then(|| partial.to_owned()),
+        );
         let routings = || self.ingresses.sums().map(|(_, routing)| routing);
         let before = self.ingress_ports.held().cloned();
         if let Some(sockets) = sockets {
@@ -413,19 +420,7 @@ impl NetworkController {
         if let Some(waits) = self.adopted.take() {
             let _ = waits.send(());
         }
-        if !ops.is_empty() {
-            self.persister.changed();
-        }
         self.answer();
-    }
-
-    fn persist(&mut self) {
-        let reserved = ReservedPorts {
-            machines: self.machine_ports.all(),
-            ingress: self.ingress_ports.held().cloned(),
-        };
-        self.persister
-            .write(&self.slots, &self.ingresses, &self.peers, reserved);
     }
 
     /// Returns whether plugins are being loaded or have unhandled changes, or their plans are not applied yet.
@@ -441,12 +436,13 @@ impl NetworkController {
         if self.has_pending_work() {
             return;
         }
-        self.established
-            .send_if_modified(|established| !std::mem::replace(established, true));
+        self.report_plugins();
+        let enforces = self.host_network.has_datapath() && self.slots.is_current(Table::Policies, &self.objects);
         let follows_pods = self.slots.watches().any(|resource| resource == "pods");
         for (pod, ready) in std::mem::take(&mut self.waiting) {
             let known = self.objects.get(&pod.key());
-            if !follows_pods || known.is_some_and(|known| known.metadata.uid == pod.uid) {
+            let is_known = !follows_pods || known.is_some_and(|known| known.metadata.uid == pod.uid);
+            if is_known && (enforces || !self.isolation.needs_plan(&pod.namespace, &pod.uid)) {
                 let _ = ready.send(());
             } else if !ready.is_closed() {
                 self.waiting.push((pod, ready));
@@ -454,7 +450,28 @@ impl NetworkController {
         }
     }
 
+    /// Reports the state of the plugins, once none is being loaded.
+    fn report_plugins(&self) {
+        let tables = [Table::Routes, Table::Frontends, Table::Policies];
+        if tables
+            .into_iter()
+            .all(|table| self.slots.is_current(table, &self.objects))
+        {
+            self.health.establish();
+        }
+        if !self.ingresses.have_pending_work() {
+            let idle = Vec::from_iter(self.slots.idle().chain(self.ingresses.idle())).join(", ");
+            let problem = || {
+                format!("no plugin runs in the slot {idle}, so changes have no effect: see the events of its plugin")
+            };
+            self.health.set(Part::Plugins, (!idle.is_empty()).then(problem));
+        }
+    }
+
     fn end(&mut self, clear: bool) {
+        if self.persister.due().is_some() {
+            self.persister.decided();
+        }
         self.persist();
         if clear {
             self.host_network.clear();

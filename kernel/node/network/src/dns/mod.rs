@@ -24,7 +24,9 @@ pub use forward::Upstream;
 pub use ipnet::IpNet;
 pub use pod_files::{CLUSTER_DOMAIN, ClusterDns, hostname, write_files};
 pub use resolv::ResolvConf;
+pub use server::check_port;
 
+use crate::health::{HealthReporter, Part};
 use forward::Forwarder;
 use metrics::DnsMetrics;
 use parking_lot::RwLock;
@@ -32,9 +34,13 @@ use responder::Responder;
 use sampan_api::{Key, Object};
 use sampan_supervision::spawn_loop;
 use server::Sockets;
-use std::{collections::HashSet, io, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{collections::HashSet, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::Notify, task::JoinHandle};
 use zone::{Zone, ZoneSettings, ZoneSnapshot};
+
+pub const PORT: u16 = 53;
+
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Configuration of the DNS server.
 #[derive(Clone, Debug)]
@@ -91,18 +97,40 @@ impl Dns {
     /// # Errors
     /// If the domain is invalid, or an address cannot be bound.
     pub fn start(config: DnsConfig) -> Result<Dns, DnsError> {
-        let settings = |addresses: &[SocketAddr]| ZoneSettings {
+        let sockets = bind(&config.listen)?;
+        let mut dns = Dns::without_sockets(config, sockets.iter().map(|sockets| sockets.address).collect())?;
+        dns.tasks.push(tokio::spawn(serve(sockets, dns.responder.clone())));
+        Ok(dns)
+    }
+
+    /// Like [`Dns::start`], but reports an address that cannot be bound, and tries again until it can.
+    pub(crate) fn start_retrying(config: DnsConfig, health: HealthReporter) -> Result<Dns, DnsError> {
+        let addresses = config.listen.clone();
+        let mut dns = Dns::without_sockets(config, addresses.clone())?;
+        let attempt = move || {
+            let sockets = bind(&addresses);
+            health.set(Part::Dns, sockets.as_ref().err().map(ToString::to_string));
+            sockets.ok()
+        };
+        // The node's first report must have the result.
+        let (mut sockets, responder) = (attempt(), dns.responder.clone());
+        dns.tasks.push(tokio::spawn(async move {
+            while sockets.is_none() {
+                tokio::time::sleep(BIND_RETRY_DELAY).await;
+                sockets = attempt();
+            }
+            serve(sockets.unwrap_or_default(), responder).await;
+        }));
+        Ok(dns)
+    }
+
+    fn without_sockets(config: DnsConfig, addresses: Vec<SocketAddr>) -> Result<Dns, DnsError> {
+        let settings = ZoneSettings {
             domain: config.domain.clone(),
-            ranges: config.ranges.clone(),
+            ranges: config.ranges,
             servers: addresses.iter().map(SocketAddr::ip).collect(),
         };
-        let mut sockets = Vec::new();
-        for address in &config.listen {
-            let address = *address;
-            sockets.push(Sockets::bind(address).map_err(|source| DnsError::Listen { address, source })?);
-        }
-        let addresses: Vec<SocketAddr> = sockets.iter().map(|sockets| sockets.address).collect();
-        let mut zone = Zone::new(settings(&addresses)).map_err(DnsError::Domain)?;
+        let mut zone = Zone::new(settings).map_err(DnsError::Domain)?;
         if let Some(path) = &config.keep {
             persist::restore(path, &config.domain, &mut zone);
         }
@@ -114,10 +142,7 @@ impl Dns {
             metrics,
         });
         let changes = Arc::new(Notify::new());
-        let mut tasks: Vec<JoinHandle<()>> = sockets
-            .into_iter()
-            .map(|sockets| spawn_loop(sockets.serve(responder.clone())))
-            .collect();
+        let mut tasks = Vec::new();
         if let Some(path) = config.keep {
             let keep = persist::keep(path, config.domain, responder.clone(), changes.clone());
             tasks.push(spawn_loop(keep));
@@ -171,6 +196,15 @@ impl Dns {
     pub fn metrics(&self) -> Vec<(&'static str, u64)> {
         self.responder.metrics.all()
     }
+}
+
+fn bind(addresses: &[SocketAddr]) -> Result<Vec<Sockets>, DnsError> {
+    let one = |&address| Sockets::bind(address).map_err(|source| DnsError::Listen { address, source });
+    addresses.iter().map(one).collect()
+}
+
+async fn serve(sockets: Vec<Sockets>, responder: Arc<Responder>) {
+    futures::future::join_all(sockets.into_iter().map(|sockets| sockets.serve(responder.clone()))).await;
 }
 
 impl Drop for Dns {

@@ -71,6 +71,18 @@ impl Sockets {
     }
 }
 
+/// Checks that no program has the port on all addresses. It binds an address for documentation (RFC 5737), so the server of
+/// a running node is no conflict.
+///
+/// # Errors
+/// `AddrInUse` if a program has the port.
+pub fn check_port() -> io::Result<()> {
+    let address = SocketAddr::from(([203, 0, 113, 253], super::PORT));
+    [SocketType::DGRAM, SocketType::STREAM]
+        .into_iter()
+        .try_for_each(|kind| bound(address, kind).map(drop))
+}
+
 fn bound(address: SocketAddr, kind: SocketType) -> io::Result<rustix::fd::OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let family = match address {

@@ -1,5 +1,5 @@
 //! Responses of the proxy itself: a status and a short explanation.
-use super::body::Body;
+use super::{body::Body, options::Access};
 use http::{HeaderValue, Response, StatusCode, Uri, header};
 use sampan_wasm::Failed;
 
@@ -34,6 +34,26 @@ pub fn to_https(host: Option<&str>, port: Option<u16>, uri: &Uri) -> Response<Bo
 
 pub fn no_route() -> Response<Body> {
     text_response(StatusCode::NOT_FOUND, "no Ingress rule matches this host and path")
+}
+
+/// Returns the response of a route that is not open.
+pub fn denied(access: Access) -> Option<Response<Body>> {
+    let (status, words) = match access {
+        Access::Open => return None,
+        Access::Closed => (
+            StatusCode::FORBIDDEN,
+            "the Ingress of this path has a restriction that cannot be enforced: see its events",
+        ),
+        Access::Ambiguous => (
+            StatusCode::BAD_REQUEST,
+            "the path is another spelling of a protected one",
+        ),
+        Access::Unknown => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "this node has not read the Ingresses since its upgrade",
+        ),
+    };
+    Some(text_response(status, words))
 }
 
 pub fn no_backend() -> Response<Body> {

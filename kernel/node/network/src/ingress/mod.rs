@@ -10,6 +10,7 @@
 //! `headers` rewrites headers, `proxy` combines all this, `upstream` has the connections to one backend, `tunnel` the
 //! upgraded ones, and `certificates` the TLS certificates.
 mod activity;
+mod annotated;
 mod body;
 mod certificates;
 mod error_response;

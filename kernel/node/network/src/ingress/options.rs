@@ -1,12 +1,12 @@
-//! Reads the annotations of Ingresses about the proxy's own behaviour: redirects to HTTPS, and timeouts. The routes
-//! of plugins have no such fields, so a route has the options of the oldest Ingress with its host and path.
-use crate::objects::ObjectChange;
-use k8s_openapi::api::networking::v1::Ingress;
-use sampan_api::{
-    Key, Object,
-    ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
-};
+//! The options of routes that the proxy itself acts on: restrictions, redirects to HTTPS, and timeouts. The routes of plugins
+//! have no such fields, so a route has the options of the oldest Ingress with its host and path.
+//!
+//! Keeps the invariant I8 of `docs/ingress.md`.
+use super::annotated::{Annotated, CLASSES, ClosedPrefix, restrictions};
+use crate::objects::{ObjectChange, ObjectIndex};
+use sampan_api::{Key, Object};
 use sampan_sandbox::ingress::{HostName, Path};
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -14,14 +14,23 @@ use std::{
 
 const RESOURCE: &str = "ingresses.networking.k8s.io";
 
-/// The same options in manifests for ingress-nginx. Its `ssl-redirect` applies only to Ingresses with `tls`.
-const NGINX_FORCE_REDIRECT: &str = "nginx.ingress.kubernetes.io/force-ssl-redirect";
-const NGINX_REDIRECT: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
-const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout";
+/// The proxy's verdict about the requests of a route.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Access {
+    #[default]
+    Open,
+    /// An Ingress asks for a restriction that the proxy cannot enforce.
+    Closed,
+    /// A backend may read the path as that of a route which is closed or has another filter.
+    Ambiguous,
+    /// The route was stored without its options.
+    Unknown,
+}
 
 /// The options of a route.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteOptions {
+    pub access: Access,
     pub redirects: bool,
     /// The time for which a backend may be silent. None: the proxy's default.
     pub timeout: Option<Duration>,
@@ -39,50 +48,138 @@ pub fn route_key(host: &HostName, path: &Path) -> RouteKey {
     (host.clone(), Some(path))
 }
 
+/// Ingresses on disk, each after its namespace and name; None: removed. A later item replaces an earlier one.
+pub(crate) type StoredOptions = Vec<(String, String, Option<Annotated>)>;
+
+/// The order in which Ingresses get a route, as in the plugin `ingress`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_foreign: bool,
+    /// The route is the default backend for all hosts, and the Ingress names hosts.
+    is_for_others: bool,
+    created_ms: u64,
+    key: Key,
+}
+
+impl Rank {
+    fn of(key: &Key, ingress: &Annotated, route: &RouteKey) -> Self {
+        Rank {
+            is_foreign: ingress.is_foreign,
+            is_for_others: *route == (HostName::Any, None)
+                && ingress.routes.iter().any(|(host, _)| *host != HostName::Any),
+            created_ms: ingress.created_ms,
+            key: key.clone(),
+        }
+    }
+}
+
 /// The options of all Ingresses.
 #[derive(Default)]
 pub struct IngressOptions {
     ingresses: BTreeMap<Key, Annotated>,
-    /// The Ingresses with each route, the oldest first. No set is empty.
-    by_route: BTreeMap<RouteKey, BTreeSet<(i64, Key)>>,
+    /// The Ingresses with each route. No set is empty.
+    by_route: BTreeMap<RouteKey, BTreeSet<Rank>>,
+    /// The Ingresses that close prefixes of each host. No set is empty.
+    closing: BTreeMap<HostName, BTreeSet<Key>>,
+    restricted_services: BTreeSet<Key>,
+    /// The Ingresses that must be read again.
+    pending: BTreeSet<Key>,
     changed_hosts: BTreeSet<HostName>,
-}
-
-#[derive(PartialEq)]
-struct Annotated {
-    /// In seconds of Unix time.
-    created: i64,
-    routes: Vec<RouteKey>,
-    options: RouteOptions,
+    are_unknown: bool,
 }
 
 impl IngressOptions {
-    /// Applies a change of an object of any resource.
-    pub(crate) fn update(&mut self, change: &ObjectChange) {
-        if &*change.key.resource == RESOURCE {
-            self.set(&change.key, change.object.as_deref());
+    /// Starts with the options of the stored routes, if these were stored.
+    pub(crate) fn resuming(stored: Option<StoredOptions>) -> Self {
+        let mut options = IngressOptions {
+            are_unknown: stored.is_none(),
+            ..Self::default()
+        };
+        for (namespace, name, ingress) in stored.into_iter().flatten() {
+            let key = Key::new(RESOURCE, &namespace, &name);
+            options.replace(&key, ingress);
+            options.pending.insert(key);
+        }
+        options
+    }
+
+    pub(crate) fn are_unknown(&self) -> bool {
+        self.are_unknown
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.ingresses.keys()
+    }
+
+    pub(crate) fn stored<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> StoredOptions {
+        let one = |key: &Key| {
+            (
+                key.namespace.to_string(),
+                key.name.to_string(),
+                self.ingresses.get(key).cloned(),
+            )
+        };
+        keys.into_iter().map(one).collect()
+    }
+
+    /// Notes a change of an object of any resource.
+    pub(crate) fn update(&mut self, ObjectChange { key, object }: &ObjectChange) {
+        let affects_all = match (&*key.resource, object) {
+            ("services", Some(service)) if restrictions(service).next().is_some() => {
+                self.restricted_services.insert(key.clone())
+            }
+            ("services", _) => self.restricted_services.remove(key),
+            (resource, _) => resource == CLASSES,
+        };
+        if affects_all {
+            self.pending.extend(self.ingresses.keys().cloned());
+        } else if key.resource == RESOURCE {
+            self.pending.insert(key.clone());
         }
     }
 
-    /// Sets or removes an Ingress. Returns whether its routes or options have changed.
+    /// Applies the noted changes, and returns the Ingresses that differ. The routes must follow from the same objects:
+    /// otherwise the route of a deleted Ingress would stay without its restrictions.
+    pub(crate) fn settle(&mut self, objects: &ObjectIndex) -> BTreeSet<Key> {
+        self.are_unknown = false;
+        let mut keys = std::mem::take(&mut self.pending);
+        keys.retain(|key| self.replace(key, objects.get(key).map(|ingress| Annotated::of(ingress, objects))));
+        keys
+    }
+
+    /// Sets or removes an Ingress, without regard to classes and Services. Returns whether its routes or options have changed.
     pub fn set(&mut self, key: &Key, ingress: Option<&Object>) -> bool {
-        let after = ingress.and_then(Annotated::of);
+        self.replace(
+            key,
+            ingress.map(|ingress| Annotated::of(ingress, &ObjectIndex::default())),
+        )
+    }
+
+    fn replace(&mut self, key: &Key, after: Option<Annotated>) -> bool {
         if after.as_ref() == self.ingresses.get(key) {
             return false;
         }
         if let Some(before) = self.ingresses.remove(key) {
-            for route in before.routes {
-                let mut others = self.by_route.remove(&route).unwrap_or_default();
-                others.remove(&(before.created, key.clone()));
+            for route in &before.routes {
+                remove(&mut self.by_route, route, &Rank::of(key, &before, route));
                 self.changed_hosts.insert(route.0.clone());
-                self.by_route.extend((!others.is_empty()).then_some((route, others)));
+            }
+            for (host, _) in before.closed {
+                remove(&mut self.closing, &host, key);
+                self.changed_hosts.insert(host);
             }
         }
         if let Some(after) = after {
             for route in &after.routes {
-                let ingresses = self.by_route.entry(route.clone()).or_default();
-                ingresses.insert((after.created, key.clone()));
+                self.by_route
+                    .entry(route.clone())
+                    .or_default()
+                    .insert(Rank::of(key, &after, route));
                 self.changed_hosts.insert(route.0.clone());
+            }
+            for (host, _) in after.closed.iter().filter(|_| !after.is_foreign) {
+                self.closing.entry(host.clone()).or_default().insert(key.clone());
+                self.changed_hosts.insert(host.clone());
             }
             self.ingresses.insert(key.clone(), after);
         }
@@ -100,52 +197,50 @@ impl IngressOptions {
         all.filter_map(move |(key, ingress)| ingress.routes.iter().any(|(host, _)| is_meant(host)).then_some(key))
     }
 
-    pub(super) fn of(&self, route: &RouteKey) -> Option<RouteOptions> {
-        let (_, oldest) = self.by_route.get(route)?.first()?;
-        Some(self.ingresses.get(oldest)?.options)
+    fn with_route(&self, route: &RouteKey) -> impl Iterator<Item = &Annotated> {
+        let ranks = self.by_route.get(route).into_iter().flatten();
+        ranks.filter_map(|rank| self.ingresses.get(&rank.key))
     }
-}
 
-impl Annotated {
-    fn of(object: &Object) -> Option<Self> {
-        let ingress: Ingress = object.typed().ok()?;
-        let (spec, annotations) = (ingress.spec?, ingress.metadata.annotations.unwrap_or_default());
-        let flag = |name: &str| annotations.get(name).map(|value| value == "true");
-        let has_tls = spec.tls.is_some_and(|tls| !tls.is_empty());
-        let by_nginx = flag(NGINX_FORCE_REDIRECT) == Some(true) || (has_tls && flag(NGINX_REDIRECT) == Some(true));
-        let options = RouteOptions {
-            redirects: flag(SSL_REDIRECT).unwrap_or(by_nginx),
-            timeout: [TIMEOUT, NGINX_TIMEOUT]
-                .into_iter()
-                .find_map(|name| timeout(annotations.get(name)?).ok()),
-        };
-        let (rules, has_default) = (spec.rules.unwrap_or_default(), spec.default_backend.is_some());
-        let mut routes = Vec::from_iter(rules.is_empty().then_some((HostName::Any, None)));
-        for rule in rules {
-            let host = host_name(&rule.host.unwrap_or_default());
-            for path in rule.http.into_iter().flat_map(|http| http.paths) {
-                let kind = if path.path_type == "Exact" {
-                    Path::Exact
-                } else {
-                    Path::Prefix
-                };
-                routes.push(route_key(&host, &kind(path.path.unwrap_or_default())));
-            }
-            routes.extend(has_default.then_some((host, None)));
+    /// Returns the options of a route. A path is also closed by an Ingress that is not its oldest.
+    pub(super) fn of(&self, route: &RouteKey) -> RouteOptions {
+        let mut ingresses = self.with_route(route);
+        let mut options = ingresses.next().map(|first| first.options).unwrap_or_default();
+        if self.are_unknown {
+            options.access = Access::Unknown;
+        } else if route.1.is_some()
+            && ingresses.any(|other| !other.is_foreign && other.options.access == Access::Closed)
+        {
+            options.access = Access::Closed;
         }
-        let created = ingress.metadata.creation_timestamp.map_or(0, |time| time.0.as_second());
-        Some(Annotated {
-            created,
-            routes,
-            options,
-        })
+        options
+    }
+
+    pub(super) fn filter_of(&self, route: &RouteKey) -> Option<String> {
+        self.with_route(route).next()?.filter.clone()
+    }
+
+    pub(super) fn closed_prefixes(&self, host: &HostName) -> Vec<ClosedPrefix> {
+        let keys = self.closing.get(host).into_iter().flatten();
+        let closed = keys
+            .filter_map(|key| self.ingresses.get(key))
+            .flat_map(|ingress| &ingress.closed);
+        closed
+            .filter(|(of, _)| of == host)
+            .map(|(_, prefix)| prefix.clone())
+            .collect()
     }
 }
 
-fn host_name(text: &str) -> HostName {
-    match text.strip_prefix("*.") {
-        Some(domain) => HostName::Wildcard(domain.to_owned()),
-        None if text.is_empty() => HostName::Any,
-        None => HostName::Exact(text.to_owned()),
+fn remove<K: Ord, V: Ord>(index: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
+    if index
+        .get_mut(key)
+        .is_some_and(|values| values.remove(value) && values.is_empty())
+    {
+        index.remove(key);
     }
 }
+
+#[cfg(test)]
+#[path = "options_tests.rs"]
+mod tests;

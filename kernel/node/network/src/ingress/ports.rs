@@ -13,6 +13,7 @@ use crate::{
     local_pod::HostPort,
     objects::{ObjectChange, ObjectIndex},
 };
+use k8s_openapi::api::core::v1::Pod;
 use sampan_api::{Key, Object};
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_sandbox::{
@@ -194,7 +195,10 @@ fn of_pod(pod: &Object) -> Vec<Claim> {
         pod.field_value("status")["phase"].as_str(),
         Some("Succeeded" | "Failed")
     );
-    let ports = pod.typed().map(|pod| host_ports::of(&pod)).unwrap_or_default();
+    let ports = host_ports::of(&Pod {
+        spec: pod.field("spec").ok(),
+        ..Pod::default()
+    });
     let ports = ports
         .into_iter()
         .filter(|port| port.protocol == Protocol::Tcp && !has_ended);

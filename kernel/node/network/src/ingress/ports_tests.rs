@@ -50,6 +50,7 @@ impl Node {
         {
             self.bounds.update(&change);
             self.ingresses.update(&change);
+            self.ingresses.settle(&self.objects);
             self.ports.update(&change, self.bounds.bounds());
         }
     }

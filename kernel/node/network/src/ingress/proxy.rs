@@ -95,6 +95,10 @@ impl Proxy {
             self.metrics.count(IngressCounter::NoRoute);
             return error_response::no_route();
         };
+        if let Some(response) = error_response::denied(found.options.access) {
+            self.metrics.count(IngressCounter::Refused);
+            return response;
+        }
         let forwarded = self.forwarded(&request, &client);
         if found.options.redirects && !forwarded.is_https().unwrap_or(client.https) {
             let authority = request_target.authority.as_ref();

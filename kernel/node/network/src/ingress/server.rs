@@ -56,8 +56,10 @@ pub struct IngressServer {
     ingress: Arc<Mutex<Option<Ingress>>>,
     /// The Secrets that the table names.
     secrets: watch::Sender<BTreeSet<Secret>>,
-    /// The reason why it cannot be opened, as last logged.
+    /// The reason why it cannot be opened.
     open_error: Option<String>,
+    /// It is open in only one of the two IP families.
+    pub lacks_family: bool,
     /// Cancelled when the node stops.
     end: CancellationToken,
 }
@@ -85,6 +87,7 @@ impl IngressServer {
             ingress: Arc::default(),
             secrets,
             open_error: None,
+            lacks_family: false,
             end: CancellationToken::new(),
         };
         let keep = keep_certificates(ingress_server.ingress.clone(), plane.clone(), wanted);
@@ -98,6 +101,7 @@ impl IngressServer {
         let is_wanted = routing.count(InTable::Hosts) > 0;
         let open = self.ingress.lock().is_some();
         if !open && !is_wanted {
+            self.open_error = None;
             return Some(Vec::new());
         }
         if !open && !self.end.is_cancelled() {
@@ -141,9 +145,9 @@ impl IngressServer {
             .unwrap_or_default()
     }
 
-    /// Returns whether the ingress should be open, but cannot be opened.
-    pub fn has_failed(&self) -> bool {
-        self.open_error.is_some()
+    /// Returns why the ingress cannot be opened, while it should be open.
+    pub fn failure(&self) -> Option<&String> {
+        self.open_error.as_ref()
     }
 
     /// Closes the ingress. The next [`IngressServer::set`] opens it at the machine's new address.
@@ -183,17 +187,13 @@ impl IngressServer {
             Ok(ingress) => {
                 tracing::info!(http = ?ingress.http_addresses(), https = ?ingress.https_addresses(), "the ingress is open");
                 self.open_error = None;
+                self.lacks_family =
+                    ingress.http_addresses().len() + ingress.https_addresses().len() < all.ports().count();
                 *self.ingress.lock() = Some(ingress);
                 // Sets the certificates that were fetched for a previous ingress.
                 self.secrets.send_modify(|_| ());
             }
-            Err(error) => {
-                let why = error.to_string();
-                if self.open_error.as_ref() != Some(&why) {
-                    tracing::error!(why, "cannot serve Ingresses on this node");
-                    self.open_error = Some(why);
-                }
-            }
+            Err(error) => self.open_error = Some(error.to_string()),
         }
     }
 }
@@ -274,9 +274,8 @@ async fn fetch(plane: &ControlPlane, secret: &Secret) -> Result<Option<KeyPair>,
 }
 
 fn pair_of(secret: &Object) -> Option<KeyPair> {
-    let secret: k8s_openapi::api::core::v1::Secret = secret.typed().ok()?;
-    let data = secret.data?;
-    let text = |name: &str| String::from_utf8(data.get(name)?.0.clone()).ok();
+    let data: BTreeMap<String, Option<k8s_openapi::ByteString>> = secret.field("data").ok()?;
+    let text = |name: &str| String::from_utf8(data.get(name)?.as_ref()?.0.clone()).ok();
     Some(KeyPair {
         cert_pem: text("tls.crt")?,
         key_pem: text("tls.key")?,

@@ -44,6 +44,7 @@ async fn shutdown_waits_for_current_requests() {
         ingress: Arc::default(),
         secrets: watch::channel(BTreeSet::new()).0,
         open_error: None,
+        lacks_family: false,
         end: CancellationToken::new(),
     };
     let pool = Pool {

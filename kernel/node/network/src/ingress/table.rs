@@ -1,5 +1,9 @@
 //! The routing table, converted for fast matching of requests. It is equivalent to the plugins' entries.
-use super::options::{IngressOptions, RouteKey, RouteOptions, route_key};
+use super::{
+    annotated::ClosedPrefix,
+    options::{Access, IngressOptions, RouteOptions, route_key},
+    request_target,
+};
 use sampan_sandbox::ingress::{
     Backend, Certificate, Entry, EntryKey, HostName, Path, Pool, Protocol, Routing, Secret, VirtualHost,
 };
@@ -43,7 +47,8 @@ struct HostRoutes {
     prefixes: HashMap<String, usize>,
     longest: usize,
     routes: Vec<RouteTarget>,
-    otherwise: Option<(usize, RouteOptions)>,
+    otherwise: Option<RouteTarget>,
+    closed: Vec<ClosedPrefix>,
 }
 
 #[derive(Debug)]
@@ -55,7 +60,7 @@ struct RouteTarget {
 }
 
 /// The route of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RouteMatch<'a> {
     /// Number of the pool.
     pub pool: usize,
@@ -84,7 +89,6 @@ impl Table {
 
     /// Applies changed entries, and returns the numbers of the pools among them.
     pub fn change(&mut self, changed: &ChangedEntries<'_>, options: &IngressOptions) -> Vec<usize> {
-        let options = |route: RouteKey| options.of(&route).unwrap_or_default();
         let mut pools = Vec::new();
         for (key, entry) in changed {
             match (key, entry) {
@@ -140,21 +144,23 @@ impl Table {
 
     /// Returns the route for a host (in lower case, without port and trailing dot; empty if there is none) and a path.
     pub fn find(&self, host: &str, path: &str) -> Option<RouteMatch<'_>> {
+        let mut found = self.find_literal(host, path)?;
+        if let Some(other) = request_target::normalized(path).and_then(|path| self.find_literal(host, &path))
+            && found.options.access == Access::Open
+            && (other.options.access != Access::Open || (other.filter.is_some() && other.filter != found.filter))
+        {
+            found.options.access = Access::Ambiguous;
+        }
+        Some(found)
+    }
+
+    fn find_literal(&self, host: &str, path: &str) -> Option<RouteMatch<'_>> {
         let sites = || {
             let exact = self.exact.get(host);
             let wildcard = host.split_once('.').and_then(|(_, parent)| self.wildcard.get(parent));
             exact.into_iter().chain(wildcard).chain(&self.any)
         };
-        let otherwise = || {
-            let (pool, options) = sites().find_map(|site| site.otherwise)?;
-            Some(RouteMatch {
-                pool,
-                filter: None,
-                options,
-                rewrite: None,
-                matched: 0,
-            })
-        };
+        let otherwise = || Some(sites().find_map(|site| site.otherwise.as_ref())?.matching(0));
         sites().find_map(|site| site.find(path)).or_else(otherwise)
     }
 
@@ -188,11 +194,7 @@ fn place(pool: &Pool) -> BackendPool {
 }
 
 impl HostRoutes {
-    fn of(
-        host: &VirtualHost,
-        pools: &imbl::HashMap<String, usize>,
-        options: impl Fn(RouteKey) -> RouteOptions,
-    ) -> Self {
+    fn of(host: &VirtualHost, pools: &imbl::HashMap<String, usize>, options: &IngressOptions) -> Self {
         let mut site = HostRoutes::default();
         for route in &host.routes {
             // The check of plans ensures that the pool exists.
@@ -214,17 +216,34 @@ impl HostRoutes {
                 pool: *pool,
                 rewrite: route.rewrite.clone(),
                 filter: route.filter.clone(),
-                options: options(route_key(&host.host, &route.path)),
+                options: options.of(&route_key(&host.host, &route.path)),
             });
         }
-        let otherwise = host.otherwise.as_ref();
-        site.otherwise =
-            otherwise.and_then(|pool| Some((*pools.get(pool.as_str())?, options((host.host.clone(), None)))));
+        let (pool, key) = (
+            host.otherwise.as_ref().and_then(|pool| pools.get(pool)),
+            (host.host.clone(), None),
+        );
+        site.otherwise = pool.map(|pool| RouteTarget {
+            pool: *pool,
+            rewrite: None,
+            filter: options.filter_of(&key),
+            options: options.of(&key),
+        });
+        site.closed = options.closed_prefixes(&host.host);
         site
     }
 
-    /// Returns the first route that matches.
     fn find(&self, path: &str) -> Option<RouteMatch<'_>> {
+        let mut found = self.route(path);
+        let matched = found.map_or(0, |found| found.matched);
+        if self.closed.iter().any(|prefix| prefix.covers(path, matched)) {
+            found.get_or_insert_default().options.access = Access::Closed;
+        }
+        found
+    }
+
+    /// Returns the first route that matches.
+    fn route(&self, path: &str) -> Option<RouteMatch<'_>> {
         let exact = self.exact.get(path).map(|number| (*number, path.len()));
         // The path must end after the prefix, or continue with a slash.
         let ends = path
@@ -235,14 +254,19 @@ impl HostRoutes {
         let ends = ends.chain([path.len()]).take_while(|end| *end <= self.longest);
         let prefixes = ends.filter_map(|end| Some((*self.prefixes.get(path.get(..end)?)?, end)));
         let (number, matched) = prefixes.chain(exact).min()?;
-        let target = self.routes.get(number)?;
-        Some(RouteMatch {
-            pool: target.pool,
-            filter: target.filter.as_deref(),
-            options: target.options,
-            rewrite: target.rewrite.as_deref(),
+        Some(self.routes.get(number)?.matching(matched))
+    }
+}
+
+impl RouteTarget {
+    fn matching(&self, matched: usize) -> RouteMatch<'_> {
+        RouteMatch {
+            pool: self.pool,
+            filter: self.filter.as_deref(),
+            options: self.options,
+            rewrite: self.rewrite.as_deref(),
             matched,
-        })
+        }
     }
 }
 

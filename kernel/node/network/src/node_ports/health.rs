@@ -2,6 +2,7 @@
 //! Service. Status, headers and body are those of kube-proxy.
 use super::{Port, listen};
 use crate::{
+    health::HealthReporter,
     ingress::Body,
     objects::{
         ObjectChange, ObjectIndex,
@@ -11,7 +12,6 @@ use crate::{
 use http::{Response, StatusCode, header};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use k8s_openapi::api::discovery::v1::EndpointSlice;
 use sampan_api::Key;
 use serde_json::json;
 use std::{
@@ -28,6 +28,7 @@ const MAX_BUFFER: usize = 16 << 10;
 
 pub struct HealthChecks {
     runtime: Handle,
+    health: HealthReporter,
     node: String,
     /// The unspecified address; that of IPv6 accepts both families.
     address: IpAddr,
@@ -44,9 +45,10 @@ struct HealthCheck {
 
 impl HealthChecks {
     /// Must be called within a tokio runtime.
-    pub fn new(node: &str, is_dual: bool) -> Self {
+    pub fn new(node: &str, is_dual: bool, health: &HealthReporter) -> Self {
         HealthChecks {
             runtime: Handle::current(),
+            health: health.clone(),
             node: node.to_owned(),
             address: if is_dual {
                 Ipv6Addr::UNSPECIFIED.into()
@@ -82,7 +84,12 @@ impl HealthChecks {
         }
         let (service, (endpoints, current)) = (key.clone(), watch::channel(0));
         let serve = move |stream| answer(stream, service.clone(), *current.borrow());
-        let _port = listen(&self.runtime, SocketAddr::new(self.address, number), serve);
+        let _port = listen(
+            &self.runtime,
+            &self.health,
+            SocketAddr::new(self.address, number),
+            serve,
+        );
         self.by_service.insert(
             key.clone(),
             HealthCheck {
@@ -112,13 +119,13 @@ impl HealthChecks {
             key.namespace == service.namespace && owner().is_some_and(|owner| **owner == *service.name)
         });
         let mut by_family: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();
-        for slice in slices.filter_map(|(_, slice)| slice.typed::<EndpointSlice>().ok()) {
-            let all = slice.endpoints.into_iter().flatten();
+        for (_, slice) in slices {
+            let all = endpoints::of(slice).into_iter().flatten();
             let here = all.filter(|endpoint| endpoint.node_name.as_ref() == Some(&self.node) && is_ready(endpoint));
             by_family
-                .entry(slice.address_type)
+                .entry(slice.field("addressType").unwrap_or_default())
                 .or_default()
-                .extend(here.map(|endpoint| endpoint.addresses));
+                .extend(here.filter_map(|endpoint| endpoint.addresses));
         }
         by_family.values().map(BTreeSet::len).max().unwrap_or(0)
     }

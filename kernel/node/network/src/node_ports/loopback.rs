@@ -2,7 +2,7 @@
 //! towards its pods, or to the host port's pod. Translating them in the kernel would need `route_localnet`, with
 //! which pods could reach every socket on the node's loopback whenever another program has flushed the firewall.
 use super::{Port, listen};
-use crate::{IngressAddresses, LocalPod, interfaces::Addresses};
+use crate::{IngressAddresses, LocalPod, health::HealthReporter, interfaces::Addresses};
 use sampan_sandbox::network::{Destination, Entry, EntryKey, Family, FrontendKey, Op, Protocol};
 use std::{
     collections::BTreeMap,
@@ -13,6 +13,7 @@ use tokio::{io::copy_bidirectional, net::TcpStream, runtime::Handle};
 
 pub struct LoopbackPorts {
     runtime: Handle,
+    health: HealthReporter,
     gateway: Addresses,
     /// The ports of the ingress, which opens them only with the first Ingress.
     reserved: Vec<u16>,
@@ -23,9 +24,15 @@ pub struct LoopbackPorts {
 
 impl LoopbackPorts {
     /// Opens the node ports among these entries. Must be called within a tokio runtime.
-    pub fn new<'a>(gateway: Addresses, ingress: &IngressAddresses, entries: impl Iterator<Item = &'a Entry>) -> Self {
+    pub fn new<'a>(
+        gateway: Addresses,
+        ingress: &IngressAddresses,
+        entries: impl Iterator<Item = &'a Entry>,
+        health: &HealthReporter,
+    ) -> Self {
         let mut ports = LoopbackPorts {
             runtime: Handle::current(),
+            health: health.clone(),
             gateway,
             reserved: ingress.ports().collect(),
             open: BTreeMap::new(),
@@ -66,7 +73,12 @@ impl LoopbackPorts {
         }
         self.host_ports.retain(|at, (to, _)| wanted.get(at) == Some(&*to));
         for (at, to) in wanted {
-            let open = || (to, listen(&self.runtime, at, move |client| pass_on(client, to)));
+            let open = || {
+                (
+                    to,
+                    listen(&self.runtime, &self.health, at, move |client| pass_on(client, to)),
+                )
+            };
             self.host_ports.entry(at).or_insert_with(open);
         }
     }
@@ -81,7 +93,7 @@ impl LoopbackPorts {
         };
         if key.protocol == Protocol::Tcp && !self.reserved.contains(&key.port) {
             let [at, to] = [loopback, gateway].map(|address| SocketAddr::new(address, key.port));
-            let open = || listen(&self.runtime, at, move |client| pass_on(client, to));
+            let open = || listen(&self.runtime, &self.health, at, move |client| pass_on(client, to));
             self.open.entry(key).or_insert_with(open);
         }
     }

@@ -7,6 +7,7 @@ pub use health::HealthChecks;
 pub use loopback::LoopbackPorts;
 
 use sampan_supervision::supervised;
+use crate::health::{HealthReporter, Part};
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, runtime::Handle, task::JoinSet};
 use tokio_util::task::AbortOnDropHandle;
@@ -20,24 +21,44 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A listening port. Dropping it closes the port and its connections.
 type Port = AbortOnDropHandle<()>;
 
+/// Clears the problem of a port when it is dropped: the port is then open, or not wanted any more.
+struct Waiting(HealthReporter, Part);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.set(self.1, None);
+    }
+}
+
 /// Listens at an address as soon as it is free, and serves each connection in a task.
-fn listen<F>(runtime: &Handle, address: SocketAddr, serve: impl Fn(TcpStream) -> F + Send + 'static) -> Port
+fn listen<F>(
+    runtime: &Handle,
+    health: &HealthReporter,
+    address: SocketAddr,
+    serve: impl Fn(TcpStream) -> F + Send + 'static,
+) -> Port
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
+    let waiting = Waiting(health.clone(), Part::Port(address));
     AbortOnDropHandle::new(runtime.spawn(supervised(async move {
-        let mut is_logged = false;
+        let mut is_repeated = false;
         let listener = loop {
             match crate::ingress::bind(address) {
                 Ok(listener) => break listener,
-                Err(error) if !is_logged => {
-                    tracing::warn!(%address, %error, "cannot listen on a node port: will retry")
+                Err(error) if is_repeated => {
+                    let problem = format!(
+                        "cannot listen on {address} for a Service or a pod: {error}: free the port, or use another"
+                    );
+                    waiting.0.set(waiting.1, Some(problem));
                 }
+                // The task that had the port before may still be ending.
                 Err(_) => {}
             }
-            is_logged = true;
+            is_repeated = true;
             tokio::time::sleep(RETRY_DELAY).await;
         };
+        drop(waiting);
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {

@@ -1,8 +1,9 @@
 //! Finds the pods of this node that EndpointSlices list as ready. New connections may come to them from every node.
-use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use k8s_openapi::api::{core::v1::ObjectReference, discovery::v1::EndpointConditions};
 use parking_lot::Mutex;
-use sampan_api::Key;
+use sampan_api::{ApiError, Key, Object};
 use sampan_client::WatchEvent;
+use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -11,6 +12,22 @@ use tokio::sync::watch;
 
 /// The resource of EndpointSlices.
 pub const RESOURCE: &str = "endpointslices.discovery.k8s.io";
+
+/// The fields of an endpoint that nodes use. The API accepts any value in others, such as `hints`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Endpoint {
+    pub addresses: Option<Vec<String>>,
+    pub conditions: Option<EndpointConditions>,
+    pub hostname: Option<String>,
+    pub node_name: Option<String>,
+    target_ref: Option<ObjectReference>,
+}
+
+/// Returns the endpoints of an EndpointSlice.
+pub fn of(slice: &Object) -> Result<Vec<Endpoint>, ApiError> {
+    slice.field("endpoints")
+}
 
 /// The pods of this node that are ready endpoints.
 pub struct ReadyPods {
@@ -45,10 +62,10 @@ impl ReadyPods {
         let mut slices = self.slices.lock();
         match change {
             WatchEvent::Applied(object) => {
-                let (Ok(key), Ok(slice)) = (object.key(), object.typed::<EndpointSlice>()) else {
+                let (Ok(key), Ok(endpoints)) = (object.key(), of(object)) else {
                     return;
                 };
-                let pods = self.pods_in(&slice);
+                let pods = self.pods_in(&endpoints);
                 if pods.is_empty() {
                     slices.remove(&key);
                 } else {
@@ -73,14 +90,9 @@ impl ReadyPods {
         });
     }
 
-    fn pods_in(&self, slice: &EndpointSlice) -> BTreeSet<String> {
+    fn pods_in(&self, endpoints: &[Endpoint]) -> BTreeSet<String> {
         let here = |endpoint: &&Endpoint| endpoint.node_name.as_ref().is_none_or(|node| *node == self.node);
-        let ready = slice
-            .endpoints
-            .iter()
-            .flatten()
-            .filter(here)
-            .filter(|one| is_ready(one));
+        let ready = endpoints.iter().filter(here).filter(|one| is_ready(one));
         ready
             .filter_map(|endpoint| endpoint.target_ref.as_ref()?.uid.clone())
             .collect()
@@ -97,12 +109,11 @@ pub fn is_ready(endpoint: &Endpoint) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_api::Object;
     use serde_json::{Value, json};
     use std::collections::HashSet;
 
     fn endpoint(pod: &str, node: &str, conditions: Value) -> Value {
-        json!({"addresses": ["10.42.0.2"], "nodeName": node, "conditions": conditions,
+        json!({"addresses": ["10.42.0.2"], "nodeName": node, "conditions": conditions, "hints": 7,
             "targetRef": {"kind": "Pod", "name": pod, "uid": pod}})
     }
 

@@ -44,9 +44,6 @@ const EVENT_INTERVAL: Duration = Duration::from_secs(10);
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
-/// Annotation with which an Ingress names its filter. The plugin `ingress` reads it, too.
-const FILTER_ANNOTATION: &str = "ingress.sampan.dev/filter";
-
 /// A filter as specified by a Plugin object.
 #[derive(Clone, PartialEq)]
 struct FilterSpec {
@@ -144,7 +141,7 @@ impl FilterPlugins {
         }
         let wanted: BTreeMap<String, FilterSpec> = plugins_of(World::Filter, objects).filter_map(wanted).collect();
         for (key, ingress) in objects.of(INGRESSES) {
-            let Some(name) = ingress.metadata.annotations.get(FILTER_ANNOTATION) else {
+            let Some(name) = ingress.metadata.annotations.get(network_annotations::ingress::FILTER) else {
                 continue;
             };
             let missing = (ingress.metadata.uid.clone(), name.clone());

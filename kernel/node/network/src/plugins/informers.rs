@@ -4,6 +4,7 @@ use super::events::{EventSink, PluginEvent};
 use crate::{
     dns::Dns,
     objects::{
+        NETWORK_POLICIES,
         endpoints::{self, ReadyPods},
         services::ServiceIndex,
     },
@@ -112,6 +113,8 @@ impl Informers {
         };
         DEFAULT_RESOURCES
             .into_iter()
+            // New pods wait for their policies even if no plugin runs that watches these.
+            .chain([NETWORK_POLICIES])
             .for_each(|resource| informers.want(resource));
         informers
     }

@@ -1,6 +1,9 @@
 //! Decides how long a new pod waits for its rules. If a NetworkPolicy may select the pod, a timeout fails its sandbox.
-use crate::objects::{NETWORK_POLICIES, ObjectChange};
+use crate::objects::{NETWORK_POLICIES, ObjectChange, ObjectIndex};
 use parking_lot::Mutex;
+use sampan_api::Key;
+use sampan_sandbox::network::PodKey;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -8,10 +11,30 @@ use std::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
-/// The names of the NetworkPolicies in each namespace. They are shared, since the controller's thread cannot answer while
+/// The pods that policies may select. Copies share the state, since the controller's thread cannot answer while
 /// it is the cause of a delay.
 #[derive(Clone, Default)]
-pub struct Isolation(Arc<Mutex<BTreeMap<String, BTreeSet<String>>>>);
+pub struct Isolation(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The names of the NetworkPolicies in each namespace.
+    policies: BTreeMap<String, BTreeSet<String>>,
+    /// `policies` is complete.
+    is_synced: bool,
+    stored: StoredIsolation,
+    /// The uids of the pods from before the agent's start.
+    restored: BTreeSet<String>,
+}
+
+/// The scope of the stored rules.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct StoredIsolation {
+    /// The namespaces with policies.
+    namespaces: BTreeSet<String>,
+    /// The uids of this node's pods in these namespaces that the plugins have planned for.
+    planned: BTreeSet<String>,
+}
 
 /// The result of a pod's wait for its rules.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,11 +47,64 @@ pub enum Rules {
 }
 
 impl Isolation {
+    pub fn resuming(stored: StoredIsolation) -> Self {
+        Isolation(Arc::new(Mutex::new(State {
+            stored,
+            ..State::default()
+        })))
+    }
+
+    pub fn restored(&self, uid: &str) {
+        self.0.lock().restored.insert(uid.to_owned());
+    }
+
+    pub fn stored(&self) -> StoredIsolation {
+        self.0.lock().stored.clone()
+    }
+
+    /// Updates the scope of the stored rules, and returns whether it has changed. `planned` are this node's pods, if the
+    /// plugins have planned for all of them.
+    pub fn settle(&self, objects: &ObjectIndex, planned: Option<&BTreeSet<PodKey>>) -> bool {
+        if !objects.is_synced(NETWORK_POLICIES) {
+            return false;
+        }
+        let State {
+            policies,
+            is_synced,
+            stored,
+            ..
+        } = &mut *self.0.lock();
+        *is_synced = true;
+        let mut has_changed = !policies.keys().eq(&stored.namespaces);
+        if has_changed {
+            stored.namespaces = policies.keys().cloned().collect();
+        }
+        if let Some(pods) = planned {
+            let pods = pods.iter().filter(|pod| policies.contains_key(&pod.namespace));
+            let pods = pods.filter_map(|pod| objects.get(&Key::new("pods", &pod.namespace, &pod.name)));
+            let uids: BTreeSet<String> = pods.map(|pod| pod.metadata.uid.clone()).collect();
+            has_changed |= uids != stored.planned;
+            stored.planned = uids;
+        }
+        has_changed
+    }
+
+    /// Returns whether a pod must not start before the plugins have planned for it. The stored state says nothing about a new
+    /// pod: its policy may be as new.
+    pub fn needs_plan(&self, namespace: &str, uid: &str) -> bool {
+        let state = self.0.lock();
+        if state.restored.contains(uid) {
+            state.stored.namespaces.contains(namespace) && !state.stored.planned.contains(uid)
+        } else {
+            !state.is_synced || state.policies.contains_key(namespace)
+        }
+    }
+
     pub fn update(&self, ObjectChange { key, object }: &ObjectChange) {
         if &*key.resource != NETWORK_POLICIES {
             return;
         }
-        let mut namespaces = self.0.lock();
+        let namespaces = &mut self.0.lock().policies;
         let names = namespaces.entry(key.namespace.to_string()).or_default();
         if object.is_some() {
             names.insert(key.name.to_string());
@@ -40,17 +116,17 @@ impl Isolation {
         }
     }
 
-    /// Waits for `applied` for the `usual` time, and for `extra` more if the namespace has policies.
+    /// Waits for `applied` for the `usual` time, and for `extra` more if the pod needs a plan.
     pub async fn wait(
         &self,
-        namespace: &str,
+        (namespace, uid): (&str, &str),
         mut applied: oneshot::Receiver<()>,
         (usual, extra): (Duration, Duration),
     ) -> Rules {
         let first = timeout(usual, &mut applied).await;
         match first {
             Ok(Ok(())) => Rules::Applied,
-            _ if !self.0.lock().contains_key(namespace) => Rules::Late,
+            _ if !self.needs_plan(namespace, uid) => Rules::Late,
             Err(_) if timeout(extra, applied).await == Ok(Ok(())) => Rules::Applied,
             _ => Rules::Missing,
         }
@@ -60,11 +136,11 @@ impl Isolation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_api::Key;
 
     const NO_TIME: (Duration, Duration) = (Duration::ZERO, Duration::ZERO);
 
     fn change(isolation: &Isolation, name: &str, exists: bool) {
+        isolation.0.lock().is_synced = true;
         isolation.update(&ObjectChange {
             key: Key::new(NETWORK_POLICIES, "team", name),
             object: exists.then(Box::default),
@@ -73,7 +149,7 @@ mod tests {
 
     async fn without_answer(isolation: &Isolation, namespace: &str) -> Rules {
         let (_sender, applied) = oneshot::channel();
-        isolation.wait(namespace, applied, NO_TIME).await
+        isolation.wait((namespace, "uid"), applied, NO_TIME).await
     }
 
     #[tokio::test]
@@ -86,7 +162,7 @@ mod tests {
         assert_eq!(without_answer(&isolation, "team").await, Rules::Missing);
         let (_, of_stopped_controller) = oneshot::channel();
         assert_eq!(
-            isolation.wait("team", of_stopped_controller, NO_TIME).await,
+            isolation.wait(("team", "uid"), of_stopped_controller, NO_TIME).await,
             Rules::Missing
         );
         change(&isolation, "b", false);
@@ -102,7 +178,19 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(20)).await;
             sender.send(()).unwrap();
         };
-        let wait = isolation.wait("team", applied, (Duration::ZERO, Duration::from_secs(60)));
+        let wait = isolation.wait(("team", "uid"), applied, (Duration::ZERO, Duration::from_secs(60)));
         assert_eq!(tokio::join!(wait, late).0, Rules::Applied);
+    }
+
+    #[test]
+    fn after_a_start_only_pods_that_the_stored_rules_know_need_no_plan() {
+        let isolation = Isolation::resuming(StoredIsolation {
+            namespaces: ["team".into()].into(),
+            planned: ["old".into()].into(),
+        });
+        isolation.restored("old");
+        isolation.restored("young");
+        assert!(!isolation.needs_plan("team", "old") && !isolation.needs_plan("other", "young"));
+        assert!(isolation.needs_plan("team", "young") && isolation.needs_plan("other", "new"));
     }
 }

@@ -4,7 +4,7 @@
 //! The controller's thread owns these parts: the watches of the control plane (`informers`), the plugins (`registry`,
 //! `slots`), the overlay's `peers`, and the sockets that the datapath never redirects (`listeners`, `machine_ports`). It
 //! also runs the plugins of the world `ingress`, which decide about routes, and starts those of the worlds `filter` and
-//! `ipam`, which other threads call. The last plans are stored on disk (`persist`), for starts while no server is reachable.
+//! `ipam`, which other threads call. The last plans are stored on disk (`persist`, `journal`), for starts while no server is reachable.
 //!
 //! Invariants:
 //! - if a plugin fails or is missing, its last plan remains in force;
@@ -19,6 +19,7 @@ pub mod filters;
 pub mod informers;
 pub mod ipam;
 pub mod isolation;
+pub mod journal;
 pub mod listeners;
 pub mod machine_ports;
 pub mod peers;

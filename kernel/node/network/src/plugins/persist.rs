@@ -1,15 +1,28 @@
 //! Stores the last plans on disk, so that a node that starts while no server is reachable has its peers, routes and
-//! Services.
-use super::{peers::Peers, slots::Slots};
-use crate::{datapath::Listener, json_file};
+//! Services. A change that may restrict access goes to the journal before it takes effect, so the stored plans never allow
+//! more than the applied ones.
+//!
+//! Keeps the invariant N14 of `docs/networking.md`.
+use super::{
+    isolation::{Isolation, StoredIsolation},
+    journal::{self, Journal, Record},
+    peers::Peers,
+    slots::Slots,
+};
+use crate::{
+    datapath::Listener,
+    ingress::options::{IngressOptions, StoredOptions},
+    json_file,
+};
+use sampan_api::Key;
 use sampan_sandbox::{
-    ingress::{self, IngressPlugin, Routing},
-    network::{Datapath, Entry, NetworkPlugin},
+    ingress::{self, IngressPlugin},
+    network::{Entry, EntryKey, NetworkPlugin, Op},
 };
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
+    fs, io,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -17,7 +30,7 @@ use std::{
 /// Version of the file format. Files of other versions are ignored.
 const VERSION: u32 = 1;
 
-/// Changes within this time are written together: the file of a large cluster has megabytes, and there is always some
+/// Other changes within this time are written together: the file of a large cluster has megabytes, and there is always some
 /// change. If the agent is killed before, the control plane sends them again.
 const WRITE_DELAY: Duration = Duration::from_secs(10);
 
@@ -32,6 +45,11 @@ struct PersistedNetwork {
     ports: BTreeMap<String, u16>,
     #[serde(default)]
     reserved: ReservedPorts,
+    /// A random number that the journal's records repeat. An older agent writes none of the last three fields.
+    id: Option<u64>,
+    options: Option<StoredOptions>,
+    #[serde(default)]
+    isolation: StoredIsolation,
 }
 
 /// The ports that the stored frontends must not take.
@@ -43,138 +61,243 @@ pub struct ReservedPorts {
     pub ingress: Option<BTreeSet<u16>>,
 }
 
-/// Returns the plans of the previous agent; empty without a valid file.
-pub fn restore(path: &Path) -> (Slots<NetworkPlugin>, Slots<IngressPlugin>, Peers, ReservedPorts) {
-    let persisted = match json_file::read::<PersistedNetwork>(path) {
-        Ok(persisted) if persisted.version == VERSION => persisted,
-        Ok(_) => return Default::default(),
-        Err(error) => {
-            if error.kind() != io::ErrorKind::NotFound {
-                let path = path.display();
-                tracing::warn!(%path, %error, "cannot read the stored network state: it is unknown until a server is reachable");
-            }
-            return Default::default();
-        }
-    };
-    let datapaths = persisted.datapaths.into_iter();
-    let datapaths = datapaths.map(|(name, entries)| (name, Datapath::with(entries)));
-    let routings = persisted.routings.into_iter();
-    let routings = routings.map(|(name, entries)| (name, Routing::with(entries)));
-    (
-        Slots::resuming(datapaths),
-        Slots::resuming(routings),
-        Peers::resuming(persisted.ports),
-        persisted.reserved,
-    )
+/// The state of the previous agent.
+#[derive(Default)]
+pub struct Restored {
+    pub slots: Slots<NetworkPlugin>,
+    pub ingresses: Slots<IngressPlugin>,
+    pub peers: Peers,
+    pub reserved: ReservedPorts,
+    pub options: Option<StoredOptions>,
+    pub isolation: StoredIsolation,
 }
 
-/// Writes the file some time after each change.
+/// The state to store.
+pub struct Current<'a> {
+    pub slots: &'a Slots<NetworkPlugin>,
+    pub ingresses: &'a Slots<IngressPlugin>,
+    pub peers: &'a Peers,
+    pub options: &'a IngressOptions,
+    pub isolation: &'a Isolation,
+}
+
+fn journal_of(path: &Path) -> PathBuf {
+    path.with_extension("journal")
+}
+
+fn read(path: &Path) -> io::Result<Restored> {
+    let mut file: PersistedNetwork = json_file::read(path)?;
+    if file.version != VERSION {
+        return Err(io::Error::other(format!("unknown version {}", file.version)));
+    }
+    let records = file.id.map(|id| journal::read(&journal_of(path), id)).transpose()?;
+    let (mut datapath, mut routing) = (Vec::new(), Vec::new());
+    for record in records.into_iter().flatten() {
+        datapath.extend(record.datapath);
+        routing.extend(record.routing);
+        if let Some(options) = &mut file.options {
+            options.extend(record.options);
+        }
+        file.isolation = record.isolation.unwrap_or(file.isolation);
+    }
+    Ok(Restored {
+        slots: journal::replay(file.datapaths, datapath),
+        ingresses: journal::replay(file.routings, routing),
+        peers: Peers::resuming(file.ports),
+        reserved: file.reserved,
+        options: file.options,
+        isolation: file.isolation,
+    })
+}
+
+/// The way in which a change must be stored before it takes effect.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    #[default]
+    Later,
+    /// Peers change with each pod of the cluster, too often for a sync. They are out of date after a power cut anyway.
+    Written,
+    Synced,
+}
+
+/// The changes that are neither in the file nor in the journal.
+#[derive(Default)]
+struct Unsaved {
+    datapath: BTreeSet<EntryKey>,
+    routing: BTreeSet<ingress::EntryKey>,
+    options: BTreeSet<Key>,
+    isolation: bool,
+    urgency: Urgency,
+}
+
+/// Writes restrictions to the journal at once, and the file some time after each change.
 pub struct NetworkPersister {
     path: PathBuf,
     due: Option<Instant>,
+    journal: Option<Journal>,
+    unsaved: Unsaved,
+    /// The rules of the pods are known, from the file or from the plugins. No file is written before.
+    knows_rules: bool,
+    /// A start would use the file.
+    has_file: bool,
 }
 
 impl NetworkPersister {
-    pub fn new(path: PathBuf) -> Self {
-        NetworkPersister { path, due: None }
+    /// Also returns the state of the previous agent; empty without a valid file.
+    pub fn open(path: PathBuf) -> (Self, Restored) {
+        let restored = read(&path);
+        if let Some(error) = restored.as_ref().err().filter(|_| path.exists()) {
+            let path = path.display();
+            tracing::warn!(%path, %error, "cannot read the stored network state: pods get no new connections until a server is reachable");
+        }
+        let persister = NetworkPersister {
+            has_file: path.exists(),
+            path,
+            due: None,
+            journal: None,
+            unsaved: Unsaved::default(),
+            knows_rules: restored.is_ok(),
+        };
+        (persister, restored.unwrap_or_default())
+    }
+
+    pub fn knows_rules(&self) -> bool {
+        self.knows_rules
+    }
+
+    /// Records that the plugins have planned the rules of all pods.
+    pub fn rules_planned(&mut self) {
+        if !std::mem::replace(&mut self.knows_rules, true) {
+            self.decided();
+        }
     }
 
     /// Returns the time of the next write.
     pub fn due(&self) -> Option<Instant> {
-        self.due
+        self.due.filter(|_| self.knows_rules)
     }
 
     /// Records that the state differs from the file.
     pub fn changed(&mut self) {
-        self.due.get_or_insert(Instant::now() + WRITE_DELAY);
+        self.due.get_or_insert_with(|| Instant::now() + WRITE_DELAY);
     }
 
-    /// Records a change that the control plane cannot send again, so that it is written at once.
+    /// Records a change for which the whole file is written at once.
     pub fn decided(&mut self) {
         self.due = Some(Instant::now());
     }
 
-    /// Returns whether it is time to write the file.
-    pub fn is_due(&self) -> bool {
-        self.due.is_some_and(|due| due <= Instant::now())
+    fn raise(&mut self, urgency: Urgency) {
+        self.unsaved.urgency = self.unsaved.urgency.max(urgency);
+        self.changed();
     }
 
-    /// Writes the file, if the state differs from it.
-    pub fn write(
-        &mut self,
-        slots: &Slots<NetworkPlugin>,
-        ingresses: &Slots<IngressPlugin>,
-        peers: &Peers,
-        reserved: ReservedPorts,
-    ) {
-        if self.due.take().is_none() {
+    /// Records the operations of the plugins.
+    pub fn planned(&mut self, datapath: &[Op], routing: &[ingress::Op]) {
+        for op in datapath {
+            self.raise(match op {
+                Op::Set(Entry::Frontend(frontend)) if frontend.sources.is_empty() => Urgency::Later,
+                Op::Set(Entry::Route(_)) => Urgency::Later,
+                Op::Set(Entry::Peers(_)) => Urgency::Written,
+                _ => Urgency::Synced,
+            });
+            self.unsaved.datapath.insert(match op {
+                Op::Set(entry) => entry.key(),
+                Op::Remove(key) => key.clone(),
+            });
+        }
+        for op in routing {
+            let key = match op {
+                ingress::Op::Set(entry) => entry.key(),
+                ingress::Op::Remove(key) => key.clone(),
+            };
+            self.raise(if matches!(key, ingress::EntryKey::Host(_)) {
+                Urgency::Synced
+            } else {
+                Urgency::Later
+            });
+            self.unsaved.routing.insert(key);
+        }
+    }
+
+    pub fn options_changed(&mut self, ingress: Key) {
+        self.unsaved.options.insert(ingress);
+        self.raise(Urgency::Synced);
+    }
+
+    pub fn isolation_changed(&mut self) {
+        self.unsaved.isolation = true;
+        self.raise(Urgency::Synced);
+    }
+
+    /// Stores the changes that are urgent or due. If an urgent one cannot be stored, the file is removed.
+    pub fn store(&mut self, state: &Current<'_>, reserved: impl FnOnce() -> ReservedPorts) {
+        if !self.has_file || !self.knows_rules {
+            self.unsaved = Unsaved::default();
+        }
+        let allows_more = self.unsaved.urgency > Urgency::Later && !self.append(state);
+        if !allows_more && self.due().is_none_or(|due| due > Instant::now()) {
             return;
         }
-        let datapaths = slots.sums();
+        self.due = None;
+        let Err(error) = self.write(state, reserved()) else {
+            return;
+        };
+        self.changed();
+        let path = self.path.display();
+        tracing::warn!(%path, %error, "cannot store the network state: after a restart, pods may have to wait for a server");
+        if allows_more
+            && let Err(error) = fs::remove_file(&self.path).and_then(|()| journal::sync_directory_of(&self.path))
+        {
+            tracing::error!(%path, %error, "cannot remove the outdated network state: delete it before the next start");
+        }
+        self.has_file = self.path.exists();
+    }
+
+    /// Appends all unsaved changes, so that the stored tables fit each other. Returns whether that has succeeded.
+    fn append(&mut self, state: &Current<'_>) -> bool {
+        let unsaved = std::mem::take(&mut self.unsaved);
+        let Some(mut journal) = self.journal.take() else {
+            return false;
+        };
+        let record = Record {
+            id: journal.id,
+            datapath: journal::changes(unsaved.datapath, state.slots),
+            routing: journal::changes(unsaved.routing, state.ingresses),
+            options: state.options.stored(&unsaved.options),
+            isolation: unsaved.isolation.then(|| state.isolation.stored()),
+        };
+        self.journal = journal
+            .append(&record, unsaved.urgency == Urgency::Synced)
+            .is_ok()
+            .then_some(journal);
+        self.journal.is_some()
+    }
+
+    fn write(&mut self, state: &Current<'_>, reserved: ReservedPorts) -> io::Result<()> {
+        (self.journal, self.unsaved) = (None, Unsaved::default());
+        let datapaths = state.slots.sums();
         let datapaths = datapaths.map(|(name, sum)| (name.clone(), sum.entries().cloned().collect()));
-        let routings = ingresses.sums();
+        let routings = state.ingresses.sums();
         let routings = routings.map(|(name, sum)| (name.clone(), sum.entries().cloned().collect()));
+        let id = rand::random();
         let persisted = PersistedNetwork {
             version: VERSION,
             datapaths: datapaths.collect(),
             routings: routings.collect(),
-            ports: peers.ports().clone(),
+            ports: state.peers.ports().clone(),
             reserved,
+            id: Some(id),
+            options: (!state.options.are_unknown()).then(|| state.options.stored(state.options.keys())),
+            isolation: state.isolation.stored(),
         };
-        if let Err(error) = json_file::write(&self.path, &persisted) {
-            let path = self.path.display();
-            tracing::warn!(%path, %error, "cannot store the network state");
-        }
+        json_file::write(&self.path, &persisted)?;
+        self.has_file = true;
+        self.journal = Some(Journal::create(&journal_of(&self.path), id)?);
+        Ok(())
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use sampan_sandbox::network::{Protocol, Range, Route};
-    use std::{fs, net::IpAddr, os::unix::fs::PermissionsExt};
-
-    #[test]
-    fn persisted_plans_are_restored() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("network.json");
-        let known = |path: &Path| {
-            restore(path)
-                .0
-                .sums()
-                .map(|(name, sum)| (name.clone(), sum.clone()))
-                .collect::<Vec<_>>()
-        };
-        assert!(known(&path).is_empty());
-        let datapath = Datapath::with([Entry::Route(Route {
-            range: Range::parse("10.42.1.0/24").unwrap(),
-            peer: "b".into(),
-            via: "b".into(),
-            underlay: "192.0.2.1".parse::<IpAddr>().unwrap().into(),
-        })]);
-        let slots = Slots::resuming([("routes".to_owned(), datapath.clone())]);
-        let ingresses = Slots::default();
-        let peers = Peers::resuming(BTreeMap::from([("b".to_owned(), 7000)]));
-        let mut persister = NetworkPersister::new(path.clone());
-        let reserved = ReservedPorts {
-            machines: [("192.0.2.1:6443".parse().unwrap(), Protocol::Tcp)].into(),
-            ingress: Some([443].into()),
-        };
-        persister.write(&slots, &ingresses, &peers, reserved.clone());
-        assert!(!path.exists(), "nothing has changed");
-        persister.changed();
-        assert!(!persister.is_due());
-        persister.decided();
-        assert!(persister.is_due());
-        persister.write(&slots, &ingresses, &peers, reserved.clone());
-        assert_eq!(restore(&path).3, reserved);
-        assert_eq!(known(&path), [("routes".to_owned(), datapath)]);
-        assert_eq!(restore(&path).2.ports()["b"], 7000);
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        fs::write(&path, r#"{"version": 1, "datapaths": {}, "ports": {"b": 1}}"#).unwrap();
-        let (.., peers, reserved) = restore(&path);
-        assert_eq!((peers.ports().len(), reserved.ingress), (1, None));
-        fs::write(&path, "{\"version\": 1").unwrap();
-        assert!(known(&path).is_empty());
-    }
-}
+#[path = "persist_tests.rs"]
+mod tests;

@@ -73,6 +73,8 @@ enum PluginState {
 pub struct SlotAssignment {
     pub active: Option<LoadedPlugin>,
     pub last_good: Option<LoadedPlugin>,
+    /// The active plugin is still being loaded.
+    pub is_loading: bool,
 }
 
 /// All plugins of this node.
@@ -122,9 +124,10 @@ impl PluginRegistry {
         let mut assignments: BTreeMap<String, SlotAssignment> = BTreeMap::new();
         for (name, spec) in specs {
             let loaded_plugin = self.loaded_plugin(&name, &spec);
+            let is_loading = loaded_plugin.is_none() && !self.is_invalid(&PluginKey::of(&spec));
             let assignment = assignments.entry(spec.slot).or_default();
             match spec.mode {
-                Mode::Active => assignment.active = loaded_plugin,
+                Mode::Active => (assignment.active, assignment.is_loading) = (loaded_plugin, is_loading),
                 _ => assignment.last_good = loaded_plugin,
             }
         }

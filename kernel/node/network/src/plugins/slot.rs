@@ -116,6 +116,10 @@ impl<P: Planner> Slot<P> {
         let Some(wanted) = self.failover.next(assignment, last) else {
             return Ok(());
         };
+        // At a start the last good plugin may be loaded first, and may allow more than the stored plan of the active one.
+        if assignment.is_loading {
+            return Ok(());
+        }
         match instantiate(wanted, me, taken) {
             Ok(instance) => self.candidate = Some(instance),
             Err(error) => {

@@ -35,6 +35,20 @@ impl<P: Planner> Slots<P> {
         self.0.values().any(Slot::has_pending_work)
     }
 
+    /// Returns the slots in which no plugin runs.
+    pub fn idle(&self) -> impl Iterator<Item = &str> {
+        self.0
+            .iter()
+            .filter(|(_, slot)| slot.decides().is_none())
+            .map(|(name, _)| name.as_str())
+    }
+
+    /// Returns whether a table follows the objects: a running plugin fills it, or no slot has a plugin that could.
+    pub fn is_current(&self, table: P::Table, objects: &ObjectIndex) -> bool {
+        let is_filled = self.0.values().any(|slot| slot.tables().contains(&table));
+        is_filled || (objects.is_synced(sampan_api::plugin::RESOURCE) && self.idle().next().is_none())
+    }
+
     /// Returns the time of the next attempt after a failure.
     pub fn due(&self) -> Option<Instant> {
         self.0.values().filter_map(Slot::due).min()

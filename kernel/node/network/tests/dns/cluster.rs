@@ -158,3 +158,11 @@ async fn an_address_that_is_not_there_yet() {
     };
     assert!(matches!(Dns::start(wrong), Err(DnsError::Domain(_))));
 }
+
+#[tokio::test]
+async fn a_name_resolves_whatever_the_status_holds() {
+    let dns = Dns::start(config(&[])).unwrap();
+    let web = crate::support::service("web", serde_json::json!({"clusterIP": "10.96.0.10"}));
+    dns.changed(&web.with_field("status", &serde_json::json!({"conditions": [{"type": "Seen"}, 7]})));
+    assert_eq!(data(&by_udp(dns.addresses()[0], WEB, A).await), ["10.96.0.10"]);
+}

@@ -72,3 +72,19 @@ async fn a_route_may_wait_longer_than_the_proxy_and_its_idle_connections() {
     assert_eq!(get(&ingress, "shop.example", "/").await.0, 504);
     assert_eq!(get(&ingress, "shop.example", "/cart").await, (200, "late".to_owned()));
 }
+
+#[tokio::test]
+async fn restrictions_for_other_controllers_are_enforced_or_close_the_route() {
+    let backend = Backend::named("web").await;
+    for (key, value, status) in [
+        ("nginx.ingress.kubernetes.io/auth-type", "basic", 403),
+        ("ingress.sampan.dev/filters", "gate", 403),
+        ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", 308),
+        ("kubernetes.io/ingress.allow-http", "false", 308),
+        ("nginx.ingress.kubernetes.io/proxy-body-size", "1m", 200),
+    ] {
+        let ingress = start(config(), table(&backend, json!({key: value})));
+        assert_eq!(get(&ingress, "shop.example", "/cart").await.0, status, "{key}");
+        assert_eq!(get(&ingress, "shop.example", "/").await.0, 200);
+    }
+}

@@ -1,8 +1,7 @@
 //! The parts of Services and EndpointSlices that DNS names are made of.
-use k8s_openapi::api::{
-    core::v1::{Service, ServiceSpec},
-    discovery::v1::EndpointSlice,
-};
+use crate::objects::endpoints;
+use k8s_openapi::api::{core::v1::ServiceSpec, discovery::v1::EndpointPort};
+use sampan_api::{ApiError, Object};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -56,18 +55,19 @@ pub struct Endpoint {
 }
 
 impl ServiceFacts {
-    pub fn of(service: &Service) -> Self {
-        let spec = service.spec.clone().unwrap_or_default();
+    /// Reads only the spec, since the API accepts any conditions in the status.
+    pub fn of(service: &Object) -> Result<Self, ApiError> {
+        let spec: ServiceSpec = service.field("spec")?;
         let ports = spec.ports.iter().flatten().map(|port| {
             let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
             Port::new(name, protocol, port.port)
         });
-        ServiceFacts {
-            uid: service.metadata.uid.clone().unwrap_or_default(),
+        Ok(ServiceFacts {
+            uid: service.metadata.uid.clone(),
             ports: ports.collect(),
             all_ready: spec.publish_not_ready_addresses == Some(true),
             face: face(&spec),
-        }
+        })
     }
 }
 
@@ -97,17 +97,25 @@ impl Port {
 
 impl SliceFacts {
     /// None for a slice without a Service, or with host names instead of addresses.
-    pub fn of(slice: &EndpointSlice) -> Option<Self> {
-        let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME)?.clone();
-        if slice.address_type == "FQDN" {
-            return None;
-        }
-        let ports = slice.ports.iter().flatten().filter_map(|port| {
-            let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
-            Some(Port::new(name, protocol, port.port?))
-        });
-        let endpoints = slice.endpoints.iter().flatten().filter_map(|endpoint| {
-            let addresses: Vec<IpAddr> = endpoint.addresses.iter().filter_map(|text| text.parse().ok()).collect();
+    pub fn of(slice: &Object) -> Result<Option<Self>, ApiError> {
+        let service = slice.metadata.labels.get(SERVICE_NAME).cloned();
+        let Some(service) = service.filter(|_| slice.field_value("addressType") != "FQDN") else {
+            return Ok(None);
+        };
+        let ports = slice
+            .field::<Vec<EndpointPort>>("ports")?
+            .into_iter()
+            .filter_map(|port| {
+                let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
+                Some(Port::new(name, protocol, port.port?))
+            });
+        let endpoints = endpoints::of(slice)?.into_iter().filter_map(|endpoint| {
+            let addresses: Vec<IpAddr> = endpoint
+                .addresses
+                .iter()
+                .flatten()
+                .filter_map(|text| text.parse().ok())
+                .collect();
             let hostname = endpoint.hostname.as_deref().filter(|name| !name.is_empty());
             let label = hostname.map_or_else(|| addresses.first().map(dashed), |name| Some(name.to_ascii_lowercase()));
             // An endpoint without the condition is ready.
@@ -118,12 +126,12 @@ impl SliceFacts {
                 ready,
             })
         });
-        Some(SliceFacts {
-            uid: slice.metadata.uid.clone().unwrap_or_default(),
+        Ok(Some(SliceFacts {
+            uid: slice.metadata.uid.clone(),
             service,
             ports: ports.collect(),
             endpoints: endpoints.collect(),
-        })
+        }))
     }
 }
 

@@ -153,8 +153,8 @@ impl Zone {
     pub fn changed(&mut self, object: &Object) -> Result<(), ApiError> {
         let (namespace, name) = (&object.metadata.namespace, &object.metadata.name);
         match &*object.key()?.resource {
-            SERVICES => self.put_service(namespace, name, Some(ServiceFacts::of(&object.typed()?))),
-            ENDPOINT_SLICES => self.put_slice(namespace, name, SliceFacts::of(&object.typed()?)),
+            SERVICES => self.put_service(namespace, name, Some(ServiceFacts::of(object)?)),
+            ENDPOINT_SLICES => self.put_slice(namespace, name, SliceFacts::of(object)?),
             _ => {}
         }
         Ok(())

@@ -1,0 +1,47 @@
+//! Stores the plans of a round before they take effect, and keeps pods closed while their rules are unknown.
+use super::NetworkController;
+use crate::plugins::persist::{Current, ReservedPorts};
+use sampan_sandbox::{ingress, network};
+
+impl NetworkController {
+    /// Stores the restrictions among the plugins' operations, with the options and the pods that belong to them.
+    pub(super) fn store_plans(&mut self, datapath: &[network::Op], routing: &[ingress::Op]) {
+        self.persister.planned(datapath, routing);
+        if self.ingresses.is_current(ingress::Table::Hosts, &self.objects) {
+            if self.ingress_options.are_unknown() {
+                self.resuming = true;
+                self.persister.decided();
+            }
+            for ingress in self.ingress_options.settle(&self.objects) {
+                self.persister.options_changed(ingress);
+            }
+        }
+        let has_rules = self.slots.is_current(network::Table::Policies, &self.objects);
+        if has_rules {
+            self.persister.rules_planned();
+        }
+        if self
+            .isolation
+            .settle(&self.objects, has_rules.then_some(&self.cluster_bounds.bounds().pods))
+        {
+            self.persister.isolation_changed();
+        }
+        self.host_network.set_closed(!self.persister.knows_rules());
+        self.persist();
+    }
+
+    /// Stores the changes that are urgent or due.
+    pub(super) fn persist(&mut self) {
+        let state = Current {
+            slots: &self.slots,
+            ingresses: &self.ingresses,
+            peers: &self.peers,
+            options: &self.ingress_options,
+            isolation: &self.isolation,
+        };
+        self.persister.store(&state, || ReservedPorts {
+            machines: self.machine_ports.all(),
+            ingress: self.ingress_ports.held().cloned(),
+        });
+    }
+}

@@ -1,0 +1,174 @@
+//! Reads the routes of one Ingress, and the annotations that the proxy itself acts on.
+use super::options::{Access, RouteKey, RouteOptions, route_key};
+use crate::objects::ObjectIndex;
+use network_annotations::{Meaning, ingress};
+use sampan_api::{
+    Key, Object,
+    ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
+    json::FieldValue,
+};
+use sampan_sandbox::ingress::{HostName, Path};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
+
+/// The characters that make a path a pattern for other controllers.
+const OPERATORS: &str = "*?{+([|^$\\";
+
+/// An Ingress, as the proxy needs it and the node stores it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Annotated {
+    /// Its class is not Sampan's, so only a plugin of the user can have made routes of it.
+    pub is_foreign: bool,
+    pub created_ms: u64,
+    pub routes: Vec<RouteKey>,
+    pub options: RouteOptions,
+    /// The filter for its default backend, which the contract of plugins has no field for.
+    pub filter: Option<String>,
+    pub closed: Vec<(HostName, ClosedPrefix)>,
+}
+
+/// Paths beyond its routes that a restriction covers with its own controller. Other rules must not serve them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ClosedPrefix {
+    /// Compared as text, in any case.
+    text: String,
+    /// Longer routes are closed, too.
+    covers_routes: bool,
+}
+
+impl ClosedPrefix {
+    fn of(path: &Value) -> Option<Self> {
+        let mut text = path["path"].text().to_owned();
+        let covers_routes = text.contains(|letter| OPERATORS.contains(letter));
+        if let Some(end) = text.find(|letter| covers_routes && (letter == '.' || OPERATORS.contains(letter))) {
+            let rest = text.split_off(end);
+            if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
+                text.clear();
+            } else if rest.starts_with(['*', '?', '{']) {
+                text.pop();
+            }
+        }
+        (covers_routes || path["pathType"] == "ImplementationSpecific").then_some(ClosedPrefix { text, covers_routes })
+    }
+
+    /// Returns whether a path is closed, of which a route has matched so many bytes.
+    pub fn covers(&self, path: &str, matched: usize) -> bool {
+        let start = path.get(..self.text.len());
+        (self.covers_routes || matched < self.text.len())
+            && start.is_some_and(|start| start.eq_ignore_ascii_case(&self.text))
+    }
+}
+
+/// Returns the annotations of an Ingress or a Service whose restrictions the proxy cannot enforce.
+pub fn restrictions(object: &Object) -> impl Iterator<Item = &str> {
+    let all = object.metadata.annotations.iter();
+    all.filter_map(|(key, value)| (ingress::meaning(key, value) == Meaning::Restriction).then_some(key.as_str()))
+}
+
+impl Annotated {
+    /// `objects` has the classes and Services.
+    pub fn of(object: &Object, objects: &ObjectIndex) -> Self {
+        let (spec, annotations) = (object.field_value("spec"), &object.metadata.annotations);
+        let paths = spec["rules"]
+            .items()
+            .iter()
+            .flat_map(|rule| rule["http"]["paths"].items());
+        let backends = paths.map(|path| &path["backend"]).chain([&spec["defaultBackend"]]);
+        let services = backends.filter_map(|backend| {
+            objects.get(&Key::new(
+                "services",
+                &object.metadata.namespace,
+                backend["service"]["name"].as_str()?,
+            ))
+        });
+        let restrictions = Vec::from_iter(services.chain([object]).flat_map(restrictions));
+        let has_tls = !spec["tls"].items().is_empty();
+        let needs_https = annotations
+            .iter()
+            .any(|(key, value)| ingress::needs_https(key, value, has_tls));
+        let class = spec["ingressClassName"]
+            .as_str()
+            .or(annotations.get(ingress::CLASS).map(String::as_str));
+        Annotated {
+            is_foreign: ingress::is_served(class, &classes(objects)) != Some(true),
+            created_ms: created_ms(object),
+            routes: routes(&spec),
+            options: RouteOptions {
+                access: if restrictions.is_empty() {
+                    Access::Open
+                } else {
+                    Access::Closed
+                },
+                redirects: annotations
+                    .get(SSL_REDIRECT)
+                    .map_or(needs_https, |value| value == "true"),
+                timeout: [TIMEOUT, ingress::NGINX_TIMEOUT]
+                    .into_iter()
+                    .find_map(|name| timeout(annotations.get(name)?).ok()),
+            },
+            filter: annotations.get(ingress::FILTER).cloned(),
+            closed: closed_prefixes(&spec, &restrictions),
+        }
+    }
+}
+
+fn created_ms(object: &Object) -> u64 {
+    object.metadata.creation_timestamp.map_or(0, |time| time.as_millis())
+}
+
+fn classes(objects: &ObjectIndex) -> Vec<ingress::Class> {
+    let classes = objects.of(CLASSES).map(|(_, class)| ingress::Class {
+        name: class.metadata.name.clone(),
+        controller: class.field_value("spec")["controller"].text().to_owned(),
+        is_default: class
+            .metadata
+            .annotations
+            .get(ingress::DEFAULT_CLASS)
+            .is_some_and(|is| is == "true"),
+        created_ms: created_ms(class),
+    });
+    classes.collect()
+}
+
+fn routes(spec: &Value) -> Vec<RouteKey> {
+    let has_default = !spec["defaultBackend"].is_null();
+    let mut routes = Vec::from_iter(has_default.then_some((HostName::Any, None)));
+    for rule in spec["rules"].items() {
+        let host = host_name(rule);
+        for path in rule["http"]["paths"].items() {
+            let kind = if path["pathType"] == "Exact" {
+                Path::Exact
+            } else {
+                Path::Prefix
+            };
+            routes.push(route_key(&host, &kind(path["path"].text().to_owned())));
+        }
+        routes.extend(has_default.then_some((host, None)));
+    }
+    routes
+}
+
+fn closed_prefixes(spec: &Value, restrictions: &[&str]) -> Vec<(HostName, ClosedPrefix)> {
+    let all = ClosedPrefix {
+        text: String::new(),
+        covers_routes: true,
+    };
+    let all = restrictions.iter().any(|key| ingress::covers_hosts(key)).then_some(all);
+    let rules = spec["rules"].items().iter().filter(|_| !restrictions.is_empty());
+    let closed = rules.flat_map(|rule| {
+        let prefixes = rule["http"]["paths"].items().iter().filter_map(ClosedPrefix::of);
+        prefixes.chain(all.clone()).map(|prefix| (host_name(rule), prefix))
+    });
+    closed.collect()
+}
+
+fn host_name(rule: &Value) -> HostName {
+    let text = rule["host"].text();
+    match text.strip_prefix("*.") {
+        Some(domain) => HostName::Wildcard(domain.to_owned()),
+        None if text.is_empty() => HostName::Any,
+        None => HostName::Exact(text.to_owned()),
+    }
+}

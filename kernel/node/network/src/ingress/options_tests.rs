@@ -1,0 +1,125 @@
+//! Tests which requests the annotations of Ingresses close.
+use super::*;
+use crate::ingress::Table;
+use sampan_client::WatchEvent;
+use sampan_sandbox::ingress::{Entry, Pool, Protocol, Route, Routing, VirtualHost};
+use serde_json::{Value, json};
+
+const LOGIN: &str = "nginx.ingress.kubernetes.io/auth-url";
+
+fn ingress(name: &str, annotation: &str, kind: &str, path: &str) -> Value {
+    let backend = json!({"service": {"name": name}});
+    let rule = json!({"host": "shop", "http": {"paths": [{"path": path, "pathType": kind, "backend": backend}]}});
+    json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": {"rules": [rule], "defaultBackend": backend},
+        "metadata": {"name": name, "namespace": "a", "annotations": {annotation: "gate"}},
+        "status": {"loadBalancer": {"ingress": [{"ports": 7}]}}})
+}
+
+/// Returns the options of these objects, as a node has them after a restart.
+fn options(all: &[Value]) -> IngressOptions {
+    let (mut options, mut objects) = (IngressOptions::default(), ObjectIndex::default());
+    for object in all.iter().map(|json| Object::from_value(json).unwrap()) {
+        let changes = objects.take(&object.key().unwrap().resource, WatchEvent::Applied(object.into()));
+        changes.iter().for_each(|change| options.update(change));
+        options.settle(&objects);
+    }
+    IngressOptions::resuming(serde_json::from_value(json!(options.stored(options.keys()))).unwrap())
+}
+
+/// Returns a table with these prefixes for the host `shop`, and a default backend for all hosts. `/cart` has a filter.
+fn table(options: &IngressOptions, prefixes: &[&str]) -> Table {
+    let route = |path: &&str| Route {
+        path: Path::Prefix((*path).to_owned()),
+        pool: "web".into(),
+        rewrite: None,
+        filter: (*path == "/cart").then(|| "gate".into()),
+    };
+    let host = |host, routes| {
+        Entry::Host(VirtualHost {
+            host,
+            routes,
+            otherwise: Some("web".into()),
+        })
+    };
+    let pool = Entry::Pool(Pool {
+        name: "web".into(),
+        protocol: Protocol::Http1,
+        backends: Vec::new(),
+    });
+    let shop = host(HostName::Exact("shop".into()), prefixes.iter().map(route).collect());
+    Table::with_options(&Routing::with([pool, shop, host(HostName::Any, Vec::new())]), options)
+}
+
+fn is_open(table: &Table, path: &str) -> bool {
+    table.find("shop", path).unwrap().options.access == Access::Open
+}
+
+#[test]
+fn a_closed_path_is_served_by_no_other_rule() {
+    let specific = "ImplementationSpecific";
+    for (annotation, kind, path, closed, open) in [
+        (
+            LOGIN,
+            "Prefix",
+            "/admin",
+            "/admin /admin/x //admin /%61dmin /admin%2Fx /c%61rt",
+            "/ /admins /admin/public /a%20b /cart//1 /%",
+        ),
+        (LOGIN, specific, "/admin", "/admin.php /Admin", "/ /admin/public"),
+        (LOGIN, specific, "/admins?(/|$)(.*)", "/admin /admin/public", "/ /cart"),
+        (LOGIN, specific, "/a|/b", "/b", ""),
+        (LOGIN, "Prefix", "/", "/ /x", "/cart"),
+        ("nginx.org/server-snippets", "Prefix", "/admin", "/ /cart", ""),
+    ] {
+        let options = options(&[
+            ingress("a", "none", "Prefix", "/"),
+            ingress("b", annotation, kind, path),
+        ]);
+        let table = table(&options, &["/admin/public", "/cart", path, "/"]);
+        for (requests, expected) in [(closed, false), (open, true)] {
+            for request in requests.split_whitespace() {
+                assert_eq!(is_open(&table, request), expected, "{path}: {request}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_default_backend_has_the_restrictions_and_the_filter_of_its_ingress() {
+    let table = |annotation| table(&options(&[ingress("a", annotation, "Prefix", "/a")]), &[]);
+    for host in ["shop", "other"] {
+        assert_eq!(table(LOGIN).find(host, "/").unwrap().options.access, Access::Closed);
+        assert_eq!(
+            table("ingress.sampan.dev/filter").find(host, "/").unwrap().filter,
+            Some("gate")
+        );
+    }
+}
+
+#[test]
+fn later_classes_and_services_count() {
+    let (mut theirs, ours) = (ingress("a", LOGIN, "Prefix", "/"), ingress("b", "none", "Prefix", "/"));
+    theirs["spec"]["ingressClassName"] = json!("nginx");
+    let class = |controller: &str| {
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "nginx"},
+            "spec": {"controller": controller}})
+    };
+    let service = json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": "b", "namespace": "a", "annotations": {"konghq.com/plugins": "login"}}});
+    for (later, expected) in [
+        (class("k8s.io/nginx"), true),
+        (class("sampan.dev/ingress"), false),
+        (service, false),
+    ] {
+        let options = options(&[theirs.clone(), ours.clone(), later]);
+        assert_eq!(is_open(&table(&options, &["/"]), "/"), expected);
+    }
+}
+
+#[test]
+fn routes_that_were_stored_without_options_wait_for_them() {
+    let mut options = IngressOptions::resuming(None);
+    assert!(!is_open(&table(&options, &["/"]), "/"));
+    options.settle(&ObjectIndex::default());
+    assert!(is_open(&table(&options, &["/"]), "/"));
+}
