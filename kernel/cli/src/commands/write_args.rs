@@ -104,6 +104,7 @@ impl WriteArgs {
             ..PatchRequest::default()
         };
         let written = self.patch(doc, request, session).await?;
+        written.warn();
         self.print_result(written.object.as_ref().unwrap_or(doc), done)
     }
 
