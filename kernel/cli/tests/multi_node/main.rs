@@ -27,6 +27,7 @@ mod network;
 mod network_failover;
 mod network_leftovers;
 mod network_recipes;
+mod network_restarts;
 mod nodes;
 mod plugin_swap;
 mod pod_connectivity;

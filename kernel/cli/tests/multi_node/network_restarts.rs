@@ -1,0 +1,127 @@
+//! Tests that a node's start widens no access, and that the node says which parts of its network have not started.
+use crate::{
+    endpoint_churn::{dns_of, of_app, set_up_on},
+    group::{Group, NODES, SERVERS, with_group},
+    network::ip,
+    nodes::{ended_on, is_ready, until},
+    steady_clients::{Steady, address, lookups, of_pod, on, page, page_of},
+    tools::have,
+};
+use std::{
+    fs, io,
+    net::{SocketAddr, TcpListener, UdpSocket},
+    time::Duration,
+};
+
+const HOST: usize = NODES[0];
+
+const POLICY: &str =
+    "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}}}";
+
+fn ingress_answers(status: &str) -> bool {
+    let answer = page_of(
+        "shop",
+        format!("{}:80", ip(HOST)).parse().unwrap(),
+        Duration::from_secs(5),
+    );
+    answer
+        .unwrap_or_else(|error| error.to_string())
+        .contains(&format!("HTTP/1.0 {status}"))
+}
+
+fn node_says(group: &Group, words: &str) -> bool {
+    group.run(0, &format!("get node n{HOST} -o json")).out.contains(words)
+}
+
+/// Succeeds if a request gets no answer.
+fn is_denied(address: SocketAddr) -> io::Result<()> {
+    page(address, Duration::from_millis(200)).map_or(Ok(()), |()| Err(io::Error::other("a request has passed")))
+}
+
+/// Waits until some further requests were denied, and checks that none has passed.
+async fn stays_closed(group: &Group, client: &Steady) {
+    let before = client.tally().done;
+    until(group, "further requests are denied", || {
+        client.tally().done > before + 4
+    })
+    .await;
+    assert!(client.tally().failed.is_empty(), "{:?}", client.tally());
+}
+
+#[test]
+fn a_crash_opens_nothing_and_taken_ports_are_reported() {
+    if !have(&["busybox", "nsenter"]) {
+        return;
+    }
+    with_group(None, async |group| {
+        let (_wipe, clients) = set_up_on(group, &[HOST]).await;
+        let (client, dns) = (of_pod(group, &clients[0]), dns_of(group, HOST));
+        let web = SocketAddr::new(address(&of_app(group, "web", HOST)[0]), 8080);
+        let passes = |seconds| {
+            on(&client, move || page(web, Duration::from_secs(seconds)))
+                .join()
+                .unwrap()
+                .is_ok()
+        };
+        let resolves = || {
+            on(&client, lookups(dns, "web.default.svc.cluster.local"))
+                .join()
+                .unwrap()
+                .is_ok()
+        };
+        group.ok(0, "create ingress shop --rule=shop/*=web:80");
+        until(group, "all is open", || ingress_answers("200") && passes(1)).await;
+        let annotated = group.run(0, "annotate ingress shop nginx.ingress.kubernetes.io/auth-type=basic");
+        assert!(annotated.err.contains("status 403"), "{}", annotated.err);
+        let file = group.home(0).join("policy.yaml");
+        fs::write(&file, format!("---\n{POLICY}")).unwrap();
+        group.ok(0, &format!("apply -f {}", file.display()));
+        until(group, "all is closed", || ingress_answers("403") && !passes(2)).await;
+
+        let denied = Steady::begin(&client, "denied", move || is_denied(web));
+        denied.answered();
+        group.kill(HOST);
+        (0..SERVERS).for_each(|server| group.kill(server));
+        group.launch_node(HOST);
+        until(group, "the ingress is back", || {
+            assert!(!ingress_answers("200"));
+            ingress_answers("403")
+        })
+        .await;
+        stays_closed(group, &denied).await;
+
+        group.kill(HOST);
+        fs::write(group.data(HOST).join("node/network.json"), "damaged").unwrap();
+        let take = || {
+            (
+                UdpSocket::bind("0.0.0.0:53").unwrap(),
+                TcpListener::bind("0.0.0.0:80").unwrap(),
+            )
+        };
+        let (name_server, web_server) = on(&group.network.of(HOST), take).join().unwrap();
+        assert!(group.run(HOST, "doctor").out.contains("cannot have port 53"));
+        let before = group.output(HOST).len();
+        group.launch_node(HOST);
+        group
+            .wait_for_output(HOST, before, "cannot read the stored network state")
+            .await;
+        stays_closed(group, &denied).await;
+        group.start_all().await;
+        until(group, "the node names both ports", || {
+            node_says(group, "DNS cannot listen") && node_says(group, "IngressUnavailable")
+        })
+        .await;
+        assert!(!is_ready(group, HOST));
+        assert!(denied.end().failed.is_empty());
+        drop(name_server);
+        until(group, "the node is ready", || is_ready(group, HOST) && resolves()).await;
+        drop(web_server);
+        until(group, "the ingress is open", || {
+            ingress_answers("403") && node_says(group, "NetworkIsComplete")
+        })
+        .await;
+        group.ok(0, "delete deployment web client");
+        group.ok(0, "delete service web");
+        ended_on(group, &[HOST]).await;
+    });
+}
