@@ -17,6 +17,7 @@ use rustls_pki_types::ServerName;
 use sampan_api::{ApiError, Object};
 use sampan_auth::pki::Authority;
 use sampan_replica::ReplicaHandle;
+use sampan_tls::{Proxies, retry_after};
 use serde_json::Value;
 use std::{
     collections::HashMap,
@@ -26,7 +27,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, DuplexStream},
@@ -37,6 +38,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Limit of an answer. That of a conversion has a whole page of a list.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
+
+/// Limit of the repetitions of a review that a webhook asks for with `Retry-After`, as in client-go.
+const MAX_RETRIES: u32 = 10;
 
 /// Number of idle connections that are kept to one endpoint.
 const MAX_IDLE: usize = 16;
@@ -172,14 +176,23 @@ impl WebhookClient {
     }
 
     async fn post(&self, config: &ClientConfig, body: Bytes, timeout: Duration) -> Result<Bytes, WebhookError> {
-        let target = Target::of(config, &self.replica.snapshot())?;
-        let request = http::Request::post(format!("{}?timeout={}s", target.path, timeout.as_secs()))
-            .header("content-type", "application/json")
-            .header("accept", "application/json")
-            .body(Full::new(body))
-            .map_err(WebhookError::config)?;
-        // A review can be repeated.
-        let (response, lease) = self.exchange(config, &target, request, true).await?;
+        let (begun, mut retries) = (Instant::now(), 0);
+        let (response, lease) = loop {
+            let target = Target::of(config, &self.replica.snapshot())?;
+            let request = http::Request::post(format!("{}?timeout={}s", target.path, timeout.as_secs()))
+                .header("content-type", "application/json")
+                .header("accept", "application/json")
+                .body(Full::new(body.clone()))
+                .map_err(WebhookError::config)?;
+            // A review can be repeated.
+            let (response, lease) = self.exchange(config, &target, request, true).await?;
+            let left = timeout.saturating_sub(begun.elapsed());
+            match retry_after(response.status(), response.headers()) {
+                Some(delay) if delay < left && retries < MAX_RETRIES => tokio::time::sleep(delay).await,
+                _ => break (response, lease),
+            }
+            retries += 1;
+        };
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }
@@ -247,6 +260,11 @@ impl WebhookClient {
         }
         match &target.route {
             Route::Host(host, port) => {
+                let stream = Proxies::from_env().connect(host, *port).await;
+                let stream = stream.map_err(|error| failed(format!("cannot connect to {host}:{port}: {error}")))?;
+                self.handshake(tls, &target.name, stream).await
+            }
+            Route::Endpoint(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await;
                 let stream = stream.map_err(|error| failed(format!("cannot connect to {host}:{port}: {error}")))?;
                 stream.set_nodelay(true).map_err(failed)?;

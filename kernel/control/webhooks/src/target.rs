@@ -8,8 +8,10 @@ use sampan_state::Snapshot;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Route {
-    /// A name or an address, and a port.
+    /// A name or an address outside the cluster, and a port. The proxy variables apply.
     Host(String, u16),
+    /// The address and port of a Service's endpoint that is no pod.
+    Endpoint(String, u16),
     /// A port of a pod, through its node.
     Pod(Key, u16),
 }
@@ -66,6 +68,6 @@ fn route_to(reference: &ServiceReference, port: u16, state: &Snapshot) -> Result
     let chosen = chosen.ok_or_else(|| WebhookError::NoEndpoints(name.clone()))?;
     Ok(match chosen.pod {
         Some(pod) => Route::Pod(Key::new("pods", namespace, &pod), chosen.port),
-        None => Route::Host(chosen.address, chosen.port),
+        None => Route::Endpoint(chosen.address, chosen.port),
     })
 }

@@ -5,6 +5,8 @@
 //! handshake on, and established connections are not affected. [`keep_fresh`] renews the certificate in time;
 //! [`lifetimes`] defines when that is. Sessions are never resumed, because a resumed session would keep the certificate
 //! it began with.
+//!
+//! Clients of servers outside the cluster use [`trusting()`], [`Proxies`] and [`retry_after()`].
 mod anonymous;
 mod certificate;
 mod certified_key;
@@ -13,8 +15,10 @@ mod dial;
 pub mod files;
 pub mod lifetimes;
 mod listen;
+mod proxies;
 mod renewal;
 mod request;
+mod retry_after;
 mod socket;
 mod trusting;
 mod unverified;
@@ -27,8 +31,10 @@ pub use credentials::{Credentials, CredentialsError, KeyPair};
 pub use dial::{DialError, Dialer, Tcp};
 pub use lifetimes::Lifetimes;
 pub use listen::{ClientCertificate, Clients, TlsIncoming};
+pub use proxies::{ByteStream, Proxies, Proxy};
 pub use renewal::{RenewalError, RenewalRequests, Renewer, keep_fresh, renewer};
 pub use request::Request;
+pub use retry_after::retry_after;
 pub use socket::Socket;
 pub use trusting::{authorities_in, machine_authorities, trusting};
 pub use unverified::unverified;

@@ -44,7 +44,7 @@ impl SigningKey {
     }
 }
 
-/// Serves the discovery document and a key over HTTPS until the test ends, and returns the URL.
+/// Serves the discovery document and a key over HTTPS until the test ends, and returns the URL. Without a key it is busy.
 async fn provider(authority: &Authority, key: Arc<Mutex<Value>>) -> String {
     let pair = authority.issue_server("idp", &["127.0.0.1".to_owned()].into()).unwrap();
     let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
@@ -69,6 +69,8 @@ async fn provider(authority: &Authority, key: Arc<Mutex<Value>>) -> String {
             // The response has no length, and the connection ends without TLS' `close_notify`.
             let response = if head.starts_with("GET /realm/moved ") {
                 "HTTP/1.0 302 Found\r\nlocation: keys\r\ncontent-length: 0\r\n\r\n".to_owned()
+            } else if key.lock().is_null() {
+                "HTTP/1.0 429 Too Many Requests\r\nretry-after: 3\r\ncontent-length: 0\r\n\r\n".to_owned()
             } else {
                 format!("HTTP/1.0 200 OK\r\n\r\n{body}")
             };
@@ -160,5 +162,21 @@ async fn a_watch_ends_when_its_token_expires() {
     bearer(&bench, &lasting(600)).await.unwrap();
     let watch = idle_watch(&bench, &lasting(4)).await;
     assert!(watch.await.ends_with("it has expired"));
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_busy_provider_gets_the_delay_that_it_asks_for() {
+    let (authority, key) = (Authority::make("idp").unwrap(), SigningKey::new());
+    let published = Arc::new(Mutex::new(Value::Null));
+    let issuer = provider(&authority, published.clone()).await;
+    let bench = start(&issuer, &authority).await;
+    let (begun, expires) = (std::time::Instant::now(), jiff::Timestamp::now().as_second() + 600);
+    let token = key.sign(&json!({"iss": issuer, "aud": "cluster", "exp": expires, "tenant": "a", "email": "anna"}));
+    bearer(&bench, &token).await.unwrap_err();
+    *published.lock() = key.public();
+    waits::until_async!(bearer(&bench, &token).await.is_ok(),
+        within Duration::from_secs(30), every 200 ms, "the keys are not fetched again");
+    assert!(begun.elapsed() >= Duration::from_secs(3));
     bench.stop().await;
 }

@@ -6,13 +6,14 @@ use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use rustls_pki_types::ServerName;
+use sampan_tls::{Proxies, retry_after};
 use serde_json::Value;
 use std::{
     error::Error,
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{net::TcpStream, sync::Mutex};
+use tokio::sync::Mutex;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
@@ -32,12 +33,21 @@ const MAX_AGE: Duration = Duration::from_secs(600);
 
 type FetchError = Box<dyn Error + Send + Sync>;
 
+#[derive(Debug, thiserror::Error)]
+#[error("{url} answered with {status}")]
+struct Refusal {
+    url: Url,
+    status: http::StatusCode,
+    retry_after: Option<Duration>,
+}
+
 pub struct IssuerKeys {
     issuer: String,
     ca_pem: Option<String>,
     /// The keys, and the end of the last attempt to fetch them. They stay while the provider does not answer.
     known: RwLock<(Arc<[Value]>, Option<Instant>)>,
-    fetching: Mutex<()>,
+    /// Held during a fetch. It has the end of the delay that the provider has asked for.
+    fetching: Mutex<Option<Instant>>,
 }
 
 impl IssuerKeys {
@@ -46,7 +56,7 @@ impl IssuerKeys {
             issuer,
             ca_pem,
             known: RwLock::default(),
-            fetching: Mutex::new(()),
+            fetching: Mutex::new(None),
         }
     }
 
@@ -74,15 +84,22 @@ impl IssuerKeys {
         if let Some(keys) = fresh() {
             return keys;
         }
-        let _only_one = self.fetching.lock().await;
+        let mut not_before = self.fetching.lock().await;
         if let Some(keys) = fresh() {
             return keys;
+        }
+        if not_before.is_some_and(|end| Instant::now() < end) {
+            return self.known.read().0.clone();
         }
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch()).await;
         let mut known = self.known.write();
         match fetched.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(keys) => known.0 = keys,
-            Err(error) => tracing::warn!(issuer = self.issuer, %error, "cannot fetch the keys of the OIDC provider"),
+            Err(error) => {
+                tracing::warn!(issuer = self.issuer, %error, "cannot fetch the keys of the OIDC provider");
+                let delay = error.downcast_ref::<Refusal>().and_then(|refusal| refusal.retry_after);
+                *not_before = delay.map(|delay| Instant::now() + delay.min(MAX_AGE));
+            }
         }
         known.1 = Some(Instant::now());
         known.0.clone()
@@ -138,7 +155,7 @@ async fn request(tls: &TlsConnector, url: &Url) -> Result<Fetched, FetchError> {
     let host = host
         .ok_or_else(|| format!("{url} is no https URL"))?
         .trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, url.port().unwrap_or(443))).await?;
+    let stream = Proxies::from_env().connect(host, url.port().unwrap_or(443)).await?;
     let stream = tls.connect(ServerName::try_from(host.to_owned())?, stream).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let request = http::Request::get(&url[Position::BeforePath..Position::AfterQuery])
@@ -154,7 +171,11 @@ async fn request(tls: &TlsConnector, url: &Url) -> Result<Fetched, FetchError> {
         return Ok(Fetched::Redirect(url.join(location.to_str()?)?));
     }
     if !response.status().is_success() {
-        return Err(format!("{url} answered with {}", response.status()).into());
+        return Err(Box::new(Refusal {
+            url: url.clone(),
+            status: response.status(),
+            retry_after: retry_after(response.status(), response.headers()),
+        }));
     }
     let (mut body, mut json) = (Limited::new(response.into_body(), MAX_DOCUMENT_BYTES), Vec::new());
     while let Some(frame) = body.frame().await {

@@ -101,6 +101,10 @@ async fn answer(seen: Arc<Seen>, request: http::Request<Incoming>) -> Result<htt
         ["invalid"] => adding("/data/no spaces", json!("")),
         ["other-uid"] => json!({"uid": "other"}),
         ["huge"] => json!({"warnings": ["a".repeat(33 << 20)]}),
+        ["busy", seconds] if seen.requests.lock().len() % 2 == 1 => {
+            let busy = http::Response::builder().status(429).header("retry-after", seconds);
+            return Ok(busy.body(Full::default()).unwrap());
+        }
         ["hang"] => {
             seen.hanging.notify_one();
             std::future::pending().await

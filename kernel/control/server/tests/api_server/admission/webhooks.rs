@@ -328,3 +328,21 @@ async fn a_custom_object_is_converted_for_a_webhook_and_mutated_before_it_is_val
     assert_eq!(seen, ["example.com/v2", "v2", "v1"]);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_busy_webhook_is_asked_again_within_its_timeout() {
+    let (server, mock) = (TestServer::start().await, Mock::start().await);
+    let mut client = server.objects();
+    let hook = |path| [mock.webhook(path, json!({"rules": rules(&["CREATE"], &["configmaps"])}))];
+    client
+        .create(configuration("Validating", &hook("busy/0")))
+        .await
+        .unwrap();
+    client.create(config_map("a", "v")).await.unwrap();
+    client
+        .replace(configuration("Validating", &hook("busy/60")))
+        .await
+        .unwrap();
+    assert_refused(client.create(config_map("b", "v")).await, "429");
+    server.stop().await;
+}
