@@ -11,7 +11,7 @@ use crate::{
     manifest::{Descriptor, Manifest, OCI_MANIFEST, WASM_CONFIG, WASM_LAYER, is_wasm_layer},
     pull_options::PullOptions,
     reference::Reference,
-    registry::Registry,
+    registry::{Registry, with_retries},
     selection::Selected,
 };
 use bytes::Bytes;
@@ -37,7 +37,7 @@ pub enum ArtifactError {
 }
 
 /// Pulls a component of at most `options.max_blob` bytes, from the first mirror that has it or from its registry. Unless `keys` is
-/// empty, one of them must have signed it. No request is repeated.
+/// empty, one of them must have signed it.
 ///
 /// # Errors
 /// The failure of the image's own registry.
@@ -80,7 +80,7 @@ async fn digest_in(registry: &Registry, image: &Reference) -> Result<Digest> {
     let version = version_of(image);
     match registry.digest_of(&version).await {
         Some(digest) => Ok(digest),
-        None => Ok(document(registry, &version).await?.1),
+        None => Ok(registry.first_document(&version).await?.1),
     }
 }
 
@@ -103,13 +103,11 @@ pub async fn push(image: &Reference, component: Vec<u8>, path: &Path, options: &
     let manifest = serde_json::to_vec(&manifest).map_err(|error| ImageError::malformed("manifest", error))?;
     let digest = Digest::of(&manifest);
     let registry = Registry::connect(image, options).await?.pushing();
-    for blob in [config, component] {
-        let pushed = registry.put_blob(Bytes::from(blob)).await;
-        pushed.map_err(|failure| failure.error)?;
+    for blob in [config, component].map(Bytes::from) {
+        with_retries(|| registry.put_blob(blob.clone())).await?;
     }
-    let tag = version_of(image);
-    let pushed = registry.put_manifest(&tag, OCI_MANIFEST, manifest.into()).await;
-    pushed.map_err(|failure| failure.error)?;
+    let (tag, manifest) = (version_of(image), Bytes::from(manifest));
+    with_retries(|| registry.put_manifest(&tag, OCI_MANIFEST, manifest.clone())).await?;
     Ok(digest)
 }
 
@@ -119,22 +117,18 @@ fn version_of(image: &Reference) -> String {
     image.digest().map_or_else(tag, |digest| digest.to_string())
 }
 
-async fn document(registry: &Registry, of: &str) -> Result<(Vec<u8>, Digest)> {
-    registry.document(of).await.map_err(|failure| failure.error)
-}
-
 async fn pull_from(
     registry: &Registry,
     image: &Reference,
     limit: u64,
     keys: &[PublicKey],
 ) -> Result<Artifact, ArtifactError> {
-    let (bytes, digest) = document(registry, &version_of(image)).await?;
+    let (bytes, digest) = registry.first_document(&version_of(image)).await?;
     if !keys.is_empty() {
         signatures::verify(registry, image, digest, keys).await?;
     }
     let what = format!("manifest of {}", image.familiar());
-    let fetch = |digest: Digest| async move { document(registry, &digest.to_string()).await };
+    let fetch = |digest: Digest| async move { registry.document_with_retries(&digest.to_string()).await };
     let manifest = Selected::below((bytes, digest), image, fetch).await?.manifest;
     let is_wasm = |layer: &&Descriptor| is_wasm_layer(&layer.media_type);
     let layers: Vec<&Descriptor> = manifest.layers.iter().filter(is_wasm).collect();

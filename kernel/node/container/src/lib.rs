@@ -47,6 +47,7 @@ pub use platform::Platform;
 pub use pull::Progress;
 pub use pull_options::PullOptions;
 pub use reference::Reference;
+pub use registry::RetryTimes;
 pub use rootfs::{Prepared, PreparedComponent};
 pub use spin::SpinComponent;
 pub use store::{Image, Kind, Lease, Removed, Store};

@@ -8,7 +8,7 @@ use crate::{
     platform,
     pull_options::PullOptions,
     reference::Reference,
-    registry::{Backoff, Registry, RequestFailure},
+    registry::{Backoff, Registry, RequestFailure, transfer_time},
     selection::Selected,
     store::{BlobWriter, Image, Store},
 };
@@ -23,9 +23,6 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, timeout_at},
 };
-
-/// Downloads that are slower than this are cancelled. Bytes per second.
-const MIN_THROUGHPUT: u64 = 16 << 10;
 
 /// Progress of a pull.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +49,7 @@ type Report<'a> = &'a (dyn Fn(Progress) + Send + Sync);
 impl Store {
     /// Pulls an image and stores its name. Blobs that are present are not fetched again, and one that another pull is
     /// fetching is waited for. The registry always resolves the name; for an image that is present a HEAD request does.
-    /// Dropping the future cancels the pull and removes its files.
+    /// Dropping the future cancels the pull. The next pull continues the blobs that a failed or cancelled one has begun.
     ///
     /// # Errors
     /// [`ImageError::NotFound`], [`ImageError::Unauthorized`], [`ImageError::DigestMismatch`],
@@ -74,8 +71,7 @@ impl Store {
                 if let Some(stored) = Selected::stored(self, &registry, reference, wanted).await {
                     return self.pull_from(&registry, stored, reference, options, report).await;
                 }
-                // No retries, so that a mirror that is down delays the next source little.
-                let top = registry.document(wanted).await.map_err(|failure| failure.error)?;
+                let top = registry.first_document(wanted).await?;
                 let selected = select(&registry, top, reference).await?;
                 self.pull_from(&registry, selected, reference, options, report).await
             };
@@ -91,7 +87,8 @@ impl Store {
         if let Some(stored) = Selected::stored(self, &registry, reference, wanted).await {
             return self.pull_from(&registry, stored, reference, options, report).await;
         }
-        let top = document(&registry, wanted)
+        let top = registry
+            .first_document(wanted)
             .await
             .map_err(|error| error.followed_by(&failures))?;
         let selected = select(&registry, top, reference).await?;
@@ -175,34 +172,28 @@ impl Store {
                 total: blob.size,
             })
         };
-        let _flight = self.inner.single_flight.enter(blob.digest).await;
-        if !self.inner.blobs.has(blob) {
+        let mut may_start_over = true;
+        loop {
+            let flight = self.inner.single_flight.enter(blob.digest).await;
+            if self.inner.blobs.has(blob) {
+                break;
+            }
             done(0);
-            let mut writer = Some(self.inner.blobs.writer()?);
-            let mut backoff = Backoff::new();
-            // Each attempt resumes where the last one stopped, if the registry supports it.
-            let deadline = Instant::now() + Duration::from_secs(60 + blob.size / MIN_THROUGHPUT);
-            let writer = loop {
-                let attempt = Attempt {
-                    registry,
-                    blob,
-                    done: &done,
-                    deadline,
-                };
-                let before = writer.as_ref().map_or(0, BlobWriter::written);
-                match attempt.run(&mut writer).await {
-                    Ok(writer) => break writer,
-                    Err(failure) => {
-                        if writer.as_ref().is_some_and(|writer| writer.written() > before) {
-                            backoff.reset();
-                        }
-                        backoff.pause(failure).await?;
-                    }
-                }
+            let (blobs, wanted) = (self.inner.blobs.clone(), blob.clone());
+            let writer = blocking(move || blobs.resume(&wanted, flight)).await?;
+            let is_resumed = writer.written() > 0;
+            let deadline = Instant::now() + Duration::from_secs(60) + transfer_time(blob.size);
+            let download = Download {
+                registry,
+                blob,
+                done: &done,
+                deadline,
             };
-            let blob = blob.clone();
-            let what = format!("blob {} in registry {}", blob.digest, registry.name());
-            blocking(move || writer.commit_as(&blob, &what)).await?;
+            match download.run(writer).await {
+                // A power cut or another registry may have left wrong bytes, which are gone now.
+                Err(ImageError::DigestMismatch { .. }) if is_resumed && may_start_over => may_start_over = false,
+                result => break result?,
+            }
         }
         done(blob.size);
         Ok(())
@@ -210,31 +201,44 @@ impl Store {
 }
 
 async fn select(registry: &Registry, top: (Vec<u8>, Digest), reference: &Reference) -> Result<Selected> {
-    let fetch = |digest: Digest| async move { document(registry, &digest.to_string()).await };
+    let fetch = |digest: Digest| async move { registry.document_with_retries(&digest.to_string()).await };
     Selected::below(top, reference, fetch).await
 }
 
-async fn document(registry: &Registry, of: &str) -> Result<(Vec<u8>, Digest)> {
-    let mut backoff = Backoff::new();
-    loop {
-        match registry.document(of).await {
-            Ok(found) => return Ok(found),
-            Err(failure) => backoff.pause(failure).await?,
-        }
-    }
-}
-
-/// An attempt to download a blob.
-struct Attempt<'a, F> {
+/// The download of a blob.
+struct Download<'a, F> {
     registry: &'a Registry,
     blob: &'a Descriptor,
     done: &'a F,
     deadline: Instant,
 }
 
-impl<F: Fn(u64)> Attempt<'_, F> {
+impl<F: Fn(u64)> Download<'_, F> {
+    /// Completes and stores the blob. Each attempt resumes where the last one stopped, if the registry supports it.
+    async fn run(&self, writer: BlobWriter) -> Result<()> {
+        let (mut writer, mut backoff) = (Some(writer), Backoff::new());
+        let writer = loop {
+            let before = writer.as_ref().map_or(0, BlobWriter::written);
+            match self.attempt(&mut writer).await {
+                Ok(writer) => break writer,
+                Err(failure) => {
+                    if writer.as_ref().is_some_and(|writer| writer.written() > before) {
+                        backoff.reset();
+                    }
+                    backoff.pause(failure).await?;
+                }
+            }
+        };
+        let blob = self.blob.clone();
+        let what = format!("blob {} in registry {}", blob.digest, self.registry.name());
+        blocking(move || writer.commit_as(&blob, &what)).await
+    }
+
     /// Returns the writer if the blob is complete. Otherwise puts it back with the bytes received so far.
-    async fn run(&self, writer: &mut Option<BlobWriter>) -> Result<BlobWriter, RequestFailure> {
+    async fn attempt(&self, writer: &mut Option<BlobWriter>) -> Result<BlobWriter, RequestFailure> {
+        if let Some(complete) = writer.take_if(|writer| writer.written() == self.blob.size) {
+            return Ok(complete);
+        }
         let offset = writer.as_ref().map_or(0, BlobWriter::written);
         let late = || self.registry.unreachable("it sends too slowly");
         let answer = timeout_at(self.deadline, self.registry.blob(self.blob, offset)).await;
@@ -248,10 +252,10 @@ impl<F: Fn(u64)> Attempt<'_, F> {
         let mut seen = begins;
         let (chunks, pump) = BlobSink::start(taken);
         let broken = loop {
-            let chunk = match timeout_at(self.deadline, response.chunk()).await {
+            let chunk = match timeout_at(self.deadline, self.registry.chunk(&mut response)).await {
                 Ok(Ok(Some(chunk))) => chunk,
                 Ok(Ok(None)) => break None,
-                Ok(Err(error)) => break Some(self.registry.interrupted(&error)),
+                Ok(Err(failure)) => break Some(failure),
                 Err(_) => break Some(late().into()),
             };
             seen += chunk.len() as u64;
@@ -268,7 +272,10 @@ impl<F: Fn(u64)> Attempt<'_, F> {
             }
         };
         drop(chunks);
-        let written = pump.finish().await?;
+        let mut written = pump.finish().await?;
+        if seen > self.blob.size {
+            written.restart()?;
+        }
         match broken {
             None if seen < self.blob.size => {
                 *writer = Some(written);

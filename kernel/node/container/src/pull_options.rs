@@ -1,6 +1,7 @@
 //! Credentials, mirrors and limits of a pull.
 
-use crate::{auth::Auth, mirror::Mirror};
+use crate::{auth::Auth, mirror::Mirror, registry::RetryTimes};
+use sampan_tls::Proxies;
 use std::path::PathBuf;
 
 /// Options of a pull.
@@ -20,6 +21,9 @@ pub struct PullOptions {
     pub parallel: usize,
     /// Size limit of a blob in bytes.
     pub max_blob: u64,
+    /// By default those of the environment.
+    pub proxies: Proxies,
+    pub retry_times: RetryTimes,
 }
 
 impl Default for PullOptions {
@@ -32,6 +36,8 @@ impl Default for PullOptions {
             mirror_auth: Auth::Anonymous,
             parallel: 3,
             max_blob: 32 << 30,
+            proxies: Proxies::from_env(),
+            retry_times: RetryTimes::default(),
         }
     }
 }

@@ -7,11 +7,14 @@ mod artifacts;
 mod challenge;
 mod failure;
 mod redirect;
+mod referrers;
+mod retry_times;
+mod transport;
 
 use crate::{
     auth::{Credentials, Secret},
     digest::Digest,
-    error::{ImageError, Result, blocking},
+    error::{ImageError, Result},
     manifest::{DOCKER_INDEX, DOCKER_MANIFEST, Descriptor, MAX_DOCUMENT, OCI_INDEX, OCI_MANIFEST},
     mirror::Mirror,
     pull_options::PullOptions,
@@ -22,18 +25,18 @@ use challenge::Challenge;
 use redirect::MAX_REDIRECTS;
 use reqwest::{
     Client, Method, RequestBuilder, Response, StatusCode, Url,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RANGE, WWW_AUTHENTICATE},
-    redirect::Policy,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_RANGE, CONTENT_TYPE, HeaderName, HeaderValue, RANGE, WWW_AUTHENTICATE},
 };
+use sampan_tls::Proxies;
 use std::{collections::HashMap, time::Duration};
 use tokio::{sync::Mutex, time::timeout};
 use url::Origin;
 
-pub(crate) use failure::{Backoff, RequestFailure};
+pub(crate) use failure::{Backoff, RequestFailure, with_retries};
+pub use retry_times::RetryTimes;
+pub(crate) use transport::transfer_time;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout between two pieces of a response.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a whole document.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limit in bytes of a token response and of an error response.
@@ -42,11 +45,13 @@ const MAX_RESPONSE: u64 = 256 << 10;
 /// A registry, as a client for one image.
 pub(crate) struct Registry {
     client: Client,
+    proxies: Proxies,
+    retry_times: RetryTimes,
     /// For example `https://host:port`.
     base: String,
     image: Reference,
-    /// Query of all requests, with its `?`, or empty.
-    query: String,
+    /// For a mirror, the image's own registry.
+    original: Option<String>,
     credentials: Credentials,
     /// The actions for which tokens are requested.
     actions: &'static str,
@@ -67,7 +72,7 @@ impl Registry {
     /// Determines whether the registry uses TLS.
     pub(crate) async fn connect(image: &Reference, options: &PullOptions) -> Result<Self> {
         let credentials = options.auth.find(image).await?;
-        let host = image.host();
+        let (host, client) = (image.host(), transport::client(options).await?);
         let plain = if options
             .plain_http
             .iter()
@@ -75,19 +80,16 @@ impl Registry {
         {
             true
         } else {
-            image.is_loopback() && speaks_plain_http(host).await?
-        };
-        let client = if plain {
-            bare_client()?
-        } else {
-            tls_client(image, options).await?
+            image.is_loopback() && transport::speaks_plain_http(&client, host).await
         };
         let base = format!("{}://{host}", if plain { "http" } else { "https" });
         Ok(Self {
             client,
+            proxies: options.proxies.clone(),
+            retry_times: options.retry_times.clone(),
             base,
             image: image.clone(),
-            query: String::new(),
+            original: None,
             credentials,
             actions: "pull",
             authorizations: Mutex::default(),
@@ -96,8 +98,8 @@ impl Registry {
 
     /// Names the image's own registry in each request, as containerd does, for mirrors that serve several.
     pub(crate) fn mirroring(self, original: &Reference) -> Self {
-        let query = format!("?ns={}", original.registry());
-        Self { query, ..self }
+        let original = Some(original.registry().to_owned());
+        Self { original, ..self }
     }
 
     /// Returns host and port, for messages.
@@ -119,7 +121,7 @@ impl Registry {
     }
 
     /// Fetches the manifest or index of a tag or digest, without retries. Verifies the digest if one was given.
-    pub(crate) async fn document(&self, of: &str) -> Result<(Vec<u8>, Digest), RequestFailure> {
+    async fn document(&self, of: &str) -> Result<(Vec<u8>, Digest), RequestFailure> {
         let fetch = async {
             let response = self.ask_for_document(Method::GET, of).await?;
             let expected = expected_digest(of, &response);
@@ -142,26 +144,37 @@ impl Registry {
         Ok((body, actual))
     }
 
+    /// As [`Registry::document`], with retries.
+    pub(crate) async fn document_with_retries(&self, of: &str) -> Result<(Vec<u8>, Digest)> {
+        with_retries(|| self.document(of)).await
+    }
+
+    /// Fetches the first document of a pull. A mirror gets no retries, so that one that is down delays the next source little.
+    pub(crate) async fn first_document(&self, of: &str) -> Result<(Vec<u8>, Digest)> {
+        match self.original {
+            Some(_) => self.document(of).await.map_err(|failure| failure.error),
+            None => self.document_with_retries(of).await,
+        }
+    }
+
     /// Requests a blob from an offset on. Returns the offset at which the response really starts. The content is not
     /// verified yet.
     pub(crate) async fn blob(&self, blob: &Descriptor, offset: u64) -> Result<(Response, u64), RequestFailure> {
         let url = format!("{}/v2/{}/blobs/{}", self.base, self.image.repository(), blob.digest);
-        let mut headers = vec![(ACCEPT, "application/octet-stream, */*".to_owned())];
+        let accept = (ACCEPT, "application/octet-stream, */*".to_owned());
         if offset > 0 {
-            headers.push((RANGE, format!("bytes={offset}-")));
+            match self
+                .get(&url, &[accept.clone(), (RANGE, format!("bytes={offset}-"))])
+                .await
+            {
+                Ok(response) if response.status() != StatusCode::PARTIAL_CONTENT => return Ok((response, 0)),
+                Ok(response) if starts_at(&response, offset) => return Ok((response, offset)),
+                Err(failure) if !failure.is_unsupported() => return Err(failure),
+                // The same range would fail in every later pull.
+                _ => {}
+            }
         }
-        let response = self.get(&url, &headers).await?;
-        let begins = if response.status() == StatusCode::PARTIAL_CONTENT {
-            offset
-        } else {
-            0
-        };
-        Ok((response, begins))
-    }
-
-    /// Returns the failure of a response that was interrupted.
-    pub(crate) fn interrupted(&self, error: &reqwest::Error) -> RequestFailure {
-        failure::of_transport(self.name(), error)
+        Ok((self.get(&url, &[accept]).await?, 0))
     }
 
     pub(crate) fn unreachable(&self, reason: &str) -> ImageError {
@@ -184,8 +197,14 @@ impl Registry {
         body: Option<Bytes>,
     ) -> Result<Response, RequestFailure> {
         let own = Url::parse(&self.base).ok().map(|base| base.origin());
-        let url = Url::parse(&format!("{url}{}", self.query));
-        let url = url.map_err(|error| self.unreachable(&format!("its address is not a URL: {error}")))?;
+        let mut url =
+            Url::parse(url).map_err(|error| self.unreachable(&format!("its address is not a URL: {error}")))?;
+        if let Some(original) = &self.original
+            && !url.query_pairs().any(|(key, _)| key == "ns")
+        {
+            let others = url.query().map(|query| format!("{query}&")).unwrap_or_default();
+            url.set_query(Some(&format!("{others}ns={original}")));
+        }
         let mut answered = Vec::new();
         loop {
             let sent = self.authorizations.lock().await.clone();
@@ -340,7 +359,7 @@ impl Registry {
             return Err(too_large().into());
         }
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| self.interrupted(&error))? {
+        while let Some(chunk) = self.chunk(&mut response).await? {
             if (body.len() + chunk.len()) as u64 > limit {
                 return Err(too_large().into());
             }
@@ -350,10 +369,19 @@ impl Registry {
     }
 
     async fn refusal(&self, response: Response, credentials: &Credentials) -> RequestFailure {
-        let (status, headers) = (response.status(), response.headers().clone());
+        let (status, headers, url) = (response.status(), response.headers().clone(), response.url().clone());
         let body = timeout(CONNECT_TIMEOUT, self.body(response, MAX_RESPONSE, "error")).await;
         let body = body.ok().and_then(Result::ok).unwrap_or_default();
-        failure::of_status(&self.image, credentials, status, &headers, &body)
+        let failure = failure::of_status(&self.image, credentials, status, &headers, &body);
+        if let Some(delay) = failure.after {
+            self.retry_times.delay(self.caller(), delay);
+        }
+        // Only without TLS can the answer be the proxy's own.
+        if url.scheme() == "http" {
+            self.naming_proxy(failure, &url)
+        } else {
+            failure
+        }
     }
 }
 
@@ -363,53 +391,8 @@ fn expected_digest(of: &str, response: &Response) -> Option<Digest> {
     of.parse().ok().or_else(|| promised?.to_str().ok()?.parse().ok())
 }
 
-/// Sends a request without credentials to find out whether the host speaks plain HTTP. Unless a registry answers it,
-/// the client uses TLS.
-async fn speaks_plain_http(host: &str) -> Result<bool> {
-    match bare_client()?.get(format!("http://{host}/v2/")).send().await {
-        Ok(response) => Ok(response.status() != StatusCode::BAD_REQUEST),
-        Err(error) => Ok(error.is_connect()),
-    }
-}
-
-fn builder() -> reqwest::ClientBuilder {
-    Client::builder()
-        .connect_timeout(CONNECT_TIMEOUT)
-        .read_timeout(READ_TIMEOUT)
-        .redirect(Policy::none())
-        .user_agent(concat!("sampan/", env!("CARGO_PKG_VERSION")))
-}
-
-fn unusable(error: &reqwest::Error) -> ImageError {
-    ImageError::malformed("HTTP client", failure::innermost(error))
-}
-
-/// Creates a client for registries without TLS: it has no authorities and uses no proxy.
-fn bare_client() -> Result<Client> {
-    builder()
-        .no_proxy()
-        .tls_certs_only([])
-        .build()
-        .map_err(|error| unusable(&error))
-}
-
-async fn tls_client(image: &Reference, options: &PullOptions) -> Result<Client> {
-    let (paths, loopback) = (options.extra_ca.clone(), image.is_loopback());
-    blocking(move || {
-        let mut authorities = sampan_tls::machine_authorities();
-        for path in &paths {
-            let pem = std::fs::read(path).map_err(|error| ImageError::io("reading certificates", path, error))?;
-            let found = sampan_tls::authorities_in(&pem);
-            if found.is_empty() {
-                let what = format!("certificates {}", path.display());
-                return Err(ImageError::malformed(what, "the file has no certificate in PEM format"));
-            }
-            authorities.extend(found);
-        }
-        let tls = sampan_tls::trusting(authorities).map_err(|error| ImageError::malformed("HTTP client", error))?;
-        let builder = if loopback { builder().no_proxy() } else { builder() };
-        let client = builder.tls_backend_preconfigured(tls).build();
-        client.map_err(|error| unusable(&error))
-    })
-    .await
+/// Returns false if a partial response names another start than `offset`.
+fn starts_at(response: &Response, offset: u64) -> bool {
+    let range = response.headers().get(CONTENT_RANGE);
+    range.is_none_or(|range| range.as_bytes().starts_with(format!("bytes {offset}-").as_bytes()))
 }

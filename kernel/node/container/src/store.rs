@@ -7,6 +7,7 @@
 //! <dir>/layers/<chain id>/       overlay lowers; a chain id names a layer and all below it
 //! <dir>/modules/<manifest>.wasm  modules extracted from layers
 //! <dir>/modules/<manifest>.files/  the other files of a Wasm image
+//! <dir>/partial/<digest>         the start of a blob, which the next pull continues
 //! <dir>/tmp/                     unfinished files; removed when the store is opened
 //! ```
 
@@ -119,7 +120,7 @@ impl Store {
         fs::set_permissions(&root, Permissions::from_mode(0o700))
             .map_err(|error| ImageError::io("setting the mode of", &root, error))?;
         let lock = lock(&root)?;
-        for name in ["tmp", "layers", "modules"] {
+        for name in ["tmp", "partial", "layers", "modules"] {
             make_private_dir(&root.join(name))?;
         }
         let blobs = Blobs::open(&root)?;
@@ -168,6 +169,16 @@ impl Store {
     pub async fn collect(&self, used: &HashSet<Digest>) -> Result<Removed> {
         let (inner, used) = (self.inner.clone(), used.clone());
         blocking(move || inner.collect(&used)).await
+    }
+
+    /// As [`Store::collect`], but removes nothing if a pull was interrupted within the last day: the next pull needs its blobs,
+    /// which have no name yet.
+    pub async fn collect_unless_pulling(&self, used: &HashSet<Digest>) -> Result<Removed> {
+        let inner = self.inner.clone();
+        if blocking(move || inner.has_recent_download()).await? {
+            return Ok(Removed::default());
+        }
+        self.collect(used).await
     }
 
     /// Removes the name of an image that was pulled and is not in `used`. [`Store::collect`] then frees its content.

@@ -403,9 +403,9 @@ fn initial_credentials(config: &AgentConfig) -> Result<Arc<Credentials>, Credent
     Credentials::new(&config.ca_pem, &own)
 }
 
-/// Removes remains of interrupted pulls, and images that no name and no pod uses.
+/// Removes remains of abandoned pulls, and images that no name and no pod uses.
 async fn collect(node: Arc<Node>) {
-    match node.images.store.collect(&node.images.used()).await {
+    match node.images.store.collect_unless_pulling(&node.images.used()).await {
         Ok(removed) if removed.freed_bytes > 0 => {
             tracing::info!(bytes = removed.freed_bytes, "removed unused images");
         }

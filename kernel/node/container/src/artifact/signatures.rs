@@ -1,11 +1,11 @@
 //! Finds the signatures of a manifest where cosign stores them: under the tag `sha256-….sig`, or as bundles that refer to it.
 
-use super::{ArtifactError, document};
+use super::ArtifactError;
 use crate::{
     cosign::{PublicKey, bundle_approves, payload_approves},
     digest::Digest,
     error::{ImageError, Result},
-    manifest::{Descriptor, Document, Manifest},
+    manifest::{Descriptor, Manifest},
     reference::Reference,
     registry::Registry,
 };
@@ -13,7 +13,7 @@ use crate::{
 const SIGNATURE_ANNOTATION: &str = "dev.cosignproject.cosign/signature";
 const BUNDLE_TYPE_PREFIX: &str = "application/vnd.dev.sigstore.bundle";
 
-/// Limit of the signatures, and of the referrers, that are read for one manifest.
+/// Limit of the signatures that are read for one manifest.
 const MAX_SIGNATURES: usize = 64;
 /// Limit of a payload or bundle in bytes. Larger bundles are attestations, and are skipped.
 const MAX_SIGNATURE_BYTES: u64 = 256 << 10;
@@ -37,18 +37,24 @@ pub(super) async fn verify(
             return Ok(());
         }
     }
-    // Some registries list a bundle under the media type of its config, so the layer's type decides.
-    for referrer in referrers(registry, digest).await? {
-        let found = layers(registry, &referrer.digest.to_string()).await?;
-        let Some(layer) = found
-            .first()
-            .filter(|layer| layer.media_type.starts_with(BUNDLE_TYPE_PREFIX))
-        else {
-            continue;
+    // The signer chooses the tag by the answer that it got from the API, which may differ from the answer now.
+    for is_tagged in [false, true] {
+        let mut referrers = if is_tagged {
+            registry.tagged_referrers(digest).await?
+        } else {
+            registry.listed_referrers(digest).await?
         };
-        has_signature = true;
-        if bundle_approves(&registry.read_blob(layer, MAX_SIGNATURE_BYTES).await?, digest, keys) {
-            return Ok(());
+        // Some registries list a bundle under the media type of its config, so the listed type only sets the order.
+        referrers.sort_by_key(|referrer| !referrer.artifact_type.as_deref().is_some_and(is_bundle));
+        for referrer in referrers {
+            let found = layers(registry, &referrer.digest.to_string()).await?;
+            let Some(layer) = found.first().filter(|layer| is_bundle(&layer.media_type)) else {
+                continue;
+            };
+            has_signature = true;
+            if bundle_approves(&registry.read_blob(layer, MAX_SIGNATURE_BYTES).await?, digest, keys) {
+                return Ok(());
+            }
         }
     }
     let name = format!("{}@{digest}", image.name());
@@ -69,23 +75,13 @@ fn optional<T>(result: Result<T>) -> Result<Option<T>> {
 
 /// Returns the small layers of a manifest; none if it is missing or is no manifest of an image.
 async fn layers(registry: &Registry, of: &str) -> Result<Vec<Descriptor>> {
-    let found = optional(document(registry, of).await)?;
+    let found = optional(registry.document_with_retries(of).await)?;
     let manifest = found.and_then(|(bytes, _)| Manifest::parse(&bytes, "signature").ok());
     let layers = manifest.into_iter().flat_map(|manifest| manifest.layers);
     let small = layers.filter(|layer| layer.size <= MAX_SIGNATURE_BYTES);
     Ok(small.take(MAX_SIGNATURES).collect())
 }
 
-/// Returns the manifests that refer to a digest. A registry without the referrers API has their index under a tag.
-async fn referrers(registry: &Registry, digest: Digest) -> Result<Vec<Descriptor>> {
-    let mut index = optional(registry.referrers(digest).await)?;
-    if index.is_none() {
-        let tag = format!("sha256-{}", digest.hex());
-        index = optional(document(registry, &tag).await)?.map(|(bytes, _)| bytes);
-    }
-    let what = format!("referrers of {digest}");
-    Ok(match index.map(|bytes| Document::parse(&bytes, &what)).transpose()? {
-        Some(Document::Index(index)) => index.manifests.into_iter().take(MAX_SIGNATURES).collect(),
-        _ => Vec::new(),
-    })
+fn is_bundle(media_type: &str) -> bool {
+    media_type.starts_with(BUNDLE_TYPE_PREFIX)
 }

@@ -1,15 +1,15 @@
-//! The requests of artifacts: blobs in memory, referrers, and uploads.
+//! The requests of artifacts: blobs in memory, and uploads.
 
-use super::{Registry, RequestFailure};
+use super::{Backoff, Registry, RequestFailure};
 use crate::{
     digest::Digest,
     error::{ImageError, Result},
-    manifest::{Descriptor, MAX_DOCUMENT, OCI_INDEX},
+    manifest::Descriptor,
 };
 use bytes::Bytes;
 use reqwest::{
     Method, Url,
-    header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, LOCATION},
+    header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION},
 };
 
 impl Registry {
@@ -19,7 +19,7 @@ impl Registry {
         Self { actions, ..self }
     }
 
-    fn url(&self, path: &str) -> String {
+    pub(super) fn url(&self, path: &str) -> String {
         format!("{}/v2/{}/{path}", self.base, self.image.repository())
     }
 
@@ -29,9 +29,14 @@ impl Registry {
         if blob.size > limit {
             return Err(ImageError::too_large(what, format!("{} KiB", limit >> 10)));
         }
-        let (response, _) = self.blob(blob, 0).await.map_err(|failure| failure.error)?;
-        let bytes = self.body(response, limit, &what).await;
-        let bytes = bytes.map_err(|failure| failure.error)?;
+        let (mut bytes, mut most, mut backoff) = (Vec::new(), 0, Backoff::new());
+        while let Err(failure) = self.read_rest(blob, &mut bytes, &what).await {
+            if bytes.len() > most {
+                most = bytes.len();
+                backoff.reset();
+            }
+            backoff.pause(failure).await?;
+        }
         let actual = Digest::of(&bytes);
         if actual != blob.digest {
             let (expected, actual) = (blob.digest.to_string(), actual.to_string());
@@ -40,15 +45,19 @@ impl Registry {
         Ok(bytes)
     }
 
-    /// Fetches the index of the manifests whose subject is a digest.
-    pub(crate) async fn referrers(&self, digest: Digest) -> Result<Vec<u8>> {
-        let (url, headers) = (
-            self.url(&format!("referrers/{digest}")),
-            [(ACCEPT, OCI_INDEX.to_owned())],
-        );
-        let response = self.get(&url, &headers).await.map_err(|failure| failure.error)?;
-        let index = self.body(response, MAX_DOCUMENT, "the list of referrers").await;
-        index.map_err(|failure| failure.error)
+    /// Adds the rest of a blob to its first bytes.
+    async fn read_rest(&self, blob: &Descriptor, bytes: &mut Vec<u8>, what: &str) -> Result<(), RequestFailure> {
+        let (mut response, begins) = self.blob(blob, bytes.len() as u64).await?;
+        if begins == 0 {
+            bytes.clear();
+        }
+        while let Some(chunk) = self.chunk(&mut response).await? {
+            if (bytes.len() + chunk.len()) as u64 > blob.size {
+                return Err(ImageError::too_large(what, format!("{} bytes", blob.size)).into());
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(())
     }
 
     /// Uploads a blob in one piece.

@@ -5,24 +5,34 @@ use crate::{
     error::{ImageError, Result},
     reference::Reference,
 };
-use reqwest::{
-    StatusCode,
-    header::{HeaderMap, RETRY_AFTER},
-};
+use reqwest::{StatusCode, header::HeaderMap};
 use serde::Deserialize;
 use std::{error::Error, time::Duration};
 
 /// Limit of attempts without progress, for each document or blob.
 const MAX_ATTEMPTS: u32 = 4;
 const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Limit of the delay that a registry may ask for.
+/// A request fails at once if the registry asks for a longer delay.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+
+pub(super) const LATE: &str = "it does not respond in time";
 
 /// An error, and whether to try again.
 pub(crate) struct RequestFailure {
     pub(crate) error: ImageError,
     transient: bool,
-    after: Option<Duration>,
+    /// The delay that the registry asks for.
+    pub(super) after: Option<Duration>,
+    /// The status of a response that has no variant of [`ImageError`].
+    status: Option<StatusCode>,
+}
+
+impl RequestFailure {
+    /// Returns whether the registry, or a server before it, does not know this sort of request.
+    pub(super) fn is_unsupported(&self) -> bool {
+        self.status
+            .is_some_and(|status| matches!(status.as_u16(), 400 | 405 | 406 | 416 | 501))
+    }
 }
 
 impl From<ImageError> for RequestFailure {
@@ -31,6 +41,7 @@ impl From<ImageError> for RequestFailure {
             error,
             transient: false,
             after: None,
+            status: None,
         }
     }
 }
@@ -42,6 +53,7 @@ impl ImageError {
             error: self,
             transient: true,
             after: None,
+            status: None,
         }
     }
 }
@@ -64,13 +76,27 @@ impl Backoff {
     /// Waits before the next attempt. Returns the error if there is none left.
     pub(crate) async fn pause(&mut self, failure: RequestFailure) -> Result<()> {
         self.failed += 1;
-        if !failure.transient || self.failed >= MAX_ATTEMPTS {
+        if !failure.transient || self.failed >= MAX_ATTEMPTS || failure.after > Some(MAX_RETRY_DELAY) {
             return Err(failure.error);
         }
         let pause = sampan_backoff::delay(INITIAL_RETRY_DELAY, MAX_RETRY_DELAY, self.failed - 1);
         tracing::debug!(error = %failure.error, tries = self.failed, "trying again");
-        tokio::time::sleep(failure.after.unwrap_or(pause).min(MAX_RETRY_DELAY)).await;
+        tokio::time::sleep(failure.after.unwrap_or(pause)).await;
         Ok(())
+    }
+}
+
+/// Repeats a request after transient failures.
+pub(crate) async fn with_retries<T, F>(request: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T, RequestFailure>>,
+{
+    let mut backoff = Backoff::new();
+    loop {
+        match request().await {
+            Ok(answer) => return Ok(answer),
+            Err(failure) => backoff.pause(failure).await?,
+        }
     }
 }
 
@@ -97,7 +123,7 @@ pub(super) fn of_transport(registry: &str, error: &reqwest::Error) -> RequestFai
     } else if plain_http {
         reason = format!("it speaks HTTP without TLS: start the node with --insecure-registry {registry}");
     } else if error.is_timeout() {
-        reason = "it does not respond in time".to_owned();
+        reason = LATE.to_owned();
     }
     let error_is_final = untrusted || plain_http || error.is_builder();
     let unreachable = ImageError::Unreachable {
@@ -142,18 +168,18 @@ pub(super) fn of_status(
         }
         status => {
             let message = message.map(|message| format!(": {message}")).unwrap_or_default();
+            let after = sampan_tls::retry_after(status, headers);
+            let advice = after.map(|delay| format!("; try again in {} s", delay.as_secs()));
             let error = ImageError::Unreachable {
                 registry,
-                reason: format!("it answered {status}{message}"),
+                reason: format!("it answered {status}{message}{}", advice.unwrap_or_default()),
             };
             let busy = status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::REQUEST_TIMEOUT;
-            let after = headers
-                .get(RETRY_AFTER)
-                .and_then(|value| value.to_str().ok()?.parse().ok());
             RequestFailure {
                 error,
                 transient: busy || status.is_server_error(),
-                after: after.map(Duration::from_secs),
+                after,
+                status: Some(status),
             }
         }
     }

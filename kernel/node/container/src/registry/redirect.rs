@@ -16,8 +16,7 @@ impl Registry {
         request_for: impl Fn(&Url) -> RequestBuilder,
     ) -> Result<Response, RequestFailure> {
         for _ in 0..=MAX_REDIRECTS {
-            let response = request_for(&url).send().await;
-            let response = response.map_err(|error| self.interrupted(&error))?;
+            let response = self.execute(request_for(&url)).await?;
             let is_redirect = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
             let Some(location) = response.headers().get(LOCATION).filter(|_| is_redirect) else {
                 return Ok(response);
@@ -28,8 +27,8 @@ impl Registry {
     }
 }
 
-/// Returns the URL that a `Location` header names.
-fn target(from: &Url, location: &[u8]) -> Result<Url, &'static str> {
+/// Returns the URL that a `Location` or `Link` header names.
+pub(super) fn target(from: &Url, location: &[u8]) -> Result<Url, &'static str> {
     let to = str::from_utf8(location).ok().and_then(|text| from.join(text).ok());
     let to = to.filter(|to| matches!(to.scheme(), "http" | "https"));
     let to = to.ok_or("redirected to an address that is no HTTP URL")?;

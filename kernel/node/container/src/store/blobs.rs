@@ -10,15 +10,19 @@ use sampan_atomic_file::{Fsync, NamedTempFile};
 use std::{
     fs::{self, File},
     io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
-use tempfile::TempDir;
+use tempfile::{TempDir, TempPath};
+use tokio::sync::OwnedMutexGuard;
 
 /// A directory of blobs, and one of temporary files. Archives are built in one, too.
 #[derive(Clone)]
 pub(crate) struct Blobs {
     dir: PathBuf,
     tmp: PathBuf,
+    /// Unfinished downloads. Only a store creates this directory.
+    pub(super) partial: PathBuf,
 }
 
 impl Blobs {
@@ -27,6 +31,7 @@ impl Blobs {
         let blobs = Self {
             dir: root.join("blobs/sha256"),
             tmp: root.join("tmp"),
+            partial: root.join("partial"),
         };
         make_private_dir(&blobs.dir)?;
         make_private_dir(&blobs.tmp)?;
@@ -103,7 +108,32 @@ impl Blobs {
             hasher: Hasher::default(),
             written: 0,
             dir: self.dir.clone(),
+            download: None,
         })
+    }
+
+    /// Returns the writer of a download, with the bytes that earlier ones have left. `flight` is the lock of its digest. Blocks.
+    pub(crate) fn resume(&self, blob: &Descriptor, flight: OwnedMutexGuard<()>) -> Result<BlobWriter> {
+        let path = self.partial.join(blob.digest.hex());
+        let failed = |error| ImageError::io("continuing the download", &path, error);
+        let mut options = File::options();
+        options.read(true).append(true).create(true).mode(0o600);
+        let file = options.open(&path).map_err(failed)?;
+        let mut file = NamedTempFile::from_parts(file, TempPath::try_from_path(&path).map_err(failed)?);
+        let mut hasher = Hasher::default();
+        let written = io::copy(&mut file, &mut hasher).map_err(failed)?;
+        file.disable_cleanup(written > 0);
+        let mut writer = BlobWriter {
+            file,
+            hasher,
+            written,
+            dir: self.dir.clone(),
+            download: Some(flight),
+        };
+        if written > blob.size {
+            writer.restart()?;
+        }
+        Ok(writer)
     }
 
     /// Creates a directory for temporary files, which is removed on drop.
@@ -124,12 +154,14 @@ impl Blobs {
     }
 }
 
-/// A blob that is being written. It is removed if it is dropped before a commit.
+/// A blob that is being written. It is removed if it is dropped before a commit, unless it is a download that can be continued.
 pub(crate) struct BlobWriter {
     file: NamedTempFile,
     hasher: Hasher,
     written: u64,
     dir: PathBuf,
+    /// The lock of a download. The writer holds it, since its thread outlives a cancelled pull.
+    download: Option<OwnedMutexGuard<()>>,
 }
 
 impl BlobWriter {
@@ -138,12 +170,15 @@ impl BlobWriter {
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        self.write_all(bytes)
-            .map_err(|error| ImageError::io("writing", self.file.path(), error))
+        let written = self.write_all(bytes);
+        // A download that has filled the disk frees its space.
+        self.file.disable_cleanup(self.download.is_some() && written.is_ok());
+        written.map_err(|error| ImageError::io("writing", self.file.path(), error))
     }
 
     /// Discards what was written.
     pub(crate) fn restart(&mut self) -> Result<()> {
+        self.file.disable_cleanup(false);
         let file = self.file.as_file_mut();
         let emptied = file.set_len(0).and_then(|()| file.seek(SeekFrom::Start(0)));
         emptied.map_err(|error| ImageError::io("emptying", self.file.path(), error))?;
@@ -161,7 +196,8 @@ impl BlobWriter {
     }
 
     /// Stores the written bytes if they match the descriptor; `what` names them in errors.
-    pub(crate) fn commit_as(self, expected: &Descriptor, what: &str) -> Result<()> {
+    pub(crate) fn commit_as(mut self, expected: &Descriptor, what: &str) -> Result<()> {
+        self.file.disable_cleanup(false);
         let actual = self.hasher.finish();
         if actual != expected.digest || self.written != expected.size {
             let differs = actual != expected.digest && self.written == expected.size;

@@ -12,7 +12,11 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    time::Duration,
 };
+
+/// An unfinished download counts as abandoned after this time without a write.
+const MAX_DOWNLOAD_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
 /// Result of a removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,6 +101,12 @@ impl Inner {
     }
 
     fn drop_blobs(&self, kept: &HashSet<Digest>, removed: &mut Removed) -> Result<()> {
+        for (digest, path) in entries(&self.blobs.partial)? {
+            if !digest.is_some_and(|digest| kept.contains(&digest)) {
+                removed.freed_bytes += disk_usage(&path);
+                remove_tree(&path)?;
+            }
+        }
         for (digest, path) in entries(&self.root.join("blobs/sha256"))? {
             if digest.is_some_and(|digest| kept.contains(&digest)) {
                 continue;
@@ -130,6 +140,14 @@ impl Inner {
             garbage.push(aside);
         }
         Ok(())
+    }
+
+    pub(super) fn has_recent_download(&self) -> Result<bool> {
+        let downloads = entries(&self.blobs.partial)?;
+        let mut times = downloads
+            .iter()
+            .filter_map(|(_, path)| path.metadata().ok()?.modified().ok());
+        Ok(times.any(|time| time.elapsed().unwrap_or_default() < MAX_DOWNLOAD_PAUSE))
     }
 
     /// Removes unfinished files of a killed process. The store's lock is held, so no other process uses them.

@@ -95,7 +95,7 @@ async fn kill_at_any_moment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_pull_leaves_nothing() {
+async fn a_dropped_pull_leaves_its_download_until_a_collection() {
     let module = vec![7; 100_000];
     let digest = Digest::of(&module);
     let server = Server::start(move |request| {
@@ -122,8 +122,17 @@ async fn a_dropped_pull_leaves_nothing() {
     let image = name(&format!("{}/app:1", server.address));
     let options = PullOptions::default();
     let pull = scratch.store.pull(&image, &options, quiet);
-    assert!(tokio::time::timeout(Duration::from_millis(500), pull).await.is_err());
-    waits::until_async!(scratch.count("tmp") == 0, within Duration::from_secs(15), every 10 ms, "leftovers in tmp");
+    let partial = scratch.path("partial").join(digest.hex());
+    let half = async {
+        waits::until_async!(partial.metadata().is_ok_and(|file| file.len() == 50_000),
+            within Duration::from_secs(15), every 10 ms, "nothing is downloaded");
+    };
+    tokio::select! {
+        result = pull => panic!("{result:?}"),
+        () = half => {}
+    }
+    assert!(scratch.store.collect(&unused()).await.unwrap().freed_bytes > 0);
+    assert_eq!(scratch.count("partial"), 0);
     scratch.assert_tidy();
     assert_eq!(scratch.count("blobs/sha256"), 0);
 }

@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use sampan_container::{Auth, ImageError};
+use sampan_container::{Auth, ImageError, PullOptions, artifact};
 
 use crate::fake_registry::{Reply, Request, Server};
 use crate::registry_failures::Artifact;
-use crate::support::{TempStore, name, options, quiet};
+use crate::support::{Registry, RegistryConfig, TempStore, have, name, options, quiet};
 
 /// `a:b`, and the identity token `refresh`.
 const PASSWORD: &str = "YTpi";
@@ -128,4 +128,29 @@ async fn redirects_end() {
     let registry = Recorded::start(|request| redirect(request.path.clone()));
     let error = registry.pull(PASSWORD).await.unwrap_err().to_string();
     assert!(error.contains("redirected too often"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registry_without_tls_may_redirect_to_a_store_with_tls() {
+    if !have(&["docker-registry"]) {
+        return;
+    }
+    let signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let tls = Some((signed.cert.pem(), signed.signing_key.serialize_pem()));
+    let (scratch, storage) = (
+        TempStore::new(),
+        Registry::start(&RegistryConfig { password: false, tls }),
+    );
+    let options = PullOptions {
+        extra_ca: vec![storage.dir.path().join("cert.pem")],
+        ..PullOptions::default()
+    };
+    let component = b"\0asm\x0d\0\x01\0".to_vec();
+    artifact::push(&storage.image("app:1"), component, "a.wasm".as_ref(), &options)
+        .await
+        .unwrap();
+    let host = storage.host.clone();
+    let front = Server::start(move |request| redirect(format!("https://{host}{}", request.path)));
+    let image = name(&format!("{}/app:1", front.address));
+    scratch.store.pull(&image, &options, quiet).await.unwrap();
 }

@@ -12,9 +12,9 @@ use crate::support::{TempStore, name, options, quiet};
 
 /// A Wasm artifact, small enough to serve from memory.
 pub struct Artifact {
-    module: Vec<u8>,
+    pub module: Vec<u8>,
     config: Vec<u8>,
-    manifest: Vec<u8>,
+    pub manifest: Vec<u8>,
 }
 
 impl Artifact {
@@ -147,6 +147,7 @@ async fn refused(answer: impl Fn(&Request) -> Reply + Send + 'static) -> ImageEr
         .await
         .unwrap_err();
     scratch.assert_tidy();
+    assert_eq!(scratch.count("partial"), 0);
     assert!(scratch.store.list().is_empty());
     error
 }
