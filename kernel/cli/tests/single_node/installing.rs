@@ -61,6 +61,7 @@ impl<'a> Host<'a> {
             .env("PATH", search_path)
             .env("SYSTEMD_UNIT_PATH", self.dir.path());
         command.env("SAMPAN_CONFIG", self.path("contexts")).env("NO_COLOR", "1");
+        command.env("HTTP_PROXY", "http://127.0.0.1:1");
         command
     }
 
@@ -127,6 +128,12 @@ fn an_installed_cluster_keeps_its_pods_until_it_is_uninstalled() {
         let output = first.sampan(0, &format!("install {OWN_FILES} --name a --listen {server}"));
         assert!(output.contains("node \"a\" of cluster \"sampan\" is Ready"), "{output}");
         assert!(first.path("enabled").exists());
+        let unit = fs::read_to_string(first.path("loaded")).unwrap();
+        let variables = unit
+            .lines()
+            .find_map(|line| line.strip_prefix("EnvironmentFile=-"))
+            .unwrap();
+        assert!(fs::read_to_string(variables).unwrap().contains("HTTP_PROXY="));
         busybox(&first.path("busybox"));
         first.sampan(0, "image build busybox -t busybox:1 --cmd sh");
         let container = json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", SLEEP]});

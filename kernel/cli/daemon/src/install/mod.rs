@@ -1,5 +1,6 @@
 //! `install`: runs this machine's server and node as a service of systemd. It writes the flags to a configuration file and a
 //! unit that runs `up` with it, starts the service, and waits until the node is ready. `uninstall` reverses that.
+mod environment;
 mod readiness;
 mod systemd;
 mod uninstall;
@@ -125,6 +126,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     }
     systemd::write(&systemd::unit_path(), &unit_text, 0o644)?;
     println!("wrote {} and {}", path.display(), systemd::unit_path().display());
+    environment::store_proxies()?;
     systemctl(&["daemon-reload"]).await?;
     systemctl(&["enable", UNIT]).await?;
     let spinner = progress::spinner("starting the service");

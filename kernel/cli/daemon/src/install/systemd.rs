@@ -64,12 +64,19 @@ pub fn unit_path() -> PathBuf {
     first.unwrap_or_else(|| "/etc/systemd/system".into()).join(UNIT)
 }
 
+/// Returns the path of the file with the service's variables.
+pub fn environment_path() -> PathBuf {
+    unit_path().with_extension("service.env")
+}
+
 /// Returns the text of the unit.
 ///
 /// # Errors
 /// If systemd would interpret a character of a path.
 pub fn unit_text(program: &Path, config_file: &Path, data: &Path) -> Result<String> {
     let (program, config_file, data) = (literal(program)?, literal(config_file)?, literal(data)?);
+    let environment = environment_path();
+    let environment = literal(&environment)?;
     Ok(format!(
         "\
 # `sampan install` replaces this file. To change the unit, use `systemctl edit sampan`.
@@ -85,6 +92,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
+EnvironmentFile=-{environment}
 ExecStart=\"{program}\" up --config-file \"{config_file}\"
 Restart=always
 RestartSec=2

@@ -71,6 +71,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     if other.is_none() {
         remove_file(&up::lost_data::marker(&path))?;
         if args.purge {
+            remove_file(&systemd::environment_path())?;
             remove_file(&path)?;
             // The directory stays if it has other files.
             let _ = path.parent().filter(|dir| dir.ends_with("sampan")).map(fs::remove_dir);
