@@ -34,6 +34,9 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of reading an object.
 const GET_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Timeout of each chunk of a plugin's component.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Timeout of a commit, which may wait for an election.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -239,9 +242,9 @@ impl ControlPlane {
         let request = rpc::FetchPluginRequest {
             digest: digest.to_owned(),
         };
-        let mut pieces = self.plugins().fetch(request).await?.into_inner();
+        let mut pieces = in_time(CHUNK_TIMEOUT, self.plugins().fetch(request)).await?;
         let mut bytes = Vec::new();
-        while let Some(piece) = pieces.message().await? {
+        while let Some(piece) = in_time(CHUNK_TIMEOUT, async { pieces.message().await.map(Response::new) }).await? {
             bytes.extend_from_slice(&piece.data);
             if bytes.len() > most {
                 return Err(ApiError::bad_request(format!("it has more than {most} bytes")));

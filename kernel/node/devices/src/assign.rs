@@ -2,7 +2,7 @@
 //! what is in use, so a new agent knows it, too.
 use crate::{
     DeviceError, Devices, Edits, cdi,
-    plugin::{Plugin, call, failure},
+    plugin::{CALL_TIMEOUT, Plugin, call, failure},
     read_json,
     rpc::{AllocateRequest, ContainerPreferredAllocationRequest, DeviceIds, PreferredAllocationRequest},
     write_json,
@@ -106,7 +106,9 @@ impl Devices {
             }
         };
         if plugin.options.pre_start_required {
-            let ids = DeviceIds { ids: assignment.ids };
+            let mut ids = tonic::Request::new(DeviceIds { ids: assignment.ids });
+            // The kubelet tells plugins the deadline of this call.
+            ids.set_timeout(CALL_TIMEOUT);
             call(resource, "PreStartContainer", plugin.client.pre_start_container(ids)).await?;
         }
         Ok(assignment.edits)

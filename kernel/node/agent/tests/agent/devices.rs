@@ -89,7 +89,8 @@ impl DevicePlugin for Plugin {
         Ok(Response::new(rpc::AllocateResponse { container_responses }))
     }
 
-    async fn pre_start_container(&self, _: Request<rpc::DeviceIds>) -> CallResult<rpc::Empty> {
+    async fn pre_start_container(&self, request: Request<rpc::DeviceIds>) -> CallResult<rpc::Empty> {
+        assert!(request.metadata().contains_key("grpc-timeout"));
         fs::write(self.files.as_ref().unwrap().join("state"), "prepared").unwrap();
         Ok(Response::new(rpc::Empty {}))
     }
