@@ -1,4 +1,5 @@
 //! A small CSI driver. A volume is the directory or device in its attribute `path`, which is mounted by bind mounts.
+//! Its handle chooses a misbehaviour.
 use parking_lot::Mutex;
 use rustix::mount::{UnmountFlags, mount_bind, unmount};
 use sampan_csi::protocol::{
@@ -13,7 +14,7 @@ use sampan_csi::protocol::{
         registration_server::{Registration, RegistrationServer},
     },
 };
-use std::{fs, os::unix::net::UnixListener, path::Path, sync::Arc};
+use std::{fs, os::unix::net::UnixListener, path::Path, sync::Arc, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
@@ -69,8 +70,12 @@ impl TestDriver {
 
     /// Returns whether one request, in its debug format, has all these parts.
     pub fn has_seen(&self, parts: &[&str]) -> bool {
-        let calls = self.service.calls.lock();
-        calls.iter().any(|call| parts.iter().all(|part| call.contains(part)))
+        self.count(parts) > 0
+    }
+
+    /// Returns the number of such requests.
+    pub fn count(&self, parts: &[&str]) -> usize {
+        self.service.count(parts)
     }
 }
 
@@ -81,8 +86,19 @@ impl Drop for TestDriver {
 }
 
 impl Service {
+    fn count(&self, parts: &[&str]) -> usize {
+        let calls = self.calls.lock();
+        calls
+            .iter()
+            .filter(|call| parts.iter().all(|part| call.contains(part)))
+            .count()
+    }
+
     fn note<T: std::fmt::Debug>(&self, request: Request<T>) -> T {
-        self.calls.lock().push(format!("{:?}", request.get_ref()));
+        let timeout = request.metadata().get("grpc-timeout");
+        self.calls
+            .lock()
+            .push(format!("{:?}, timeout: {timeout:?}", request.get_ref()));
         request.into_inner()
     }
 }
@@ -160,7 +176,12 @@ impl Node for Service {
 
     async fn node_stage_volume(&self, request: Request<StageRequest>) -> Reply<Empty> {
         let request = self.note(request);
+        while request.volume_id.starts_with("pair-") && self.count(&["StageRequest", "pair-"]) < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         match request.volume_id.as_str() {
+            "malformed" | "strict" => Err(Status::invalid_argument("cannot parse the handle")),
+            "pending" => Err(Status::aborted("an operation is pending")),
             "hangs" => std::future::pending().await,
             "device" | "lies" => Ok(Response::new(Empty {})),
             _ => bind(&request.volume_context["path"], &request.staging_target_path),
@@ -168,7 +189,11 @@ impl Node for Service {
     }
 
     async fn node_unstage_volume(&self, request: Request<RemoveRequest>) -> Reply<Empty> {
-        unbind(&request.get_ref().path)
+        let request = self.note(request);
+        if request.volume_id == "strict" {
+            return Err(Status::internal("not mounted"));
+        }
+        unbind(&request.path)
     }
 
     async fn node_publish_volume(&self, request: Request<PublishRequest>) -> Reply<Empty> {
@@ -181,11 +206,18 @@ impl Node for Service {
     }
 
     async fn node_unpublish_volume(&self, request: Request<RemoveRequest>) -> Reply<Empty> {
-        unbind(&request.get_ref().path)
+        unbind(&self.note(request).path)
     }
 
     async fn node_expand_volume(&self, request: Request<ExpandRequest>) -> Reply<ExpandResponse> {
-        self.note(request);
+        let request = self.note(request);
+        if request.capacity_range.unwrap().required_bytes >= 1 << 40 {
+            return Err(Status::out_of_range("too large"));
+        }
+        if request.volume_id == "grows" {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            fs::write(Path::new(&request.volume_path).join("grown"), "")?;
+        }
         Ok(Response::new(ExpandResponse::default()))
     }
 

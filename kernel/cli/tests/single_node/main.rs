@@ -7,6 +7,9 @@ mod applications;
 mod autoscaling;
 mod cluster;
 mod crashes;
+mod csi_calls;
+#[path = "../multi_node/csi_driver.rs"]
+mod csi_driver;
 mod dashboard;
 mod database;
 mod debian_images;
@@ -27,6 +30,7 @@ mod manifests;
 mod network;
 mod nginx;
 mod pod_lifecycle;
+mod proxies;
 mod registry;
 mod resources;
 mod restarts;

@@ -24,3 +24,24 @@ pub enum CsiError {
     #[error(transparent)]
     Api(#[from] ApiError),
 }
+
+impl CsiError {
+    /// Returns the code of a call that was sent to a driver.
+    pub(crate) fn code(&self) -> Option<Code> {
+        match self {
+            CsiError::Call { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the driver has ended the operation, by the kubelet's rule. After other codes it may still be at work.
+    pub(crate) fn is_final(&self) -> bool {
+        use Code::{Aborted, Cancelled, DeadlineExceeded, ResourceExhausted, Unavailable};
+        self.code().is_some_and(|code| {
+            !matches!(
+                code,
+                Aborted | Cancelled | DeadlineExceeded | ResourceExhausted | Unavailable
+            )
+        })
+    }
+}

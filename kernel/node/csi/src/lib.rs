@@ -1,10 +1,12 @@
 //! The node's side of the Container Storage Interface, as the kubelet has it.
 //!
 //! `registry` finds drivers by their sockets, and `driver` calls them. `publish` and `release` mount and unmount volumes for pods,
-//! and `publication` records each such use before a driver hears of it. `upkeep` expands and measures what is mounted, and
-//! `report` tells the control plane of drivers and volumes. `docs/csi.md` has the steps and the invariants.
+//! and `publication` records each such use, with its `calls`, before a driver hears of it. `expand` grows volumes, `upkeep` measures
+//! them, and `report` tells the control plane of drivers and volumes. `docs/csi.md` has the steps and the invariants.
+mod calls;
 mod driver;
 mod error;
+mod expand;
 mod limit;
 mod mounts;
 mod node;

@@ -27,6 +27,8 @@ const SLOW_CALL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct CsiConfig {
     pub node: String,
+    /// The ID of the machine's current boot.
+    pub boot: String,
     /// An absolute path.
     pub kubelet_dir: PathBuf,
     /// The directory for the records of volumes in use.
@@ -48,6 +50,8 @@ pub struct Usage {
 pub(crate) struct InUse {
     pub record: Arc<Publication>,
     pub usage: Option<Usage>,
+    /// Set while the volume needs no further stage: whether the driver's stage has left a mount.
+    pub staged_as_mount: Option<bool>,
     /// Ends with the entry.
     pub upkeep: Option<AbortHandle>,
 }
@@ -57,6 +61,7 @@ impl InUse {
         InUse {
             record,
             usage: None,
+            staged_as_mount: None,
             upkeep: None,
         }
     }
@@ -90,7 +95,10 @@ impl Csi {
     /// Reads the records of an earlier agent.
     pub fn new(config: CsiConfig, plane: ControlPlane, writer: BatchWriter) -> Arc<Self> {
         let records = Publication::all(&config.records_dir).into_iter();
-        let in_use = records.map(|record| (record.id(), InUse::new(Arc::new(record))));
+        let in_use = records.map(|mut record| {
+            record.calls.move_to_boot(&config.boot);
+            (record.id(), InUse::new(Arc::new(record)))
+        });
         Arc::new(Csi {
             in_use: Mutex::new(in_use.collect()),
             config,
@@ -130,8 +138,28 @@ impl Csi {
     /// Returns the other uses of the same volume.
     pub(crate) fn others(&self, record: &Publication) -> Vec<Arc<Publication>> {
         let mut all = self.records();
-        all.retain(|other| other.unique_name() == record.unique_name() && other.id() != record.id());
+        all.retain(|other| other.has_volume_of(record) && other.id() != record.id());
         all
+    }
+
+    /// Returns [`InUse::staged_as_mount`], which is the same in all uses of a volume.
+    pub(crate) fn staged_as_mount(&self, record: &Publication) -> Option<bool> {
+        self.in_use
+            .lock()
+            .values()
+            .find(|one| one.record.has_volume_of(record))?
+            .staged_as_mount
+    }
+
+    pub(crate) fn set_staged_as_mount(&self, record: &Publication, value: Option<bool>) {
+        for one in self
+            .in_use
+            .lock()
+            .values_mut()
+            .filter(|one| one.record.has_volume_of(record))
+        {
+            one.staged_as_mount = value;
+        }
     }
 
     pub(crate) fn volumes_dir(&self, record: &Publication) -> PathBuf {

@@ -1,7 +1,7 @@
 //! The record of one volume's use by one pod, and its paths in the kubelet's directory.
 //!
 //! Keeps the invariant X1 of `docs/csi.md`.
-use crate::mounts;
+use crate::{calls::Calls, mounts};
 use rustix::mount::{UnmountFlags, unmount};
 use sampan_api::json::FieldValue;
 use sampan_atomic_file::Fsync;
@@ -52,6 +52,8 @@ pub struct Publication {
     pub staging: Option<PathBuf>,
     /// The link to a block device in the pod's directory.
     pub link: Option<PathBuf>,
+    /// As of the time of this copy; `Csi::effect` has the current ones.
+    pub calls: Calls,
 }
 
 pub fn digest(text: &str) -> String {
@@ -74,6 +76,10 @@ impl Publication {
     /// Returns the volume's name in the status of a node.
     pub fn unique_name(&self) -> String {
         format!("kubernetes.io/csi/{}^{}", self.driver(), self.handle())
+    }
+
+    pub fn has_volume_of(&self, other: &Publication) -> bool {
+        self.handle() == other.handle() && self.driver() == other.driver()
     }
 
     pub fn is_block(&self) -> bool {
@@ -117,12 +123,17 @@ impl Publication {
         self.staging = is_staged.then_some(staging);
     }
 
+    /// Stores the record in `dir`. Blocks.
+    pub fn store(&self, dir: &Path) -> io::Result<()> {
+        let (file, content) = (dir.join(self.id()), serde_json::to_vec(self)?);
+        sampan_atomic_file::write(&file, &file.with_extension("new"), &content, Fsync::FileAndDirectory)
+            .map_err(|error| io::Error::new(error.kind(), format!("cannot write to {}: {error}", dir.display())))
+    }
+
     /// Stores the record in `dir`, and then creates the directories that the driver expects. Blocks.
     pub fn prepare(&self, dir: &Path, node: &str) -> io::Result<()> {
         mounts::create_dir(dir)?;
-        let (file, content) = (dir.join(self.id()), serde_json::to_vec(self)?);
-        sampan_atomic_file::write(&file, &file.with_extension("new"), &content, Fsync::FileAndDirectory)
-            .map_err(|error| io::Error::new(error.kind(), format!("cannot write to {}: {error}", dir.display())))?;
+        self.store(dir)?;
         let parents = self.link.iter().chain([&self.target]).filter_map(|path| path.parent());
         for dir in parents.chain(self.staging.as_deref()) {
             mounts::create_dir(dir)?;
@@ -194,6 +205,11 @@ pub fn unmount_all(dir: &Path) -> io::Result<()> {
             let unmounted = unmount(path.as_path(), UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
             result = result.and(unmounted.map_err(io::Error::from));
         }
+    }
+    for mut record in records {
+        record.calls.move_to_boot("");
+        // An unmount needs no free space.
+        let _ = record.store(dir);
     }
     result
 }

@@ -1,9 +1,10 @@
-//! Mounts a volume for a pod: records the use, waits for the attachment, and has the driver stage and publish the volume. All
-//! steps are repeated for each new sandbox, so a reboot needs no code of its own.
+//! Mounts a volume for a pod: records the use, waits for the attachment, and has the driver stage, publish and expand the volume.
+//! Each agent stages a volume once, and repeats the other steps for each new sandbox. So all are repeated after a reboot.
 //!
 //! Keeps the invariants X1 and X3 of `docs/csi.md`.
 use crate::{
     Csi, CsiError,
+    calls::{Calls, Step},
     driver::{Driver, shortened},
     mounts::{self, at_path},
     node::InUse,
@@ -13,6 +14,7 @@ use crate::{
 };
 use sampan_api::{Key, Object, Reason, json::FieldValue, storage};
 use sampan_client::Backoff;
+use sampan_mount_table::is_mount_point;
 use serde_json::{Value, json};
 use std::{
     io,
@@ -100,10 +102,9 @@ impl Csi {
         let _lock = self.lock(&record).await;
         let record = self.note(record).await?;
         let context = self.attach(&record).await?;
-        if record.staging.is_some() {
-            self.stage(&record, &driver, context.clone()).await?;
-        }
+        self.stage(&record, &driver, context.clone()).await?;
         self.mount(&record, &driver, context).await?;
+        self.expand(&record, &record.spec["capacity"]).await?;
         self.start_upkeep(&record);
         Ok(Published {
             path: record.target.clone(),
@@ -127,15 +128,22 @@ impl Csi {
             record.staging.clone_from(&other.staging);
         }
         if let Some(known) = known {
-            if known.unique_name() != record.unique_name() {
+            if !known.has_volume_of(&record) {
                 let message = format!("the pod has another CSI volume of the name {}: rename one", record.name);
                 return Err(CsiError::Refused(message));
             }
             (record.target, record.link) = (known.target.clone(), known.link.clone());
         }
         std::fs::create_dir_all(self.volumes_dir(&record))?;
+        record.calls = Calls {
+            boot: self.config.boot.clone(),
+            stage: self.effect(&record, Step::Stage),
+            publish: self.effect(&record, Step::Publish),
+        };
         let record = Arc::new(record);
-        self.in_use.lock().insert(record.id(), InUse::new(record.clone()));
+        let mut in_use = InUse::new(record.clone());
+        in_use.staged_as_mount = self.staged_as_mount(&record);
+        self.in_use.lock().insert(record.id(), in_use);
         let (config, stored) = (self.config.clone(), record.clone());
         let prepared = spawn_blocking(move || stored.prepare(&config.records_dir, &config.node)).await;
         prepared.map_err(io::Error::from)??;
@@ -183,6 +191,16 @@ impl Csi {
     }
 
     async fn stage(&self, record: &Publication, driver: &Driver, publish_context: Texts) -> Result<(), CsiError> {
+        let Some(staging) = &record.staging else { return Ok(()) };
+        // If the mount is gone, the driver would publish an empty directory of the node's disk.
+        let is_mounted = at_path(staging, is_mount_point).await?;
+        if self
+            .staged_as_mount(record)
+            .is_some_and(|as_mount| is_mounted || !as_mount)
+        {
+            return Ok(());
+        }
+        self.set_staged_as_mount(record, None);
         let secrets = self.secrets(record, "nodeStageSecretRef").await?;
         let request = StageRequest {
             volume_id: record.handle().to_owned(),
@@ -195,7 +213,9 @@ impl Csi {
         let call = driver.call("NodeStageVolume", |mut node| async move {
             node.node_stage_volume(request).await
         });
-        self.watched(record, call).await.map(drop)
+        self.recorded(record, Step::Stage, call).await?;
+        self.set_staged_as_mount(record, Some(at_path(staging, is_mount_point).await?));
+        Ok(())
     }
 
     pub(crate) async fn mount(&self, record: &Publication, driver: &Driver, context: Texts) -> Result<(), CsiError> {
@@ -203,7 +223,7 @@ impl Csi {
         let call = driver.call("NodePublishVolume", |mut node| async move {
             node.node_publish_volume(request).await
         });
-        self.watched(record, call).await?;
+        self.recorded(record, Step::Publish, call).await?;
         // A pod would write to the node's disk in place of its volume. An inline volume may be plain files.
         if at_path(&record.target, mounts::has_volume).await? || (record.claim.is_none() && record.target.exists()) {
             return Ok(());

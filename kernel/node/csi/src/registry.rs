@@ -1,7 +1,7 @@
 //! Registers the drivers whose sockets are in `plugins_registry`, each in a task of its own.
 use crate::{
     Csi, CsiError,
-    driver::{Driver, call_at, shortened},
+    driver::{Connection, Driver, call_at, shortened},
     mounts,
     protocol::registration::{Empty, RegistrationStatus, registration_client::RegistrationClient},
 };
@@ -24,7 +24,6 @@ use tokio::{
     io::unix::AsyncFd,
     task::{AbortHandle, JoinSet},
 };
-use tonic::transport::Channel;
 
 /// Interval at which the directory is read on a machine that has no inotify watches left.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,8 +102,8 @@ impl Csi {
     }
 
     async fn register(&self, socket: &Path) -> Result<(), CsiError> {
-        let ask = |channel: Channel| async move { RegistrationClient::new(channel).get_info(Empty {}).await };
-        let plugin = call_at(socket, ask).await.map_err(io::Error::other)?;
+        let ask = |channel: Connection| async move { RegistrationClient::new(channel).get_info(Empty {}).await };
+        let plugin = call_at(socket, ask).await?.map_err(io::Error::other)?;
         if plugin.kind != "CSIPlugin" {
             return Ok(());
         }
@@ -131,7 +130,7 @@ impl Csi {
             plugin_registered: result.is_ok(),
             error: result.as_ref().err().map(CsiError::to_string).unwrap_or_default(),
         };
-        let tell = |channel: Channel| async move {
+        let tell = |channel: Connection| async move {
             RegistrationClient::new(channel)
                 .notify_registration_status(status)
                 .await

@@ -1,16 +1,17 @@
 //! Unmounts the volumes of a pod that has ended. It needs the driver, but not the control plane.
 //!
-//! Keeps the invariants X1 and X2 of `docs/csi.md`.
+//! Keeps the invariants X1 and X2 of `docs/csi.md`, and X5 with `calls`.
 use crate::{
     Csi, CsiError,
-    driver::Driver,
+    calls::{Effect, Step},
     mounts::at_path,
-    protocol::csi::{Empty, RemoveRequest},
+    protocol::csi::RemoveRequest,
     publication::Publication,
     requests::text_of,
 };
 use futures::future::join_all;
 use sampan_client::Backoff;
+use sampan_mount_table::is_mount_point;
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
 use tonic::Code;
@@ -58,21 +59,16 @@ impl Csi {
         if !is_known || self.is_wanted(record) {
             return Ok(());
         }
-        let driver = self.driver(record.driver()).await?;
-        let request = remove_request(record, &record.target);
-        let call = driver.call("NodeUnpublishVolume", |mut node| async move {
-            node.node_unpublish_volume(request).await
-        });
-        let result = self.watched(record, call).await;
-        check_unmounted(&driver, &record.target, result).await?;
-        let is_last = self.others(record).is_empty();
-        if let Some(staging) = record.staging.as_deref().filter(|_| is_last) {
-            let request = remove_request(record, staging);
-            let call = driver.call("NodeUnstageVolume", |mut node| async move {
-                node.node_unstage_volume(request).await
-            });
-            let result = self.watched(record, call).await;
-            check_unmounted(&driver, staging, result).await?;
+        self.undo(record, Step::Publish, &record.target).await?;
+        let other = self.others(record).pop();
+        let is_last = other.is_none();
+        if let Some(other) = other {
+            // After a crash, only this record may know of the stage.
+            self.set_effect(&other, Step::Stage, self.effect(record, Step::Stage))
+                .await;
+        } else if let Some(staging) = &record.staging {
+            self.set_staged_as_mount(record, None);
+            self.undo(record, Step::Stage, staging).await?;
         }
         let (dir, stored) = (self.config.records_dir.clone(), record.clone());
         let removed = spawn_blocking(move || stored.remove(&dir, is_last)).await;
@@ -81,29 +77,46 @@ impl Csi {
         self.released.notify_one();
         Ok(())
     }
-}
 
-fn remove_request(record: &Publication, path: &Path) -> RemoveRequest {
-    RemoveRequest {
-        volume_id: record.handle().to_owned(),
-        path: text_of(path),
+    /// Has the driver undo a step that may have had an effect, and compares its answer with the kernel's mounts.
+    async fn undo(&self, record: &Publication, step: Step, path: &Path) -> Result<(), CsiError> {
+        if at_path(path, is_mount_point).await? {
+            // A mount proves its step and the stage before it, whatever the driver has answered.
+            self.set_effect(record, step, Effect::Done).await;
+            if record.staging.is_some() {
+                self.set_effect(record, Step::Stage, Effect::Done).await;
+            }
+        }
+        let effect = self.effect(record, step);
+        if effect == Effect::Absent {
+            return Ok(());
+        }
+        let driver = self.driver(record.driver()).await?;
+        let request = RemoveRequest {
+            volume_id: record.handle().to_owned(),
+            path: text_of(path),
+        };
+        let name = match step {
+            Step::Stage => "NodeUnstageVolume",
+            Step::Publish => "NodeUnpublishVolume",
+        };
+        let call = driver.call(name, |mut node| async move {
+            match step {
+                Step::Stage => node.node_unstage_volume(request).await,
+                Step::Publish => node.node_unpublish_volume(request).await,
+            }
+        });
+        if let Err(error) = self.watched(record, call).await {
+            let has_nothing = error.code() == Some(Code::NotFound) || (effect == Effect::Inherited && error.is_final());
+            if !has_nothing {
+                return Err(error);
+            }
+            tracing::info!(volume = record.name, %error, "a driver has nothing to unmount");
+        }
+        if at_path(path, is_mount_point).await? {
+            return Err(driver.fault(format!("has left {} mounted", path.display())));
+        }
+        self.set_effect(record, step, Effect::Absent).await;
+        Ok(())
     }
-}
-
-/// Compares a driver's answer with the kernel's mounts.
-async fn check_unmounted(driver: &Driver, path: &Path, result: Result<Empty, CsiError>) -> Result<(), CsiError> {
-    // A driver does not know a volume whose mount it has refused.
-    if !matches!(
-        result,
-        Err(CsiError::Call {
-            code: Code::NotFound,
-            ..
-        })
-    ) {
-        result?;
-    }
-    if at_path(path, sampan_mount_table::is_mount_point).await? {
-        return Err(driver.fault(format!("has left {} mounted", path.display())));
-    }
-    Ok(())
 }

@@ -10,6 +10,7 @@ pub fn config(config: &AgentConfig) -> CsiConfig {
     let dir = &config.kubelet_dir;
     CsiConfig {
         node: config.name.clone(),
+        boot: crate::host::boot_id(),
         kubelet_dir: std::path::absolute(dir).unwrap_or_else(|_| dir.clone()),
         records_dir: config.data.join("csi"),
         pods_dir: config.pods_dir(),

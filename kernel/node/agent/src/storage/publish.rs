@@ -7,6 +7,7 @@ use crate::pod::{
         claimed::{ClaimedVolume, is_claim},
     },
 };
+use futures::{FutureExt, future::join_all};
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use sampan_api::{
     Key, Object,
@@ -41,28 +42,29 @@ struct Use {
 }
 
 impl Storage {
-    /// Makes the volumes of a pod's claims available, and records them in its directory of volumes.
+    /// Makes the volumes of a pod's claims available side by side, and records them in its directory of volumes.
     ///
     /// # Errors
     /// With the volume that the pod cannot have now.
     pub async fn publish(self: &Arc<Self>, pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
+        let (claims, mut mounts) = (claims(pod), Vec::new());
         for (name, source) in exports(pod) {
-            let published = self.publish_nfs(pod, name, source, Vec::new()).await;
-            published.map_err(|error| ConfigError::mount(name, error))?;
+            mounts.push((name, self.publish_nfs(pod, name, source, Vec::new()).boxed()));
         }
-        for claim in claims(pod) {
-            let published = self.publish_one(pod, &claim, dir).await;
-            published.map_err(|error| ConfigError::mount(&claim.volume, error))?;
+        for claim in &claims {
+            mounts.push((&claim.volume, self.publish_one(pod, claim, dir).boxed()));
         }
         let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
         for volume in volumes.unwrap_or_default() {
             let Some(csi) = &volume.csi else { continue };
             let name = volume.name.as_str();
             let source = Source::Inline { name, csi: json!(csi) };
-            let published = self.publish_csi(pod, name, source, false, dir).await;
-            published.map_err(|error| ConfigError::mount(name, error))?;
+            mounts.push((name, self.publish_csi(pod, name, source, false, dir).boxed()));
         }
-        Ok(())
+        let (names, mounts): (Vec<&str>, Vec<_>) = mounts.into_iter().unzip();
+        // A failure cancels no other mount, whose driver would go on without the volume's lock.
+        let mut results = join_all(mounts).await.into_iter().zip(names);
+        results.try_for_each(|(result, name)| result.map_err(|error| ConfigError::mount(name, error)))
     }
 
     /// Unmounts what is unused after a pod's directory of volumes was removed. Waits for the drivers of its CSI volumes.
