@@ -2,10 +2,14 @@
 use anyhow::{Context, Result, anyhow, bail};
 use sampan_atomic_file::{Fsync, NamedTempFile, commit, commit_new};
 use std::{
-    fs::File,
+    fs::{self, File},
     io,
+    os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
 };
+
+/// Limit of a chain of symbolic links, as in Linux.
+const MAX_LINKS: usize = 40;
 
 /// A file that is being written. Dropping it removes the temporary file.
 pub struct AtomicFile {
@@ -17,7 +21,7 @@ pub struct AtomicFile {
 
 impl AtomicFile {
     /// Creates the temporary file, whose name has this prefix, in the directory of `place`. With `force`, an existing
-    /// file is replaced in the end.
+    /// file is replaced in the end. A symbolic link stays, and the file that it leads to is written.
     ///
     /// # Errors
     /// If the file exists and `force` is not set, or the directory is not writable.
@@ -25,18 +29,28 @@ impl AtomicFile {
         if place.is_dir() {
             bail!("{} is a directory: specify a file in it", place.display());
         }
-        if place.exists() && !force {
+        let existing = place.metadata().ok();
+        if existing.as_ref().is_some_and(|found| !found.is_file()) {
+            bail!(
+                "{} exists and is not a regular file: specify another name",
+                place.display()
+            );
+        }
+        if existing.is_some() && !force {
             return Err(taken(place));
         }
-        let dir = match place.parent() {
-            Some(dir) if dir != Path::new("") => dir,
-            _ => Path::new("."),
-        };
-        let temporary = sampan_atomic_file::create_in(dir, prefix);
+        let place = follow_links(place)?;
+        let dir = directory_of(&place);
+        let temporary = sampan_atomic_file::create_in(dir, prefix).with_context(|| cannot(dir))?;
+        // Under sudo a user's file stays the user's, but not in a directory such as /tmp, where anyone could have put it.
+        if let Some(old) = existing.filter(|old| dir.metadata().is_ok_and(|dir| dir.uid() == old.uid())) {
+            // Only root may give a file away.
+            let _ = fchown(temporary.as_file(), Some(old.uid()), Some(old.gid()));
+        }
         Ok(AtomicFile {
-            temporary: temporary.with_context(|| cannot(dir))?,
+            temporary,
             dir: dir.to_owned(),
-            place: place.to_owned(),
+            place,
             force,
         })
     }
@@ -61,6 +75,30 @@ impl AtomicFile {
             kept => kept.map(drop).with_context(|| cannot(&self.dir)),
         }
     }
+}
+
+/// Returns the path that a chain of symbolic links leads to, even if no file is there yet.
+pub(crate) fn follow_links(path: &Path) -> Result<PathBuf> {
+    // The kernel refuses loops, and the links of strangers in directories such as /tmp.
+    if let Some(error) = path
+        .metadata()
+        .err()
+        .filter(|error| error.kind() != io::ErrorKind::NotFound)
+    {
+        return Err(error).with_context(|| format!("cannot write {}", path.display()));
+    }
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        let Ok(target) = fs::read_link(&path) else { break };
+        path = directory_of(&path).join(target);
+    }
+    Ok(path)
+}
+
+pub(crate) fn directory_of(path: &Path) -> &Path {
+    path.parent()
+        .filter(|dir| *dir != Path::new(""))
+        .unwrap_or(Path::new("."))
 }
 
 fn cannot(dir: &Path) -> String {

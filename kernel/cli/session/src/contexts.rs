@@ -1,33 +1,37 @@
 //! The config file with contexts: cluster, user and namespace. It has the format of a kubeconfig, and mode 0600.
-use anyhow::{Context as _, Result, anyhow, bail};
+//!
+//! Other programs may share the file, so each struct carries the fields that it does not know in `other`.
+mod entries;
+mod file;
+
+use anyhow::{Context as _, Result, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sampan_api::{DEFAULT_NAMESPACE, SERVERS_HOST};
 use sampan_tls::KeyPair;
 use serde::{Deserialize, Serialize};
-use std::{
-    fs::{self, File, Permissions},
-    io::{Read, Write},
-    os::unix::fs::{DirBuilderExt, PermissionsExt},
-    path::{Path, PathBuf},
-};
-
-/// Maximum size of the config file. Bytes.
-const MAX_FILE: u64 = 4 << 20;
-
-/// Maximum number of values in it, after the expansion of aliases.
-const MAX_NODES: usize = 250_000;
+use serde_json::{Map, Value};
+use std::path::{Path, PathBuf};
 
 /// Content of the config file.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Contexts {
     #[serde(rename = "apiVersion")]
     pub api_version: String,
     pub kind: String,
+    #[serde(deserialize_with = "null_as_empty")]
     pub current_context: String,
+    #[serde(deserialize_with = "null_as_empty")]
     pub clusters: Vec<NamedCluster>,
+    #[serde(deserialize_with = "null_as_empty")]
     pub contexts: Vec<NamedContext>,
+    #[serde(deserialize_with = "null_as_empty")]
     pub users: Vec<NamedUser>,
+    #[serde(flatten)]
+    other: Map<String, Value>,
+    /// The comments of the file, which are written back at its top.
+    #[serde(skip)]
+    comments: String,
 }
 
 impl Default for Contexts {
@@ -40,58 +44,81 @@ impl Default for Contexts {
             clusters,
             contexts,
             users,
+            other: Map::new(),
+            comments: String::new(),
         }
     }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamedCluster {
     pub name: String,
+    #[serde(deserialize_with = "null_as_empty")]
     pub cluster: Cluster,
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Cluster {
     /// `https://127.0.0.1:7443`
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub server: String,
     /// Base64 of PEM.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub certificate_authority_data: String,
     /// Name in the server's certificate, if it differs from the host in `server`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub tls_server_name: String,
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamedContext {
     pub name: String,
+    #[serde(deserialize_with = "null_as_empty")]
     pub context: Context,
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Context {
-    pub cluster: String,
-    pub user: String,
     #[serde(skip_serializing_if = "String::is_empty")]
+    pub cluster: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub user: String,
+    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "null_as_empty")]
     pub namespace: String,
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamedUser {
     pub name: String,
+    #[serde(deserialize_with = "null_as_empty")]
     pub user: User,
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct User {
     /// Base64 of PEM, as is the key.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub client_certificate_data: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub client_key_data: String,
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
 /// Address and credentials of a cluster, from a context.
@@ -124,63 +151,6 @@ pub fn path(given: Option<&Path>) -> Result<PathBuf> {
 }
 
 impl Contexts {
-    /// Reads the file; a missing file is like an empty one. Warns if other users can read the keys in it.
-    ///
-    /// # Errors
-    /// If the file cannot be read or is malformed, with line and column.
-    pub fn load(path: &Path) -> Result<Self> {
-        let what = || format!("cannot read {}", path.display());
-        let file = match File::open(path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Contexts::default()),
-            Err(error) => return Err(error).with_context(what),
-        };
-        let mode = file.metadata().with_context(what)?.permissions().mode() & 0o777;
-        if mode & 0o077 != 0 {
-            let path = path.display();
-            sampan_output::terminal::warn(&format!(
-                "{path} contains keys and can be read by other users (mode {mode:o}): run `chmod 600 {path}`"
-            ));
-        }
-        let mut text = String::new();
-        file.take(MAX_FILE).read_to_string(&mut text).with_context(what)?;
-        if text.trim().is_empty() {
-            return Ok(Contexts::default());
-        }
-        let options = sampan_gateway::yaml::options(&text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
-        serde_saphyr::from_str_with_options(&text, options).map_err(|error| {
-            anyhow!(
-                "{} is not a valid config file: {}",
-                path.display(),
-                error.without_snippet()
-            )
-        })
-    }
-
-    /// Writes the file atomically, with mode 0600.
-    pub fn save(&self, path: &Path) -> Result<()> {
-        let what = || format!("cannot write {}", path.display());
-        let parent = path
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty())
-            .unwrap_or(Path::new("."));
-        if !parent.exists() {
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(parent)
-                .with_context(what)?;
-        }
-        let text = sampan_manifests::yaml::to_text(&serde_json::to_value(self)?)?;
-        let mut file = sampan_atomic_file::create_in(parent, ".config-").with_context(what)?;
-        file.as_file()
-            .set_permissions(Permissions::from_mode(0o600))
-            .with_context(what)?;
-        file.write_all(text.as_bytes()).with_context(what)?;
-        sampan_atomic_file::commit(file, path, sampan_atomic_file::Fsync::File).with_context(what)?;
-        Ok(())
-    }
-
     /// Returns the context of that name, or the current one.
     ///
     /// # Errors
@@ -245,46 +215,6 @@ impl Contexts {
         })
     }
 
-    /// Adds or replaces a context with its cluster and user, and makes it the current one. Keeps the namespace of a
-    /// replaced context.
-    pub fn put(&mut self, access: &Access) {
-        let name = &access.context;
-        let user_name = format!("{name}-admin");
-        let before = self
-            .contexts
-            .iter()
-            .find(|known| known.name == *name)
-            .map(|known| known.context.namespace.clone());
-        self.remove(name);
-        self.clusters.retain(|known| known.name != *name);
-        self.users.retain(|known| known.name != user_name);
-        self.clusters.push(NamedCluster {
-            name: name.clone(),
-            cluster: Cluster {
-                server: access.server.clone(),
-                certificate_authority_data: STANDARD.encode(&access.ca_pem),
-                tls_server_name: access.tls_server_name.clone(),
-            },
-        });
-        self.users.push(NamedUser {
-            name: user_name.clone(),
-            user: User {
-                client_certificate_data: STANDARD.encode(&access.cert_pem),
-                client_key_data: STANDARD.encode(&access.key_pem),
-            },
-        });
-        let context = Context {
-            cluster: name.clone(),
-            user: user_name,
-            namespace: before.unwrap_or_default(),
-        };
-        self.contexts.push(NamedContext {
-            name: name.clone(),
-            context,
-        });
-        self.current_context.clone_from(name);
-    }
-
     /// Replaces the certificate and key of a context's user.
     ///
     /// # Errors
@@ -294,10 +224,8 @@ impl Contexts {
         let user = context.map(|known| known.context.user.clone());
         let user = self.users.iter_mut().find(|known| Some(&known.name) == user.as_ref());
         let user = user.with_context(|| format!("context \"{name}\" or its user no longer exists"))?;
-        user.user = User {
-            client_certificate_data: STANDARD.encode(&pair.cert_pem),
-            client_key_data: STANDARD.encode(&pair.key_pem),
-        };
+        user.user.client_certificate_data = STANDARD.encode(&pair.cert_pem);
+        user.user.client_key_data = STANDARD.encode(&pair.key_pem);
         Ok(())
     }
 
@@ -328,18 +256,13 @@ impl Contexts {
         SERVERS_HOST.clone_into(&mut cluster.tls_server_name);
         true
     }
+}
 
-    /// Removes a context, and its cluster and user if no other context uses them. Returns whether the context existed.
-    pub fn remove(&mut self, name: &str) -> bool {
-        let before = self.contexts.len();
-        self.contexts.retain(|known| known.name != name);
-        let contexts = &self.contexts;
-        self.clusters
-            .retain(|cluster| contexts.iter().any(|known| known.context.cluster == cluster.name));
-        self.users
-            .retain(|user| contexts.iter().any(|known| known.context.user == user.name));
-        before != self.contexts.len()
-    }
+/// kubectl writes an empty list as null.
+fn null_as_empty<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 fn decode(data: &str) -> Result<String> {
@@ -348,80 +271,4 @@ fn decode(data: &str) -> Result<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_context_learns_of_other_servers() {
-        let mut contexts = Contexts::default();
-        contexts.put(&access("c"));
-        let servers = |list: &[&str]| list.iter().map(|server| (*server).to_owned()).collect::<Vec<_>>();
-        assert!(
-            !contexts.update_servers("c", &servers(&["10.0.0.1:7443"])),
-            "one server is where the user found it"
-        );
-        assert!(!contexts.update_servers("other", &servers(&["10.0.0.1:7443", "10.0.0.2:7443"])));
-        assert!(contexts.update_servers("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
-        assert!(!contexts.update_servers("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
-        let known = contexts.access(Some("c")).unwrap();
-        assert_eq!(known.server, "https://127.0.0.1:7443,https://10.0.0.2:7443");
-        assert_eq!(known.tls_server_name, SERVERS_HOST);
-        assert!(
-            contexts.update_servers("c", &servers(&["127.0.0.1:7443"])),
-            "the other is gone"
-        );
-        assert_eq!(contexts.access(Some("c")).unwrap().server, "https://127.0.0.1:7443");
-    }
-
-    fn access(name: &str) -> Access {
-        Access {
-            context: name.into(),
-            server: "https://127.0.0.1:7443".into(),
-            namespace: DEFAULT_NAMESPACE.into(),
-            ca_pem: "CA".into(),
-            cert_pem: "CERT".into(),
-            key_pem: "KEY".into(),
-            ..Access::default()
-        }
-    }
-
-    #[test]
-    fn a_saved_config_is_read_back_and_private() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("deep/config");
-        let mut contexts = Contexts::load(&path).unwrap();
-        assert!(contexts.access(None).unwrap_err().to_string().contains("sampan up"));
-        contexts.put(&access("one"));
-        contexts.put(&access("two"));
-        contexts.save(&path).unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        let again = Contexts::load(&path).unwrap();
-        assert_eq!(again.access(None).unwrap(), access("two"));
-        assert_eq!(again.access(Some("one")).unwrap(), access("one"));
-        let error = again.access(Some("three")).unwrap_err().to_string();
-        assert!(error.contains("one, two"), "{error}");
-    }
-
-    #[test]
-    fn a_context_keeps_its_namespace_when_it_is_written_anew() {
-        let mut contexts = Contexts::default();
-        contexts.put(&access("one"));
-        contexts.contexts[0].context.namespace = "team".into();
-        contexts.put(&access("one"));
-        assert_eq!(contexts.access(None).unwrap().namespace, "team");
-        assert!(contexts.remove("one"));
-        assert!(contexts.clusters.is_empty() && contexts.users.is_empty());
-    }
-
-    #[test]
-    fn malformed_text_is_reported_with_its_place() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("config");
-        fs::write(&path, "contexts: [\n  {name: x\n").unwrap();
-        let error = Contexts::load(&path).unwrap_err().to_string();
-        assert!(
-            error.contains("config is not a valid config file") && error.contains("line"),
-            "{error}"
-        );
-    }
-}
+mod tests;

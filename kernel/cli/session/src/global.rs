@@ -95,12 +95,9 @@ impl Global {
             let members = session.status().await?.members;
             let servers: Vec<String> = members.into_iter().map(|member| member.address).collect();
             let path = contexts::path(self.config.as_deref())?;
-            let mut contexts = Contexts::load(&path)?;
-            if contexts.update_servers(session.context(), &servers) {
-                contexts.save(&path)
-            } else {
-                Ok(())
-            }
+            Contexts::update(&path, |contexts| {
+                Ok(contexts.update_servers(session.context(), &servers))
+            })
         };
         if self.server.is_none()
             && let Err(error) = learned.await

@@ -10,7 +10,7 @@ use sampan_manifests::yaml;
 use sampan_output::Table;
 use sampan_session::{
     Global,
-    contexts::{self, Context, Contexts, NamedContext},
+    contexts::{self, Contexts},
 };
 use serde_json::Value;
 
@@ -77,7 +77,7 @@ enum Verb {
 
 pub async fn run(args: ConfigArgs, global: &Global) -> Result<()> {
     let path = contexts::path(global.config.as_deref())?;
-    let mut contexts = Contexts::load(&path)?;
+    let contexts = Contexts::load(&path)?;
     match args.verb {
         Verb::View { raw } => print!("{}", yaml::to_text(&view(&contexts, raw)?)?),
         Verb::Kubeconfig(args) => kubeconfig::run(args, global).await?,
@@ -87,10 +87,11 @@ pub async fn run(args: ConfigArgs, global: &Global) -> Result<()> {
         }
         Verb::CurrentContext => println!("{}", contexts.current_context),
         Verb::UseContext { name } => {
-            // Fails if the context is incomplete.
-            contexts.access(Some(&name))?;
-            contexts.current_context.clone_from(&name);
-            contexts.save(&path)?;
+            Contexts::update(&path, |contexts| {
+                // Fails if the context is incomplete.
+                contexts.current_context = contexts.access(Some(&name))?.context;
+                Ok(())
+            })?;
             println!("Switched to context \"{name}\".");
         }
         Verb::SetContext {
@@ -100,18 +101,20 @@ pub async fn run(args: ConfigArgs, global: &Global) -> Result<()> {
             if name.is_empty() {
                 bail!("no current context is set: specify the name of a context");
             }
-            let word = set(&mut contexts, &name, cluster, user, global.namespace.clone());
-            contexts.save(&path)?;
+            let namespace = global.namespace.clone();
+            let word = Contexts::update(&path, |contexts| Ok(set(contexts, &name, cluster, user, namespace)))?;
             println!("Context \"{name}\" {word}.");
         }
         Verb::DeleteContext { name } => {
-            if !contexts.remove(&name) {
-                bail!("cannot delete context {name}, not in {}", path.display());
-            }
-            if contexts.current_context == name {
-                contexts.current_context.clear();
-            }
-            contexts.save(&path)?;
+            Contexts::update(&path, |contexts| {
+                if !contexts.remove(&name) {
+                    bail!("cannot delete context {name}, not in {}", path.display());
+                }
+                if contexts.current_context == name {
+                    contexts.current_context.clear();
+                }
+                Ok(())
+            })?;
             println!("deleted context {name} from {}", path.display());
         }
     }
@@ -125,24 +128,14 @@ fn set(
     user: Option<String>,
     namespace: Option<String>,
 ) -> &'static str {
-    let word = if contexts.contexts.iter().any(|known| known.name == name) {
-        "modified"
-    } else {
-        contexts.contexts.push(NamedContext {
-            name: name.to_owned(),
-            context: Context::default(),
-        });
-        "created"
-    };
-    for known in contexts.contexts.iter_mut().filter(|known| known.name == name) {
-        let context = &mut known.context;
-        cluster.iter().for_each(|cluster| context.cluster.clone_from(cluster));
-        user.iter().for_each(|user| context.user.clone_from(user));
-        namespace
-            .iter()
-            .for_each(|namespace| context.namespace.clone_from(namespace));
-    }
-    word
+    let exists = contexts.contexts.iter().any(|known| known.name == name);
+    let context = contexts.context_mut(name);
+    cluster.iter().for_each(|cluster| context.cluster.clone_from(cluster));
+    user.iter().for_each(|user| context.user.clone_from(user));
+    namespace
+        .iter()
+        .for_each(|namespace| context.namespace.clone_from(namespace));
+    if exists { "modified" } else { "created" }
 }
 
 fn view(contexts: &Contexts, raw: bool) -> Result<Value> {
@@ -150,15 +143,15 @@ fn view(contexts: &Contexts, raw: bool) -> Result<Value> {
     if raw {
         return Ok(value);
     }
-    for (list, inner, fields) in [
-        ("clusters", "cluster", &["certificate-authority-data"][..]),
-        ("users", "user", &["client-certificate-data", "client-key-data"][..]),
-    ] {
-        for entry in value[list].as_array_mut().into_iter().flatten() {
-            for field in fields {
-                let word = if list == "clusters" { "DATA+OMITTED" } else { "REDACTED" };
-                entry[inner][*field] = word.into();
-            }
+    for entry in value["clusters"].as_array_mut().into_iter().flatten() {
+        if let Some(data) = entry["cluster"].get_mut("certificate-authority-data") {
+            *data = "DATA+OMITTED".into();
+        }
+    }
+    // Any field of another program's user may be a secret.
+    for entry in value["users"].as_array_mut().into_iter().flatten() {
+        for (_, field) in entry["user"].as_object_mut().into_iter().flatten() {
+            *field = "REDACTED".into();
         }
     }
     Ok(value)

@@ -115,12 +115,11 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     if let Some(servers) = &global.server {
         up::replace_servers(&settings.data, servers).await?;
     }
+    systemd::write(&path, file.text(), 0o600)?;
     if unit == Unit::Foreign {
-        let copy = systemd::unit_path().with_extension("service.old");
-        std::fs::copy(systemd::unit_path(), &copy).with_context(|| format!("cannot write {}", copy.display()))?;
+        let copy = systemd::set_aside(&systemd::unit_path())?;
         println!("the earlier unit is in {}", copy.display());
     }
-    systemd::write(&path, file.text(), 0o600)?;
     if joins {
         up::lost_data::mark(&path, &settings.data);
     }

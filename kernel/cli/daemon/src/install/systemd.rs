@@ -136,6 +136,21 @@ pub fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
     file.keep()
 }
 
+/// Copies a foreign unit to a free name, and returns that. A link is moved there, since its target may be a package's file.
+pub fn set_aside(unit: &Path) -> Result<PathBuf> {
+    let mut copy = unit.with_added_extension("old");
+    while copy.symlink_metadata().is_ok() {
+        copy.add_extension("old");
+    }
+    let kept = if unit.is_symlink() {
+        fs::rename(unit, &copy)
+    } else {
+        fs::copy(unit, &copy).map(drop)
+    };
+    kept.with_context(|| format!("cannot write {}", copy.display()))?;
+    Ok(copy)
+}
+
 /// Runs `systemctl` with these words.
 pub async fn systemctl(words: &[&str]) -> Result<()> {
     output("systemctl", words).await.map(drop)
@@ -191,5 +206,18 @@ mod tests {
                 assert!(unit_text(program, config_file, data).is_err(), "{path:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_foreign_unit_and_its_earlier_copy_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let [unit, old, packaged] = [UNIT, "sampan.service.old", "packaged"].map(|name| dir.path().join(name));
+        fs::write(&old, "old").unwrap();
+        fs::write(&packaged, "packaged").unwrap();
+        std::os::unix::fs::symlink(&packaged, &unit).unwrap();
+        let copy = set_aside(&unit).unwrap();
+        write(&unit, "new", 0o644).unwrap();
+        let texts = [unit, old, packaged, copy].map(|path| fs::read_to_string(path).unwrap());
+        assert_eq!(texts, ["new", "old", "packaged", "packaged"]);
     }
 }

@@ -117,12 +117,11 @@ async fn remove_pods(settings: &Settings) -> Result<Option<Lock>> {
 
 /// Removes the context that the server has written, unless it belongs to another cluster by now.
 fn remove_context(settings: &Settings, path: &Path) -> Result<()> {
-    let mut contexts = Contexts::load(path)?;
     let authority = fs::read_to_string(settings.data.join("server/ca.crt")).unwrap_or_default();
-    let access = contexts.access(Some(&settings.cluster_name));
-    if access.is_ok_and(|access| access.ca_pem.trim() == authority.trim()) {
-        contexts.remove(&settings.cluster_name);
-        contexts.save(path)?;
+    if !authority.is_empty() {
+        for name in Contexts::load(path)?.names_of(&settings.cluster_name, &authority) {
+            Contexts::update(path, |contexts| Ok(contexts.remove(&name)))?;
+        }
     }
     Ok(())
 }

@@ -107,24 +107,23 @@ fn renew_context(cluster: &Cluster, config: &Path) -> Result<()> {
     if !cluster.has_server() {
         return Ok(());
     }
-    let (own, mut contexts) = (cluster.access(), Contexts::load(config)?);
+    let (own, contexts) = (cluster.access(), Contexts::load(config)?);
     // The user may have removed the context, or given it another identity.
-    let Ok(stored) = contexts.access(Some(&own.context)) else {
+    let name = contexts.names_of(&own.context, &own.ca_pem).pop().unwrap_or_default();
+    let Ok(stored) = contexts.access(Some(&name)) else {
         return Ok(());
     };
     let (old, new) = (
         Certificate::of_pem(&stored.cert_pem)?,
         Certificate::of_pem(&own.cert_pem)?,
     );
-    let is_own = stored.ca_pem == own.ca_pem && (&old.user, &old.groups) == (&new.user, &new.groups);
+    let is_own = (&old.user, &old.groups) == (&new.user, &new.groups);
     if is_own && old.is_due(Timestamp::now()) {
         let (cert_pem, key_pem) = (own.cert_pem, own.key_pem);
-        contexts.replace_identity(&own.context, &KeyPair { cert_pem, key_pem })?;
-        contexts.save(config)?;
-        tracing::info!(
-            "the clock was set: the context \"{}\" has a new certificate",
-            own.context
-        );
+        Contexts::update(config, |contexts| {
+            contexts.replace_identity(&name, &KeyPair { cert_pem, key_pem })
+        })?;
+        tracing::info!("the clock was set: the context \"{name}\" has a new certificate");
     }
     Ok(())
 }

@@ -138,6 +138,8 @@ impl ConfigFile {
             if is_comment || !is_replaced {
                 text += line;
                 text.push('\n');
+            } else if let Some((_, comment)) = line.split_once(" #") {
+                text += &format!("#{comment}\n");
             }
         }
         text += &yaml::to_text(&Value::Object(keys))?;

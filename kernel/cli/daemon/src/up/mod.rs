@@ -133,13 +133,14 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
 /// Writes the context, and reports that the cluster is ready.
 fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     let access = cluster.access();
+    let mut name = access.context.clone();
     // Written before the message, so that scripts that wait for the message have a context.
     if cluster.has_server() {
         match context::write(cluster, config) {
             Err(error) if full_disk::is_cause_of(&error) => {
                 terminal::warn(&format!("the context is not renewed: {error:#}"))
             }
-            written => written?,
+            written => name = written?,
         }
     }
     print_line(&format!(
@@ -151,8 +152,7 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     ));
     if cluster.has_server() {
         print_line(&format!(
-            "context \"{}\" is in {}: try `sampan get nodes`, `sampan apply -f FILE`",
-            access.context,
+            "context \"{name}\" is in {}: try `sampan get nodes`, `sampan apply -f FILE`",
             config.display()
         ));
     }

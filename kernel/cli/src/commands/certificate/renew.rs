@@ -79,10 +79,7 @@ pub async fn run(args: RenewArgs, global: &Global) -> Result<()> {
 /// Writes the new certificate and key into the context.
 fn keep(path: &Path, access: &Access, pair: &KeyPair) -> Result<()> {
     credentials(access)?.check(pair)?;
-    // Read again: another process may have changed the file since.
-    let mut contexts = Contexts::load(path)?;
-    contexts.replace_identity(&access.context, pair)?;
-    contexts.save(path)?;
+    Contexts::update(path, |contexts| contexts.replace_identity(&access.context, pair))?;
     let certificate = Certificate::of_pem(&pair.cert_pem)?;
     println!(
         "context \"{}\": the certificate of \"{}\" was renewed and is valid until {}",

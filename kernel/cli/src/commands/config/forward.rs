@@ -5,10 +5,13 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use sampan_api::rpc;
 use sampan_output::terminal;
 use sampan_session::{Session, failure};
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Further connections wait in the listener's backlog.
 const MAX_CONNECTIONS: usize = 256;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the address of the Kubernetes API at a server of the context that answers.
 pub async fn api_address(session: &Session) -> Result<String> {
@@ -46,7 +49,8 @@ pub async fn serve(listener: &TcpListener, session: &Session) -> Result<()> {
 
 async fn pass(mut client: TcpStream, session: &Session) -> Result<()> {
     let address = api_address(session).await?;
-    let server = TcpStream::connect(&address).await;
+    let server = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await;
+    let server = server.unwrap_or_else(|elapsed| Err(elapsed.into()));
     let mut server = server.with_context(|| format!("cannot connect to {address}"))?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;

@@ -1,17 +1,14 @@
 //! `config kubeconfig`: writes the context into kubectl's config file, with the address of the Kubernetes API.
 use super::forward;
 use anyhow::{Context, Result, bail};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use sampan_api::SERVERS_HOST;
-use sampan_manifests::{manifest, yaml};
-use sampan_session::{Global, Session, atomic_file::AtomicFile, contexts::Access};
-use serde_json::{Value, json};
+use sampan_session::{
+    Global, Session,
+    contexts::{Access, Contexts},
+};
 use std::{
-    fs,
-    io::{ErrorKind, Write},
     net::SocketAddr,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 use tokio::net::TcpListener;
@@ -28,7 +25,7 @@ pub struct KubeconfigArgs {
     /// File to add the context to, or - for stdout [default: the first file of $KUBECONFIG, else ~/.kube/config]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Replace a cluster of the same name that has another certificate authority
+    /// Replace entries of the same name that belong to another cluster or user
     #[arg(long)]
     force: bool,
     /// A load balancer in front of the servers, or a DNS name with all their addresses
@@ -64,29 +61,32 @@ pub async fn run(args: KubeconfigArgs, global: &Global) -> Result<()> {
 }
 
 fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
-    let access = global.access()?;
-    let mut entries = entries(&access, address, &global.session()?.namespace);
-    if args.address.is_some() || args.forward.is_some() {
-        // The certificates of all servers have this name.
-        entries[0].1["cluster"]["tls-server-name"] = SERVERS_HOST.into();
-    }
-    let path = args.output.map_or_else(default_path, Ok)?;
+    // The certificates of all servers have this name.
+    let tls_server_name = (args.address.is_some() || args.forward.is_some()).then_some(SERVERS_HOST);
+    let access = Access {
+        server: format!("https://{address}"),
+        tls_server_name: tls_server_name.unwrap_or_default().to_owned(),
+        namespace: global.session()?.namespace,
+        ..global.access()?
+    };
+    let paths = args.output.map_or_else(default_paths, |path| vec![path]);
+    let (path, later) = paths
+        .split_first()
+        .context("there is no home directory: name a file with --output")?;
     if path == Path::new("-") {
-        print!("{}", yaml::to_text(&merged(Value::Null, entries, true)?)?);
+        let mut config = Contexts::default();
+        merge(&mut config, &access, false)?;
+        print!("{}", config.to_text()?);
         return Ok(());
     }
-    // A link stays, and the file that it leads to is replaced.
-    let path = path.canonicalize().unwrap_or(path);
-    let config =
-        merged(load(&path)?, entries, args.force).with_context(|| format!("cannot change {}", path.display()))?;
-    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(parent);
-        created.with_context(|| format!("cannot create {}", parent.display()))?;
+    // kubectl takes each entry from the first file that has its name.
+    for other in later {
+        let merged = merge(&mut Contexts::read(other).unwrap_or_default(), &access, args.force);
+        merged.with_context(|| format!("the context would hide an entry of {}", other.display()))?;
     }
-    let mut file = AtomicFile::begin(&path, ".kubeconfig-", true)?;
-    let written = file.file().write_all(yaml::to_text(&config)?.as_bytes());
-    written.with_context(|| file.cannot())?;
-    file.keep()?;
+    Contexts::update(path, |config| {
+        merge(config, &access, args.force).with_context(|| format!("cannot change {}", path.display()))
+    })?;
     println!(
         "context \"{}\" for https://{address} is the current one in {}",
         access.context,
@@ -95,97 +95,30 @@ fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
     Ok(())
 }
 
-fn default_path() -> Result<PathBuf> {
+/// Returns the files that kubectl reads.
+fn default_paths() -> Vec<PathBuf> {
     let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let first = std::env::split_paths(&listed).find(|path| !path.as_os_str().is_empty());
-    let usual = || std::env::home_dir().map(|home| home.join(".kube/config"));
-    first
-        .or_else(usual)
-        .context("there is no home directory: name a file with --output")
-}
-
-fn load(path: &Path) -> Result<Value> {
-    let text = match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Value::Null),
-        text => text.with_context(|| format!("cannot read {}", path.display()))?,
-    };
-    let documents = manifest::parse(&text).with_context(|| format!("{} is not valid YAML", path.display()))?;
-    Ok(documents
-        .into_iter()
-        .next()
-        .map(|document| document.value)
-        .unwrap_or_default())
-}
-
-/// Returns the entries of a context, each with the list that it belongs to.
-fn entries(access: &Access, address: &str, namespace: &str) -> [(&'static str, Value); 3] {
-    let (name, data) = (&access.context, |pem: &str| STANDARD.encode(pem));
-    let user = format!("{name}-user");
-    let cluster = json!({"server": format!("https://{address}"), "certificate-authority-data": data(&access.ca_pem)});
-    let keys = json!({"client-certificate-data": data(&access.cert_pem), "client-key-data": data(&access.key_pem)});
-    [
-        ("clusters", json!({"name": name, "cluster": cluster})),
-        ("users", json!({"name": user, "user": keys})),
-        (
-            "contexts",
-            json!({"name": name, "context": {"cluster": name, "user": user, "namespace": namespace}}),
-        ),
-    ]
-}
-
-/// Puts the entries into a config, and makes their context the current one. All else stays as it is.
-fn merged(mut config: Value, entries: [(&str, Value); 3], force: bool) -> Result<Value> {
-    if !config.is_null() && !config.is_object() {
-        bail!("it is not a kubeconfig");
+    let mut paths: Vec<_> = std::env::split_paths(&listed)
+        .filter(|path| !path.as_os_str().is_empty())
+        .collect();
+    if paths.is_empty() {
+        paths.extend(std::env::home_dir().map(|home| home.join(".kube/config")));
     }
-    (config["apiVersion"], config["kind"]) = ("v1".into(), "Config".into());
-    for (list, entry) in entries {
-        let mut items = config[list].as_array().cloned().unwrap_or_default();
-        let authority = |entry: &Value| entry["cluster"]["certificate-authority-data"].clone();
-        config["current-context"] = entry["name"].clone();
-        match items.iter_mut().find(|item| item["name"] == entry["name"]) {
-            Some(item) if !force && authority(item) != authority(&entry) => {
-                bail!(
-                    "it has another cluster named {}: replace that with --force",
-                    entry["name"]
-                )
-            }
-            Some(item) => *item = entry,
-            None => items.push(entry),
+    paths
+}
+
+/// Puts a context into a config, and makes it the current one. All else stays as it is.
+fn merge(config: &mut Contexts, access: &Access, force: bool) -> Result<()> {
+    let (name, user) = (&access.context, format!("{}-user", access.context));
+    if let Some(entry) = config.conflict(access, &user) {
+        if !force {
+            bail!("it has another {entry}: replace that with --force, or name another file with --output");
         }
-        config[list] = items.into();
+        // Their tokens and proxies are not meant for this cluster.
+        config.clusters.retain(|known| known.name != *name);
+        config.users.retain(|known| known.name != user);
     }
-    Ok(config)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn other_entries_stay_and_another_cluster_is_not_replaced() {
-        let of = |authority: &str| {
-            let access = Access {
-                context: "lab".into(),
-                ca_pem: authority.into(),
-                ..Access::default()
-            };
-            entries(&access, "192.0.2.1:6443", "default")
-        };
-        let cloud = json!({"name": "cloud", "user": {"exec": {"command": "login"}}});
-        let config = merged(json!({"users": [cloud], "current-context": "cloud"}), of("A"), false).unwrap();
-        assert_eq!(
-            (&config["users"][0], &config["current-context"]),
-            (&cloud, &json!("lab"))
-        );
-        assert_eq!(merged(config.clone(), of("A"), false).unwrap(), config);
-        assert!(merged(config.clone(), of("B"), false).is_err());
-        assert_eq!(
-            merged(config, of("B"), true).unwrap()["clusters"]
-                .as_array()
-                .unwrap()
-                .len(),
-            1
-        );
-    }
+    config.put_as(access, &user);
+    config.context_mut(name).namespace.clone_from(&access.namespace);
+    Ok(())
 }

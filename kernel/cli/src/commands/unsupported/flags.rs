@@ -161,7 +161,7 @@ pub const FLAGS: &[(&str, &[&str], &str)] = &[
     (
         "--kubeconfig",
         &[],
-        "`--config FILE` or the variable SAMPAN_CONFIG names the file with the contexts",
+        "`--config FILE` or the variable SAMPAN_CONFIG names the file with the contexts, which is not that of kubectl",
     ),
     ("--cluster --user", &[], "`--context NAME` selects a cluster and a user"),
     (

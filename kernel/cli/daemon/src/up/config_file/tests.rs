@@ -100,3 +100,10 @@ fn flags_that_are_written_are_read_back() {
     let keys = keys_of(&matches("up --data-dir data")).unwrap();
     assert_eq!(keys["data-dir"].as_str(), std::path::absolute("data").unwrap().to_str());
 }
+
+#[test]
+fn the_comment_behind_a_replaced_key_stays() {
+    let file = ConfigFile::parse(Path::new("config.yaml"), "name: a # ask Anna\n".to_owned()).unwrap();
+    let keys = Map::from_iter([("name".to_owned(), Value::from("b"))]);
+    assert_eq!(file.with(keys).unwrap().text(), "# ask Anna\nname: b\n");
+}

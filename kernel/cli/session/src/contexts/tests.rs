@@ -1,0 +1,132 @@
+//! Tests of the config file and its entries.
+use super::*;
+use std::{fs, os::unix::fs::PermissionsExt};
+
+#[test]
+fn a_context_learns_of_other_servers() {
+    let mut contexts = Contexts::default();
+    contexts.put(&access("c"));
+    let servers = |list: &[&str]| list.iter().map(|server| (*server).to_owned()).collect::<Vec<_>>();
+    assert!(
+        !contexts.update_servers("c", &servers(&["10.0.0.1:7443"])),
+        "one server is where the user found it"
+    );
+    assert!(!contexts.update_servers("other", &servers(&["10.0.0.1:7443", "10.0.0.2:7443"])));
+    assert!(contexts.update_servers("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
+    assert!(!contexts.update_servers("c", &servers(&["127.0.0.1:7443", "10.0.0.2:7443"])));
+    let known = contexts.access(Some("c")).unwrap();
+    assert_eq!(known.server, "https://127.0.0.1:7443,https://10.0.0.2:7443");
+    assert_eq!(known.tls_server_name, SERVERS_HOST);
+    assert!(
+        contexts.update_servers("c", &servers(&["127.0.0.1:7443"])),
+        "the other is gone"
+    );
+    assert_eq!(contexts.access(Some("c")).unwrap().server, "https://127.0.0.1:7443");
+}
+
+fn access(name: &str) -> Access {
+    Access {
+        context: name.into(),
+        server: "https://127.0.0.1:7443".into(),
+        namespace: DEFAULT_NAMESPACE.into(),
+        ca_pem: "CA".into(),
+        cert_pem: "CERT".into(),
+        key_pem: "KEY".into(),
+        ..Access::default()
+    }
+}
+
+#[test]
+fn a_saved_config_is_read_back_and_private() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("deep/config");
+    let mut contexts = Contexts::load(&path).unwrap();
+    assert!(contexts.access(None).unwrap_err().to_string().contains("sampan up"));
+    contexts.put(&access("one"));
+    contexts.put(&access("two"));
+    contexts.save(&path).unwrap();
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    let again = Contexts::load(&path).unwrap();
+    assert_eq!(again.access(None).unwrap(), access("two"));
+    assert_eq!(again.access(Some("one")).unwrap(), access("one"));
+    let error = again.access(Some("three")).unwrap_err().to_string();
+    assert!(error.contains("one, two"), "{error}");
+}
+
+#[test]
+fn a_context_keeps_its_namespace_when_it_is_written_anew() {
+    let mut contexts = Contexts::default();
+    contexts.put(&access("one"));
+    contexts.contexts[0].context.namespace = "team".into();
+    contexts.put(&access("one"));
+    assert_eq!(contexts.access(None).unwrap().namespace, "team");
+    assert!(contexts.remove("one"));
+    assert!(contexts.clusters.is_empty() && contexts.users.is_empty());
+}
+
+#[test]
+fn malformed_text_is_reported_with_its_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("config");
+    fs::write(&path, "contexts: [\n  {name: x\n").unwrap();
+    let error = Contexts::load(&path).unwrap_err().to_string();
+    assert!(
+        error.contains("config is not a valid config file") && error.contains("line"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_context_of_another_cluster_is_kept() {
+    let of = |authority: &str, server: &str| Access {
+        ca_pem: authority.into(),
+        server: server.into(),
+        ..access("c")
+    };
+    let authorities = |contexts: &Contexts| ["c", "c-2"].map(|name| contexts.access(Some(name)).unwrap().ca_pem);
+    let mut contexts = Contexts::default();
+    assert_eq!(contexts.add(&of("A", "far")), "c");
+    for _restart in 0..2 {
+        assert_eq!(contexts.add(&of("B", "near")), "c-2");
+        assert_eq!(authorities(&contexts), ["A", "B"]);
+    }
+    assert_eq!(contexts.names_of("c", "B"), ["c-2"]);
+    // The cluster that has taken over the address takes over the name.
+    assert_eq!(contexts.add(&of("B", "far")), "c");
+    assert_eq!(authorities(&contexts), ["B", "A"]);
+    assert_eq!(contexts.users.len(), 2);
+}
+
+#[test]
+fn writers_at_the_same_time_lose_no_entry() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = &dir.path().join("config");
+    std::thread::scope(|scope| {
+        for name in ["a", "b", "c", "d"] {
+            scope.spawn(move || Contexts::update(path, |contexts| Ok(contexts.add(&access(name)))).unwrap());
+        }
+    });
+    assert_eq!(Contexts::read(path).unwrap().contexts.len(), 4);
+}
+
+#[test]
+fn a_file_is_read_whole_or_refused() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let large = format!("kind: Config\n{}users: []\n", "\n".repeat(4 << 20));
+    for (text, is_read) in [
+        ("", true),
+        ("# nothing yet\n", true),
+        (
+            "clusters: null\ncontexts: null\ncurrent-context: \"\"\nusers: null\n",
+            true,
+        ),
+        ("current-context:\nusers:\n- name: 1\n  user:\n", true),
+        ("kind: Config\n---\nkind: Config\n", false),
+        ("kind: Pod\n", false),
+        (&large, false),
+    ] {
+        fs::write(&file, text).unwrap();
+        let read = Contexts::read(file.path());
+        assert_eq!(read.is_ok(), is_read, "{text:.80}: {read:?}");
+    }
+}
