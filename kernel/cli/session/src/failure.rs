@@ -14,6 +14,12 @@ pub struct AlreadyReported;
 #[error("{0}")]
 pub struct Unreachable(pub String);
 
+/// A server is not trusted, refuses the certificate, has another protocol or does not answer in time. A retry there would not
+/// help, but another server may.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct UnusableServer(pub String);
+
 /// Prints an error, unless it has been printed already.
 pub fn print_error(error: &anyhow::Error) {
     if !error.is::<AlreadyReported>() {

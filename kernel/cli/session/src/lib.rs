@@ -11,6 +11,6 @@ mod session;
 pub use context_selection::ContextSelection;
 pub use global::Global;
 pub use session::{
-    Connection, ContextCertificate, Impersonation, Listing, PAGE, Pages, Session, WatchEvent, Watcher, WriteOptions,
-    Writer, Written, channel, credentials,
+    Connection, ContextCertificate, Impersonation, Listing, LogStream, PAGE, Pages, Session, WatchEvent, Watcher,
+    WriteOptions, Writer, Written, channel, credentials,
 };

@@ -1,17 +1,23 @@
 //! Mutual TLS connections to the servers of a context, and error messages for failed ones.
 use super::certificate_warnings::ContextCertificate;
-use crate::{contexts::Access, failure::Unreachable};
-use anyhow::{Context, Result, anyhow};
+use crate::{
+    contexts::Access,
+    failure::{Unreachable, UnusableServer},
+};
+use anyhow::{Context, Result, anyhow, bail};
 use http::Uri;
 use sampan_api::{ApiError, rpc};
 use sampan_client::Servers;
 use sampan_tls::{Credentials, KeyPair};
 use std::{error::Error, io, sync::Arc};
-use tonic::{ConnectError, Status, transport::Channel};
+use tonic::{Code, ConnectError, Status, transport::Channel};
 
 /// Flow control windows, for large lists and images. Bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
+
+/// The next step for a user who has given kubectl's file.
+const OWN_FILE: &str = "use the file that `sampan up` writes, by default ~/.sampan/config, and not that of kubectl";
 
 /// Returns a channel that connects on first use.
 ///
@@ -43,6 +49,16 @@ pub fn channel_to(access: &Access, servers: Servers) -> Result<Channel> {
 /// # Errors
 /// If the certificates are malformed.
 pub fn credentials(access: &Access) -> Result<Arc<Credentials>> {
+    if [&access.ca_pem, &access.cert_pem, &access.key_pem]
+        .iter()
+        .any(|pem| pem.is_empty())
+    {
+        bail!(
+            "the context \"{}\" lacks certificate-authority-data, client-certificate-data or client-key-data, and `sampan` \
+             uses no other credentials: {OWN_FILE}",
+            access.context
+        );
+    }
     let own = KeyPair {
         cert_pem: access.cert_pem.clone(),
         key_pem: access.key_pem.clone(),
@@ -63,15 +79,22 @@ fn host_of(servers: &str) -> Result<String> {
 
 /// Converts the error of a call: to the server's error, or to the reason why the server cannot be reached.
 pub fn explain(status: Status, server: &str, certificate: &ContextCertificate) -> anyhow::Error {
+    // tonic reads the `{` of a response in JSON as the first byte of a message.
+    if status.code() == Code::Internal && status.message().contains("invalid compression flag: 123") {
+        return UnusableServer(format!(
+            "{server} is the address of a Kubernetes API, but `sampan` needs that of --listen, by default port 7443: {OWN_FILE}"
+        ))
+        .into();
+    }
     let source = match status.source() {
         Some(source) if status.details().is_empty() => source,
         _ => return ApiError::from(status).into(),
     };
     if let Some(rejected) = sampan_tls::refused(source) {
-        return anyhow!(certificate.server_rejected(server, rejected));
+        return UnusableServer(certificate.server_rejected(server, rejected)).into();
     }
     if let Some(alert) = sampan_tls::alert(source) {
-        return anyhow!(certificate.client_rejected(server, Some(alert)));
+        return UnusableServer(certificate.client_rejected(server, Some(alert))).into();
     }
     if was_refused(source) {
         return Unreachable(format!(

@@ -2,7 +2,9 @@
 //! step.
 mod certificate_warnings;
 mod connect;
+mod current_channel;
 mod impersonation;
+mod log_stream;
 mod pages;
 mod polling;
 mod retry;
@@ -12,12 +14,14 @@ mod writer;
 pub use certificate_warnings::ContextCertificate;
 pub use connect::{channel, credentials};
 pub use impersonation::Impersonation;
+pub use log_stream::LogStream;
 pub use pages::Pages;
 pub use watcher::{WatchEvent, Watcher};
 pub use writer::Writer;
 
 use crate::{contexts::Access, failure};
 use anyhow::Result;
+use current_channel::CurrentChannel;
 use parking_lot::Mutex;
 use sampan_api::{
     Key, Reason, kinds,
@@ -32,15 +36,15 @@ use sampan_manifests::doc::Doc;
 use serde_json::Value;
 use std::{
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU32, Ordering},
     },
     time::{Duration, Instant},
 };
-use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
+use tonic::{Status, service::interceptor::InterceptedService};
 
 /// A connection whose calls name the user to act as, if there is one.
-pub type Connection = InterceptedService<Channel, Impersonation>;
+pub type Connection = InterceptedService<CurrentChannel, Impersonation>;
 
 /// Maximum size of a response: a page of the largest objects. Bytes.
 const MAX_RESPONSE: usize = 1 << 30;
@@ -54,7 +58,7 @@ pub struct Session {
     access: Arc<Access>,
     servers: Servers,
     /// Connection to one of the servers.
-    channel: Arc<RwLock<Channel>>,
+    channel: CurrentChannel,
     certificate: Arc<ContextCertificate>,
     /// `https://127.0.0.1:7443`, or several with commas between them.
     pub server: String,
@@ -100,7 +104,7 @@ impl Session {
     pub fn open(access: &Access, timeout: Duration) -> Result<Self> {
         let servers = Servers::parse(&access.server);
         Ok(Session {
-            channel: Arc::new(RwLock::new(connect::channel_to(access, servers.clone())?)),
+            channel: CurrentChannel::new(connect::channel_to(access, servers.clone())?),
             access: Arc::new(access.clone()),
             servers,
             certificate: Arc::new(ContextCertificate::of(access)?),
@@ -123,8 +127,7 @@ impl Session {
     }
 
     fn channel(&self) -> Connection {
-        let channel = self.channel.read().unwrap_or_else(PoisonError::into_inner).clone();
-        InterceptedService::new(channel, self.impersonation.clone())
+        InterceptedService::new(self.channel.clone(), self.impersonation.clone())
     }
 
     /// Returns the name of the context.

@@ -1,18 +1,17 @@
-//! Calls to the servers of a context. If a server does not respond or has no leader, the next one gets the call, unless it
-//! could take effect twice.
+//! Calls to the servers of a context. If a server does not respond, is not trusted or has no leader, the next one gets the
+//! call, unless it could take effect twice.
 use super::{Session, connect};
-use crate::failure::{self, Unreachable};
-use anyhow::{Result, anyhow};
+use crate::failure::{self, Unreachable, UnusableServer};
+use anyhow::Result;
 use sampan_api::{Key, Reason, rpc};
 use std::{
     future::Future,
-    sync::PoisonError,
     time::{Duration, Instant},
 };
 use tonic::{Response, Status};
 
 /// Minimum number of attempts.
-const MIN_ATTEMPTS: u32 = 4;
+const MIN_ATTEMPTS: usize = 4;
 
 /// Time for further attempts while servers respond without a leader: they are probably electing one.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -40,7 +39,7 @@ impl Session {
             return;
         }
         if let Ok(channel) = connect::channel_to(&self.access, self.servers.clone()) {
-            *self.channel.write().unwrap_or_else(PoisonError::into_inner) = channel;
+            self.channel.replace(channel);
         }
     }
 
@@ -56,11 +55,11 @@ impl Session {
                 error: self.error(status),
             },
             Err(_) => FailedCall {
-                error: anyhow!(
+                error: UnusableServer(format!(
                     "timed out: no response from {} within {:?} (--request-timeout)",
-                    self.server,
-                    self.timeout
-                ),
+                    self.server, self.timeout
+                ))
+                .into(),
                 was_sent: true,
             },
         };
@@ -122,7 +121,8 @@ impl Session {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let began = Instant::now();
-        let mut attempts = 0;
+        let servers = self.servers.all().len();
+        let (mut attempts, mut is_electing) = (0, false);
         let mut delay = MIN_RETRY_DELAY;
         loop {
             let FailedCall { error, was_sent } = match self.call(call()).await {
@@ -130,12 +130,17 @@ impl Session {
                 Err(failed) => failed,
             };
             let is_unavailable = failure::reason(&error) == Some(Reason::Unavailable);
-            if !is_unavailable || (was_sent && !is_idempotent) {
+            if !(is_unavailable || error.is::<UnusableServer>()) || (was_sent && !is_idempotent) {
                 return Err(error);
             }
             attempts += 1;
-            let is_electing = self.servers.all().len() > 1 && !error.is::<Unreachable>();
-            if attempts >= MIN_ATTEMPTS && !(is_electing && began.elapsed() < ELECTION_TIMEOUT) {
+            is_electing |= servers > 1 && is_unavailable && !error.is::<Unreachable>();
+            let enough = if is_unavailable {
+                servers.max(MIN_ATTEMPTS)
+            } else {
+                servers
+            };
+            if attempts >= enough && !(is_electing && began.elapsed() < ELECTION_TIMEOUT) {
                 return Err(error);
             }
             tracing::debug!(%error, ?delay, "trying again");

@@ -3,7 +3,7 @@
 //! The existing objects are returned once all of them have arrived, so none is returned twice if the connection breaks among
 //! them.
 use super::{Session, polling::Polling};
-use crate::failure;
+use crate::failure::{self, UnusableServer};
 use anyhow::Result;
 use sampan_api::{
     Key, Reason,
@@ -16,8 +16,11 @@ use tonic::Streaming;
 /// Maximum number of consecutive attempts to reconnect, with growing delays: about a minute in total.
 const MAX_RETRIES: u32 = 30;
 
-/// The same before the first event: there may be no server at this address.
+/// The same before a server has accepted the watch: there may be no server at this address.
 const MAX_FIRST_RETRIES: u32 = 3;
+
+/// A watch that is silent for this long is opened again. Servers send a bookmark each minute.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// An event of a watch.
 #[derive(Debug)]
@@ -40,7 +43,7 @@ pub struct Watcher {
     stream: Option<Streaming<rpc::WatchEvent>>,
     /// Number of consecutive failures.
     failures: u32,
-    /// Whether there has been an event.
+    /// True once a server has accepted the watch.
     answered: bool,
     /// What replaces the watch of one object if it is forbidden.
     polling: Option<Box<Polling>>,
@@ -118,7 +121,6 @@ impl Watcher {
             match self.receive().await {
                 Ok(event) => {
                     self.failures = 0;
-                    self.answered = true;
                     self.events.add(&event)?;
                 }
                 Err(error) if failure::reason(&error) == Some(Reason::Expired) => {
@@ -139,8 +141,14 @@ impl Watcher {
     async fn prepare_retry(&mut self, error: anyhow::Error) -> Result<()> {
         self.stream = None;
         self.failures += 1;
-        let is_temporary = failure::reason(&error) == Some(Reason::Unavailable);
-        let max_retries = if self.answered { MAX_RETRIES } else { MAX_FIRST_RETRIES };
+        let others = u32::try_from(self.session.servers.all().len().saturating_sub(1)).unwrap_or(MAX_RETRIES);
+        let is_temporary =
+            failure::reason(&error) == Some(Reason::Unavailable) || (others > 0 && error.is::<UnusableServer>());
+        let max_retries = if self.answered {
+            MAX_RETRIES
+        } else {
+            MAX_FIRST_RETRIES.max(others)
+        };
         if !is_temporary || self.failures > max_retries {
             return Err(error);
         }
@@ -159,10 +167,12 @@ impl Watcher {
             };
             let stream = self.session.call(async { self.session.objects().watch(request).await });
             self.stream = Some(stream.await.map_err(|failed| failed.error)?);
+            self.answered = true;
         }
         let ended = || sampan_api::ApiError::unavailable("the server ended the watch");
         let stream = self.stream.as_mut().ok_or_else(ended)?;
-        match stream.message().await {
+        let message = tokio::time::timeout(IDLE_TIMEOUT, stream.message()).await;
+        match message.map_err(|_| sampan_api::ApiError::unavailable("the watch has fallen silent"))? {
             Ok(Some(event)) => Ok(event),
             Ok(None) => Err(ended().into()),
             Err(status) => Err(self.session.error(status)),
