@@ -1,4 +1,5 @@
 //! `logs`: prints the logs of containers, of one or several pods.
+mod end;
 mod follow;
 mod lines;
 
@@ -49,6 +50,9 @@ pub struct LogsArgs {
     /// Stream the logs; with -l or -A also those of containers that start later
     #[arg(short = 'f', long)]
     follow: bool,
+    /// With -f and -l, wait for further pods when all have finished, as --grep and -A do
+    #[arg(long, requires = "follow", conflicts_with_all = ["args", "previous"])]
+    wait: bool,
     /// Number of recent lines to display; -1 shows all [default: -1, with -l or -A but no --grep 10]
     #[arg(long, allow_negative_numbers = true, value_name = "LINES")]
     tail: Option<i64>,
@@ -236,16 +240,16 @@ async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session)
     };
     // Older servers and nodes ignore `grep`.
     let mut filter = LogFilter::new(&request.grep, request.timestamps);
-    let mut stream = session.once(async { session.runtime().logs(request).await }).await?;
+    let mut stream = session.logs(request).await?;
     let label = prefix.then(|| format!("[{}] ", source.label(args)));
     let prefix = terminal::context_prefix() + label.as_deref().unwrap_or_default();
     let prefix = (!prefix.is_empty()).then_some(prefix);
     let since = args.since_time.map(|since| SinceFilter::new(since, args.timestamps));
     let mut lines = LogWriter::new(prefix, since);
-    while let Some(chunk) = stream.message().await.map_err(|status| session.error(status))? {
+    while let Some(chunk) = stream.next().await? {
         match &mut filter {
-            Some(filter) => lines.write(&filter.push(&chunk.data))?,
-            None => lines.write(&chunk.data)?,
+            Some(filter) => lines.write(&filter.push(&chunk))?,
+            None => lines.write(&chunk)?,
         }
     }
     if let Some(filter) = filter {

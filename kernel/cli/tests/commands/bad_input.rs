@@ -169,6 +169,14 @@ fn a_controller_that_watches_secrets_is_refused_without_consent() {
     stage.ok(&format!("{load} --yes"));
     // It keeps what it has.
     stage.ok(&load);
+    // Grants that a first version gets without a question stop no script.
+    stage.ok(r#"patch plugin mine -p {"spec":{"grants":["read:*","read:secrets","write:secrets"]}}"#);
+    let done = stage.run(&format!("{load} --replace"));
+    assert!(
+        done.code == 0 && done.err.contains("Warning: mine asks to write *"),
+        "{done:?}"
+    );
+    stage.until("get events", |text| text.contains("PluginGrantsWidened"));
 }
 
 #[test]

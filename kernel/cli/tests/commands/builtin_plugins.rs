@@ -28,3 +28,19 @@ fn the_write_of_a_plugin_stores_them_first() {
     server.ok("label plugin spread team=a");
     assert!(has_all(&server.ok(STATE_BYTES)));
 }
+
+#[test]
+fn a_patch_ends_a_rollback_but_an_applied_manifest_does_not() {
+    let server = TestServer::new();
+    server.ok("plugin activate binpack");
+    let spec = server.ok("get plugin binpack -o jsonpath={.spec}");
+    server.ok("plugin rollback binpack");
+    let manifest = format!("{{apiVersion: sampan.dev/v1, kind: Plugin, metadata: {{name: binpack}}, spec: {spec}}}");
+    let applied = server.feed("apply -f -", &format!("---\n{manifest}"));
+    assert!(applied.err.contains("was rolled back"), "{applied:?}");
+    let modes = || server.ok("get plugin binpack scheduler -o jsonpath={.items[*].spec.mode}");
+    assert_eq!(modes(), "Standby Active");
+    server.ok(r#"patch plugin binpack -p {"spec":{"mode":"Active"}}"#);
+    assert_eq!(modes(), "Active LastGood");
+    server.ok("wait plugin/binpack --for=condition=Active");
+}

@@ -62,7 +62,7 @@ impl TestServer {
     /// Starts a cluster on a free port with further arguments of `up`.
     pub fn with(dir: tempfile::TempDir, args: &[&str]) -> Self {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let (up, env) = (start(up_with(dir.path()).args(&args)), Vec::new());
+        let (up, env) = (start(&mut up_with(dir.path(), &args)), Vec::new());
         TestServer { dir, args, env, up }
     }
 
@@ -146,7 +146,7 @@ impl TestServer {
 
     /// As [`TestServer::again`], with a changed command.
     pub fn again_with(&mut self, change: impl FnOnce(&mut Command) -> &mut Command) {
-        self.up = start(change(up_with(self.dir.path()).args(&self.args).envs(self.env.clone())));
+        self.up = start(change(up_with(self.dir.path(), &self.args).envs(self.env.clone())));
     }
 
     /// Returns the process ID of the control plane.
@@ -179,16 +179,15 @@ fn config(dir: &Path) -> PathBuf {
 
 /// Returns a `sampan up` command without a node, on a free port.
 pub fn up(dir: &Path) -> Command {
-    let mut command = up_with(dir);
-    command.arg("--no-agent");
-    command
+    up_with(dir, &["--no-agent".to_owned()])
 }
 
-fn up_with(dir: &Path) -> Command {
+fn up_with(dir: &Path, args: &[String]) -> Command {
     let mut command = sampan(dir);
-    command
-        .args(["up", "--listen", "127.0.0.1:0", "--data-dir"])
-        .arg(dir.join("data"));
+    command.args(["up", "--data-dir"]).arg(dir.join("data")).args(args);
+    if !args.iter().any(|arg| arg == "--listen") {
+        command.args(["--listen", "127.0.0.1:0"]);
+    }
     command
 }
 

@@ -83,6 +83,61 @@ fn logs_have_the_kubelets_names_and_are_searched_and_shipped() {
     cluster.finish();
 }
 
+#[test]
+fn followed_logs_outlast_a_restart_and_a_rollout_and_end_with_their_pods() {
+    if !have(&["busybox"]) || !is_root() {
+        return;
+    }
+    let listen = ports::reserve().unwrap().to_string();
+    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--listen", &listen]);
+    cluster.load_busybox("busybox:1");
+    let follow = |cluster: &Cluster, name: &str, flags: &[&str]| {
+        let (path, mut command) = (cluster.file(name, ""), sampan(cluster.dir.path()));
+        command.args(["logs", "-f", "-l", "app=web"]).args(flags);
+        (
+            Running(command.stdout(File::create(&path).unwrap()).spawn().unwrap()),
+            path,
+        )
+    };
+    let prints = |path: &str, expected: &str| {
+        waits::until!(let text = fs::read_to_string(path).unwrap(); text == expected, within TIMEOUT, every 20 ms, "{text}");
+    };
+    let ends = |(mut running, path): (Running, String), expected: &str| {
+        let end = waits::until!(let end = running.0.try_wait().unwrap(); end.is_some(), within TIMEOUT, every 20 ms, "no end");
+        assert!(end.unwrap().success());
+        prints(&path, expected);
+    };
+    ends(follow(&cluster, "none", &[]), "");
+    let waiting = follow(&cluster, "waiting", &["--wait"]);
+    apply(&cluster, &pod("default", "once", "echo once").to_string());
+    ends(follow(&cluster, "once", &[]), "once\n");
+    prints(&waiting.1, "once\n");
+    cluster.ok("delete pod once");
+
+    let mut spec = pod("default", "", &format!("echo start; {SLEEP}"))["spec"].take();
+    spec["restartPolicy"] = "Always".into();
+    let labels = json!({"app": "web"});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
+        "spec": {"strategy": {"type": "Recreate"}, "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": spec}}});
+    apply(&cluster, &deployment.to_string());
+    prints(&waiting.1, "once\nstart\n");
+    let rollout = follow(&cluster, "rollout", &[]);
+    prints(&rollout.1, "start\n");
+    cluster.note();
+    cluster.kill();
+    cluster.again();
+    let write = ["exec", "deploy/web", "--", "sh", "-c", "echo more >/proc/1/fd/1"];
+    waits::until!(let done = cluster.run_with(&write, "", &[]); done.code == 0, within TIMEOUT, every 100 ms, "{done:?}");
+    prints(&rollout.1, "start\nmore\n");
+    cluster.ok("rollout restart deploy/web");
+    prints(&rollout.1, "start\nmore\nstart\n");
+    cluster.ok("scale deploy/web --replicas=0");
+    ends(rollout, "start\nmore\nstart\n");
+    drop(waiting);
+    cluster.finish();
+}
+
 fn pod(namespace: &str, name: &str, script: &str) -> Value {
     let container = json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", script]});
     let metadata = json!({"namespace": namespace, "name": name, "labels": {"app": "web"}});

@@ -246,18 +246,36 @@ fn merge(mut config: ImageConfig, flags: ImageConfig) -> ImageConfig {
     config
 }
 
-/// Splits a command into words as a shell does, without expansions, or reads a JSON list.
+/// Splits a command into words, or reads a JSON list.
 fn words(text: &str) -> Result<Vec<String>> {
     let words: Vec<String> = if text.trim_start().starts_with('[') {
         serde_json::from_str(text).with_context(|| format!("{text} is not a JSON list of strings"))?
     } else {
-        shlex::split(text)
-            .with_context(|| format!("{text} has a quote that is not closed, or ends with a backslash"))?
+        split(text)
     };
     if words.is_empty() {
         bail!("--entrypoint and --cmd need a program or an argument: leave the flag out to keep what the image has");
     }
     Ok(words)
+}
+
+/// Splits as a shell does, without expansions and comments. A text that was not written for a shell is split at spaces.
+fn split(text: &str) -> Vec<String> {
+    // shlex would drop the rest after a `#`, and no argument has a NUL.
+    let words = shlex::split(&text.replace('#', "\0"));
+    // The backslashes of `\d+\.txt` escape nothing.
+    let is_escaped = |rest: &str| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '.');
+    match words {
+        Some(words) if text.contains(['"', '\'']) || text.split('\\').skip(1).any(is_escaped) => {
+            return words.iter().map(|word| word.replace('\0', "#")).collect();
+        }
+        Some(_) => {}
+        None => sampan_output::terminal::warn(&format!(
+            "`{text}` has a quote that is not closed, or ends with a backslash, so it is split at each space: give a JSON \
+             list to choose the words"
+        )),
+    }
+    text.split_whitespace().map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -311,7 +329,16 @@ mod tests {
             words(r#"echo "a 'b'" c\ d '' $X"#).unwrap(),
             ["echo", "a 'b'", "c d", "", "$X"]
         );
-        assert!(words("sh -c 'true").unwrap_err().to_string().contains("not closed"));
+        for text in [
+            "echo it's",
+            "echo \"a b",
+            "echo a\\",
+            "join #room now",
+            r"grep \d+\.txt",
+        ] {
+            assert_eq!(words(text).unwrap(), Vec::from_iter(text.split(' ')));
+        }
+        assert_eq!(words("say #room 'a #b'").unwrap(), ["say", "#room", "a #b"]);
         // An empty command would have no effect, so it is refused.
         assert!(words(" ").is_err() && words("[]").is_err());
     }

@@ -1,5 +1,5 @@
 //! Follows the logs of all pods that a selector matches, also of those that start or restart later.
-use super::{LogsArgs, Source, containers, read};
+use super::{LogsArgs, Source, containers, end::Pods, read};
 use crate::remote;
 use anyhow::Result;
 use futures::{StreamExt, future::Either, stream::FuturesUnordered};
@@ -74,19 +74,23 @@ impl Queue {
     }
 }
 
-/// Follows until the command is interrupted or the watch fails. A log that fails is reported, and the others go on.
+/// Follows until the pods have finished; a search and `--wait` have no end. A log that fails is reported, and the others go on.
 pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Session) -> Result<()> {
     let listed = session.list(&selection).await?;
-    if listed.objects.is_empty() {
+    let waits = args.wait || args.is_search();
+    if listed.objects.is_empty() && waits {
         terminal::note("No pod matches yet; waiting for one");
+    } else if listed.objects.is_empty() {
+        terminal::note_no_resources(Some(&session.namespace));
     }
-    let mut queue = Queue::default();
+    let (mut queue, mut pods, mut has_failed) = (Queue::default(), Pods::default(), false);
     for pod in &listed.objects {
         queue.add(args, pod, false)?;
+        pods.insert(pod, args);
     }
     args.check_concurrency(queue.running)?;
     // As a stream, the watch keeps a call that is under way when a log ends.
-    let watcher = session.watch(selection, listed.revision);
+    let watcher = session.watch(selection.clone(), listed.revision);
     let mut events = pin!(
         futures::stream::unfold(watcher, |mut watcher| async move {
             let event = watcher.next().await;
@@ -109,10 +113,12 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
                 (source, result)
             });
         }
+        let is_idle = reading.is_empty();
         let next = tokio::select! {
             Some(ended) = reading.next() => Either::Left(ended),
-            Some(event) = events.next() => Either::Right(event),
-            else => return Ok(()),
+            event = events.next(), if !events.is_done() => Either::Right(event),
+            ended = pods.ended(&selection, session), if is_idle && !waits && !events.is_done() => break ended?,
+            else => break,
         };
         match next {
             Either::Left((source, result)) => {
@@ -120,10 +126,21 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
                 if let Some(error) = result.err().filter(|error| !failure::is_not_found(error)) {
                     let (label, why) = (source.label(args), failure::words(&error));
                     terminal::warn(&format!("{label} is no longer followed: {why}"));
+                    has_failed = !args.ignore_errors;
                 }
             }
-            Either::Right(event) => apply(event?, &mut queue, args),
+            Either::Right(Some(event)) => {
+                let event = event?;
+                pods.apply(&event, args);
+                apply(event, &mut queue, args);
+            }
+            Either::Right(None) => {}
         }
+    }
+    if has_failed {
+        Err(failure::AlreadyReported.into())
+    } else {
+        Ok(())
     }
 }
 

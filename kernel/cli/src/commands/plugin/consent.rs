@@ -1,9 +1,15 @@
 //! Asks before a controller is loaded that reads or writes Secrets, writes roles or bindings, or wants more than its
-//! version before.
+//! version before. Without a terminal, the last is only a warning for an upload.
 use super::chunks;
 use anyhow::{Context, Result, bail};
-use sampan_api::rpc::PluginHeader;
-use sampan_session::Session;
+use sampan_api::{
+    Key,
+    plugin::{self, access::Access},
+    rpc::PluginHeader,
+};
+use sampan_manifests::doc::{list, plain};
+use sampan_output::terminal;
+use sampan_session::{Session, failure};
 use std::io::IsTerminal;
 
 /// The export of controllers, without its version. Plugins of other worlds have no grants.
@@ -29,11 +35,35 @@ pub async fn grants(
     let found = session.once(client.inspect(chunks(header.clone(), component))).await?;
     let mut missing = found.grants_to_confirm;
     missing.retain(|grant| !grants.contains(grant));
+    let former = former_grants(name, session).await?;
+    if !former.is_empty() {
+        let more = Access::of(&[&former[..], &grants, &missing].concat()).lacks(&found.grants);
+        if yes || has_terminal() {
+            missing.extend(more);
+        } else if !more.is_empty() {
+            terminal::warn(&format!(
+                "{}, which is more than the loaded version may do",
+                question(name, &more)
+            ));
+        }
+    }
     if !missing.is_empty() && !yes && !agrees(name, &missing)? {
         bail!("{name} was not loaded");
     }
     grants.append(&mut missing);
     Ok(grants)
+}
+
+/// Returns the grants of the plugin that is loaded under this name.
+async fn former_grants(name: &str, session: &Session) -> Result<Vec<String>> {
+    match session.get(&Key::new(plugin::RESOURCE, "", name)).await {
+        Err(error) if failure::is_not_found(&error) => Ok(Vec::new()),
+        former => Ok(list(&former?.value, "/spec/grants").iter().map(plain).collect()),
+    }
+}
+
+fn has_terminal() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 /// Reports whether a component is a controller, of any version of the contract.
@@ -44,7 +74,7 @@ fn is_controller(component: &[u8]) -> bool {
 /// Asks whether a plugin may have these grants.
 fn agrees(name: &str, grants: &[String]) -> Result<bool> {
     let question = question(name, grants);
-    if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+    if !has_terminal() {
         bail!("{question}: load it with --yes if it may do that");
     }
     eprint!("{question}. Load it? [y/N] ");

@@ -63,7 +63,8 @@ fn rollback_reason(plugin: &Document) -> Option<&str> {
 fn rollback_warning(plugin: &Document) -> Option<String> {
     let name = &plugin.metadata.name;
     let warning = format!("the plugin {name} was rolled back: change it, or use `sampan plugin activate {name}`");
-    (plugin["spec"]["rolledBack"] == true).then_some(warning)
+    let stays_on_standby = plugin["spec"]["mode"] == "Standby" && rollback_reason(plugin).is_some();
+    (plugin["spec"]["rolledBack"] == true || stays_on_standby).then_some(warning)
 }
 
 /// Sets the fields that the cluster owns: the digest of an image, and the effect of a rollback, which lasts while the manifest

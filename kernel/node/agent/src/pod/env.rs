@@ -61,7 +61,11 @@ fn value_from(
         return fields::resource(pod, Some(container), facts, selector).map(Some);
     }
     let (kind, name, key, optional, data) = if let Some(selector) = &from.config_map_key_ref {
-        let data = sources.config_map_texts(&selector.name, selector.optional)?;
+        // The kubelet would not start the container for a required key in `binaryData`, but manifests for Sampan have such keys.
+        let data = match selector.optional {
+            Some(true) => sources.config_map_texts(&selector.name, selector.optional)?,
+            _ => sources.config_map(&selector.name, selector.optional)?,
+        };
         ("ConfigMap", &selector.name, &selector.key, selector.optional, data)
     } else if let Some(selector) = &from.secret_key_ref {
         let data = sources.secret(&selector.name, selector.optional)?;
@@ -179,5 +183,15 @@ mod tests {
         .unwrap();
         let found = ["level", "icon", "A", "B"].map(|name| got.contains_key(name));
         assert_eq!(found, [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_required_key_may_be_in_binary_data() {
+        let from = json!({"configMapKeyRef": {"name": "conf", "key": "icon"}});
+        assert!(
+            run(json!({"env": [{"name": "A", "valueFrom": from}]}))
+                .unwrap()
+                .contains_key("A")
+        );
     }
 }

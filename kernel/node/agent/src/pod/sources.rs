@@ -113,7 +113,7 @@ impl Sources {
         Ok(Some(texts(&map.data).chain(binaries(&map.binary_data)).collect()))
     }
 
-    /// As [`Sources::config_map`], without `binaryData`, which only volumes get.
+    /// As [`Sources::config_map`], without `binaryData`.
     ///
     /// # Errors
     /// If it does not exist and is not optional.

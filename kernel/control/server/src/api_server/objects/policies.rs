@@ -1,6 +1,6 @@
 //! Completes the write of a Plugin object. One whose bytes or configuration change is tested first: a configuration that the plugin
 //! refuses would make it fail in its slot.
-use super::ApiServer;
+use super::{ApiServer, change::Change};
 use crate::{
     api_server::plugins::transitions::{check_level, ready_status, slot_writes, status_write},
     builtins::components,
@@ -10,9 +10,26 @@ use sampan_api::{
     plugin::{self, Mode, PluginSpec, PluginStatus},
     time::Timestamp,
 };
+use sampan_kinds::Document;
 use sampan_plugin_host::modes::SlotPlugin;
 use sampan_sandbox::{Limits, LoadError};
 use sampan_state::Snapshot;
+
+/// Parts of the names of field managers that apply whole manifests as patches, again and again.
+const APPLYING_MANAGERS: [&str; 3] = ["apply", "helm", "argocd"];
+
+/// Hides the condition `RolledBack` from the admission of a patch or an edit of a plugin's mode, so that it takes effect. A
+/// manifest that is applied again must not bring a failed version back.
+pub(super) fn end_rollback(change: &Change<'_>, stored: &mut Document, next: &Document) {
+    let is_edit = |manager: &str| !APPLYING_MANAGERS.iter().any(|part| manager.contains(part));
+    if change.key.resource == plugin::RESOURCE
+        && !change.is_of_status()
+        && change.manager.is_some_and(is_edit)
+        && stored["spec"]["mode"] != next["spec"]["mode"]
+    {
+        stored.remove("status");
+    }
+}
 
 impl ApiServer {
     /// Stores the built-in plugins before a Plugin object is written, which may name one of them.

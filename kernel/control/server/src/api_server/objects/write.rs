@@ -259,7 +259,8 @@ impl ApiServer {
                 next.metadata.namespace.clone_from(&stored.metadata.namespace);
             }
             let request = Request::update(who, &key, change.part(), &stored, dry_run);
-            let before = Document::from(&*stored);
+            let mut before = Document::from(&*stored);
+            super::policies::end_rollback(&change, &mut before, &next);
             pod::keep_priority(&before, &mut next);
             if key.resource == "namespaces" && change.subresource.is_none() {
                 namespace::keep_finalizers(&before, &mut next);

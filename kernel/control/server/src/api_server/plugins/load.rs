@@ -216,7 +216,9 @@ impl Plugins {
             .get(&Key::new(plugin::RESOURCE, "", &header.name));
         let agreed = grants::of_former(former.as_deref());
         let mut grants_to_confirm = access.granted(&agreed).err().unwrap_or_default();
-        grants_to_confirm.extend(grants::widened(&agreed, &grants_to_confirm, &access.grants));
+        if !header.image.is_empty() {
+            grants_to_confirm.extend(grants::widened(&agreed, &grants_to_confirm, &access.grants));
+        }
         Ok(rpc::InspectResponse {
             digest: found.digest,
             world: found.world.map(|world| world.to_string()).unwrap_or_default(),
@@ -243,7 +245,8 @@ impl Plugins {
         spec.grants.extend_from_slice(&agreed);
         let tried = self.test_plugin(&name, sent.bytes.clone(), spec, world).await?;
         let widened = grants::widened(&agreed, &sent.header.grants, &tried.spec.grants);
-        if !widened.is_empty() {
+        // The operator has chosen the bytes of an upload, but a registry may change those of an image.
+        if !widened.is_empty() && !sent.header.image.is_empty() {
             return Err(grants::refusal(&name, &widened));
         }
         if let Some(feature) = Feature::of_world(tried.spec.world) {
@@ -268,6 +271,10 @@ impl Plugins {
                     self.api
                         .events
                         .normal(&key, "PluginLoaded", &format!("loaded {}", tried.spec.digest));
+                    if !widened.is_empty() {
+                        let message = format!("the new version also has the grants {}", widened.join(", "));
+                        self.api.events.warning(&key, "PluginGrantsWidened", &message);
+                    }
                     if let Some(before) = before {
                         self.forget_bytes_of(&before).await;
                     }

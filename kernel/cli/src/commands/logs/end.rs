@@ -1,0 +1,101 @@
+//! Decides when `logs -f -l` ends: all its pods have finished, and no workload is about to replace them.
+use super::{LogsArgs, containers};
+use crate::remote;
+use anyhow::Result;
+use sampan_api::{LabelSelector, rpc};
+use sampan_manifests::doc::{Doc, list, number, text_map};
+use sampan_session::{Session, WatchEvent, failure};
+use std::{collections::HashSet, time::Duration};
+
+/// Delay before each look at the workloads. It also bridges a short gap for a user who may not list them.
+const CHECK_DELAY: Duration = Duration::from_secs(2);
+
+/// The workloads that replace their pods, each with the field that says how many it wants.
+const WORKLOADS: [(&str, &str); 5] = [
+    ("deployments.apps", "/spec/replicas"),
+    ("statefulsets.apps", "/spec/replicas"),
+    ("daemonsets.apps", "/status/desiredNumberScheduled"),
+    ("replicasets.apps", "/spec/replicas"),
+    ("replicationcontrollers", "/spec/replicas"),
+];
+
+/// The selected pods.
+#[derive(Default)]
+pub struct Pods {
+    /// UIDs of those that may still log.
+    unfinished: HashSet<String>,
+    /// True if one has had an owner other than a Job.
+    may_be_replaced: bool,
+    /// True while a restarted watch repeats the pods.
+    is_incomplete: bool,
+}
+
+impl Pods {
+    pub fn insert(&mut self, pod: &Doc, args: &LogsArgs) {
+        let owners = list(&pod.value, "/metadata/ownerReferences");
+        self.may_be_replaced |= owners.iter().any(|owner| owner["kind"] != "Job");
+        if has_finished(pod, args) {
+            self.unfinished.remove(pod.uid());
+        } else {
+            self.unfinished.insert(pod.uid().to_owned());
+        }
+    }
+
+    pub fn apply(&mut self, event: &WatchEvent, args: &LogsArgs) {
+        match event {
+            WatchEvent::Added(pod) | WatchEvent::Modified(pod) => self.insert(pod, args),
+            WatchEvent::Deleted(pod) => {
+                self.unfinished.remove(pod.uid());
+            }
+            WatchEvent::Restarted => (self.unfinished, self.is_incomplete) = (HashSet::new(), true),
+            WatchEvent::Synced(_) => self.is_incomplete = false,
+        }
+    }
+
+    /// Returns once no further log is to be expected; never while a pod is unfinished.
+    pub async fn ended(&self, selection: &rpc::Selection, session: &Session) -> Result<()> {
+        if self.is_incomplete || !self.unfinished.is_empty() {
+            return std::future::pending().await;
+        }
+        // A rollout may have no pod for a while: with the strategy `Recreate`, or in a StatefulSet of one.
+        let mut expects_more = self.may_be_replaced;
+        while expects_more {
+            tokio::time::sleep(CHECK_DELAY).await;
+            expects_more = are_wanted(selection, session).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the followed containers of a pod have ended for good. Others may run on.
+fn has_finished(pod: &Doc, args: &LogsArgs) -> bool {
+    let has_ended = |container: &String| {
+        let end = &remote::pods::status(pod, container)["state"]["terminated"];
+        match pod.text("/spec/restartPolicy") {
+            "Never" => end.is_object(),
+            policy => policy == "OnFailure" && end["exitCode"] == 0,
+        }
+    };
+    matches!(pod.text("/status/phase"), "Succeeded" | "Failed")
+        || containers(args, pod, true).is_ok_and(|names| names.iter().all(has_ended))
+}
+
+/// Returns whether a workload wants pods with the selected labels.
+async fn are_wanted(pods: &rpc::Selection, session: &Session) -> Result<bool> {
+    let selector = LabelSelector::parse(&pods.label_selector)?;
+    for (resource, replicas) in WORKLOADS {
+        let workloads = match session.list(&rpc::Selection::within(resource, &pods.namespace)).await {
+            Err(error) if failure::is_forbidden(&error) => continue,
+            listed => listed?.objects,
+        };
+        let wants = |workload: &Doc| {
+            number(&workload.value, replicas) > 0
+                && workload.text("/metadata/deletionTimestamp").is_empty()
+                && selector.matches(&text_map(&workload.value, "/spec/template/metadata/labels"))
+        };
+        if workloads.iter().any(wants) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
