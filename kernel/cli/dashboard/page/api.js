@@ -13,20 +13,23 @@
  * @property {number} revision
  * @property {string[]} cells
  * @property {Problem | null} problem
- * @property {Reference | null} [owner] The workload of a pod.
  * @property {Reference} [about] The object of an event.
  * @property {Plugin} [plugin]
  */
 /** @typedef {{resource: string, namespace?: string, labels?: string, fields?: string}} Source */
 /** @typedef {{source: Source, columns: string[], rows: Map<string, Row>, synced: boolean, error: string}} List */
 /** @typedef {{source: number, columns?: string[], rows?: Row[], deleted?: string, synced?: boolean, error?: string}} Change */
+/** @typedef {{outage: string | null}} Heartbeat The reason why the cluster does not answer. */
 
 /** Least time between two updates of a view, and the delay before a stream is opened again. Milliseconds. */
 const UPDATE_INTERVAL = 250;
-const RETRY_DELAY = 2000;
+export const RETRY_DELAY = 2000;
 
 /** Views count ages from the clock, so they are also updated after this time without a change. Milliseconds. */
 const AGE_INTERVAL = 5000;
+
+/** The server repeats its reports each second, so a view without one for this long is outdated. Milliseconds. */
+const REPORT_TIMEOUT = 10000;
 
 /** Moves the token from the printed URL into the storage of this origin, where other tabs find it. */
 export function takeToken() {
@@ -154,25 +157,47 @@ export class Client {
     const lists = sources.map((source) => ({ source, columns: [], rows: new Map(), synced: false, error: "" }));
     let isDue = false;
     let shownAt = 0;
+    let outage = "";
     const changed = async () => {
       if (isDue) return;
       isDue = true;
       await sleep(shownAt + UPDATE_INTERVAL - performance.now(), this.signal);
       isDue = false;
-      show(lists);
+      show(outage ? lists.map((list) => ({ ...list, error: outage })) : lists);
       shownAt = performance.now();
     };
     whileVisible(this.signal, async (signal) => {
       for (;;) await sleep(AGE_INTERVAL, signal).then(changed);
     });
-    const take = (/** @type {Change[]} */ changes) => {
-      for (const change of changes) apply(lists, change);
+    const take = (/** @type {(Change | Heartbeat)[]} */ changes) => {
+      for (const change of changes) {
+        if ("outage" in change) outage = change.outage ?? "";
+        else apply(lists, change);
+      }
       void changed();
     };
     this.follow("watch", { sources }, take, (error) => {
       for (const list of lists) list.error = error;
       void changed();
     });
+  }
+
+  /**
+   * As `follow`, for a stream of reports, which has also failed if it falls silent.
+   * @template T
+   * @param {string} call
+   * @param {object} args
+   * @param {(report: T) => void} take
+   * @param {(error: string) => void} fail
+   */
+  reports(call, args, take, fail) {
+    let timer = 0;
+    const renew = (/** @type {T[]} */ reports) => {
+      clearTimeout(timer);
+      timer = setTimeout(() => this.signal.aborted || fail("`sampan dashboard` has sent no current report."), REPORT_TIMEOUT);
+      reports.forEach(take);
+    };
+    this.follow(call, args, renew, fail);
   }
 
   /**

@@ -1,9 +1,12 @@
 // The view of all contexts, and the field that switches between them.
 import { count, failure, h, plainTable, update } from "./dom.js";
+import { headline, unreadable } from "./problems.js";
 import { currentSection } from "./route.js";
 /** @import { Client } from "./api.js" */
-/** @typedef {{all: number, troubled: number} | null} Count Null if the user may not list the objects. */
-/** @typedef {{name: string, error?: string, server?: string, namespace?: string, nodes?: Count, workloads?: Count}} Summary */
+/** @import { Report } from "./problems.js" */
+/** @typedef {{name: string} & (Report | {error: string})} Summary */
+
+const WORKLOADS = ["deployments.apps", "statefulsets.apps", "daemonsets.apps"];
 
 /**
  * Returns the field that opens the same section of another context.
@@ -18,30 +21,25 @@ export function switcher(names, current) {
   return select;
 }
 
-/** @param {Count | undefined} objects */
-const ready = (objects) => (objects ? `${count(objects.all - objects.troubled)} of ${count(objects.all)} ready` : "–");
-
 /**
- * @param {Summary | undefined} summary
- * @returns {[style: string, text: string]}
+ * @param {Report | undefined} report
+ * @param {string[]} resources
  */
-function state(summary) {
-  if (!summary) return ["waiting", "No response yet"];
-  if (summary.error) return ["wrong", "Cannot be read"];
-  if (summary.nodes?.troubled || summary.workloads?.troubled) return ["waiting", "Not all ready"];
-  return summary.nodes && summary.workloads ? ["good", "Ready"] : ["waiting", "Not all checked"];
+function ready(report, resources) {
+  const counts = resources.flatMap((resource) => report?.counts[resource] ?? []);
+  const sum = (/** @type {"all" | "troubled"} */ field) => counts.reduce((total, one) => total + one[field], 0);
+  return counts.length < resources.length ? "–" : `${count(sum("all") - sum("troubled"))} of ${count(sum("all"))} ready`;
 }
 
 /**
  * @param {string} name
- * @param {Summary | undefined} summary
+ * @param {Report | undefined} report
  */
-function row(name, summary) {
-  const [style, text] = state(summary);
+function row(name, report) {
+  const [style, text] = report ? headline(report) : ["waiting", "No response yet"];
   const link = h("a", { href: `#${new URLSearchParams({ context: name })}` }, name);
-  const scope = summary?.namespace && h("span", { class: "quiet" }, ` in ${summary.namespace}`);
-  const workloads = [ready(summary?.workloads), scope];
-  return [link, h("span", { class: `state ${style}` }, text), ready(summary?.nodes), workloads, summary?.server];
+  const scope = report?.namespace && h("span", { class: "quiet" }, ` in ${report.namespace}`);
+  return [link, h("span", { class: `state ${style}` }, text), ready(report, ["nodes"]), [ready(report, WORKLOADS), scope], report?.server];
 }
 
 /**
@@ -50,15 +48,15 @@ function row(name, summary) {
  */
 export function allContexts(client, names) {
   const content = h("div");
-  /** @type {Map<string, Summary>} */
+  /** @type {Map<string, Report>} */
   const summaries = new Map();
   const show = (error = "") => {
     const rows = names.map((name) => row(name, summaries.get(name)));
-    const errors = names.map((name) => summaries.get(name)).map((one) => one?.error && failure(`${one.name}: ${one.error}`));
+    const errors = [...summaries].map(([name, one]) => one.verdict === "unreadable" && failure(`${name}: ${one.notChecked[0]}`));
     update(content, plainTable(["CLUSTER", "STATE", "NODES", "WORKLOADS", "SERVER"], rows), errors, error && failure(error));
   };
-  const take = (/** @type {Summary[]} */ lines) => {
-    for (const summary of lines) summaries.set(summary.name, summary);
+  const take = (/** @type {Summary} */ summary) => {
+    summaries.set(summary.name, "error" in summary ? unreadable(summary.error) : summary);
     show();
   };
   const fail = (/** @type {string} */ error) => {
@@ -66,6 +64,6 @@ export function allContexts(client, names) {
     show(error);
   };
   show();
-  client.follow("summaries", {}, take, fail);
+  client.reports("summaries", {}, take, fail);
   return [h("h1", {}, "All contexts"), content];
 }

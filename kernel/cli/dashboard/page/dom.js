@@ -74,7 +74,7 @@ export function plainTable(headers, rows) {
 export const count = (number) => number.toLocaleString("en");
 
 /** @param {string} time In RFC 3339. */
-export const secondsSince = (time) => (Date.now() - Date.parse(time)) / 1000;
+const secondsSince = (time) => (Date.now() - Date.parse(time)) / 1000;
 
 /** @param {string} time In RFC 3339, or empty. */
 export function age(time) {

@@ -1,5 +1,5 @@
 // The frame of the page: the navigation, the choice of a context and a namespace, the keys, and the view that the URL names.
-import { Client, takeToken, words } from "./api.js";
+import { Client, RETRY_DELAY, sleep, takeToken, words } from "./api.js";
 import { allContexts, switcher } from "./contexts.js";
 import { notice } from "./dialog.js";
 import { failure, h, quiet, update } from "./dom.js";
@@ -70,6 +70,22 @@ function head(name) {
 }
 
 /**
+ * Asks until the cluster answers, and shows the error meanwhile.
+ * @param {Client} client
+ * @returns {Promise<Context>}
+ */
+async function readContext(client) {
+  for (;;) {
+    try {
+      return await client.read("context");
+    } catch (error) {
+      if (!client.signal.aborted) update(main, failure(words(error)));
+    }
+    await sleep(RETRY_DELAY, client.signal);
+  }
+}
+
+/**
  * Returns the view that the URL names, and adds the navigation of its context.
  * @param {Client} client
  */
@@ -81,8 +97,7 @@ async function open(client) {
     return allContexts(client, names);
   }
   if (!contexts.has(client.context)) main.replaceChildren(quiet(`Waiting for ${client.context || names[0]}…`));
-  /** @type {Context} */
-  const context = contexts.get(client.context) ?? (await client.read("context"));
+  const context = contexts.get(client.context) ?? (await readContext(client));
   contexts.set(client.context, context).set(context.name, context);
   const view = { client, context, route: currentRoute(context) };
   document.title = `${view.route.name || sectionName(view.route)} · ${context.name} · Sampan`;

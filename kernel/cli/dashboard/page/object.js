@@ -4,10 +4,11 @@ import { charts } from "./charts.js";
 import { confirmChange } from "./dialog.js";
 import { failure, h, update } from "./dom.js";
 import { logs } from "./logs.js";
-import { findingList, findings } from "./problems.js";
+import { findingList } from "./problems.js";
 import { href, kindOf, tabs } from "./route.js";
 import { Table } from "./table.js";
 /** @import { List, Source } from "./api.js" */
+/** @import { Report } from "./problems.js" */
 /** @import { View } from "./route.js" */
 /**
  * @typedef {object} Details
@@ -47,7 +48,7 @@ function actions(view, details) {
 }
 
 /**
- * Returns the watches of the view: the object, and for its summary its events and its pods, with their warnings.
+ * Returns the watches of the view: the object, and for its summary its events and its pods.
  * @param {View} view
  * @param {Details} details
  * @returns {Source[]}
@@ -57,8 +58,8 @@ function sources(view, { pods }) {
   const own = { resource, namespace, fields: `metadata.name=${name}` };
   if (tab) return [own];
   const fields = `involvedObject.kind=${kindOf(view, resource)?.kind},involvedObject.name=${name}`;
-  const events = [fields, "type=Warning"].map((fields) => ({ resource: "events", namespace, fields }));
-  return pods ? [own, ...events, { resource: "pods", namespace, ...pods }] : [own, events[0]];
+  const events = { resource: "events", namespace, fields };
+  return pods ? [own, events, { resource: "pods", namespace, ...pods }] : [own, events];
 }
 
 /**
@@ -68,9 +69,12 @@ function sources(view, { pods }) {
  */
 function summary(view, details) {
   const [problems, usage, pods, events] = [h("div"), h("div"), new Table(view, 20), new Table(view, 20)];
-  const { resource, name } = view.route;
-  const show = (/** @type {List[]} */ [own, ownEvents, warnings, ownPods], /** @type {Details} */ { node, uid }) => {
-    update(problems, findingList(view, findings(view, ownPods ? [own, ownPods] : [own], warnings ?? ownEvents)));
+  const { resource, namespace, name } = view.route;
+  const showProblems = (/** @type {Report} */ report) =>
+    update(problems, findingList(view, report, "problems"), findingList(view, report, "inProgress"));
+  const only = { resource, name, ...details.pods };
+  view.client.reports("problems", { namespace, only }, showProblems, (error) => update(problems, failure(error)));
+  const show = (/** @type {List[]} */ [, ownEvents, ownPods], /** @type {Details} */ { node, uid }) => {
     events.show(ownEvents);
     if (ownPods) pods.show(ownPods);
     // A pod has its node only once it is scheduled.

@@ -4,6 +4,7 @@ use crate::{
     cluster::Cluster,
     objects::{self, Target, may},
     plugins,
+    problems::{self, Scope},
     response::{self, Response},
     streams::{self, Log, Source},
     summaries,
@@ -29,21 +30,36 @@ struct Request {
 pub enum Call {
     Contexts,
     Summaries,
+    /// The problems in the namespace that the page opens with.
     Summary,
     Context,
-    Servers,
-    Watch { sources: Vec<Source> },
+    Problems(Scope),
+    Watch {
+        sources: Vec<Source>,
+    },
     Logs(Log),
-    Usage { node: String, pod: Option<String> },
+    Usage {
+        node: String,
+        pod: Option<String>,
+    },
     Object(Target),
     Describe(Target),
-    Scale { target: Target, replicas: u32 },
+    Scale {
+        target: Target,
+        replicas: u32,
+    },
     Restart(Target),
     Undo(Target),
     Plugins,
-    Diff { name: String },
-    Activate { name: String },
-    Rollback { name: String },
+    Diff {
+        name: String,
+    },
+    Activate {
+        name: String,
+    },
+    Rollback {
+        name: String,
+    },
 }
 
 /// Makes the call in a request's body, on the thread of its context unless it is about all of them.
@@ -69,11 +85,14 @@ pub async fn route(body: &[u8], clusters: &[Cluster]) -> Result<Response> {
 pub async fn run<C: Commands>(call: Call, session: &Session) -> Result<Response> {
     let value = match call {
         Call::Contexts | Call::Summaries => bail!("this call is about all contexts"),
-        Call::Summary => summaries::of(session).await?,
+        Call::Summary => {
+            let namespace = first_namespace(session).await?.to_owned();
+            return Ok(problems::stream(Scope { namespace, only: None }, session.clone()));
+        }
+        Call::Problems(scope) => return Ok(problems::stream(scope, session.clone())),
         Call::Watch { sources } => return Ok(streams::watch(sources, session.clone())),
         Call::Logs(log) => return streams::logs(log, session).await,
         Call::Context => describe_context(session).await?,
-        Call::Servers => session.status().await?.members.iter().map(C::member).collect(),
         Call::Usage { node, pod } => usage(node, pod, session).await?,
         Call::Object(target) => objects::details(target.get(session).await?, session).await?,
         Call::Describe(target) => Value::from(C::describe(&target.get(session).await?, session).await?),
@@ -95,7 +114,7 @@ pub async fn run<C: Commands>(call: Call, session: &Session) -> Result<Response>
 }
 
 /// Returns the namespace that the page opens with; empty stands for all.
-pub async fn first_namespace(session: &Session) -> Result<&str> {
+async fn first_namespace(session: &Session) -> Result<&str> {
     // It is also asked where it decides nothing, so that a cluster that is away fails here.
     let may_list_all = may(json!({"verb": "list", "resource": "pods"}), session).await?;
     let all = may_list_all && !session.namespace_given;

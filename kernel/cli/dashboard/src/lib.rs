@@ -1,14 +1,15 @@
 //! The web page of `sampan dashboard`, and its server on loopback.
 //!
 //! The page is the folder `page`. It posts calls in JSON to `/api`, and each call names its context. The server makes them with
-//! that context's session, so the cluster checks the user's own rights. It keeps no objects.
+//! that context's session, so the cluster checks the user's own rights.
 mod calls;
 mod cluster;
 mod files;
 mod guard;
+mod heartbeat;
 mod objects;
 mod plugins;
-mod problems;
+pub mod problems;
 mod response;
 mod rows;
 mod server;
@@ -36,7 +37,4 @@ pub trait Commands: 'static {
 
     /// Returns what `plugin diff -o json` prints.
     fn plugin_diff(diff: &rpc::PluginDiff) -> Value;
-
-    /// Returns a server as `status -o json` prints it.
-    fn member(member: &rpc::Member) -> Value;
 }

@@ -4,7 +4,7 @@ use sampan_api::{KindInfo, plugin::ROLLED_BACK};
 use sampan_kinds::event::last_seen;
 use sampan_manifests::{
     custom_kinds,
-    doc::{Doc, list, plain, text},
+    doc::{Doc, plain},
 };
 use sampan_printers::{Moment, columns::Column};
 use serde_json::{Value, json};
@@ -62,26 +62,11 @@ pub fn of(doc: &Doc, now: Moment) -> Value {
     let mut row = json!({"uid": doc.uid(), "namespace": doc.namespace(), "name": doc.name(), "revision": doc.revision(),
         "cells": cells(doc, now), "problem": problems::of(doc)});
     match doc.built_in_kind() {
-        "Pod" => row["owner"] = workload(doc),
         "Event" => row["about"] = doc.at("/involvedObject").clone(),
         "Plugin" => row["plugin"] = plugin(doc),
         _ => {}
     }
     row
-}
-
-/// Returns the kind and name of a pod's controller, or null. For a ReplicaSet of a Deployment it is the Deployment.
-fn workload(pod: &Doc) -> Value {
-    let owners = list(&pod.value, "/metadata/ownerReferences");
-    let Some(owner) = owners.iter().find(|owner| owner["controller"] == true) else {
-        return Value::Null;
-    };
-    let (kind, name) = (text(owner, "/kind"), text(owner, "/name"));
-    let suffix = format!("-{}", pod.text("/metadata/labels/pod-template-hash"));
-    match name.strip_suffix(suffix.as_str()) {
-        Some(name) if kind == "ReplicaSet" => json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name}),
-        _ => json!({"apiVersion": text(owner, "/apiVersion"), "kind": kind, "name": name}),
-    }
 }
 
 fn plugin(doc: &Doc) -> Value {
@@ -95,13 +80,13 @@ fn plugin(doc: &Doc) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_manifests::doc::list;
 
     #[test]
-    fn a_pod_has_a_cell_for_each_column_and_names_its_deployment() {
+    fn a_pod_has_a_cell_for_each_column() {
         let created = "2026-03-01T12:00:00Z";
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-5d-x", "creationTimestamp": created,
-            "labels": {"pod-template-hash": "5d"},
-            "ownerReferences": [{"kind": "ReplicaSet", "name": "web-5d", "controller": true}]}});
+        let pod =
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-5d-x", "creationTimestamp": created}});
         let pod = Doc::new(pod).unwrap();
         let row = of(&pod, Moment::now());
         assert_eq!(
@@ -110,9 +95,5 @@ mod tests {
         );
         assert_eq!(list(&row, "/cells").len(), 6);
         assert_eq!(row["cells"][3], created);
-        assert_eq!(
-            row["owner"],
-            json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"})
-        );
     }
 }

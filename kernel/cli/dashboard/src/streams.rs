@@ -2,6 +2,7 @@
 //!
 //! A browser opens only six connections to a server, so one response carries all watches of a view.
 use crate::{
+    heartbeat,
     response::{self, Chunks, Response},
     rows,
 };
@@ -42,7 +43,7 @@ pub struct Log {
 }
 
 /// Returns lines of JSON, each with the index of its source and one of these: `columns`, which drops earlier rows; `rows`;
-/// `deleted` with a UID; `synced` after the existing rows; `error`.
+/// `deleted` with a UID; `synced` after the existing rows; `error`. Lines with `outage` are about all sources.
 pub fn watch(sources: Vec<Source>, session: Session) -> Response {
     response::streamed(move |chunks| async move {
         let watches = sources.iter().enumerate().map(|(index, source)| Watch {
@@ -51,7 +52,10 @@ pub fn watch(sources: Vec<Source>, session: Session) -> Response {
             session: &session,
             chunks: &chunks,
         });
-        join_all(watches.map(Watch::run)).await;
+        tokio::select! {
+            _ = join_all(watches.map(Watch::run)) => {}
+            () = heartbeat::run(&session, async |outage| chunks.line(json!({"outage": outage})).await) => {}
+        }
     })
 }
 

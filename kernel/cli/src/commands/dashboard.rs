@@ -1,5 +1,5 @@
 //! `dashboard`: serves a web page about the clusters of the contexts on loopback.
-use super::{describe, plugin, rollout, status};
+use super::{describe, plugin, rollout};
 use crate::print::Moment;
 use anyhow::{Context, Result};
 use clap::Args;
@@ -71,9 +71,5 @@ impl Commands for CommandLine {
 
     fn plugin_diff(diff: &rpc::PluginDiff) -> Value {
         plugin::diff_value(diff)
-    }
-
-    fn member(member: &rpc::Member) -> Value {
-        status::to_json(member)
     }
 }

@@ -1,4 +1,4 @@
-//! `status`: shows the state of the cluster and of each server.
+//! `status`: shows the state of the cluster and of each server, and the problems that the dashboard shows.
 use crate::{
     commands::version::print,
     print::{Format, age, merged},
@@ -7,13 +7,17 @@ use crate::{
 use anyhow::Result;
 use clap::Args;
 use sampan_api::{rpc, time::Timestamp};
+use sampan_dashboard::problems::{self, Report};
 use sampan_manifests::doc::{Doc, is_true};
 use sampan_output::{Table, progress::size, tabwriter, terminal};
-use sampan_session::{ContextSelection, Session};
+use sampan_session::{ContextSelection, PAGE, Session};
 use serde_json::{Value, json};
 
 /// A clock that differs less from the cluster's time is not named. Some of the difference is the time that answers take.
 const MAX_CLOCK_SKEW_MS: i64 = 10_000;
+
+/// Limit of the lines for each list of findings.
+const MAX_FINDINGS: usize = 50;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  sampan status -o json\n  sampan status --all-contexts")]
@@ -21,6 +25,9 @@ pub struct StatusArgs {
     /// Output format: yaml, json, jsonpath=…
     #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
     output: Option<Format>,
+    /// Do not look for problems, which reads all pods and workloads, or those of -n
+    #[arg(long)]
+    servers_only: bool,
     #[command(flatten)]
     pub contexts: ContextSelection,
 }
@@ -28,16 +35,17 @@ pub struct StatusArgs {
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let found = session.status().await?;
     let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
-    // A stale read, since the status must also be available without a leader.
-    let request = rpc::ListRequest {
-        selection: Some(Scope::default().selection(targets::kind("nodes")?, session)),
-        stale: true,
-        ..rpc::ListRequest::default()
+    let (ready, nodes) = count_nodes(session).await?;
+    let namespace = if session.namespace_given {
+        &session.namespace
+    } else {
+        ""
     };
-    let list = || async { session.objects().list(request.clone()).await };
-    let nodes = session.retry(list).await?.objects;
-    let nodes: Vec<Doc> = nodes.iter().map(Doc::from_message).collect::<Result<_, _>>()?;
-    let ready = nodes.iter().filter(|node| is_true(&node.value, "Ready")).count();
+    let health = if args.servers_only {
+        None
+    } else {
+        Some(problems::check(&found, namespace, session).await)
+    };
     let next = next_level(&found.members).filter(|next| *next > found.level);
     let value = json!({"cluster": found.cluster_name, "server": session.server, "answeredBy": found.server,
         "version": found.version, "revision": found.revision, "compactedRevision": found.compacted_revision,
@@ -46,13 +54,16 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
         "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
         "time": time, "clockWarnings": clocks,
-        "nodes": {"ready": ready, "all": nodes.len()}});
+        "nodes": {"ready": ready, "all": nodes}, "health": health});
     if merged::is_active() {
         match &args.output {
             Some(format) if matches!(format, Format::Json | Format::Yaml | Format::Template(_)) => {
                 merged::items(format, [value], Vec::new())
             }
-            None => summarize(&found, format!("{ready}/{}", nodes.len()), clocks, session),
+            None => {
+                summarize(&found, format!("{ready}/{nodes}"), clocks, session);
+                health.iter().for_each(warn_of_objects);
+            }
             unsupported => print(unsupported.as_ref(), &value, String::new)?,
         }
         return Ok(());
@@ -67,7 +78,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
             features(found.level, &found.members),
             leader(&found),
             found.raft_term,
-            nodes.len(),
+            nodes,
             found.revision,
             found.compacted_revision,
             found.objects,
@@ -76,8 +87,55 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         );
         text.extend(time.iter().map(|time| format!("Time:\t{time}\n")));
         text.extend(clocks.iter().flatten().map(|warning| format!("Clock:\t{warning}\n")));
+        text.extend(health.iter().map(health_lines));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
+}
+
+/// Returns the number of ready nodes, and of all.
+async fn count_nodes(session: &Session) -> Result<(usize, usize)> {
+    // A stale read, since the status must also be available without a leader.
+    let request = rpc::ListRequest {
+        selection: Some(Scope::default().selection(targets::kind("nodes")?, session)),
+        stale: true,
+        limit: PAGE,
+        ..rpc::ListRequest::default()
+    };
+    let (mut pages, mut ready, mut all) = (session.pages(request).await?, 0, 0);
+    while let Some(page) = pages.next().await? {
+        for node in &page.objects {
+            ready += usize::from(is_true(&Doc::from_message(node)?.value, "Ready"));
+        }
+        all += page.objects.len();
+    }
+    Ok((ready, all))
+}
+
+/// Returns a line for each finding. They stand above the table of servers, which scripts read to the end of the output.
+fn health_lines(report: &Report) -> String {
+    let line = |label: &str, text: &str| format!("{label}:\t{}\n", text.replace(char::is_control, " "));
+    let mut text = String::from_iter(report.is_healthy().then(|| line("Problems", "none")));
+    for (label, all) in [("Problem", &report.problems), ("Waiting", &report.in_progress)] {
+        text.extend(
+            all.iter()
+                .take(MAX_FINDINGS)
+                .map(|finding| line(label, &finding.to_string())),
+        );
+        if all.len() > MAX_FINDINGS {
+            text += &line(
+                label,
+                &format!("and {} more: use -n or -o yaml", all.len() - MAX_FINDINGS),
+            );
+        }
+    }
+    text.extend(report.not_checked.iter().map(|error| line("Unread", error)));
+    text
+}
+
+fn warn_of_objects(report: &Report) {
+    let objects = report.problems.iter().filter(|finding| finding.is_object());
+    objects.for_each(|finding| terminal::warn(&finding.to_string()));
+    report.not_checked.iter().for_each(|error| terminal::warn(error));
 }
 
 /// Prints the row of one of several clusters, and warns of its clocks and of servers that are not active.

@@ -144,13 +144,13 @@ fn each_cluster_has_its_own_kinds(east: &TestServer, west: &TestServer) {
 }
 
 /// A command that runs until it is dropped.
-struct Running {
+pub struct Running {
     process: Child,
     lines: Receiver<String>,
 }
 
 impl Running {
-    fn start(server: &TestServer, args: &str) -> Self {
+    pub fn start(server: &TestServer, args: &str) -> Self {
         let mut command = sampan(server.dir.path());
         command.args(args.split_whitespace()).stdout(Stdio::piped());
         let (sender, lines) = mpsc::channel();
@@ -166,7 +166,7 @@ impl Running {
         running
     }
 
-    fn line(&self) -> String {
+    pub fn line(&self) -> String {
         self.lines.recv_timeout(TIMEOUT).unwrap()
     }
 }
@@ -200,30 +200,35 @@ fn mistakes_change_nothing(east: &TestServer) {
     east.ok("get cm m --all-contexts");
 }
 
+/// Makes a call of the dashboard's page, and returns the lines of the response.
+pub fn post(url: &str, call: &Value) -> impl Iterator<Item = Value> + use<> {
+    let (address, token) = url.strip_prefix("http://").unwrap().split_once("/#token=").unwrap();
+    // HTTP/1.0 has no chunks, so the lines after the headers are those of the body.
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let body = call.to_string();
+    let headers = format!(
+        "Host: {address}\r\nAuthorization: Bearer {token}\r\nContent-Length: {}",
+        body.len()
+    );
+    write!(stream, "POST /api HTTP/1.0\r\n{headers}\r\n\r\n{body}").unwrap();
+    let lines = BufReader::new(stream).lines().map(Result::unwrap);
+    let body = lines.skip_while(|line| !line.is_empty()).skip(1);
+    body.map(|line| serde_json::from_str::<Value>(&line).unwrap())
+}
+
 fn the_dashboard_has_all_contexts(east: &TestServer) {
     let dashboard = Running::start(east, "dashboard");
     let url = dashboard.line();
-    let (address, token) = url.strip_prefix("http://").unwrap().split_once("/#token=").unwrap();
-    // HTTP/1.0 has no chunks, so the lines after the headers are those of the body.
-    let post = |call: Value| {
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let body = call.to_string();
-        let headers = format!(
-            "Host: {address}\r\nAuthorization: Bearer {token}\r\nContent-Length: {}",
-            body.len()
-        );
-        write!(stream, "POST /api HTTP/1.0\r\n{headers}\r\n\r\n{body}").unwrap();
-        let lines = BufReader::new(stream).lines().map(Result::unwrap);
-        let body = lines.skip_while(|line| !line.is_empty()).skip(1);
-        body.map(|line| serde_json::from_str::<Value>(&line).unwrap())
-    };
+    let post = |call: Value| post(&url, &call);
     let names = post(json!({"call": "contexts"})).next().unwrap();
     assert_eq!(names, json!(["east", "west", "hung"]));
     for name in ["east", "west"] {
         let mut summaries = post(json!({"call": "summaries"}));
-        let summary = summaries.find(|summary| summary["name"] == name).unwrap();
-        assert_eq!(summary["nodes"]["all"], 1, "{summary}");
+        let summary = summaries
+            .find(|summary| summary["name"] == name && summary["verdict"] != "loading")
+            .unwrap();
+        assert_eq!(summary["counts"]["nodes"]["all"], 1, "{summary}");
     }
     for (context, has_gears) in [("east", false), ("west", true)] {
         let described = post(json!({"call": "context", "context": context})).next().unwrap();

@@ -53,6 +53,10 @@ async function findsWhyDeploymentsAreStuck() {
   }
   await page.getByRole("heading", { name: "3 problems" }).waitFor();
   await screenshots("overview");
+  await open("shop");
+  await main.getByRole("heading", { name: /^shop/, level: 1 }).waitFor();
+  await main.locator(".findings li").filter({ hasText: causes.shop }).waitFor();
+  assert.equal(await main.locator(".findings li").count(), 1);
 }
 
 async function showsUsersTextAsText() {

@@ -92,6 +92,10 @@ impl IngressEvents {
         };
         let Checked { reported, certificates } = all.entry(key.clone()).or_default();
         let problems = problems::of(&ingress, snapshot, certificates);
+        // `sampan status` counts a warning until this event repeats its message.
+        for resolved in reported.keys().filter(|problem| !problems.contains(problem)) {
+            plan.normal(&ingress, "Resolved", format!("no longer true: {}", resolved.message));
+        }
         reported.retain(|problem, again| *again > now_ms && problems.contains(problem));
         for problem in problems {
             reported.entry(problem).or_insert_with_key(|problem| {

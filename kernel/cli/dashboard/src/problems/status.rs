@@ -1,61 +1,80 @@
-//! The problem that an object's own status shows. `page/problems.js` joins those of workloads, pods and events.
+//! The problem that an object's own status shows.
+use super::{Level, Problem, TERMINATING, UNAVAILABLE};
+use sampan_api::plugin::ROLLED_BACK;
 use sampan_kinds::event::last_seen;
-use sampan_manifests::doc::{Doc, list, number, text};
-use serde::Serialize;
+use sampan_manifests::doc::{Doc, condition, is_true, list, number, text, texts};
 use serde_json::Value;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-enum Level {
-    /// Somebody has to act.
-    Wrong,
-    /// Usual for a while, as during a start. It is wrong if a warning explains it, or if it lasts.
-    Waiting,
-    /// A pod has failed. It matters only while its controller has a problem too.
-    Past,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Problem {
-    level: Level,
-    reason: String,
-    message: String,
-    /// RFC 3339; empty if it is not known.
-    since: String,
-}
-
-impl Problem {
-    fn new(level: Level, reason: &str, message: &str, since: &str) -> Self {
-        Problem {
-            level,
-            reason: reason.to_owned(),
-            message: message.to_owned(),
-            since: since.to_owned(),
-        }
-    }
-
-    fn of_condition(condition: &Value) -> Self {
-        let field = |pointer: &str| text(condition, pointer);
-        let reason = condition["reason"].as_str().unwrap_or(field("/type"));
-        Problem::new(Level::Wrong, reason, field("/message"), field("/lastTransitionTime"))
-    }
-}
 
 /// Returns an object's most important problem.
 pub fn of(doc: &Doc) -> Option<Problem> {
-    match doc.built_in_kind() {
+    deletion(&doc.value).or_else(|| match doc.built_in_kind() {
         "Pod" => pod(doc),
         "Node" => node(doc),
         "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" => workload(doc),
-        "Job" => with_status(doc, &["Failed"], "True"),
+        "Job" => job(doc),
+        "CronJob" => cron_job(doc),
+        "HorizontalPodAutoscaler" => with_status(doc, &["AbleToScale", "ScalingActive"], "False")
+            .filter(|problem| problem.reason != "ScalingDisabled"),
+        "Service" => service(doc),
         "PersistentVolumeClaim" => claim(doc),
+        "PersistentVolume" => failed(doc),
+        "VolumeAttachment" => error(doc, "/status/attachError"),
+        "VolumeSnapshot" if doc.at("/status/readyToUse") != true => {
+            // The copy of a large volume may take any time.
+            let waiting = Problem::new(Level::Waiting, "Pending", "the snapshot is not ready to use", "");
+            error(doc, "/status/error").or(Some(waiting))
+        }
+        "APIService" => with_status(doc, &["Available"], "False"),
+        "CustomResourceDefinition" => with_status(doc, &["NamesAccepted", "Established"], "False"),
         "Plugin" => plugin(doc),
         "Event" if doc.text("/type") == "Warning" => {
             let (reason, message) = (doc.text("/reason"), doc.text("/message"));
             Some(Problem::new(Level::Wrong, reason, message, last_seen(&doc.value)))
         }
+        "" => of_custom(&doc.value),
         _ => None,
-    }
+    })
+}
+
+/// Returns the problem of a custom object, by the conditions that are usual among operators.
+pub fn of_custom(object: &Value) -> Option<Problem> {
+    let unmet = ["Ready", "Available"]
+        .map(|name| condition(object, name))
+        .into_iter()
+        .find(|found| found.is_object() && found["status"] != "True");
+    deletion(object).or_else(|| unmet.map(|unmet| Problem::of_condition(unmet).at(Level::Waiting)))
+}
+
+fn deletion(object: &Value) -> Option<Problem> {
+    let deadline = object["metadata"]["deletionTimestamp"].as_str()?;
+    let message = match list(object, "/metadata/finalizers") {
+        [] => "it is being deleted".to_owned(),
+        _ => format!("its deletion waits for {}", texts(object, "/metadata/finalizers")),
+    };
+    Some(Problem::new(Level::Waiting, TERMINATING, &message, deadline))
+}
+
+fn failed(doc: &Doc) -> Option<Problem> {
+    (doc.text("/status/phase") == "Failed").then(|| Problem::wrong("Failed", doc.text("/status/message")))
+}
+
+fn error(doc: &Doc, field: &str) -> Option<Problem> {
+    let error = doc.at(field);
+    Some(Problem::new(
+        Level::Wrong,
+        "Failed",
+        error["message"].as_str()?,
+        text(error, "/time"),
+    ))
+}
+
+fn pending(doc: &Doc, message: &str) -> Problem {
+    Problem::new(
+        Level::Waiting,
+        "Pending",
+        message,
+        doc.text("/metadata/creationTimestamp"),
+    )
 }
 
 /// Returns the first of these conditions that has the status.
@@ -66,15 +85,13 @@ fn with_status(doc: &Doc, types: &[&str], status: &str) -> Option<Problem> {
 }
 
 fn pod(pod: &Doc) -> Option<Problem> {
-    let deadline = pod.text("/metadata/deletionTimestamp");
-    if !deadline.is_empty() {
-        let message = "the pod is being deleted";
-        return Some(Problem::new(Level::Waiting, "Terminating", message, deadline));
-    }
     let ready = pod.condition("Ready");
     let phase = pod.text("/status/phase");
-    if phase == "Succeeded" || ready["status"] == "True" {
+    if phase == "Succeeded" {
         return None;
+    }
+    if ready["status"] == "True" {
+        return with_status(pod, &["PodResizePending"], "True");
     }
     let since = ready["lastTransitionTime"].as_str();
     let since = since.unwrap_or(pod.text("/metadata/creationTimestamp"));
@@ -86,10 +103,7 @@ fn pod(pod: &Doc) -> Option<Problem> {
         let reason = pod.at("/status/reason").as_str();
         let of_pod = Problem::new(Level::Past, reason.unwrap_or(phase), pod.text("/status/message"), since);
         let found = own.filter(|_| reason.is_none()).unwrap_or(of_pod);
-        return Some(Problem {
-            level: Level::Past,
-            ..found
-        });
+        return Some(found.at(Level::Past));
     }
     let unscheduled = with_status(pod, &["PodScheduled"], "False");
     let reason = if phase == "Running" { "NotReady" } else { "Pending" };
@@ -135,40 +149,110 @@ fn node(node: &Doc) -> Option<Problem> {
     with_status(node, &types, "True")
 }
 
-fn workload(doc: &Doc) -> Option<Problem> {
-    let (wanted, ready) = match doc.built_in_kind() {
-        "DaemonSet" => ("/status/desiredNumberScheduled", "/status/numberReady"),
-        _ => ("/spec/replicas", "/status/readyReplicas"),
+/// Returns the number of pods that a workload wants now.
+pub fn wanted_pods(doc: &Doc) -> i64 {
+    let count = |field| number(&doc.value, field);
+    let is_over = || {
+        ["Complete", "SuccessCriteriaMet", "Failed"]
+            .iter()
+            .any(|name| is_true(&doc.value, name))
     };
-    let (wanted, ready) = (number(&doc.value, wanted), number(&doc.value, ready));
-    let failure = with_status(doc, &["ReplicaFailure"], "True");
+    match doc.built_in_kind() {
+        "DaemonSet" => count("/status/desiredNumberScheduled"),
+        "Job" if doc.at("/spec/suspend") == true || is_over() => 0,
+        "Job" => match doc.at("/spec/completions").as_i64() {
+            Some(all) => count("/spec/parallelism").min(all.saturating_sub(count("/status/succeeded"))),
+            None if count("/status/succeeded") > 0 => 0,
+            None => count("/spec/parallelism"),
+        },
+        _ => count("/spec/replicas"),
+    }
+}
+
+/// Returns a problem if a field of the status counts fewer pods than are wanted.
+fn too_few(doc: &Doc, field: &str, state: &str) -> Option<Problem> {
+    let (count, wanted) = (doc.value["status"][field].as_i64().unwrap_or(0), wanted_pods(doc));
+    (count < wanted).then(|| {
+        Problem::new(
+            Level::Waiting,
+            UNAVAILABLE,
+            &format!("{count} of {wanted} pods are {state}"),
+            "",
+        )
+    })
+}
+
+fn workload(doc: &Doc) -> Option<Problem> {
+    let failure = with_status(doc, &["ReplicaFailure"], "True").or_else(|| with_status(doc, &["Progressing"], "False"));
+    let (ready, updated) = match doc.built_in_kind() {
+        "DaemonSet" if doc.text("/spec/updateStrategy/type") == "OnDelete" => ("numberReady", None),
+        "DaemonSet" => ("numberReady", Some("updatedNumberScheduled")),
+        "Deployment" if doc.at("/spec/paused") != true => ("readyReplicas", Some("updatedReplicas")),
+        _ => ("readyReplicas", None),
+    };
     failure
-        .or_else(|| with_status(doc, &["Progressing"], "False"))
-        .or_else(|| {
-            let message = format!("{ready} of {wanted} pods are ready");
-            (ready < wanted).then(|| Problem::new(Level::Waiting, "Unavailable", &message, ""))
-        })
+        .or_else(|| too_few(doc, ready, "ready"))
+        .or_else(|| too_few(doc, updated?, "up to date"))
+        .or_else(|| unobserved(doc))
+}
+
+/// Returns a problem while the counts in a workload's status are about an earlier spec.
+fn unobserved(doc: &Doc) -> Option<Problem> {
+    let is_behind = number(&doc.value, "/status/observedGeneration") < number(&doc.value, "/metadata/generation");
+    is_behind.then(|| {
+        Problem::new(
+            Level::Waiting,
+            UNAVAILABLE,
+            "its controller has not seen the latest change",
+            "",
+        )
+    })
+}
+
+fn job(job: &Doc) -> Option<Problem> {
+    // `active` also counts pods whose creation was refused.
+    with_status(job, &["Failed", "FailureTarget"], "True").or_else(|| too_few(job, "ready", "ready"))
+}
+
+fn cron_job(cron: &Doc) -> Option<Problem> {
+    let (reason, time) = (
+        cron.text("/status/lastSkipped/reason"),
+        cron.text("/status/lastSkipped/time"),
+    );
+    let is_missed = reason == "MissSchedule" && cron.at("/spec/suspend") != true;
+    is_missed.then(|| Problem::new(Level::Wrong, reason, "the latest Job was not started in time", time))
+}
+
+fn service(service: &Doc) -> Option<Problem> {
+    let waits =
+        service.text("/spec/type") == "LoadBalancer" && list(&service.value, "/status/loadBalancer/ingress").is_empty();
+    waits.then(|| pending(service, "the load balancer has no address"))
 }
 
 fn claim(claim: &Doc) -> Option<Problem> {
     match claim.text("/status/phase") {
-        "Lost" => Some(Problem::new(Level::Wrong, "Lost", "the claim's volume is gone", "")),
-        // A claim may wait for its first pod for any time.
-        "Pending" => Some(Problem::new(
-            Level::Waiting,
-            "Pending",
-            "the claim has no volume yet",
-            "",
+        "Lost" => Some(Problem::wrong("Lost", "the claim's volume is gone")),
+        "Pending" => Some(pending(claim, "the claim has no volume yet")),
+        _ if claim.text("/status/modifyVolumeStatus/status") == "Infeasible" => Some(Problem::wrong(
+            "Infeasible",
+            "the volume cannot get the attributes that the claim asks for",
         )),
-        _ => None,
+        _ => with_status(
+            claim,
+            &["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"],
+            "True",
+        ),
     }
 }
 
 fn plugin(plugin: &Doc) -> Option<Problem> {
-    if plugin.text("/status/phase") == "Failed" {
-        return Some(Problem::new(Level::Wrong, "Failed", plugin.text("/status/message"), ""));
-    }
-    with_status(plugin, &["PullFailed", "Throttled", "ObjectsSetAside"], "True")
+    // Without `spec.rolledBack`, a rollback has changed the mode, so the plugin is no longer wanted.
+    let rolled_back = with_status(plugin, &[ROLLED_BACK], "True").filter(|_| plugin.at("/spec/rolledBack") == true);
+    let activating = with_status(plugin, &["Active"], "False").filter(|_| plugin.text("/spec/mode") == "Active");
+    failed(plugin)
+        .or_else(|| with_status(plugin, &["PullFailed", "Throttled", "ObjectsSetAside"], "True"))
+        .or(rolled_back)
+        .or(activating.map(|problem| problem.at(Level::Waiting)))
 }
 
 #[cfg(test)]

@@ -1,0 +1,138 @@
+//! The lists that the rules need, and how far each has been read.
+use super::facts::Facts;
+use sampan_api::{definition, kinds, plugin, rpc};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+pub const SLICES: &str = "endpointslices.discovery.k8s.io";
+pub const CLASSES: &str = "storageclasses.storage.k8s.io";
+pub const CRON_JOBS: &str = "cronjobs.batch";
+const INGRESSES: &str = "ingresses.networking.k8s.io";
+
+/// The names of lists that are not those of resources.
+pub const WARNINGS: &str = "warnings";
+pub const RESOLUTIONS: &str = "resolutions";
+pub const CUSTOM: &str = "custom kinds";
+pub const SERVERS: &str = "servers";
+
+#[rustfmt::skip]
+const RESOURCES: &[&str] = &[
+    "nodes", "namespaces", plugin::RESOURCE,
+    "pods", "deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps", "daemonsets.apps",
+    "jobs.batch", CRON_JOBS, "horizontalpodautoscalers.autoscaling",
+    "services", SLICES, INGRESSES,
+    "persistentvolumeclaims", "persistentvolumes", CLASSES, "volumeattachments.storage.k8s.io",
+    "volumesnapshots.snapshot.storage.k8s.io",
+    "apiservices.apiregistration.k8s.io", definition::RESOURCE,
+];
+
+/// The part of a cluster that is checked.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Scope {
+    /// Empty stands for all. Objects without a namespace are checked in any case.
+    pub namespace: String,
+    pub only: Option<Focus>,
+}
+
+/// One object, and the selectors of its pods.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Focus {
+    pub resource: String,
+    pub name: String,
+    labels: String,
+    fields: String,
+}
+
+impl Scope {
+    /// Returns the built-in lists, by name.
+    pub fn sources(&self) -> Vec<(&'static str, rpc::Selection)> {
+        let events = |fields: &str| rpc::Selection::within("events", &self.namespace).with_fields(fields.to_owned());
+        let objects = RESOURCES
+            .iter()
+            .filter_map(|resource| Some((*resource, self.selection(resource)?)));
+        objects
+            .chain([
+                (WARNINGS, events("type=Warning")),
+                (RESOLUTIONS, events("reason=Resolved")),
+            ])
+            .collect()
+    }
+
+    fn selection(&self, resource: &str) -> Option<rpc::Selection> {
+        let is_namespaced = kinds::of_resource(resource).is_some_and(|kind| kind.namespaced);
+        let all = rpc::Selection::within(resource, if is_namespaced { &self.namespace } else { "" });
+        let named = |name: &str| Some(all.clone().with_fields(format!("metadata.name={name}")));
+        match &self.only {
+            None if resource == "namespaces" && !self.namespace.is_empty() => named(&self.namespace),
+            None => Some(all),
+            Some(only) if only.resource == resource => named(&only.name),
+            Some(only) if resource == "pods" => {
+                let has_pods = !only.labels.is_empty() || !only.fields.is_empty();
+                has_pods.then(|| all.with_labels(only.labels.clone()).with_fields(only.fields.clone()))
+            }
+            // The rules for these kinds look at other objects.
+            Some(only) => match only.resource.as_str() {
+                "services" => is_namespaced,
+                INGRESSES => ["services", plugin::RESOURCE].contains(&resource),
+                "persistentvolumeclaims" => resource == CLASSES,
+                "jobs.batch" => resource == CRON_JOBS,
+                _ => false,
+            }
+            .then_some(all),
+        }
+    }
+}
+
+#[derive(Default, PartialEq, Eq)]
+pub enum State {
+    #[default]
+    Loading,
+    Read,
+    Failed(String),
+}
+
+#[derive(Default)]
+pub struct List {
+    pub state: State,
+    /// By namespace and UID.
+    pub objects: BTreeMap<(String, String), Facts>,
+}
+
+impl List {
+    pub fn empty(state: State) -> Self {
+        List {
+            state,
+            objects: BTreeMap::new(),
+        }
+    }
+
+    pub fn insert(&mut self, facts: Facts) {
+        self.objects
+            .insert((facts.object.namespace.clone(), facts.uid.clone()), facts);
+    }
+
+    pub fn within<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Facts> {
+        let from_first = self.objects.range((namespace.to_owned(), String::new())..);
+        from_first
+            .map(|(_, facts)| facts)
+            .take_while(move |facts| facts.object.namespace == namespace)
+    }
+}
+
+#[derive(Default)]
+pub struct Inventory {
+    pub lists: BTreeMap<&'static str, List>,
+    /// The cluster's time when the servers were last asked. This machine's clock may differ.
+    pub time_ms: Option<u64>,
+    /// The reason why the lists may be outdated.
+    pub outage: Option<String>,
+}
+
+impl Inventory {
+    /// Returns a list if it is complete, so that the absence of an object means something.
+    pub fn complete(&self, name: &str) -> Option<&List> {
+        self.lists.get(name).filter(|list| list.state == State::Read)
+    }
+}

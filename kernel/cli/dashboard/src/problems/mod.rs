@@ -1,0 +1,70 @@
+//! The problems of a cluster, for the page and for `sampan status`.
+//!
+//! `read` fills an `Inventory` with the `Facts` of each object. `status` has the rules that need only the object, `relations`
+//! those that need warnings or other objects, and `report` groups the results and gives the verdict.
+mod facts;
+mod inventory;
+mod read;
+mod relations;
+mod report;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use read::check;
+pub use report::{Finding, Report};
+pub(crate) use {inventory::Scope, read::stream, status::of};
+
+use sampan_manifests::doc::text;
+use serde::Serialize;
+use serde_json::Value;
+
+/// The reason of a workload that lacks pods. Its causes are those of its pods.
+const UNAVAILABLE: &str = "Unavailable";
+
+const TERMINATING: &str = "Terminating";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+enum Level {
+    /// Somebody has to act.
+    Wrong,
+    /// Usual for a while, as during a start. It is wrong if a warning explains it, or if it lasts.
+    Waiting,
+    /// A pod has failed. It matters only while its controller has a problem too.
+    Past,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Problem {
+    level: Level,
+    reason: String,
+    message: String,
+    /// RFC 3339; empty if it is not known.
+    since: String,
+}
+
+impl Problem {
+    fn new(level: Level, reason: &str, message: &str, since: &str) -> Self {
+        Problem {
+            level,
+            reason: reason.to_owned(),
+            message: message.to_owned(),
+            since: since.to_owned(),
+        }
+    }
+
+    fn wrong(reason: &str, message: &str) -> Self {
+        Problem::new(Level::Wrong, reason, message, "")
+    }
+
+    fn of_condition(condition: &Value) -> Self {
+        let field = |pointer: &str| text(condition, pointer);
+        let reason = condition["reason"].as_str().unwrap_or(field("/type"));
+        Problem::new(Level::Wrong, reason, field("/message"), field("/lastTransitionTime"))
+    }
+
+    fn at(self, level: Level) -> Self {
+        Problem { level, ..self }
+    }
+}

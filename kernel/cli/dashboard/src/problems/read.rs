@@ -1,0 +1,270 @@
+//! Fills an inventory: once for `sampan status`, or by watches for the page.
+use super::{
+    Problem, Report,
+    facts::Facts,
+    inventory::{CUSTOM, Inventory, List, SERVERS, Scope, State},
+    status,
+};
+use crate::{
+    heartbeat,
+    response::{self, Response},
+};
+use anyhow::{Context, Result};
+use futures::future::join_all;
+use sampan_api::{definition, kinds, rpc};
+use sampan_manifests::doc::Doc;
+use sampan_session::{PAGE, Session, WatchEvent, failure};
+use serde_json::{Value, json};
+use std::{cell::RefCell, collections::HashSet, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// Delay between two reports, and the same until all lists have arrived.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const LOADING_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Delay before the servers, the custom objects, or a list that has failed are read again.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The same for a list that the user may not read.
+const FORBIDDEN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Time for all custom objects, which may wait for conversion webhooks.
+const CUSTOM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time without the leader after which a server refuses its clients.
+const CUT_OFF_AFTER_MS: u64 = 3000;
+
+/// Limit of the findings in each list of the page.
+const MAX_SHOWN: usize = 50;
+
+/// Checks a namespace, or with an empty one all, given the status of the servers.
+pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Session) -> Report {
+    let scope = Scope {
+        namespace: namespace.to_owned(),
+        only: None,
+    };
+    let mut inventory = Inventory::default();
+    note_servers(&mut inventory, servers);
+    if servers.leader == 0 {
+        inventory.outage = Some("the servers have no leader, so their objects may be outdated".to_owned());
+        return Report::of(&inventory, &scope);
+    }
+    let lists = scope.sources().into_iter().map(async |(name, selection)| {
+        let listed = built_in(&selection, session).await;
+        (name, listed.map_or_else(|error| failed(&error), |(list, _)| list))
+    });
+    inventory.lists.extend(join_all(lists).await);
+    if inventory
+        .complete(definition::RESOURCE)
+        .is_none_or(|all| !all.objects.is_empty())
+    {
+        inventory.lists.insert(CUSTOM, custom(&scope, session).await);
+    }
+    Report::of(&inventory, &scope)
+}
+
+/// Returns lines of JSON, each a report. They come without changes too, so that the page notices if they stop.
+pub fn stream(scope: Scope, session: Session) -> Response {
+    response::streamed(move |chunks| async move {
+        let (sources, session) = (scope.sources(), &session);
+        let names = sources.iter().map(|(name, _)| *name).chain([SERVERS, CUSTOM]);
+        let lists = names.map(|name| (name, List::default())).collect();
+        let inventory = &RefCell::new(Inventory {
+            lists,
+            ..Inventory::default()
+        });
+        let watches = join_all(
+            sources
+                .iter()
+                .map(|(name, selection)| keep(name, selection, inventory, session)),
+        );
+        let outages = heartbeat::run(session, async |outage| inventory.borrow_mut().outage = outage);
+        let reports = async {
+            loop {
+                let line = for_page(Report::of(&inventory.borrow(), &scope), &scope, session);
+                let delay = if line["verdict"] == "loading" {
+                    LOADING_INTERVAL
+                } else {
+                    REPORT_INTERVAL
+                };
+                chunks.line(line).await;
+                sleep(delay).await;
+            }
+        };
+        let _: (_, (), (), ()) = tokio::join!(watches, outages, poll(&scope, inventory, session), reports);
+    })
+}
+
+fn for_page(mut report: Report, scope: &Scope, session: &Session) -> Value {
+    let totals = json!({"problems": report.problems.len(), "inProgress": report.in_progress.len()});
+    report.problems.truncate(MAX_SHOWN);
+    report.in_progress.truncate(MAX_SHOWN);
+    let mut line = json!(report);
+    (line["totals"], line["counts"]) = (totals, json!(report.counts));
+    (line["server"], line["namespace"]) = (json!(session.server), json!(scope.namespace));
+    line
+}
+
+fn failed(error: &anyhow::Error) -> List {
+    List::empty(State::Failed(failure::words(error)))
+}
+
+/// Keeps the lists without a watch up to date.
+async fn poll(scope: &Scope, inventory: &RefCell<Inventory>, session: &Session) {
+    loop {
+        let (servers, custom) = tokio::join!(session.status(), custom(scope, session));
+        inventory.borrow_mut().lists.insert(CUSTOM, custom);
+        match servers {
+            Ok(servers) => note_servers(&mut inventory.borrow_mut(), &servers),
+            Err(error) => {
+                let mut inventory = inventory.borrow_mut();
+                inventory.lists.insert(SERVERS, failed(&error));
+                inventory.time_ms = None;
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusResponse) {
+    let mut list = List::empty(State::Read);
+    for member in &servers.members {
+        let is_full = member
+            .disk
+            .as_ref()
+            .is_some_and(|disk| disk.state_bytes >= disk.quota_bytes);
+        let quota = if is_full { "the state has reached its quota" } else { "" };
+        // Only the leader reports a lag.
+        let is_cut_off = member.lag.is_some() && member.silent_ms > Some(CUT_OFF_AFTER_MS);
+        let silence = if is_cut_off {
+            "the leader does not hear from it"
+        } else {
+            ""
+        };
+        let causes = [
+            ("Stuck", member.stuck.as_str()),
+            ("Away", &member.away),
+            ("CutOff", silence),
+            ("QuotaReached", quota),
+        ];
+        let cause = causes.into_iter().find(|(_, message)| !message.is_empty());
+        let server = json!({"kind": "Server", "metadata": {"name": member.name, "uid": member.id.to_string()}});
+        list.insert(Facts::new(
+            &server,
+            cause.map(|(reason, message)| Problem::wrong(reason, message)),
+        ));
+    }
+    inventory.lists.insert(SERVERS, list);
+    inventory.time_ms = servers.time_ms;
+}
+
+/// Keeps a built-in list up to date.
+async fn keep(name: &'static str, selection: &rpc::Selection, inventory: &RefCell<Inventory>, session: &Session) {
+    loop {
+        let mut delay = POLL_INTERVAL;
+        if let Err(error) = follow(name, selection, inventory, session).await {
+            inventory.borrow_mut().lists.insert(name, failed(&error));
+            if failure::is_forbidden(&error) {
+                delay = FORBIDDEN_INTERVAL;
+            }
+        }
+        sleep(delay).await;
+    }
+}
+
+/// Lists, and applies changes until the list must be read again.
+async fn follow(
+    name: &'static str,
+    selection: &rpc::Selection,
+    inventory: &RefCell<Inventory>,
+    session: &Session,
+) -> Result<()> {
+    let (list, revision) = built_in(selection, session).await?;
+    inventory.borrow_mut().lists.insert(name, list);
+    let Some(revision) = revision else { return Ok(()) };
+    let mut watcher = session.watch(selection.clone(), revision);
+    loop {
+        let event = watcher.next().await?;
+        let mut inventory = inventory.borrow_mut();
+        let list = inventory.lists.entry(name).or_default();
+        match event {
+            WatchEvent::Added(doc) | WatchEvent::Modified(doc) => list.insert(Facts::of(&doc)),
+            WatchEvent::Deleted(doc) => drop(list.objects.remove(&(doc.namespace().to_owned(), doc.uid().to_owned()))),
+            WatchEvent::Synced(_) => {}
+            WatchEvent::Restarted => {
+                list.state = State::Loading;
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Returns a list, and its revision unless the server is too old for the kind.
+async fn built_in(selection: &rpc::Selection, session: &Session) -> Result<(List, Option<u64>)> {
+    let mut list = List::empty(State::Read);
+    let revision = read(selection, &mut list, |value| Ok(Facts::of(&Doc::new(value)?)), session).await?;
+    Ok((list, revision))
+}
+
+/// Adds the selected objects to a list, page by page. Returns their revision; `None` if the server lacks the kind.
+async fn read(
+    selection: &rpc::Selection,
+    list: &mut List,
+    facts: fn(Value) -> Result<Facts>,
+    session: &Session,
+) -> Result<Option<u64>> {
+    // A stale read does not hang if the leader has just been lost.
+    let request = rpc::ListRequest {
+        selection: Some(selection.clone()),
+        limit: PAGE,
+        stale: true,
+        ..rpc::ListRequest::default()
+    };
+    let all = async {
+        let (mut pages, mut revision) = (session.pages(request).await?, None);
+        while let Some(page) = pages.next().await? {
+            for object in &page.objects {
+                list.insert(facts(serde_json::from_slice(&object.json)?)?);
+            }
+            revision = Some(page.revision);
+        }
+        Ok(revision)
+    };
+    match all.await {
+        Err(error) if failure::is_not_found(&error) => Ok(None),
+        read => read,
+    }
+}
+
+/// Returns the objects of all custom kinds. A kind that cannot be read hides no other.
+async fn custom(scope: &Scope, session: &Session) -> List {
+    let mut list = List::empty(State::Read);
+    if scope
+        .only
+        .as_ref()
+        .is_none_or(|only| kinds::of_resource(&only.resource).is_none())
+    {
+        let read = timeout(CUSTOM_TIMEOUT, read_custom(scope, &mut list, session)).await;
+        if let Err(error) = read.context("custom objects were not read in time").flatten() {
+            list.state = State::Failed(failure::words(&error));
+        }
+    }
+    list
+}
+
+async fn read_custom(scope: &Scope, list: &mut List, session: &Session) -> Result<()> {
+    let discover = || async { session.objects().discover(rpc::DiscoverRequest::default()).await };
+    let (mut seen, mut result) = (HashSet::new(), Ok(()));
+    for kind in session.retry(discover).await?.kinds.iter().filter(|kind| kind.custom) {
+        let all = rpc::Selection::within(&kind.resource, if kind.namespaced { &scope.namespace } else { "" });
+        let selection = match &scope.only {
+            Some(only) if only.resource == kind.resource => all.with_fields(format!("metadata.name={}", only.name)),
+            // The first version of a kind is the preferred one.
+            None if seen.insert((kind.group_version().0.to_owned(), kind.plural.clone())) => all,
+            _ => continue,
+        };
+        let facts = |value: Value| Ok(Facts::new(&value, status::of_custom(&value)));
+        result = result.and(read(&selection, list, facts, session).await.map(drop));
+    }
+    result
+}

@@ -1,0 +1,273 @@
+//! The rules that need more than an object's own status: its warnings, other objects, and the time.
+use super::{
+    Level, Problem, TERMINATING, UNAVAILABLE,
+    facts::{Detail, Facts, Labels, Reference},
+    inventory::{CLASSES, CRON_JOBS, Inventory, RESOLUTIONS, SLICES, WARNINGS},
+};
+use sampan_api::plugin;
+use sampan_printers::Moment;
+use std::collections::{BTreeSet, HashMap};
+
+/// Seconds after which a start or a deletion counts as stuck.
+const STUCK_AFTER: i64 = 120;
+
+/// Seconds by which a warning may precede the state that it explains: a probe fails several times before a pod is unready.
+const WARNING_LEAD: i64 = 60;
+
+/// Seconds within which a failure that lasts is reported again.
+const REPEATED_WITHIN: i64 = 120;
+
+/// Warnings about failures that the status of their object does not show.
+const WITHOUT_STATUS: [&str; 5] = [
+    "PluginFailed",
+    "HostPortConflict",
+    "FailedDriverRegistration",
+    "FailedExpand",
+    "FileSystemResizeFailed",
+];
+
+/// Warnings that are never the cause: the objects say whether the first three are still true, and the last breaks nothing.
+const NO_CAUSES: [&str; 4] = [
+    "FailedScheduling",
+    "ServiceMissing",
+    "FilterMissing",
+    "AnnotationIgnored",
+];
+
+pub struct Relations<'a> {
+    inventory: &'a Inventory,
+    now: Moment,
+    /// The revision of the latest warning about each UID, and that warning.
+    warnings: HashMap<&'a str, (u64, &'a Problem)>,
+    /// The ports that have a ready endpoint, by the namespace and name of their Service.
+    served: HashMap<(&'a str, &'a str), Vec<&'a String>>,
+    /// The controllers of pods that start, stop or are stuck.
+    busy: BTreeSet<&'a Reference>,
+}
+
+impl<'a> Relations<'a> {
+    pub fn new(inventory: &'a Inventory, now: Moment) -> Self {
+        let all = |name| {
+            inventory
+                .lists
+                .get(name)
+                .into_iter()
+                .flat_map(|list| list.objects.values())
+        };
+        let mut resolutions: HashMap<_, Vec<_>> = HashMap::new();
+        for (uid, revision, message) in all(RESOLUTIONS).filter_map(event) {
+            resolutions.entry(uid).or_default().push((revision, message));
+        }
+        let mut warnings = HashMap::new();
+        for ((uid, revision, message), warning) in
+            all(WARNINGS).filter_map(|facts| event(facts).zip(facts.problem.as_ref()))
+        {
+            let mut resolved = resolutions.get(uid).into_iter().flatten();
+            let is_resolved = resolved.any(|(at, text)| *at > revision && text.ends_with(message));
+            let is_latest = warnings.get(uid).is_none_or(|(latest, _)| *latest < revision);
+            if is_latest && !is_resolved && !NO_CAUSES.contains(&warning.reason.as_str()) {
+                warnings.insert(uid, (revision, warning));
+            }
+        }
+        let mut served: HashMap<_, Vec<_>> = HashMap::new();
+        for slice in all(SLICES) {
+            if let Detail::Endpoints { service, ports } = &slice.detail {
+                served
+                    .entry((slice.object.namespace.as_str(), service.as_str()))
+                    .or_default()
+                    .extend(ports);
+            }
+        }
+        let busy = all("pods")
+            .filter(|pod| is_troubled(pod))
+            .filter_map(|pod| pod.owner.as_ref())
+            .collect();
+        Relations {
+            inventory,
+            now,
+            warnings,
+            served,
+            busy,
+        }
+    }
+
+    /// Returns an object's most important problem.
+    pub fn problem(&self, facts: &Facts) -> Option<Problem> {
+        let warning = self.warnings.get(facts.uid.as_str()).map(|(_, warning)| *warning);
+        if let Some(own) = &facts.problem {
+            let is_harmless = self.is_superseded(facts, own) || (warning.is_none() && self.awaits_pod(facts, own));
+            return (!is_harmless).then(|| self.explain(facts, own, warning));
+        }
+        match &facts.detail {
+            Detail::Service { selector, ports } => self.service(&facts.object, selector, ports),
+            Detail::Ingress { services, filter } => self
+                .missing_service(&facts.object, services)
+                .or_else(|| self.missing_filter(filter))
+                .or(warning.cloned()),
+            Detail::CronJob {
+                is_suspended,
+                last_start,
+                ..
+            } => {
+                // A Job that starts late has the time at which it was due, so only the repetition shows that a failure lasts.
+                warning
+                    .filter(|warning| !is_suspended && warning.since > *last_start && self.is_recent(warning))
+                    .cloned()
+            }
+            _ => warning
+                .filter(|warning| WITHOUT_STATUS.contains(&warning.reason.as_str()) && self.is_recent(warning))
+                .cloned(),
+        }
+    }
+
+    fn age(&self, problem: &Problem) -> Option<i64> {
+        self.now.seconds_since(&problem.since)
+    }
+
+    fn is_recent(&self, warning: &Problem) -> bool {
+        self.age(warning).is_none_or(|age| age <= REPEATED_WITHIN)
+    }
+
+    /// Makes a wait wrong if a warning explains it, or if it lasts.
+    fn explain(&self, facts: &Facts, own: &Problem, warning: Option<&Problem>) -> Problem {
+        let waited = self.age(own);
+        let explains = |warning: &&Problem| match own.reason.as_str() {
+            // Probes fail while a pod stops.
+            TERMINATING => false,
+            UNAVAILABLE => self.is_recent(warning) || !self.busy.contains(&facts.object),
+            _ => waited.is_none_or(|waited| self.age(warning) <= Some(waited + WARNING_LEAD)),
+        };
+        match warning.filter(explains) {
+            _ if own.level != Level::Waiting => own.clone(),
+            Some(warning) => Problem {
+                since: own.since.clone(),
+                ..warning.clone()
+            },
+            None if waited > Some(STUCK_AFTER) => own.clone().at(Level::Wrong),
+            None => own.clone(),
+        }
+    }
+
+    /// Returns whether a Job has failed before another one of its CronJob succeeded.
+    fn is_superseded(&self, job: &Facts, own: &Problem) -> bool {
+        let owner = job
+            .owner
+            .as_ref()
+            .filter(|owner| owner.kind == "CronJob" && own.level == Level::Wrong);
+        owner
+            .zip(self.inventory.complete(CRON_JOBS))
+            .is_some_and(|(owner, all)| {
+                let cron = all.within(&owner.namespace).find(|cron| cron.object == *owner);
+                cron.is_some_and(
+                    |cron| matches!(&cron.detail, Detail::CronJob { last_success, .. } if *last_success > own.since),
+                )
+            })
+    }
+
+    /// Returns whether a claim waits for its first pod, which it may do for any time.
+    fn awaits_pod(&self, claim: &Facts, own: &Problem) -> bool {
+        let Detail::UnusedClaim { class } = &claim.detail else {
+            return false;
+        };
+        let waits = |known: &Facts| known.object.name == *class && matches!(known.detail, Detail::WaitingClass);
+        own.reason == "Pending"
+            && self
+                .inventory
+                .complete(CLASSES)
+                .is_none_or(|all| all.within("").any(waits))
+    }
+
+    fn service(&self, service: &Reference, selector: &Labels, ports: &[String]) -> Option<Problem> {
+        self.inventory.complete(SLICES)?;
+        if let Some(served) = self.served.get(&(service.namespace.as_str(), service.name.as_str())) {
+            let port = ports.iter().find(|port| !served.contains(port))?;
+            let port = if port.is_empty() {
+                "its port".to_owned()
+            } else {
+                format!("its port {port}")
+            };
+            return Some(Problem::wrong(
+                "NoEndpoints",
+                &format!("no endpoint has the target of {port}"),
+            ));
+        }
+        if selector.is_empty() {
+            return Some(Problem::wrong(
+                "NoEndpoints",
+                "it has no selector, and no EndpointSlice gives it a ready endpoint",
+            ));
+        }
+        let (mut is_idle, mut is_wanted) = (false, false);
+        for facts in self
+            .inventory
+            .lists
+            .values()
+            .flat_map(|list| list.within(&service.namespace))
+        {
+            let (labels, wants_pods) = match &facts.detail {
+                Detail::Pod { labels } if is_troubled(facts) => (labels, true),
+                Detail::Workload { labels, wants_pods } => (labels, *wants_pods),
+                Detail::CronJob { labels, .. } => (labels, false),
+                _ => continue,
+            };
+            if !selector.iter().all(|(key, value)| labels.get(key) == Some(value)) {
+                continue;
+            }
+            // The pod or its workload is listed with the cause.
+            if wants_pods && is_troubled(facts) {
+                return Some(Problem::new(
+                    Level::Waiting,
+                    "NoEndpoints",
+                    "none of its pods is ready",
+                    "",
+                ));
+            }
+            is_idle |= !wants_pods;
+            is_wanted |= wants_pods;
+        }
+        let labels = Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(",");
+        let message = format!("no ready pod has the labels {labels} and the target port");
+        (is_wanted || !is_idle).then(|| Problem::wrong("NoEndpoints", &message))
+    }
+
+    fn missing_service(&self, ingress: &Reference, services: &[String]) -> Option<Problem> {
+        let all = self.inventory.complete("services")?;
+        let name = services
+            .iter()
+            .find(|name| all.within(&ingress.namespace).all(|known| known.object.name != **name))?;
+        Some(Problem::wrong(
+            "ServiceMissing",
+            &format!("Service \"{name}\" not found"),
+        ))
+    }
+
+    fn missing_filter(&self, filter: &str) -> Option<Problem> {
+        let fills = |known: &Facts| matches!(&known.detail, Detail::ActivePlugin { slot } if slot == filter);
+        let is_missing = !filter.is_empty() && !self.inventory.complete(plugin::RESOURCE)?.within("").any(fills);
+        is_missing.then(|| {
+            Problem::wrong(
+                "FilterMissing",
+                &format!("no filter is active in the slot \"{filter}\""),
+            )
+        })
+    }
+}
+
+fn is_troubled(facts: &Facts) -> bool {
+    facts
+        .problem
+        .as_ref()
+        .is_some_and(|problem| problem.level != Level::Past)
+}
+
+/// Returns the UID that an event is about, its revision and its message.
+fn event(facts: &Facts) -> Option<(&str, u64, &str)> {
+    match &facts.detail {
+        Detail::Event {
+            about_uid,
+            revision,
+            message,
+        } => Some((about_uid, *revision, message)),
+        _ => None,
+    }
+}

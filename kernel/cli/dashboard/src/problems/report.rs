@@ -1,0 +1,212 @@
+//! Groups problems into findings, each workload with the causes that its pods show, and gives the verdict.
+use super::{
+    Level, Problem,
+    facts::{Facts, Reference},
+    inventory::{CUSTOM, Inventory, RESOLUTIONS, Scope, State, WARNINGS},
+    relations::Relations,
+};
+use sampan_api::time::Timestamp;
+use sampan_printers::Moment;
+use serde::Serialize;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+/// The state of a cluster in a word. The first that applies counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Verdict {
+    Unreadable,
+    #[default]
+    Loading,
+    Problems,
+    InProgress,
+    /// Some lists could not be read.
+    Incomplete,
+    Healthy,
+}
+
+/// The result of a check.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    pub(super) verdict: Verdict,
+    /// Findings for which somebody has to act.
+    pub problems: Vec<Finding>,
+    pub in_progress: Vec<Finding>,
+    /// The errors of reads.
+    pub not_checked: BTreeSet<String>,
+    /// By resource, for complete lists.
+    #[serde(skip)]
+    pub(super) counts: BTreeMap<&'static str, Count>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Count {
+    all: usize,
+    troubled: usize,
+}
+
+/// An object or a server with its own problem, and those of its pods.
+#[derive(Debug, Default, Serialize)]
+pub struct Finding {
+    #[serde(flatten)]
+    object: Reference,
+    own: Option<Problem>,
+    causes: Vec<Cause>,
+}
+
+/// The problem of one of the pods that have its reason.
+#[derive(Debug, Serialize)]
+struct Cause {
+    problem: Problem,
+    pod: String,
+    pods: usize,
+}
+
+impl Finding {
+    /// Returns false for a server.
+    pub fn is_object(&self) -> bool {
+        !self.object.api_version.is_empty()
+    }
+
+    fn has(&self, level: Level) -> bool {
+        let causes = self.causes.iter().map(|cause| &cause.problem);
+        causes.chain(&self.own).any(|problem| problem.level == level)
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Reference {
+            namespace, kind, name, ..
+        } = &self.object;
+        let sentence = |problem: &Problem| {
+            format!("{}: {}", problem.reason, problem.message)
+                .trim_end_matches([':', ' '])
+                .to_owned()
+        };
+        let causes = self.causes.iter().map(|Cause { problem, pod, pods }| match pods {
+            1 => format!("{} (pod {pod})", sentence(problem)),
+            _ => format!("{} (pod {pod} and {} more)", sentence(problem), pods - 1),
+        });
+        let sentences = Vec::from_iter(self.own.iter().map(sentence).chain(causes)).join("; ");
+        let slash = if namespace.is_empty() { "" } else { "/" };
+        write!(f, "{kind} {namespace}{slash}{name}: {sentences}")
+    }
+}
+
+#[derive(Default)]
+struct Findings(BTreeMap<Reference, Finding>);
+
+impl Findings {
+    fn about(&mut self, object: &Reference) -> &mut Finding {
+        self.0.entry(object.clone()).or_insert_with(|| Finding {
+            object: object.clone(),
+            ..Finding::default()
+        })
+    }
+
+    fn add(&mut self, facts: &Facts, problem: Problem) {
+        let Some(owner) = facts.owner.as_ref().filter(|_| facts.object.kind == "Pod") else {
+            // Nothing replaces a failed pod without a controller.
+            let level = if problem.level == Level::Past {
+                Level::Wrong
+            } else {
+                problem.level
+            };
+            self.about(&facts.object).own = Some(problem.at(level));
+            return;
+        };
+        let causes = &mut self.about(owner).causes;
+        match causes
+            .iter_mut()
+            .find(|cause| cause.problem.level == problem.level && cause.problem.reason == problem.reason)
+        {
+            Some(cause) => cause.pods += 1,
+            None => causes.push(Cause {
+                problem,
+                pod: facts.object.name.clone(),
+                pods: 1,
+            }),
+        }
+    }
+}
+
+impl Report {
+    pub(super) fn of(inventory: &Inventory, scope: &Scope) -> Self {
+        let mut report = Report::default();
+        if let Some(outage) = &inventory.outage {
+            report.verdict = Verdict::Unreadable;
+            report.not_checked.insert(outage.clone());
+        } else if inventory.lists.values().all(|list| list.state != State::Loading) {
+            report.find(inventory, scope);
+            report.verdict = if report.counts.is_empty() {
+                Verdict::Unreadable
+            } else if !report.problems.is_empty() {
+                Verdict::Problems
+            } else if !report.in_progress.is_empty() {
+                Verdict::InProgress
+            } else if !report.not_checked.is_empty() {
+                Verdict::Incomplete
+            } else {
+                Verdict::Healthy
+            };
+        }
+        report
+    }
+
+    /// Returns whether all that is wanted runs, and all of it could be read.
+    pub fn is_healthy(&self) -> bool {
+        self.verdict == Verdict::Healthy
+    }
+
+    fn find(&mut self, inventory: &Inventory, scope: &Scope) {
+        let time = inventory
+            .time_ms
+            .and_then(|millis| Moment::parse(&Timestamp::from_millis(millis).to_string()).ok());
+        let relations = Relations::new(inventory, time.unwrap_or_else(Moment::now));
+        let mut findings = Findings::default();
+        for (name, list) in &inventory.lists {
+            if let State::Failed(error) = &list.state {
+                self.not_checked.insert(error.clone());
+            }
+            let is_shown = scope
+                .only
+                .as_ref()
+                .is_none_or(|only| [&only.resource, "pods", CUSTOM].contains(name));
+            if !is_shown || [WARNINGS, RESOLUTIONS].contains(name) {
+                continue;
+            }
+            let mut count = Count {
+                all: list.objects.len(),
+                troubled: 0,
+            };
+            for facts in list.objects.values() {
+                if let Some(problem) = relations.problem(facts) {
+                    count.troubled += 1;
+                    findings.add(facts, problem);
+                }
+            }
+            if list.state == State::Read {
+                self.counts.insert(name, count);
+            }
+        }
+        if !scope.namespace.is_empty()
+            && inventory
+                .complete("namespaces")
+                .is_some_and(|list| list.objects.is_empty())
+        {
+            let namespace = Reference {
+                kind: "Namespace".to_owned(),
+                name: scope.namespace.clone(),
+                api_version: "v1".to_owned(),
+                ..Reference::default()
+            };
+            findings.about(&namespace).own = Some(Problem::wrong("NotFound", "the namespace does not exist"));
+        }
+        (self.problems, self.in_progress) = findings.0.into_values().partition(|finding| finding.has(Level::Wrong));
+        self.in_progress.retain(|finding| finding.has(Level::Waiting));
+    }
+}

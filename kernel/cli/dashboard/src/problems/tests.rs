@@ -1,0 +1,186 @@
+//! Tests of the rules, from objects to the report.
+use super::{
+    Report, Scope,
+    facts::Facts,
+    inventory::{Inventory, List, RESOLUTIONS, State, WARNINGS},
+    read::note_servers,
+    report::Verdict,
+};
+use sampan_api::{kinds, rpc};
+use sampan_manifests::doc::Doc;
+use serde_json::{Value, json};
+
+const LONG_AGO: &str = "2020-01-01T00:00:00Z";
+
+/// Returns an inventory of objects that have the name `web`, and their resource's name as the UID.
+fn inventory(objects: &[(&str, Value)]) -> Inventory {
+    let mut inventory = Inventory::default();
+    for (name, selection) in Scope::default().sources() {
+        assert!(kinds::of_resource(&selection.resource).is_some(), "{name}");
+        inventory.lists.insert(name, List::empty(State::Read));
+    }
+    for (revision, (name, mut value)) in objects.iter().cloned().enumerate() {
+        let kind = kinds::of_name(name).unwrap();
+        (value["apiVersion"], value["kind"]) = (kind.api_version.into(), kind.kind.into());
+        let revision = revision.to_string();
+        for (field, text) in [
+            ("name", "web"),
+            ("uid", name),
+            ("creationTimestamp", LONG_AGO),
+            ("resourceVersion", &revision),
+        ] {
+            value["metadata"][field] = text.into();
+        }
+        let list = match value["type"].as_str() {
+            Some("Warning") => WARNINGS,
+            Some(_) => RESOLUTIONS,
+            None => kind.resource,
+        };
+        inventory
+            .lists
+            .get_mut(list)
+            .unwrap()
+            .insert(Facts::of(&Doc::new(value).unwrap()));
+    }
+    inventory
+}
+
+/// Checks that the one problem contains a text, or with an empty text that all is healthy.
+#[track_caller]
+fn finds(objects: &[(&str, Value)], text: &str) {
+    let report = Report::of(&inventory(objects), &Scope::default());
+    assert_eq!(report.is_healthy(), text.is_empty(), "{report:?}");
+    let is_found = matches!(&report.problems[..], [one] if one.to_string().contains(text));
+    assert!(text.is_empty() || is_found, "{report:?}");
+}
+
+fn event(kind: &str, about: &str, reason: &str) -> (&'static str, Value) {
+    (
+        "ev",
+        json!({"type": kind, "involvedObject": {"uid": about}, "reason": reason, "message": "why"}),
+    )
+}
+
+fn condition(name: &str, status: &str) -> Value {
+    json!({"status": {"conditions": [{"type": name, "status": status, "lastTransitionTime": LONG_AGO}]}})
+}
+
+#[test]
+fn a_start_an_unread_list_or_a_stuck_server_is_not_healthy() {
+    let verdict = |inventory: &Inventory| Report::of(inventory, &Scope::default()).verdict;
+    assert_eq!(
+        verdict(&inventory(&[("sts", json!({"spec": {"replicas": 1}}))])),
+        Verdict::InProgress
+    );
+    let mut known = inventory(&[]);
+    known
+        .lists
+        .insert(WARNINGS, List::empty(State::Failed("forbidden".into())));
+    assert_eq!(verdict(&known), Verdict::Incomplete);
+    let members = vec![rpc::Member {
+        stuck: "full".into(),
+        ..Default::default()
+    }];
+    note_servers(
+        &mut known,
+        &rpc::StatusResponse {
+            members,
+            ..Default::default()
+        },
+    );
+    assert_eq!(verdict(&known), Verdict::Problems);
+}
+
+#[test]
+fn the_status_of_each_kind_counts() {
+    let deleted = json!({"metadata": {"deletionTimestamp": LONG_AGO, "finalizers": ["a/b"]}});
+    for (resource, value, text) in [
+        ("rs", condition("ReplicaFailure", "True"), "ReplicaFailure"),
+        ("rc", condition("ReplicaFailure", "True"), "ReplicaFailure"),
+        ("hpa", condition("AbleToScale", "False"), "AbleToScale"),
+        ("apiservices", condition("Available", "False"), "Available"),
+        ("crd", condition("NamesAccepted", "False"), "NamesAccepted"),
+        ("pvc", condition("NodeResizeError", "True"), "NodeResizeError"),
+        ("pv", json!({"status": {"phase": "Failed"}}), "Failed"),
+        ("vs", json!({"status": {"error": {"message": "full"}}}), "full"),
+        ("svc", json!({"spec": {"type": "LoadBalancer"}}), "no address"),
+        ("ns", deleted, "waits for a/b"),
+        ("job", json!({"spec": {"parallelism": 1, "suspend": true}}), ""),
+    ] {
+        finds(&[(resource, value)], text);
+    }
+}
+
+#[test]
+fn a_service_needs_endpoints_unless_its_workload_is_at_zero() {
+    let labels = json!({"app": "web"});
+    let service = || {
+        (
+            "svc",
+            json!({"spec": {"selector": labels, "ports": [{"name": "http"}]}}),
+        )
+    };
+    let slice = |port: &str| {
+        let metadata = json!({"labels": {"kubernetes.io/service-name": "web"}});
+        (
+            "endpointslices",
+            json!({"metadata": metadata, "endpoints": [{}], "ports": [{"name": port}]}),
+        )
+    };
+    finds(&[service()], "app=web");
+    finds(&[service(), slice("http")], "");
+    finds(&[service(), slice("other")], "port http");
+    finds(
+        &[
+            service(),
+            (
+                "deploy",
+                json!({"spec": {"template": {"metadata": {"labels": labels}}}}),
+            ),
+        ],
+        "",
+    );
+    finds(
+        &[service(), ("pod", json!({"metadata": {"labels": labels}}))],
+        "Pod web",
+    );
+}
+
+#[test]
+fn a_warning_about_an_ingress_counts_until_it_is_resolved() {
+    let (warning, resolved) = (
+        event("Warning", "ing", "SecretMissing"),
+        event("Normal", "ing", "Resolved"),
+    );
+    finds(&[("ing", json!({})), warning.clone(), resolved.clone()], "");
+    finds(&[("ing", json!({})), resolved, warning], "SecretMissing");
+    let filtered = json!({"metadata": {"annotations": {"ingress.sampan.dev/filter": "gate"}}});
+    finds(&[("ing", filtered)], "FilterMissing");
+}
+
+#[test]
+fn a_claim_may_wait_only_for_its_first_pod() {
+    let claim = || {
+        (
+            "pvc",
+            json!({"spec": {"storageClassName": "web"}, "status": {"phase": "Pending"}}),
+        )
+    };
+    let class = || ("sc", json!({"volumeBindingMode": "WaitForFirstConsumer"}));
+    finds(&[claim()], "no volume");
+    finds(&[claim(), class()], "");
+    finds(&[claim(), class(), event("Warning", "pvc", "Mismatch")], "Mismatch");
+}
+
+#[test]
+fn a_cron_job_is_judged_by_its_latest_run() {
+    let mut job = condition("Failed", "True");
+    job["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "batch/v1", "kind": "CronJob", "name": "web", "controller": true}]);
+    let cron = |time: &str| ("cj", json!({"status": {"lastSuccessfulTime": time}}));
+    finds(&[("job", job.clone()), cron("2019-01-01T00:00:00Z")], "Failed");
+    finds(&[("job", job), cron("2021-01-01T00:00:00Z")], "");
+    let mut refused = event("Warning", "cj", "ReconcileFailed");
+    refused.1["lastTimestamp"] = "2999-01-01T00:00:00Z".into();
+    finds(&[cron(""), refused], "ReconcileFailed");
+}
