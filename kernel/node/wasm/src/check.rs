@@ -75,7 +75,7 @@ fn check_module(engine: &Engine, types: TypesRef<'_>) -> Result<Kind, WorkloadEr
     let linker = imports::of_module(engine).map_err(link_error)?;
     let host = Host::new(
         &Arc::new(Settings::default()),
-        Egress::network(None, None),
+        Egress::network(&Settings::default(), None),
         Limiter::new(0),
     )?;
     let mut store = Store::new(engine, host);

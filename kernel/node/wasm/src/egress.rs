@@ -1,11 +1,9 @@
 //! Outgoing requests: of a workload, by HTTP/1.1 or HTTPS from the pod's network or to another component of its
 //! application; of a filter, to its backend.
+pub(crate) mod proxy;
 pub(crate) mod tls;
 
-use crate::{
-    allowlist::{Access, Allowlist},
-    filter::UpstreamSender,
-};
+use crate::{allowlist::Access, filter::UpstreamSender, host::Settings};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{
@@ -13,6 +11,7 @@ use hyper::{
     body::{Body, Frame, Incoming, SizeHint},
     client::conn::http1,
 };
+use proxy::{Proxies, Proxy};
 use std::{
     pin::Pin,
     sync::{Arc, Weak},
@@ -52,13 +51,17 @@ pub(crate) enum Egress {
 pub(crate) struct Network {
     /// None: all hosts are allowed.
     access: Option<Arc<Access>>,
+    proxies: Option<Arc<Proxies>>,
     application: Option<Weak<dyn Application>>,
 }
 
 impl Egress {
-    pub fn network(allowlist: Option<&Arc<Allowlist>>, application: Option<Weak<dyn Application>>) -> Self {
-        let access = allowlist.cloned().map(Access::new);
-        Egress::Network(Network { access, application })
+    pub fn network(settings: &Settings, application: Option<Weak<dyn Application>>) -> Self {
+        Egress::Network(Network {
+            access: settings.allowlist.clone().map(Access::new),
+            proxies: settings.proxies.clone(),
+            application,
+        })
     }
 
     pub fn access(&self) -> Option<Arc<Access>> {
@@ -69,13 +72,18 @@ impl Egress {
     }
 }
 
+/// Returns the host and the port of a URI, and whether it has TLS.
+fn destination(uri: &Uri) -> Result<(String, u16, bool), Error> {
+    let secure = uri.scheme() == Some(&http::uri::Scheme::HTTPS);
+    let host = uri.host().ok_or(Error::HttpRequestUriInvalid)?;
+    let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
+    Ok((host.trim_matches(['[', ']']).to_ascii_lowercase(), port, secure))
+}
+
 impl Network {
     fn send(&self, request: Request<WasiBody>, options: RequestOptions) -> Result<Sent, Error> {
-        let secure = request.uri().scheme() == Some(&http::uri::Scheme::HTTPS);
-        let authority = request.uri().authority().ok_or(Error::HttpRequestUriInvalid)?;
-        let host = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
-        let (scheme, default_port) = if secure { ("https", 443) } else { ("http", 80) };
-        let port = authority.port_u16().unwrap_or(default_port);
+        let (host, port, secure) = destination(request.uri())?;
+        let scheme = if secure { "https" } else { "http" };
         let component = host.strip_suffix(".spin.internal").map(str::to_owned);
         let is_internal = component.is_some() || matches!(host.as_str(), "self" | "self.alt");
         let application = self
@@ -91,7 +99,11 @@ impl Network {
             return Err(Error::HttpRequestDenied);
         }
         let Some(application) = application else {
-            return Ok(Box::new(send(request, options, host, port, secure)));
+            let proxy = self
+                .proxies
+                .as_ref()
+                .map_or(Ok(None), |all| all.select(&host, port, secure))?;
+            return Ok(Box::new(send(request, options, host, port, secure, proxy)));
         };
         Ok(Box::new(async move {
             let done: Drive = Box::new(async { Ok(()) });
@@ -121,14 +133,17 @@ async fn send(
     host: String,
     port: u16,
     secure: bool,
+    proxy: Option<Proxy>,
 ) -> Result<(Response<WasiBody>, Drive), Error> {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     *request.uri_mut() = path.parse::<Uri>().map_err(|_| Error::HttpRequestUriInvalid)?;
 
-    let connecting = timeout(
-        options.connect_timeout.unwrap_or(DEFAULT_TIMEOUT),
-        connect(host, port, secure),
-    );
+    let connecting = timeout(options.connect_timeout.unwrap_or(DEFAULT_TIMEOUT), async {
+        match proxy {
+            Some(proxy) => Box::pin(proxy.connect(&mut request, host, secure)).await,
+            None => connect(host, port, secure).await,
+        }
+    });
     let stream = connecting.await.map_err(|_| Error::ConnectionTimeout)??;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // Ends with the response's body, or when the workload drops it.
@@ -144,11 +159,11 @@ async fn send(
 }
 
 /// A connection with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-async fn connect(host: String, port: u16, secure: bool) -> Result<Box<dyn Stream>, Error> {
+pub(crate) async fn connect(host: String, port: u16, secure: bool) -> Result<Box<dyn Stream>, Error> {
     let stream = TcpStream::connect((host.as_str(), port))
         .await
         .map_err(Error::Connect)?;

@@ -1,7 +1,7 @@
 //! The host's side of a workload's instance: WASI, within limits.
 use crate::{
     allowlist::{Access, Allowlist},
-    egress::Egress,
+    egress::{Egress, proxy::Proxies},
     engine::WorkloadEngine,
     error::WorkloadError,
     key_value::Buckets,
@@ -70,6 +70,7 @@ pub(crate) struct Settings {
     pub config: BTreeMap<String, String>,
     /// None: all hosts are allowed.
     pub allowlist: Option<Arc<Allowlist>>,
+    pub proxies: Option<Arc<Proxies>>,
     pub buckets: Buckets,
 }
 
@@ -192,7 +193,7 @@ impl Settings {
         until: Option<Instant>,
     ) -> Result<Store<Host>, WorkloadError> {
         let late = move || until.is_some_and(|until| Instant::now() >= until);
-        self.store_with(engine, Egress::network(self.allowlist.as_ref(), None), late)
+        self.store_with(engine, Egress::network(self, None), late)
     }
 
     /// Creates a store for an instance with the given egress. The instance is stopped once `late` returns true.

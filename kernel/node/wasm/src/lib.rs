@@ -17,6 +17,7 @@ mod key_value;
 mod pagemap;
 mod program;
 mod requests;
+mod route_mounts;
 mod routes;
 mod serve;
 mod spec;
@@ -25,6 +26,7 @@ mod user;
 
 pub use check::check;
 pub use command::ExitStatus;
+pub use egress::proxy::Proxies;
 pub use engine::{Pool, WorkloadEngine};
 pub use error::WorkloadError;
 pub use filter::{BoxError, Failed, Filter, FilterBody, FilterLimits, RequestOrigin, Upstream};
@@ -71,6 +73,7 @@ fn start(spec: &WorkloadSpec) -> Result<ExitStatus, WorkloadError> {
     let engine = WorkloadEngine::new(spec.cache.clone(), Pool::of(0))?;
     let programs = engine.load_all(&spec.sources())?;
     egress::tls::trust(spec);
+    spec.log_hidden_mounts();
     let opened = spec.user.map(|_| user::with_open_directories(spec)).transpose()?;
     let spec = opened.as_ref().unwrap_or(spec);
     match &programs[..] {

@@ -1,6 +1,7 @@
 //! Specification of a workload, which the agent passes to the process that runs it.
 use crate::{
     allowlist::Allowlist,
+    egress::proxy::Proxies,
     error::WorkloadError,
     host::{Mount, Settings, Stdio},
     key_value::{Backend, Buckets},
@@ -37,7 +38,7 @@ pub struct WorkloadSpec {
     pub args: Vec<String>,
     /// All environment variables, as `NAME=value`.
     pub env: Vec<String>,
-    /// Directories that the workload can access. It has no other files.
+    /// Directories that the workload can access. It has no other files. A route has only its own.
     pub mounts: Vec<Mount>,
     /// Limit in bytes of an instance's linear memories and its heap of managed objects together. None: 4 GiB each.
     pub memory_limit: Option<u64>,
@@ -51,6 +52,8 @@ pub struct WorkloadSpec {
     pub requests_per_instance: Option<u32>,
     /// Patterns of the hosts that it may reach, as `sampan_api::allowed_hosts` has them. None: all.
     pub allowed_hosts: Option<Vec<String>>,
+    /// None: requests go straight to their hosts.
+    pub proxies: Option<Proxies>,
     /// None: opening a bucket fails.
     pub key_value: Option<KeyValueSpec>,
     /// Spin's variables. `wasi:config` offers these and `env`.
@@ -87,7 +90,7 @@ pub struct Route {
     pub digest: Option<String>,
     /// Added to the workload's. Of two variables with one name the workload's wins, as a container's does over its image's.
     pub env: Vec<String>,
-    /// Added to the workload's.
+    /// All directories that the component can access.
     pub mounts: Vec<Mount>,
     /// Added to the workload's, and wins over them.
     pub config: BTreeMap<String, String>,
@@ -180,7 +183,7 @@ impl WorkloadSpec {
                 .chain(self.args.iter().cloned())
                 .collect(),
             env: variables(&self.env).collect(),
-            mounts: self.mounts.clone(),
+            mounts: route.map_or(&self.mounts, |route| &route.mounts).clone(),
             opened: OnceLock::new(),
             working_dir: self.working_dir.clone(),
             memory: self
@@ -191,6 +194,7 @@ impl WorkloadSpec {
             alone: false,
             config: self.config.clone(),
             allowlist: Allowlist::parse(self.allowed_hosts.as_deref(), hosts)?,
+            proxies: self.proxies.clone().map(Arc::new),
             buckets: Buckets {
                 backend,
                 names: route.map(|route| route.key_value_stores.clone()),
@@ -202,7 +206,6 @@ impl WorkloadSpec {
                     settings.env.push(pair);
                 }
             }
-            settings.mounts.splice(0..0, route.mounts.iter().cloned());
             settings.config.extend(route.config.clone());
         }
         Ok(settings)

@@ -19,7 +19,7 @@ use sampan_atomic_file::Fsync;
 use sampan_container::{ImageConfig, Reference};
 use sampan_network::dns;
 use sampan_shim::{ContainerSpec, Rootfs, User};
-use sampan_wasm::{KeyValueSpec, Kind, Mount, Route, WorkloadSpec};
+use sampan_wasm::{KeyValueSpec, Kind, Mount, Proxies, Route, WorkloadSpec};
 use std::{
     collections::BTreeMap,
     fs,
@@ -81,6 +81,9 @@ impl Runner<'_> {
         let mut workload = self.workload(&base, &security, home.as_deref())?;
         workload.user = Some(user.uid).filter(|uid| *uid != 0);
         self.apply_annotations(&mut workload)?;
+        workload.proxies = Proxies::from_variables(self.variables);
+        let given = workload.give_mounts_to_routes(self.variables);
+        given.map_err(|error| ConfigError::config(error.to_string()))?;
         let text = serde_json::to_vec(&workload).map_err(not_created)?;
         if text.len() > MAX_SPEC {
             let message = "the environment, arguments and routes of a Wasm container are larger than 4 MiB";

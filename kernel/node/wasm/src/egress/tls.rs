@@ -1,4 +1,5 @@
 //! TLS for a workload's outgoing requests, with the certificate authorities of the node and its own.
+use super::Stream;
 use crate::{host::Mount, spec::WorkloadSpec};
 use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat2};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -8,7 +9,6 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, LazyLock, OnceLock},
 };
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use wasmtime_wasi_http::Error;
 
@@ -67,7 +67,7 @@ static CONNECTOR: LazyLock<Result<TlsConnector, rustls::Error>> = LazyLock::new(
 });
 
 /// Starts TLS on a connection to `host`. The cause of a failure goes to the log, since WASI's error codes have no text.
-pub(super) async fn handshake(host: String, stream: TcpStream) -> Result<TlsStream<TcpStream>, Error> {
+pub(super) async fn handshake<S: Stream>(host: String, stream: S) -> Result<TlsStream<S>, Error> {
     let name = ServerName::try_from(host.clone()).map_err(|_| Error::HttpRequestUriInvalid)?;
     let connector = CONNECTOR
         .as_ref()

@@ -1,22 +1,15 @@
 //! Buckets in Redis or Valkey. A key is stored as `BUCKET:KEY`. All instances share one connection.
-use super::{Change, Error, PAGE_KEYS, Page};
-use redis::{
-    Client, Cmd, FromRedisValue, RedisError, RedisResult,
-    aio::{ConnectionManager, ConnectionManagerConfig},
-    cmd,
-};
-use std::time::Duration;
-use tokio::sync::OnceCell;
+mod connection;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+use super::{Change, Error, PAGE_KEYS, Page};
+use connection::{Access, Server};
+use redis::{Cmd, FromRedisValue, RedisError, aio::MultiplexedConnection, cmd};
 
 /// Sets a key to the first argument if its value is the second, or if there is neither a value nor a second argument.
 const SWAP: &str = "if redis.call('GET', KEYS[1]) ~= (ARGV[2] or false) then return 0 end redis.call('SET', KEYS[1], ARGV[1]) return 1";
 
 pub(crate) struct Redis {
-    client: Client,
-    connection: OnceCell<ConnectionManager>,
+    server: Server,
 }
 
 impl From<RedisError> for Error {
@@ -35,39 +28,21 @@ impl Redis {
         let invalid = "the URL of the key-value store is invalid: write redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], \
                        or rediss:// for TLS";
         Ok(Redis {
-            client: Client::open(url.trim()).map_err(|_| Error::Other(invalid.to_owned()))?,
-            connection: OnceCell::new(),
+            server: Server::new(url.trim()).ok_or_else(|| Error::Other(invalid.to_owned()))?,
         })
     }
 
-    async fn connection(&self) -> RedisResult<ConnectionManager> {
-        let connect = || async {
-            let config = ConnectionManagerConfig::new()
-                .set_number_of_retries(1)
-                .set_connection_timeout(Some(CONNECT_TIMEOUT))
-                .set_response_timeout(Some(RESPONSE_TIMEOUT));
-            // Callers share each attempt to connect, instead of waiting for one after the other.
-            ConnectionManager::new_lazy_with_config(self.client.clone(), config)
-        };
-        self.connection.get_or_try_init(connect).await.cloned()
-    }
-
-    /// Sends a command that changes nothing. A connection that the server has closed shows only when it is used, so the
-    /// command is repeated once.
-    async fn read<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {
-        let mut connection = self.connection().await?;
-        match command.query_async(&mut connection).await {
-            Err(error) if error.is_unrecoverable_error() => Ok(command.query_async(&mut connection).await?),
-            result => Ok(result?),
-        }
+    async fn query<T: FromRedisValue>(&self, access: Access, command: &Cmd) -> Result<T, Error> {
+        let send = |mut connection: MultiplexedConnection| async move { command.query_async(&mut connection).await };
+        Ok(self.server.run(access, send).await?)
     }
 
     pub async fn get(&self, bucket: &str, key: String) -> Result<Option<Vec<u8>>, Error> {
-        self.read(cmd("GET").arg(stored(bucket, &key))).await
+        self.query(Access::Read, cmd("GET").arg(stored(bucket, &key))).await
     }
 
     pub async fn exists(&self, bucket: &str, key: String) -> Result<bool, Error> {
-        self.read(cmd("EXISTS").arg(stored(bucket, &key))).await
+        self.query(Access::Read, cmd("EXISTS").arg(stored(bucket, &key))).await
     }
 
     pub async fn keys(&self, bucket: &str, cursor: u64) -> Result<Page, Error> {
@@ -77,7 +52,7 @@ impl Redis {
             .arg(stored(bucket, "*"))
             .arg("COUNT")
             .arg(PAGE_KEYS);
-        let (next, keys): (u64, Vec<String>) = self.read(&scan).await?;
+        let (next, keys): (u64, Vec<String>) = self.query(Access::Read, &scan).await?;
         let prefix = stored(bucket, "");
         let keys = keys.iter().filter_map(|key| key.strip_prefix(&prefix));
         Ok((keys.map(str::to_owned).collect(), Some(next).filter(|next| *next != 0)))
@@ -95,13 +70,15 @@ impl Redis {
                 None => transaction.cmd("DEL").arg(stored(bucket, &key)),
             };
         }
-        Ok(transaction.exec_async(&mut self.connection().await?).await?)
+        let transaction = &transaction;
+        let send = |mut connection: MultiplexedConnection| async move { transaction.exec_async(&mut connection).await };
+        Ok(self.server.run(Access::Write, send).await?)
     }
 
     pub async fn increment(&self, bucket: &str, key: String, delta: i64) -> Result<i64, Error> {
         let mut command = cmd("INCRBY");
         command.arg(stored(bucket, &key)).arg(delta);
-        Ok(command.query_async(&mut self.connection().await?).await?)
+        self.query(Access::Write, &command).await
     }
 
     pub async fn swap(
@@ -118,6 +95,6 @@ impl Redis {
             .arg(stored(bucket, &key))
             .arg(value)
             .arg(expected);
-        Ok(command.query_async(&mut self.connection().await?).await?)
+        self.query(Access::Write, &command).await
     }
 }

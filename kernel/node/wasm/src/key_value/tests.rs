@@ -1,4 +1,6 @@
 //! Tests that both backends behave alike.
+mod reconnecting;
+
 use super::*;
 use std::{
     net::{SocketAddr, TcpStream},

@@ -71,7 +71,7 @@ impl Handlers {
     async fn instantiate(&self, route: usize) -> Result<Instance, Failure> {
         let (settings, slot) = (&self.settings[route], self.pools.reserve(route).await?);
         let engine = &slot.program.engine;
-        let egress = Egress::network(settings.allowlist.as_ref(), self.application.clone());
+        let egress = Egress::network(settings, self.application.clone());
         // The caller's timeout stops the instance, which yields with each tick.
         let mut store = settings.store_with(engine, egress, || false)?;
         let handler = match &slot.program.pre {

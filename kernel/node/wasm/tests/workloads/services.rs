@@ -3,8 +3,15 @@ use crate::{
     output,
     servers::{cached, launch},
 };
-use sampan_wasm::{KeyValueSpec, Mount, Route, WorkloadSpec};
-use std::{collections::BTreeMap, os::unix::fs::MetadataExt, path::Path, time::Duration};
+use sampan_wasm::{KeyValueSpec, Mount, Proxies, Route, WorkloadSpec};
+use std::{
+    collections::BTreeMap,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    os::unix::fs::MetadataExt,
+    path::Path,
+    time::Duration,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -173,6 +180,70 @@ fn each_component_of_an_application_has_its_own_settings() {
         let (_, body) = server.get(path);
         assert!(body.contains(expected), "{path}: {body}");
     }
+}
+
+#[test]
+fn a_component_has_only_the_volumes_that_it_was_given() {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::write(home.path().join("word"), "secret").unwrap();
+    let mut spec = cached("service");
+    let route = |id: &str| Route {
+        id: id.to_owned(),
+        path: format!("/{id}/..."),
+        module: spec.module.clone(),
+        digest: spec.digest.clone(),
+        ..Route::default()
+    };
+    spec.routes = ["api", "site"].map(route).into();
+    let at = |guest: &str| Mount {
+        guest: guest.to_owned(),
+        ..mount(home.path())
+    };
+    spec.mounts = ["/data", "/other"].map(at).into();
+    let mut give =
+        |pairs: &str| spec.give_mounts_to_routes(&[("SAMPAN_SPIN_MOUNTS".to_owned(), pairs.to_owned())].into());
+    for invalid in ["/data", "cart=/data", "api=/"] {
+        assert!(give(invalid).is_err(), "{invalid}");
+    }
+    give("api=/data").unwrap();
+    let mut server = launch(spec, &[]);
+    assert_eq!(server.get("/api/read?/data/word").1, "secret");
+    for path in ["/site/read?/data/word", "/api/read?/other/word"] {
+        assert!(server.get(path).1.contains("os error"), "{path}");
+    }
+    let log = server.stderr();
+    assert!(
+        log.contains("no component sees /other") && !log.contains("sees /data"),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_proxy_gets_the_requests_to_allowed_hosts() {
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://me:secret@{}", proxy.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let (mut stream, _) = proxy.accept().unwrap();
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let head: String = lines.take_while(|line| !line.is_empty()).collect();
+        write!(
+            stream,
+            "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{head}",
+            head.len()
+        )
+        .unwrap();
+        let _ = std::io::copy(&mut stream, &mut std::io::sink());
+    });
+    let spec = WorkloadSpec {
+        proxies: Proxies::from_variables(&[("HTTP_PROXY".to_owned(), url)].into()),
+        allowed_hosts: Some(strings(&["shop.invalid"])),
+        ..cached("service")
+    };
+    let server = launch(spec, &[]);
+    assert!(server.get("/fetch?other.invalid/").1.contains("HttpRequestDenied"));
+    let (_, head) = server.get("/fetch?shop.invalid/cart");
+    assert!(head.contains("GET http://shop.invalid/cart HTTP/1.1"), "{head}");
+    assert!(head.contains("proxy-authorization: Basic bWU6c2VjcmV0"), "{head}");
 }
 
 #[test]
