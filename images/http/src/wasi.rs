@@ -1,11 +1,11 @@
 //! Requests through `wasi:http`. The node makes the connections, also those with TLS.
 use crate::{Host, Request, Response};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use wasip2::{
     clocks::monotonic_clock,
     http::{
         outgoing_handler,
-        types::{Fields, IncomingResponse, Method, OutgoingBody, OutgoingRequest, Scheme},
+        types::{Fields, IncomingResponse, Method, OutgoingBody, OutgoingRequest, RequestOptions, Scheme},
     },
     io::{
         poll::{Pollable, poll},
@@ -19,6 +19,9 @@ const MAX_RESPONSE: usize = 8 << 20;
 /// The most bytes of one write. The host keeps a copy of each until it is sent.
 const MAX_WRITE: usize = 64 << 10;
 
+/// The longest `Retry-After` that is obeyed, so that a wrong one does not stop a client for good.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+
 pub struct Wasi {
     pub user_agent: &'static str,
 }
@@ -31,7 +34,11 @@ impl Host for Wasi {
         };
         let outgoing = outgoing(request, self.user_agent).ok_or("the URL or a header is invalid")?;
         let body = outgoing.body().map_err(|()| "the request has no body")?;
-        let future = outgoing_handler::handle(outgoing, None).map_err(|code| format!("{code:?}"))?;
+        // The node's default timeouts may be shorter than the request's.
+        let (options, nanos) = (RequestOptions::new(), request.timeout.as_nanos().try_into().ok());
+        let _ = options.set_first_byte_timeout(nanos);
+        let _ = options.set_between_bytes_timeout(nanos);
+        let future = outgoing_handler::handle(outgoing, Some(options)).map_err(|code| format!("{code:?}"))?;
         // A receiver may answer or fail before it has read the body. The response has the reason.
         if write(&body, request.body.unwrap_or_default(), &mut timer)? {
             let _ = OutgoingBody::finish(body, None);
@@ -115,10 +122,9 @@ fn write(body: &OutgoingBody, mut bytes: &[u8], timer: &mut Timer<'_>) -> Result
 
 fn read(incoming: &IncomingResponse, until_line: bool, timer: &mut Timer<'_>) -> Result<Response, String> {
     let retry_after = incoming.headers().get("retry-after").pop();
-    let seconds = retry_after.and_then(|value| String::from_utf8(value).ok()?.parse().ok());
     let mut response = Response {
         status: incoming.status(),
-        retry_after: seconds.map(Duration::from_secs),
+        retry_after: retry_after.and_then(|value| retry_delay(&value, SystemTime::now())),
         body: Vec::new(),
     };
     let body = incoming.consume().map_err(|()| "the response has no body")?;
@@ -137,4 +143,26 @@ fn read(incoming: &IncomingResponse, until_line: bool, timer: &mut Timer<'_>) ->
         }
     }
     Err(format!("the response is larger than {} MiB", MAX_RESPONSE >> 20))
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+fn retry_delay(value: &[u8], now: SystemTime) -> Option<Duration> {
+    let text = std::str::from_utf8(value).ok()?;
+    let delay = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok()?,
+    };
+    Some(delay.min(MAX_RETRY_AFTER))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        let seconds = |text: &str| retry_delay(text.as_bytes(), SystemTime::UNIX_EPOCH).map(|delay| delay.as_secs());
+        let values = ["90", "Thu, 01 Jan 1970 00:02:00 GMT", "18446744073709551615", "soon"];
+        assert_eq!(values.map(seconds), [Some(90), Some(120), Some(3600), None]);
+    }
 }

@@ -1,12 +1,27 @@
 //! Encodes lines for Elasticsearch's bulk API, Loki's push API, or OTLP over HTTP with JSON.
 //!
 //! The fields of a container are encoded once for all of its lines.
-use crate::{cri::STREAMS, labels::PodLabels, log::Line, logs::Origin};
+use crate::{
+    cri::STREAMS,
+    labels::PodLabels,
+    log::Line,
+    logs::{OWN_CONTAINER, Origin},
+    state::Position,
+};
 use serde_json::{Map, Value, json};
-use std::{io::Write, ops::Range};
+use std::{io::Write, ops::Range, time::UNIX_EPOCH};
 
 /// A batch is sent once it has this many bytes.
 const MAX_BYTES: usize = 1 << 20;
+
+/// The line that shows whether the receiver takes any.
+const PROBE: &str = "the log shipper checks whether the receiver takes lines";
+
+/// Follows the labels in the head of an OTLP group.
+const END_OF_RESOURCE: &str = r#"]},"scopeLogs":[{"logRecords":["#;
+
+/// Bytes that follow the labels in a line for Elasticsearch or Loki.
+const END_OF_LINE: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
@@ -21,6 +36,8 @@ pub struct Source {
     head: String,
     /// Ends each of its lines: further members of an object, each after a comma.
     tail: String,
+    /// Bytes of the pod's labels, which are the last fields of `tail`, or for OTLP of `head`.
+    label_bytes: usize,
 }
 
 impl Source {
@@ -37,46 +54,55 @@ impl Source {
                 .map(|(name, value)| (rename(name), json!(value)))
                 .collect()
         };
-        let (head, fields) = match protocol {
+        let (head, tail, label_bytes) = match protocol {
             Protocol::Elasticsearch => {
                 let resource = json!({"type": "pod", "name": pod, "id": uid});
                 let fields = json!({
                     "ecs": {"version": "8.11.0"}, "host": {"name": node}, "container": {"name": container},
                     "orchestrator": {"type": "kubernetes", "namespace": namespace, "resource": resource},
-                    // With a dot, `app.kubernetes.io/name` would be an object, and conflict with the text `app`.
-                    "labels": renamed(|name| name.replace('.', "_")),
                 });
-                (String::new(), fields)
+                // With a dot, `app.kubernetes.io/name` would be an object, and conflict with the text `app`.
+                let labels = members(&json!({"labels": renamed(|name| name.replace('.', "_"))}));
+                (String::new(), members(&fields) + &labels, labels.len())
             }
             Protocol::Loki => {
                 let stream = json!({"namespace": namespace, "pod": pod, "container": container, "node": node});
                 let metadata = renamed(|name| format!("label_{}", name.replace(['.', '/', '-'], "_")));
-                (format!(r#"{{"stream":{stream},"values":["#), metadata.into())
+                let labels = members(&metadata.into());
+                let bytes = labels.len();
+                (format!(r#"{{"stream":{stream},"values":["#), labels, bytes)
             }
             Protocol::Otlp => {
-                let attribute = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
-                let mut all = vec![
+                let attribute =
+                    |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}}).to_string();
+                let own = [
                     attribute("k8s.namespace.name", namespace),
                     attribute("k8s.pod.name", pod),
                     attribute("k8s.pod.uid", uid),
                     attribute("k8s.container.name", container),
                     attribute("k8s.node.name", node),
                 ];
-                for (name, value) in labels {
-                    all.push(attribute(&format!("k8s.pod.label.{name}"), value));
-                }
-                let resource = json!({"attributes": all});
-                let head = format!(r#"{{"resource":{resource},"scopeLogs":[{{"logRecords":["#);
-                (head, Value::Null)
+                let label = |(name, value): (&String, &String)| {
+                    [",", &attribute(&format!("k8s.pod.label.{name}"), value)].concat()
+                };
+                let (own, labels) = (own.join(","), labels.iter().map(label).collect::<String>());
+                let head = format!(r#"{{"resource":{{"attributes":[{own}{labels}{END_OF_RESOURCE}"#);
+                (head, String::new(), labels.len())
             }
         };
-        let members = fields.as_object().into_iter().flatten();
-        let tail = members.map(|(name, value)| [",", &json!(name).to_string(), ":", &value.to_string()].concat());
         Source {
             head,
-            tail: tail.collect(),
+            tail,
+            label_bytes,
         }
     }
+}
+
+/// Encodes the members of an object, each after a comma.
+fn members(object: &Value) -> String {
+    let members = object.as_object().into_iter().flatten();
+    let encoded = members.map(|(name, value)| [",", &json!(name).to_string(), ":", &value.to_string()].concat());
+    encoded.collect()
 }
 
 /// An encoded line.
@@ -84,6 +110,12 @@ impl Source {
 pub struct Item {
     head: Range<usize>,
     line: Range<usize>,
+    /// Within `head` or `line`.
+    labels: Range<usize>,
+    /// False: requests leave the labels out.
+    pub has_labels: bool,
+    /// The file that it was read from.
+    pub file: u64,
 }
 
 /// Lines that wait to be sent.
@@ -91,6 +123,8 @@ pub struct Batch {
     protocol: Protocol,
     bytes: Vec<u8>,
     pub items: Vec<Item>,
+    /// Of the first line, as in its file.
+    time: Vec<u8>,
 }
 
 impl Batch {
@@ -100,7 +134,36 @@ impl Batch {
             // The last line exceeds the limit. A vector that grows leaves its old blocks in the memory, which never shrinks.
             bytes: Vec::with_capacity(2 * MAX_BYTES),
             items: Vec::new(),
+            time: Vec::new(),
         }
+    }
+
+    /// Returns a batch that has only [`PROBE`], without labels.
+    pub fn probe(&self, node: &str) -> Batch {
+        let origin = Origin {
+            namespace: "kube-system",
+            pod: OWN_CONTAINER,
+            uid: "",
+            container: OWN_CONTAINER,
+        };
+        // Loki refuses old lines. The probes of one minute are equal, so that Loki and Elasticsearch keep only one.
+        let nanos = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60 * 60 * 1_000_000_000;
+        let line = Line {
+            time: &self.time,
+            nanos,
+            stream: 1,
+            text: PROBE.as_bytes(),
+            position: Position { file: nanos, offset: 0 },
+        };
+        let mut probe = Batch {
+            protocol: self.protocol,
+            bytes: Vec::new(),
+            items: Vec::new(),
+            time: Vec::new(),
+        };
+        probe.push(&Source::new(self.protocol, origin, node, &PodLabels::new()), &line);
+        probe.items[0].has_labels = false;
+        probe
     }
 
     pub fn is_full(&self) -> bool {
@@ -113,6 +176,9 @@ impl Batch {
     }
 
     pub fn push(&mut self, source: &Source, line: &Line<'_>) {
+        if self.items.is_empty() {
+            line.time.clone_into(&mut self.time);
+        }
         let out = &mut self.bytes;
         let head = match self.items.last() {
             Some(last) if out[last.head.clone()] == *source.head.as_bytes() => last.head.clone(),
@@ -124,9 +190,16 @@ impl Batch {
         let start = out.len();
         // Writes to a vector do not fail.
         let _ = encode(self.protocol, source, line, out);
+        let end_of_labels = match self.protocol {
+            Protocol::Otlp => head.end - END_OF_RESOURCE.len(),
+            Protocol::Elasticsearch | Protocol::Loki => out.len() - END_OF_LINE,
+        };
         self.items.push(Item {
             head,
             line: start..out.len(),
+            labels: end_of_labels - source.label_bytes..end_of_labels,
+            has_labels: true,
+            file: line.position.file,
         });
     }
 
@@ -134,6 +207,7 @@ impl Batch {
     pub fn body<'a>(&'a self, items: &[Item], out: &'a mut Vec<u8>) -> &'a [u8] {
         if self.protocol == Protocol::Elasticsearch
             && let Some((first, last)) = items.first().zip(items.last())
+            && items.iter().all(|item| item.has_labels)
             && items.windows(2).all(|pair| pair[0].line.end == pair[1].line.start)
         {
             return &self.bytes[first.line.start..last.line.end];
@@ -151,17 +225,24 @@ impl Batch {
                 out.extend_from_slice(comma.as_bytes());
             }
             for (number, item) in group.iter().enumerate() {
-                let before = match number {
-                    0 => &self.bytes[item.head.clone()],
-                    _ => comma.as_bytes(),
-                };
-                out.extend_from_slice(before);
-                out.extend_from_slice(&self.bytes[item.line.clone()]);
+                match number {
+                    0 => self.copy(item, item.head.clone(), out),
+                    _ => out.extend_from_slice(comma.as_bytes()),
+                }
+                self.copy(item, item.line.clone(), out);
             }
             out.extend_from_slice(end_of_group.as_bytes());
         }
         out.extend_from_slice(close.as_bytes());
         out
+    }
+
+    fn copy(&self, item: &Item, mut part: Range<usize>, out: &mut Vec<u8>) {
+        if !item.has_labels && part.contains(&item.labels.start) {
+            out.extend_from_slice(&self.bytes[part.start..item.labels.start]);
+            part.start = item.labels.end;
+        }
+        out.extend_from_slice(&self.bytes[part]);
     }
 }
 

@@ -27,6 +27,8 @@ pub struct Labels {
     known: BTreeMap<String, (PodLabels, Instant)>,
     /// The first and the last of the failures in a row.
     failures: Option<(Instant, Instant)>,
+    /// The end of the API's last `Retry-After`.
+    not_before: Option<Instant>,
 }
 
 impl Labels {
@@ -36,6 +38,7 @@ impl Labels {
             token,
             known: BTreeMap::new(),
             failures: None,
+            not_before: None,
         }
     }
 
@@ -50,7 +53,7 @@ impl Labels {
         let may_ask = self
             .failures
             .is_none_or(|(first, last)| now - last > (last - first).min(MAX_AGE));
-        if !is_fresh && may_ask {
+        if !is_fresh && may_ask && self.not_before.is_none_or(|time| now >= time) {
             match self.fetch(origin, host) {
                 Ok(labels) => {
                     let known = self.known.entry(origin.uid.to_owned());
@@ -72,13 +75,17 @@ impl Labels {
         known.or(has_waited.then(PodLabels::new))
     }
 
+    pub fn knows(&self, uid: &str) -> bool {
+        self.known.contains_key(uid)
+    }
+
     /// Forgets all other pods.
     pub fn retain(&mut self, has_logs: impl Fn(&str) -> bool) {
         self.known.retain(|uid, _| has_logs(uid));
     }
 
     /// None: the pod does not exist any more.
-    fn fetch(&self, origin: Origin<'_>, host: &mut impl Host) -> Result<Option<PodLabels>, String> {
+    fn fetch(&mut self, origin: Origin<'_>, host: &mut impl Host) -> Result<Option<PodLabels>, String> {
         let Some(server) = &self.server else {
             return Ok(None);
         };
@@ -98,6 +105,7 @@ impl Labels {
             until_line: false,
         };
         let response = host.send(&request, &mut || {})?;
+        self.not_before = response.retry_after.map(|delay| host.now() + delay);
         let pod: Value = match response.status {
             200 => serde_json::from_slice(&response.body).map_err(|error| error.to_string())?,
             404 => return Ok(None),

@@ -9,7 +9,6 @@ use std::{
     collections::VecDeque,
     fs::File,
     io::{self, Read, Seek, SeekFrom},
-    path::Path,
 };
 
 /// Bytes of one read. No record is as long.
@@ -44,24 +43,32 @@ pub struct Segment {
     offset: u64,
     /// For each stream, the offset before which an earlier shipper has sent its records.
     sent: [u64; 2],
-    /// Its size, once it has no name any more.
+    /// Its size, once the node has removed it or handed it over.
     removed: Option<u64>,
 }
 
 impl Segment {
-    /// Opens a file of the log `name`. None: it has no whole record yet.
-    pub fn open(path: &Path, name: &str) -> io::Result<Option<Segment>> {
-        let (mut file, mut buffer) = (File::open(path)?, [0; FINGERPRINT]);
-        let start = read_at(&mut file, 0, &mut buffer)?;
-        let end = memchr::memchr(b'\n', start).or((start.len() == FINGERPRINT).then_some(FINGERPRINT));
-        Ok(end.map(|end| Segment {
+    pub fn new(file: File, id: u64) -> Segment {
+        Segment {
             file,
-            id: fnv1a(name.as_bytes().iter().chain(&start[..end])),
+            id,
             offset: 0,
             sent: [0; 2],
             removed: None,
-        }))
+        }
     }
+
+    pub fn mark_removed(&mut self) {
+        self.removed = Some(self.file.metadata().map_or(0, |file| file.len()));
+    }
+}
+
+/// Returns the id of a file of the log `name`. None: it has no whole record yet.
+pub fn identify(file: &mut File, name: &str) -> io::Result<Option<u64>> {
+    let mut buffer = [0; FINGERPRINT];
+    let start = read_at(file, 0, &mut buffer)?;
+    let end = memchr::memchr(b'\n', start).or((start.len() == FINGERPRINT).then_some(FINGERPRINT));
+    Ok(end.map(|end| fnv1a(name.as_bytes().iter().chain(&start[..end]))))
 }
 
 /// The standard hashers may change with the compiler, and positions must not.
@@ -90,12 +97,16 @@ struct Incomplete {
     text: Vec<u8>,
     first: Position,
     last: Position,
+    /// Its last part is full, so the output has not ended there.
+    is_continued: bool,
 }
 
 /// Makes lines of records.
 #[derive(Default)]
 struct Joiner {
     incomplete: [Option<Incomplete>; 2],
+    /// The first bytes of a character at which a long line was split.
+    carried: [Vec<u8>; 2],
     /// The time of the last line.
     nanos: u64,
 }
@@ -103,7 +114,7 @@ struct Joiner {
 impl Joiner {
     fn push(&mut self, record: &Record<'_>, position: Position, take: &mut impl FnMut(&Line<'_>)) {
         let stream = record.stream;
-        if !record.is_partial && self.incomplete[stream].is_none() {
+        if !record.is_partial && self.incomplete[stream].is_none() && self.carried[stream].is_empty() {
             return take(&Line {
                 time: record.time,
                 nanos: self.distinct(record.nanos),
@@ -115,19 +126,26 @@ impl Joiner {
         let line = self.incomplete[stream].get_or_insert_with(|| Incomplete {
             time: record.time.to_vec(),
             nanos: record.nanos,
-            text: Vec::new(),
+            text: std::mem::take(&mut self.carried[stream]),
             first: position,
             last: position,
+            is_continued: false,
         });
         line.text.extend_from_slice(record.text);
         line.last = position;
+        line.is_continued = record.is_partial && record.text.len().is_multiple_of(cri::PART);
         if !record.is_partial || line.text.len() >= MAX_LINE {
             self.end(stream, take);
         }
     }
 
     fn end(&mut self, stream: usize, take: &mut impl FnMut(&Line<'_>)) {
-        if let Some(line) = self.incomplete[stream].take() {
+        if let Some(mut line) = self.incomplete[stream].take() {
+            if line.is_continued {
+                let end = line.text[line.text.len().saturating_sub(3)..].utf8_chunks().last();
+                let whole = line.text.len() - end.map_or(0, |chunk| chunk.invalid().len());
+                self.carried[stream] = line.text.split_off(whole);
+            }
             take(&Line {
                 time: &line.time,
                 nanos: self.distinct(line.nanos),
@@ -149,6 +167,8 @@ impl Joiner {
 pub struct Log {
     /// The oldest first. The last one stays when it is read, since it may grow.
     segments: VecDeque<Segment>,
+    /// The newest file, while it has no record to identify it by.
+    empty: Option<File>,
     joiner: Joiner,
     /// That of an earlier shipper, until the files are found.
     resume: Option<Progress>,
@@ -164,12 +184,30 @@ impl Log {
         }
     }
 
+    /// Takes up the file that was empty, if it has a record now. The node may have removed it since.
+    pub fn check_empty(&mut self, name: &str) -> io::Result<()> {
+        if let Some(file) = &mut self.empty
+            && let Some(id) = identify(file, name)?
+        {
+            self.segments
+                .extend(self.empty.take().map(|file| Segment::new(file, id)));
+        }
+        Ok(())
+    }
+
+    /// Returns true if a file is still to be read, or may grow.
+    pub fn needs(&self, id: u64) -> bool {
+        self.segments.iter().any(|segment| segment.id == id)
+    }
+
     /// Takes the files that the log has now, the oldest first. Returns true if some may have been missed.
-    pub fn update(&mut self, mut files: Vec<Segment>) -> bool {
+    pub fn update(&mut self, mut files: Vec<Segment>, empty: Option<File>) -> bool {
+        self.empty = empty;
         let index = |files: &[Segment], id: u64| files.iter().position(|file| file.id == id);
         for segment in &mut self.segments {
-            if segment.removed.is_none() && index(&files, segment.id).is_none() {
-                segment.removed = Some(segment.file.metadata().map_or(0, |file| file.len()));
+            if segment.removed.is_none() && index(&files, segment.id).is_none_or(|found| files[found].removed.is_some())
+            {
+                segment.mark_removed();
             }
         }
         let mut has_gap = false;
@@ -254,7 +292,7 @@ impl Log {
     /// part is short, and nothing has followed for a while.
     pub fn flush(&mut self, all: bool, take: &mut impl FnMut(&Line<'_>)) {
         for stream in 0..cri::STREAMS.len() {
-            let is_short = |line: &Incomplete| !line.text.len().is_multiple_of(cri::PART);
+            let is_short = |line: &Incomplete| !line.is_continued;
             if all || (self.idle > 2 && self.joiner.incomplete[stream].as_ref().is_some_and(is_short)) {
                 self.joiner.end(stream, take);
             }

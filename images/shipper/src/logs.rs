@@ -1,6 +1,6 @@
 //! Finds the logs of a node: `NAMESPACE_POD_UID/CONTAINER/RUN.log`, with rotated files `RUN.log.YYYYMMDD-HHMMSS`.
 use crate::{
-    log::{Log, Segment},
+    log::{Log, Segment, identify},
     state::{Counts, Progress},
 };
 use std::{
@@ -11,7 +11,7 @@ use std::{
 };
 
 /// The name of the shipper's container.
-const OWN_CONTAINER: &str = "log-shipper";
+pub const OWN_CONTAINER: &str = "log-shipper";
 
 /// A directory that has changed this recently can change again and keep its time.
 const RECENT: Duration = Duration::from_secs(2);
@@ -44,8 +44,12 @@ pub struct Entry {
     pub log: Log,
     /// It may have unread lines.
     pub is_due: bool,
-    /// It has no files any more.
+    /// The node has removed all its files, or handed them over.
     pub is_removed: bool,
+    /// It is removed, and read to its end.
+    pub has_ended: bool,
+    /// The files that the shipper has to delete, with their ids.
+    handed_over: Vec<(PathBuf, Option<u64>)>,
     /// Its files are to be opened again.
     is_stale: bool,
 }
@@ -56,8 +60,26 @@ impl Entry {
             log: Log::new(resume),
             is_due: false,
             is_removed: false,
+            has_ended: false,
+            handed_over: Vec::new(),
             is_stale: true,
         }
+    }
+
+    /// Frees the room of the removed files that are read, the oldest first.
+    pub fn delete_read_files(&mut self) -> io::Result<()> {
+        while let Some((path, id)) = self.handed_over.first()
+            && (self.has_ended || !id.is_some_and(|id| self.log.needs(id)))
+        {
+            match fs::remove_file(path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(at(path, &error)),
+                _ => self.handed_over.remove(0),
+            };
+        }
+        if self.has_ended {
+            self.log = Log::default();
+        }
+        Ok(())
     }
 }
 
@@ -66,18 +88,21 @@ type Listing = (Vec<String>, Option<SystemTime>);
 
 pub struct Logs {
     root: PathBuf,
+    /// As `root`, for the pods that the node has removed.
+    handover: PathBuf,
     /// By the path of the current file below the root.
     pub entries: BTreeMap<String, Entry>,
-    listings: BTreeMap<String, Listing>,
+    listings: BTreeMap<PathBuf, Listing>,
 }
 
 impl Logs {
-    pub fn new(root: PathBuf, progress: BTreeMap<String, Progress>) -> Logs {
+    pub fn new(root: PathBuf, handover: PathBuf, progress: BTreeMap<String, Progress>) -> Logs {
         let entries = progress
             .into_iter()
             .map(|(name, progress)| (name, Entry::new(Some(progress))));
         Logs {
             root,
+            handover,
             entries: entries.collect(),
             listings: BTreeMap::new(),
         }
@@ -87,10 +112,17 @@ impl Logs {
     pub fn scan(&mut self, counts: &mut Counts) -> io::Result<()> {
         let mut before = std::mem::take(&mut self.listings);
         let (mut found, mut result) = (BTreeSet::new(), Ok(()));
-        let mut list = |directory: &str| match list(&self.root.join(directory), before.remove(directory)) {
+        let mut list = |directory: PathBuf| match list(&directory, before.remove(&directory)) {
             Ok((listing, has_changed)) => {
                 let names = listing.0.clone();
-                self.listings.insert(directory.to_owned(), listing);
+                if names.is_empty()
+                    && directory
+                        .parent()
+                        .is_some_and(|above| above.starts_with(&self.handover))
+                {
+                    let _ = fs::remove_dir(&directory);
+                }
+                self.listings.insert(directory, listing);
                 (names, has_changed)
             }
             Err(error) => {
@@ -98,10 +130,11 @@ impl Logs {
                 (Vec::new(), false)
             }
         };
-        for pod in list(".").0 {
-            for container in list(&pod).0 {
+        let pods = [&self.root, &self.handover].map(|root| std::iter::repeat(root).zip(list(root.clone()).0));
+        for (root, pod) in pods.into_iter().flatten() {
+            for container in list(root.join(&pod)).0 {
                 let directory = format!("{pod}/{container}");
-                let (files, has_changed) = list(&directory);
+                let (files, has_changed) = list(root.join(&directory));
                 let names = files.iter().filter_map(|file| current_name(file));
                 let names = names.map(|file| format!("{directory}/{file}"));
                 for name in names.filter(|name| Origin::of(name).is_some()) {
@@ -114,10 +147,19 @@ impl Logs {
         for (name, entry) in &mut self.entries {
             entry.is_due = true;
             if entry.is_stale || !found.contains(name) {
-                result = result.and(refresh(&self.root, name, entry, counts));
+                result = result.and(refresh(&self.root, &self.handover, name, entry, counts));
             }
         }
         result
+    }
+
+    /// Deletes the files that are read, and forgets the logs that have ended. All lines that were read must be sent.
+    pub fn release(&mut self) -> io::Result<()> {
+        let deleted = self.entries.values_mut().map(Entry::delete_read_files);
+        let failure = deleted.filter_map(Result::err).reduce(|first, _| first);
+        self.entries
+            .retain(|_, entry| !entry.has_ended || !entry.handed_over.is_empty());
+        failure.map_or(Ok(()), Err)
     }
 }
 
@@ -155,34 +197,54 @@ fn current_name(file: &str) -> Option<&str> {
 }
 
 /// Gives a log its present files. If they change meanwhile, that is left to the next scan.
-fn refresh(root: &Path, name: &str, entry: &mut Entry, counts: &mut Counts) -> io::Result<()> {
+fn refresh(root: &Path, handover: &Path, name: &str, entry: &mut Entry, counts: &mut Counts) -> io::Result<()> {
     entry.is_stale = true;
     let (directory, current) = name.rsplit_once('/').unwrap_or_default();
-    let directory = root.join(directory);
-    let files = || -> io::Result<Vec<String>> {
-        let mut files = names_in(&directory)?;
-        files.retain(|file| current_name(file) == Some(current));
-        // The current file is the newest, but its name is sorted first.
-        files.sort_by_key(|file| file == current);
-        Ok(files)
-    };
-    let (listed, mut segments) = (files()?, Vec::new());
-    for path in listed.iter().map(|file| directory.join(file)) {
-        match Segment::open(&path, name) {
-            Ok(segment) => segments.extend(segment),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(at(&path, &error)),
+    let files = || -> io::Result<Vec<PathBuf>> {
+        let mut paths = Vec::new();
+        // A pod that starts again after its node's shutdown has files in both.
+        for directory in [handover, root].map(|root| root.join(directory)) {
+            let mut files = names_in(&directory)?;
+            files.retain(|file| current_name(file) == Some(current));
+            // The current file is the newest, but its name is sorted first.
+            files.sort_by_key(|file| file == current);
+            paths.extend(files.iter().map(|file| directory.join(file)));
         }
+        Ok(paths)
+    };
+    let listed = files()?;
+    // Only after the listing: a file that is missing there gets no further record.
+    entry.log.check_empty(name)?;
+    let (mut segments, mut empty, mut handed_over) = (Vec::new(), None, Vec::new());
+    for path in &listed {
+        let mut file = match fs::File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            opened => opened.map_err(|error| at(path, &error))?,
+        };
+        let id = identify(&mut file, name).map_err(|error| at(path, &error))?;
+        let is_handed_over = path.starts_with(handover);
+        handed_over.extend(is_handed_over.then(|| (path.clone(), id)));
+        let Some(id) = id else {
+            empty = Some(file);
+            continue;
+        };
+        let mut segment = Segment::new(file, id);
+        if is_handed_over {
+            segment.mark_removed();
+        }
+        segments.push(segment);
     }
     if files()? != listed {
         return Ok(());
     }
     // The first record of an empty file does not change the directory.
     entry.is_stale = segments.len() < listed.len();
-    entry.is_removed = listed.is_empty();
+    entry.is_removed = listed.len() == handed_over.len();
+    entry.has_ended &= entry.is_removed;
+    entry.handed_over = handed_over;
     // The log of a shipper's pod is removed before the next one starts.
     let is_own = Origin::of(name).is_some_and(|origin| origin.container == OWN_CONTAINER);
-    if entry.log.update(segments) && !is_own {
+    if entry.log.update(segments, empty) && !is_own {
         counts.gaps += 1;
         eprintln!("files of {name} were removed, and may have had lines that are not sent");
     }

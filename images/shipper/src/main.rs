@@ -4,6 +4,7 @@
 //! is the loop. Its tests run natively.
 mod batch;
 mod cri;
+mod handover;
 mod labels;
 mod log;
 mod logs;

@@ -10,12 +10,11 @@ use std::{fs, path::PathBuf, time::Duration};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Errors with the status 400 that are about the index, and not about the document.
-const INDEX_ERRORS: [&str; 3] = [
-    "index_closed_exception",
-    "invalid_index_name_exception",
-    "validation_exception",
-];
+/// Loki's status for a tenant whose lines it discards for the time being.
+const INGESTION_BLOCKED: u16 = 260;
+
+/// Words in Elasticsearch's reasons for a label that does not fit its mapping, or that is one field too many.
+const LABEL_ERRORS: [&str; 2] = ["[labels", "Limit of total fields"];
 
 pub struct Receiver {
     pub protocol: Protocol,
@@ -29,10 +28,28 @@ pub struct Receiver {
 /// The result of a request.
 #[derive(Default)]
 pub struct Outcome {
-    /// The lines that are to be sent again.
+    /// The lines that are to be sent again, since the fault is not theirs.
     pub again: Vec<Item>,
+    /// The lines that are to be sent again at once, now without their labels.
+    pub unlabeled: Vec<Item>,
+    pub rejected: Rejected,
     /// Why lines are sent again or were refused.
     pub problem: Option<String>,
+}
+
+/// Lines with an error that may be their own or the receiver's.
+#[derive(Default)]
+pub struct Rejected {
+    pub items: Vec<Item>,
+    /// The error was for the whole request, so a single line may have caused it.
+    pub is_of_request: bool,
+    /// The protocol calls the error temporary.
+    pub is_temporary: bool,
+}
+
+/// Returns true for a status that the content of a line can cause. A firewall answers some texts with 403.
+fn may_be_of_line(status: u64) -> bool {
+    matches!(status, 400 | 403 | 406 | 413 | 422 | 500)
 }
 
 impl Receiver {
@@ -68,26 +85,36 @@ impl Receiver {
         key.or_else(|| read("token").map(|token| format!("Bearer {token}")))
     }
 
-    /// Counts the lines that are done with. A line is given up only if the fault is its own: wrong credentials or a wrong
-    /// URL can be corrected.
+    /// Counts the lines that are done with, and returns the others.
     pub fn outcome(&self, items: &[Item], response: &Response, counts: &mut Counts) -> Outcome {
         let lines = items.len() as u64;
         let refused = match (self.protocol, response.status) {
             (Protocol::Elasticsearch, 200) => {
                 return bulk(items, &response.body, counts).unwrap_or_else(|| again(items, response));
             }
-            (Protocol::Loki, 200..=299) => 0,
+            // A web page, such as that of a login, is no receipt.
+            (_, 200..=299) if response.body.trim_ascii_start().starts_with(b"<") => return again(items, response),
+            (Protocol::Loki, 200..=299) if response.status != INGESTION_BLOCKED => 0,
             (Protocol::Otlp, 200..=299) => rejected(&response.body).unwrap_or(0).min(lines),
-            // Loki has kept the valid lines, but does not say which in a form for programs.
-            (Protocol::Loki | Protocol::Otlp, 400 | 422) => lines,
-            (_, 413) if lines == 1 => 1,
+            (protocol, status) if may_be_of_line(status.into()) => {
+                let rejected = Rejected {
+                    items: items.to_vec(),
+                    is_of_request: true,
+                    is_temporary: status == 500 && protocol != Protocol::Otlp,
+                };
+                return Outcome {
+                    rejected,
+                    problem: Some(response.summary()),
+                    ..Outcome::default()
+                };
+            }
             _ => return again(items, response),
         };
         counts.sent += lines - refused;
         counts.refused += refused;
         Outcome {
-            again: Vec::new(),
             problem: (refused > 0).then(|| response.summary()),
+            ..Outcome::default()
         }
     }
 }
@@ -96,6 +123,7 @@ fn again(items: &[Item], response: &Response) -> Outcome {
     Outcome {
         again: items.to_vec(),
         problem: Some(response.summary()),
+        ..Outcome::default()
     }
 }
 
@@ -118,10 +146,19 @@ fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
     let results = response["items"].as_array().filter(|all| all.len() == items.len())?;
     for (item, result) in items.iter().zip(results) {
         let (status, error) = (result["create"]["status"].as_u64(), &result["create"]["error"]);
+        let reason = error["reason"].as_str().unwrap_or_default();
         match status {
             Some(200..=299) => counts.sent += 1,
             Some(409) => counts.duplicate += 1,
-            Some(400 | 413) if !INDEX_ERRORS.iter().any(|name| error["type"] == *name) => counts.refused += 1,
+            Some(400) if item.has_labels && LABEL_ERRORS.iter().any(|words| reason.contains(words)) => {
+                let mut item = item.clone();
+                item.has_labels = false;
+                outcome.unlabeled.push(item);
+            }
+            Some(status) if may_be_of_line(status) => {
+                outcome.rejected.items.push(item.clone());
+                outcome.rejected.is_temporary |= status == 500;
+            }
             _ => outcome.again.push(item.clone()),
         }
         if outcome.problem.is_none() && !matches!(status, Some(200..=299 | 409)) {

@@ -1,11 +1,14 @@
 //! The loop: fills a batch from all logs in turn, sends it until the receiver has taken or refused each line, and then
 //! saves the positions. There is no queue: while the receiver is slow or away, the lines wait in their files.
+mod delivery;
+
 use crate::{
     batch::{Batch, Source},
+    handover::Handover,
     labels::Labels,
     log::{CHUNK, Line},
     logs::{Logs, Origin},
-    receiver::{Outcome, Receiver},
+    receiver::Receiver,
     state::{Counts, State},
 };
 use sampan_image_http::Host;
@@ -21,9 +24,6 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Least time between two writes of the positions while more lines wait.
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
-
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Least time between two problems in the shipper's own log, which is shipped too.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -47,6 +47,7 @@ pub struct Settings {
 /// The part that works on while a request waits.
 struct Input {
     logs: Logs,
+    handover: Handover,
     counts: Counts,
     buffer: Vec<u8>,
     max_removed: u64,
@@ -56,6 +57,9 @@ struct Input {
 impl Input {
     /// Opens new files before the node can remove them, and drops the oldest lines if removed files take too much room.
     fn scan(&mut self) {
+        if let Err(error) = self.handover.renew(&mut self.counts) {
+            self.problem = Some(format!("cannot ask the node for the logs of removed pods: {error}"));
+        }
         if let Err(error) = self.logs.scan(&mut self.counts) {
             self.problem = Some(format!("cannot read {error}"));
         }
@@ -69,7 +73,13 @@ impl Input {
                 dropped += 1;
                 true
             });
+            if largest.is_removed && largest.log.removed_bytes() == 0 {
+                largest.log.flush(true, &mut |_| dropped += 1);
+                largest.has_ended = true;
+            }
             self.counts.dropped += dropped;
+            // The next step reports a failure.
+            let _ = largest.delete_read_files();
             if !matches!(read, Ok(true)) {
                 return;
             }
@@ -100,10 +110,12 @@ pub struct Shipper<H> {
 impl<H: Host> Shipper<H> {
     pub fn new(settings: Settings, host: H) -> Self {
         let (State { logs, counts }, now) = (State::load(&settings.state), host.now());
+        let handover = Handover::beside(&settings.state);
         Shipper {
             host,
             input: Input {
-                logs: Logs::new(settings.logs, logs),
+                logs: Logs::new(settings.logs, handover.directory.clone(), logs),
+                handover,
                 counts,
                 buffer: vec![0; CHUNK],
                 max_removed: settings.max_removed,
@@ -128,10 +140,13 @@ impl<H: Host> Shipper<H> {
     /// Sends one batch. If no more lines wait, it sleeps until the next scan.
     pub fn step(&mut self) {
         self.scan_if_due();
-        let entries = self.input.logs.entries.len();
         self.fill();
         let has_more = self.batch.is_full();
         self.deliver();
+        let entries = self.input.logs.entries.len();
+        if let Err(error) = self.input.logs.release() {
+            self.input.problem = Some(format!("cannot remove {error}"));
+        }
         let has_fewer_logs = self.input.logs.entries.len() < entries;
         let is_due = !has_more || self.host.now() >= self.next_save;
         if has_fewer_logs || (is_due && self.input.counts != self.saved) {
@@ -178,7 +193,8 @@ impl<H: Host> Shipper<H> {
         };
         entry.is_due = false;
         let Some(origin) = Origin::of(name) else { return };
-        if !entry.log.has_input() && !entry.is_removed {
+        // The labels of a quiet pod are read in advance, since it may be deleted right after its first line.
+        if !entry.log.has_input() && !entry.is_removed && self.labels.knows(origin.uid) {
             return;
         }
         let Some(labels) = self.labels.get(origin, &mut self.host) else {
@@ -196,63 +212,37 @@ impl<H: Host> Shipper<H> {
                 input.counts.gaps += u64::from(entry.is_removed);
             }
         }
-        let has_ended = entry.is_removed && !entry.is_due;
+        entry.has_ended = entry.is_removed && !entry.is_due;
         entry
             .log
-            .flush(has_ended || is_crowded, &mut |line| batch.push(&source, line));
-        if has_ended {
-            input.logs.entries.remove(name);
-        }
-    }
-
-    fn deliver(&mut self) {
-        let mut delay = FIRST_RETRY_DELAY;
-        while !self.batch.items.is_empty() {
-            let lines = self.batch.items.len().min(self.max_lines);
-            let items = &self.batch.items[..lines];
-            let body = self.batch.body(items, &mut self.body);
-            let input = &mut self.input;
-            let response = self.host.send(&self.receiver.request(body), &mut || input.scan());
-            let mut retry_after = None;
-            let outcome = match response {
-                Ok(response) if response.status == 413 && lines > 1 => {
-                    self.max_lines = lines / 2;
-                    continue;
-                }
-                Ok(response) => {
-                    retry_after = response.retry_after;
-                    self.receiver.outcome(items, &response, &mut self.input.counts)
-                }
-                Err(error) => Outcome {
-                    again: items.to_vec(),
-                    problem: Some(error),
-                },
-            };
-            if let Some(problem) = outcome.problem {
-                self.input.problem = Some(format!("the receiver has not taken all lines: {problem}"));
-            }
-            let left = outcome.again.len();
-            drop(self.batch.items.splice(..lines, outcome.again));
-            if left < lines {
-                delay = FIRST_RETRY_DELAY;
-            }
-            if left > 0 {
-                self.wait(retry_after.unwrap_or_default().max(delay).min(MAX_RETRY_DELAY));
-                delay = (delay * 2).min(MAX_RETRY_DELAY);
-            } else {
-                self.max_lines = self.max_lines.saturating_add(1);
-            }
-        }
-        self.batch.clear();
+            .flush(entry.has_ended || is_crowded, &mut |line| batch.push(&source, line));
     }
 
     fn wait(&mut self, time: Duration) {
         let end = self.host.now() + time;
+        self.scan_if_due();
         while self.host.now() < end {
             self.report();
             let rest = end.min(self.next_scan).saturating_duration_since(self.host.now());
             self.host.sleep(rest);
             self.scan_if_due();
+            self.save_losses();
+        }
+    }
+
+    /// Saves the losses during an outage with the earlier positions: its correction often replaces the shipper.
+    fn save_losses(&mut self) {
+        let Counts { dropped, gaps, .. } = self.input.counts;
+        let counts = Counts {
+            dropped,
+            gaps,
+            ..self.saved
+        };
+        if counts != self.saved {
+            self.write(State {
+                counts,
+                ..State::load(&self.state)
+            });
         }
     }
 
@@ -261,7 +251,12 @@ impl<H: Host> Shipper<H> {
         let logs = self.input.logs.entries.iter();
         let logs = logs.filter_map(|(name, entry)| Some((name.clone(), entry.log.progress()?)));
         let (logs, counts) = (logs.collect(), self.input.counts);
-        match (State { logs, counts }).save(&self.state) {
+        self.write(State { logs, counts });
+    }
+
+    fn write(&mut self, state: State) {
+        let counts = state.counts;
+        match state.save(&self.state) {
             Ok(()) => self.saved = counts,
             Err(error) => self.input.problem = Some(format!("cannot write {}: {error}", self.state.display())),
         }

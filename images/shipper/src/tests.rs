@@ -1,4 +1,7 @@
 //! Tests of the whole shipper, with files in a temporary directory and a receiver and a clock in memory.
+mod rejections;
+mod removed_pods;
+
 use crate::{
     batch::Protocol,
     cri::PART,
@@ -81,6 +84,7 @@ impl Node {
             now: Instant::now(),
             respond: Box::new(respond),
             has_api: true,
+            api_requests: 0,
             taken: Vec::new(),
         };
         Shipper::new(settings, network)
@@ -110,6 +114,7 @@ struct Network {
     now: Instant,
     respond: Box<dyn FnMut(&str) -> Response>,
     has_api: bool,
+    api_requests: usize,
     /// The bodies that got the status 200.
     taken: Vec<String>,
 }
@@ -120,7 +125,11 @@ impl Host for Network {
         let Some(body) = request.body else {
             assert_eq!(request.url, "https://api.example/api/v1/namespaces/shop/pods/web-0");
             let pod = json!({"metadata": {"uid": "uid-1", "labels": {"app.kubernetes.io/name": "web"}}});
-            return Ok(response(if self.has_api { 200 } else { 503 }, &pod));
+            self.api_requests += 1;
+            return Ok(Response {
+                retry_after: (!self.has_api).then_some(Duration::from_secs(60)),
+                ..response(if self.has_api { 200 } else { 503 }, &pod)
+            });
         };
         let body = std::str::from_utf8(body).unwrap();
         let response = (self.respond)(body);
@@ -246,6 +255,16 @@ fn a_very_long_line_is_split() {
 }
 
 #[test]
+fn a_split_cuts_no_character() {
+    let (node, _cleanup) = node("characters");
+    let line = "本".repeat(100_000) + "a" + &"🦀".repeat(100_000);
+    for part in line.as_bytes().chunks(PART) {
+        node.append(&[TIME.as_bytes(), b" stdout P ", part, b"\n"].concat());
+    }
+    assert!(node.ship().concat() == line);
+}
+
+#[test]
 fn each_line_is_sent_once_and_keeps_its_id() {
     let (node, _cleanup) = node("once");
     let mut shipper = node.start(Protocol::Elasticsearch, accept);
@@ -269,7 +288,7 @@ fn each_line_is_sent_once_and_keeps_its_id() {
 fn only_the_items_that_may_succeed_are_sent_again() {
     let (node, _cleanup) = node("items");
     node.count(0..5);
-    let mut results = vec![vec![201, 201], vec![201, 409, 429, 400, 503]];
+    let mut results = vec![vec![201, 201], vec![201, 409, 429, 201, 503]];
     let respond = move |_: &str| {
         let statuses = results.pop().unwrap().into_iter();
         let items: Vec<Value> = statuses.map(|status| json!({"create": {"status": status}})).collect();
@@ -278,7 +297,7 @@ fn only_the_items_that_may_succeed_are_sent_again() {
     let values = run(&mut node.start(Protocol::Elasticsearch, respond));
     assert_eq!(messages(&values)[5..], ["2", "4"]);
     let counts = node.counts();
-    assert_eq!((counts.sent, counts.duplicate, counts.refused), (3, 1, 1));
+    assert_eq!((counts.sent, counts.duplicate, counts.refused), (4, 1, 0));
 }
 
 #[test]
@@ -288,7 +307,7 @@ fn it_waits_for_a_receiver_that_is_busy_or_takes_only_small_requests() {
     let mut statuses = vec![404, 401, 503, 429];
     let respond = move |body: &str| match statuses.pop() {
         Some(status) => Response {
-            retry_after: Some(Duration::from_secs(20)),
+            retry_after: Some(Duration::from_secs(120)),
             ..response(status, &Value::Null)
         },
         None if body.len() > 5000 => response(413, &Value::Null),
@@ -297,7 +316,7 @@ fn it_waits_for_a_receiver_that_is_busy_or_takes_only_small_requests() {
     let mut shipper = node.start(Protocol::Elasticsearch, respond);
     let begun = shipper.host.now;
     assert_eq!(messages(&run(&mut shipper)), numbers(0..100));
-    assert!(shipper.host.now - begun >= Duration::from_secs(80));
+    assert!(shipper.host.now - begun >= Duration::from_secs(480));
 }
 
 #[test]
@@ -358,4 +377,5 @@ fn lines_wait_for_their_labels_but_not_for_ever() {
     shipper.host.has_api = false;
     assert!(run(&mut shipper).is_empty());
     assert_eq!(run(&mut shipper)[1]["labels"], json!({}));
+    assert_eq!(shipper.host.api_requests, 1, "the API has sent Retry-After");
 }

@@ -5,6 +5,7 @@ use super::{StartError, actions, adopt, directory, sandbox};
 use crate::{
     clock::Clock,
     config::{AgentConfig, sweep_network},
+    logs::layout,
     node::{is_uid, record::PodRecord},
     reconcile::{self, Action, Desired, Report, Sandbox, StopCause},
     runtime::{self, ShimClient, ShimEvent},
@@ -133,5 +134,6 @@ fn remove_pod(config: &AgentConfig, dir: &Path) -> io::Result<()> {
     if let Some(uid) = uid.filter(|uid| is_uid(uid) && !config.rootless) {
         sampan_shim::sweep_cgroups(&format!("{}/{uid}", config.cgroup))?;
     }
+    layout::end_handover(&dir.join(layout::LINK));
     actions::remove_pod_dir(dir, &dir.join("volumes"))
 }

@@ -5,11 +5,13 @@
 //! is removed that it does not lead to: other agents may use the same log directory. In pods of earlier versions `logs`
 //! is itself the directory.
 use crate::{reconcile::Desired, runtime::container_hash};
+use rustix::fs::{CWD, Mode, OFlags, open, renameat};
 use std::{
     fs::{self, DirBuilder, DirEntry, OpenOptions},
     io::{self, ErrorKind},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// Name of the link in a pod's own directory.
@@ -20,6 +22,11 @@ const MAX_NAME: usize = 255;
 
 /// So many bytes of a pod's name fit into the name of a link beside the longest namespace and container.
 const ALWAYS_FITS: usize = 58;
+
+/// The shipper's directory for the logs of removed pods, and its lease on them: see `images/shipper/src/handover.rs`.
+const HANDOVER: &str = "sampan-log-shipper/removed";
+const LEASE: &str = "sampan-log-shipper/lease";
+const LEASE_DURATION: Duration = Duration::from_secs(300);
 
 /// Creates the empty log of a run with its link, and returns its path. Logs older than the previous run are removed.
 /// `logs` is the [`LINK`] of the pod. Blocks.
@@ -74,11 +81,29 @@ pub fn remove_files(logs: &Path, container: &str, is_selected: impl Fn(&DirEntry
     }
 }
 
-/// Removes all that a pod has in the log directory. Blocks.
+/// Removes all that a pod has in the log directory, or hands it over to the log shipper. Blocks.
 pub fn remove(logs: &Path) -> io::Result<()> {
     let Some(place) = Place::of(logs) else { return Ok(()) };
     place.remove_links(|_| true);
+    let renewed = fs::symlink_metadata(place.root.join(LEASE)).and_then(|lease| lease.modified());
+    // A pod can write there, so a link is not followed.
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    if !renewed.is_ok_and(|time| time.elapsed().unwrap_or_default() < LEASE_DURATION) {
+        end_handover(logs);
+    } else if let Ok(handover) = open(place.root.join(HANDOVER), flags, Mode::empty())
+        && let Err(error) = renameat(CWD, place.dir(), handover, &place.name)
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::warn!(pod = place.name, %error, "cannot hand a removed pod's logs over to the shipper");
+    }
     unless(ErrorKind::NotFound, fs::remove_dir_all(place.dir()))
+}
+
+/// Removes the logs that wait for a shipper in a pod's log directory. The next shipper counts a gap. Blocks.
+pub fn end_handover(logs: &Path) {
+    if let Some(place) = Place::of(logs) {
+        let _ = fs::remove_dir_all(place.root.join(HANDOVER));
+    }
 }
 
 /// Where a pod's logs are.
@@ -189,6 +214,20 @@ mod tests {
         symlink(home.join("log/pods/shop_web_other"), &logs).unwrap();
         remove(&logs).unwrap();
         assert_eq!(linked(home), ["other 0"]);
+    }
+
+    #[test]
+    fn a_shipper_gets_the_logs_of_removed_pods_while_its_lease_lasts() {
+        let dir = tempfile::tempdir().unwrap();
+        let (home, root) = (dir.path(), dir.path().join("log"));
+        fs::create_dir_all(root.join(HANDOVER)).unwrap();
+        let lease = fs::File::create(root.join(LEASE)).unwrap();
+        remove(&start(home, "web", "u1", 0)).unwrap();
+        assert!(root.join(HANDOVER).join("shop_web_u1/c/0.log").is_file());
+        lease.set_modified(std::time::UNIX_EPOCH).unwrap();
+        remove(&start(home, "web", "u2", 0)).unwrap();
+        assert!(!root.join(HANDOVER).exists());
+        assert_eq!(fs::read_dir(root.join("pods")).unwrap().count(), 0);
     }
 
     #[test]
