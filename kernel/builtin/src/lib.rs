@@ -61,6 +61,15 @@ pub static FEDERATION_CONTROLLER: &[u8] = include_bytes!(concat!(env!("OUT_DIR")
 /// The worker of a federation, a wasi:cli command.
 pub static FEDERATION_WORKER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/worker.wasm"));
 
+/// The log shipper, with the repository of its image.
+pub static SHIPPER_IMAGE: Component = ("localhost/sampan/log-shipper", SHIPPER);
+
+/// The federation's worker, with the repository of its image.
+pub static WORKER_IMAGE: Component = ("localhost/sampan/federation-worker", FEDERATION_WORKER);
+
+/// The images that a node builds by itself when a pod needs them.
+pub static IMAGES: &[Component] = &[SHIPPER_IMAGE, WORKER_IMAGE];
+
 /// Returns a component from one of the tables.
 pub fn component(table: &[Component], name: &str) -> Option<&'static [u8]> {
     table.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)

@@ -154,9 +154,7 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let session = global.session()?;
     let loaded = load_controller(&session).await;
     loaded.context("cannot load the controller")?;
-    // The tag changes with the program, so that a newer one is rolled out.
-    let digest = Digest::of(sampan_builtin::FEDERATION_WORKER).hex();
-    let image = format!("localhost/sampan/federation-worker:{}", &digest[..12]);
+    let image = sampan_container::builtin_name(sampan_builtin::WORKER_IMAGE);
     let loaded = load_component(&image, sampan_builtin::FEDERATION_WORKER, &session).await;
     loaded.context("cannot load the worker's image")?;
     hub.join(&member, &cluster, &image, args.timeout).await?;

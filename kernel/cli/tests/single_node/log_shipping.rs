@@ -16,7 +16,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, BufRead, BufReader, Read, Write},
-    net::TcpListener,
+    net::{Shutdown, TcpListener, TcpStream},
     os::{fd::AsFd, unix::process::CommandExt},
     path::Path,
     process::{Child, Command, Stdio},
@@ -27,6 +27,9 @@ use std::{
 const LINES: usize = 100_000;
 const IMAGE: &str = "localhost/busybox:1";
 const SHIPPERS: &str = "pods -n kube-system -l app=log-shipper";
+
+/// A name of the receiver that only the proxy knows.
+const BEHIND_PROXY: &str = "search.invalid";
 
 /// Runs a test with a cluster on a host of its own, where the thread also is.
 fn with_cluster(test: fn(&Cluster)) {
@@ -141,7 +144,7 @@ fn respond(stream: impl Read + Write, index: &Mutex<Index>) -> io::Result<()> {
 
 /// Starts the receiver, and returns the flags for it.
 fn start_receiver(cluster: &Cluster, index: Arc<Mutex<Index>>) -> String {
-    let identity = rcgen::generate_simple_self_signed([ip(0)]).unwrap();
+    let identity = rcgen::generate_simple_self_signed([ip(0), BEHIND_PROXY.to_owned()]).unwrap();
     let key = identity.signing_key.serialize_der().try_into().unwrap();
     let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config
@@ -233,6 +236,53 @@ fn each_line_arrives_once_over_rotations_a_kill_and_a_busy_receiver() {
         assert_eq!(cluster.ok("logs ship --stop").matches(" deleted").count(), 5);
         cluster.until(&format!("get {SHIPPERS} -o name"), str::is_empty);
         assert!(cluster.run("logs ship --stop").err.contains("No log shipper runs"));
+    });
+}
+
+/// Starts a proxy with tunnels to the receiver, and returns its URL.
+fn start_proxy() -> String {
+    let listener = TcpListener::bind((ip(0), 3128)).unwrap();
+    let pass = |mut from: &TcpStream, mut to: &TcpStream| {
+        let _ = io::copy(&mut from, &mut to);
+        let _ = to.shutdown(Shutdown::Write);
+    };
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let lines = BufReader::new(&client).lines().map_while(Result::ok);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            assert!(head.starts_with(&format!("CONNECT {BEHIND_PROXY}:9200 ")), "{head}");
+            assert!(head.contains("proxy-authorization: Basic YTpi"), "{head}");
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+            let receiver = TcpStream::connect((ip(0), 9200)).unwrap();
+            thread::scope(|scope| {
+                scope.spawn(|| pass(&client, &receiver));
+                pass(&receiver, &client);
+            });
+        }
+    });
+    format!("http://a:b@{}:3128", ip(0))
+}
+
+#[test]
+fn a_node_without_the_image_ships_short_jobs_through_a_proxy() {
+    with_cluster(|cluster| {
+        let index = Arc::new(Mutex::new(Index::default()));
+        let flags = start_receiver(cluster, index.clone()).replace(&ip(0), BEHIND_PROXY);
+        let printed = ship(cluster, &format!("{flags} --proxy {} --dry-run -o yaml", start_proxy()));
+        assert_eq!(cluster.feed("apply -f -", &printed).code, 0);
+        waits::until!(!index.lock().ids.is_empty(), within TIMEOUT, every 50 ms, "{}", shipper_log(cluster));
+        for number in 0..5 {
+            let script = format!("echo line {number} {:0170}", 0);
+            let container = json!({"name": "main", "image": IMAGE, "command": ["sh", "-c", script]});
+            let template = json!({"spec": {"restartPolicy": "Never", "containers": [container]}});
+            let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": format!("short-{number}")},
+                "spec": {"ttlSecondsAfterFinished": 0, "template": template}});
+            assert_eq!(cluster.feed("apply -f -", &job.to_string()).code, 0);
+        }
+        waits::until!(index.lock().numbers.len() == 5, within TIMEOUT, every 50 ms, "{}", shipper_log(cluster));
+        cluster.until("get pods -o name", str::is_empty);
+        let removed = cluster.dir.path().join("logs/sampan-log-shipper/removed");
+        waits::until!(fs::read_dir(&removed).unwrap().count() == 0, within TIMEOUT, every 50 ms, "logs stay");
     });
 }
 

@@ -44,6 +44,8 @@ pub struct AgentConfig {
     pub sampan: PathBuf,
     /// The binary that has the `__template` subcommand. `None`: all shims and runners are executed.
     pub template: Option<PathBuf>,
+    /// The components that the binary carries, by the repository of their images.
+    pub builtin_images: &'static [(&'static str, &'static [u8])],
     /// Compiler for Wasm.
     pub compiler: Compiler,
     /// Address range of the node's pods: `10.42.0.0/24`, or one of each family: `10.42.0.0/24,fd42::/64`.
@@ -107,6 +109,7 @@ impl AgentConfig {
             identity_file: None,
             sampan: PathBuf::from("/proc/self/exe"),
             template: None,
+            builtin_images: &[],
             compiler: Compiler::default(),
             pod_cidr: "10.42.0.0/24".to_owned(),
             ranges: ClusterRanges::default(),

@@ -21,6 +21,7 @@ pub struct Images {
     /// Manifests whose images are already unpacked.
     ready: Arc<Mutex<HashSet<Digest>>>,
     rootless: bool,
+    builtin: &'static [(&'static str, &'static [u8])],
     /// Manifests in use, by pod uid.
     used: Arc<Mutex<HashMap<String, HashSet<Digest>>>>,
 }
@@ -75,6 +76,7 @@ impl Images {
             compiled: CompiledImages::new(config),
             ready: Arc::default(),
             rootless: config.rootless,
+            builtin: config.builtin_images,
             used: Arc::default(),
         }
     }
@@ -96,7 +98,10 @@ impl Images {
         let reference: Reference = name
             .parse()
             .map_err(|error: ImageError| ImagePullError::new("InvalidImageName", &error))?;
-        let ensured = self.ensure_present(name, &reference, policy, auths, pulling).await?;
+        let provided = self.store.provide_builtin(&reference, self.builtin).await;
+        let warning = provided.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
+        let mut ensured = self.ensure_present(name, &reference, policy, auths, pulling).await?;
+        ensured.warning = warning.or(ensured.warning);
         let ready = self.unpack(&reference).await;
         ready.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
         Ok(ensured)
@@ -307,6 +312,19 @@ mod tests {
             .await
             .unwrap_err();
         assert_eq!(missing.reason, "ErrImagePull");
+    }
+
+    #[tokio::test]
+    async fn a_missing_builtin_image_comes_from_the_binary() {
+        const WASM: &[u8] = b"\0asm\x0d\0\x01\0";
+        let (_dir, mut images) = images();
+        images.builtin = &[("localhost/sampan/tool", WASM)];
+        let ensure = async |name: &str| images.ensure(name, "Never", Vec::new(), || {}).await;
+        let own = sampan_container::builtin_name(images.builtin[0]);
+        assert_eq!(ensure(&own).await.unwrap().warning, None);
+        let of_other_version = ensure("localhost/sampan/tool:0123456789ab").await.unwrap();
+        assert!(of_other_version.warning.unwrap().contains(&own));
+        assert!(ensure("localhost/sampan/other:0123456789ab").await.is_err());
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@
 pub mod artifact;
 mod auth;
 mod build;
+mod builtin;
 mod config;
 mod cosign;
 mod digest;
@@ -36,6 +37,7 @@ mod user;
 
 pub use auth::Auth;
 pub use build::{BaseImage, BaseLayers, BuildSource, TEMPORARY_PREFIX, build_archive, resolve_owner};
+pub use builtin::builtin_name;
 pub use config::ImageConfig;
 pub use cosign::PublicKey;
 pub use digest::{Digest, InvalidDigest};

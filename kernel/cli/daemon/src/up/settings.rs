@@ -223,6 +223,7 @@ impl Settings {
         config.cert_pem = keys.cert_pem;
         config.key_pem = keys.key_pem;
         config.shim = data_dir::install_shim(&self.data)?;
+        config.builtin_images = sampan_builtin::IMAGES;
         // Unlike its path, this link names the running build also after an upgrade.
         config.template = Some("/proc/self/exe".into());
         config.sampan = std::env::current_exe().context("the path of this binary is not known")?;

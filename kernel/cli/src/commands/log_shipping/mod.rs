@@ -12,7 +12,6 @@ use clap::{ArgGroup, Args, Subcommand};
 use objects::{NAME, NAMESPACE};
 use receiver::ReceiverArgs;
 use sampan_api::rpc::{DeleteRequest, Propagation};
-use sampan_container::Digest;
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Global, Session, WriteOptions, failure::is_not_found};
@@ -49,7 +48,7 @@ struct ShipArgs {
     /// Remove the shipper; the next one continues where it has stopped
     #[arg(long)]
     stop: bool,
-    /// Only load the shipper's image onto all nodes, as for a node that has joined later
+    /// Only load the shipper's image onto all nodes, as for nodes of another version
     #[arg(long, conflicts_with = "dry_run")]
     image_only: bool,
     #[command(flatten)]
@@ -78,9 +77,7 @@ async fn ship(args: &ShipArgs, global: &Global) -> Result<()> {
     if args.stop {
         return stop(flags, &global.session()?).await;
     }
-    // The tag changes with the program, so that a newer one is rolled out.
-    let digest = Digest::of(sampan_builtin::SHIPPER).hex();
-    let image = format!("localhost/sampan/{NAME}:{}", &digest[..12]);
+    let image = sampan_container::builtin_name(sampan_builtin::SHIPPER_IMAGE);
     let Some(to) = &args.to else {
         load_component(&image, sampan_builtin::SHIPPER, &global.session()?).await?;
         println!("Loaded image: {image}");

@@ -36,7 +36,11 @@ pub fn all(receiver: &Receiver, image: &str, log_dir: &str) -> [Value; 5] {
     secret["data"] = data.collect::<Map<_, _>>().into();
     // Authorities are read at the start, so other ones need new pods.
     let authorities = Digest::of(receiver.data.get("ca.crt").map_or("", String::as_str).as_bytes());
-    let metadata = json!({"labels": {"app": NAME}, "annotations": {"checksum/ca": authorities.hex()}});
+    let mut metadata = json!({"labels": {"app": NAME}, "annotations": {"checksum/ca": authorities.hex()}});
+    if let Some(proxy) = receiver.data.get("proxy") {
+        // Another proxy needs new pods too. Its password stays out, since even a checksum would allow guessing it.
+        metadata["annotations"]["proxy"] = json!(proxy.rsplit('@').next());
+    }
     set["spec"] = json!({
         "selector": {"matchLabels": {"app": NAME}},
         // A node that lacks the image or is down must not hold up the others.
@@ -56,6 +60,10 @@ fn pod(receiver: &Receiver, image: &str, log_dir: &str) -> Value {
     ];
     if let Some(tenant) = &receiver.tenant {
         env.push(json!({"name": "TENANT", "value": tenant}));
+    }
+    if receiver.data.contains_key("proxy") {
+        let source = json!({"secretKeyRef": {"name": NAME, "key": "proxy"}});
+        env.extend(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| json!({"name": name, "valueFrom": source})));
     }
     let security =
         json!({"readOnlyRootFilesystem": true, "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});

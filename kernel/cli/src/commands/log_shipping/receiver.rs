@@ -61,6 +61,9 @@ pub struct ReceiverArgs {
     /// Your own Secret in kube-system, with the keys username and password, apiKey or token, and ca.crt
     #[arg(long, value_name = "NAME", group = "credentials", conflicts_with = "ca_file")]
     secret: Option<String>,
+    /// HTTP proxy between the pods and the receiver, with USER:PASSWORD@ if it needs them
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
 }
 
 pub struct Receiver {
@@ -77,7 +80,7 @@ pub struct Receiver {
 impl Receiver {
     /// Returns a warning if credentials would be sent without TLS.
     pub fn warning(&self) -> Option<&'static str> {
-        let has_credentials = self.secret.is_some() || self.data.keys().any(|key| *key != "ca.crt");
+        let has_credentials = self.secret.is_some() || self.data.keys().any(|key| !matches!(*key, "ca.crt" | "proxy"));
         let warning = "with http:// the shipper sends its credentials unencrypted: use https:// in --to";
         (has_credentials && self.url.starts_with("http://")).then_some(warning)
     }
@@ -118,6 +121,12 @@ impl ReceiverArgs {
             let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
             ensure!(has_certificate, "{} has no certificate in PEM", file.display());
             data.insert("ca.crt", text);
+        }
+        if let Some(proxy) = &self.proxy {
+            let uri: Uri = proxy.parse().unwrap_or_default();
+            let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
+            ensure!(is_http, "--proxy must be a URL such as http://proxy.example:3128");
+            data.insert("proxy", proxy.clone());
         }
         Ok(Receiver {
             protocol,
