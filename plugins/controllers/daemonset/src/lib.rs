@@ -45,10 +45,12 @@ impl Controller for DaemonSet {
             for set in snapshot.list(&Query::all(SETS).only(&["kind"])) {
                 plan.requeue_after(&set.key, NODE_DELAY_MS);
             }
-        } else if let Some(set) = snapshot.get(key).filter(workload::is_active)
-            && let Some(rollout) = Rollout::read(&set, snapshot, now_ms, &mut plan)
-        {
-            rollout.advance(&mut plan);
+        } else if let Some(set) = snapshot.get(key).filter(|set| !set.is_deleting()) {
+            if workload::is_template(&set) {
+                revisions::record_template(&set, snapshot, &mut plan);
+            } else if let Some(rollout) = Rollout::read(&set, snapshot, now_ms, &mut plan) {
+                rollout.advance(&mut plan);
+            }
         }
         Ok(plan)
     }

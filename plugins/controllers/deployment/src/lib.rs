@@ -33,12 +33,16 @@ impl Controller for Deployment {
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        let Some(deployment) = snapshot.get(key).filter(workload::is_active) else {
+        let Some(deployment) = snapshot.get(key).filter(|deployment| !deployment.is_deleting()) else {
             return Ok(plan);
         };
         let mut sets = snapshot.list(&Query::owned("replicasets.apps", &deployment));
         sets.retain(|set| set.controller() == Some(deployment.uid()) && !set.is_deleting());
         adopt(&mut plan, &deployment, &mut sets, snapshot);
+        if workload::is_template(&deployment) {
+            record_template(&mut plan, deployment, &sets, snapshot);
+            return Ok(plan);
+        }
         let current = template::current(&deployment, &sets);
         let paused = deployment.spec()["paused"] == true;
         let mut created = None;
@@ -64,6 +68,20 @@ impl Controller for Deployment {
         };
         status::report(&mut plan, &deployment, &shown, now_ms);
         Ok(plan)
+    }
+}
+
+/// Keeps the history of a Deployment whose pods run in the members of a federation, as ReplicaSets without pods.
+fn record_template(plan: &mut Plan, mut deployment: Object, sets: &[Object], snapshot: &dyn Snapshot) {
+    deployment.json["spec"]["replicas"] = json!(0);
+    let current = template::current(&deployment, sets);
+    if let Some(revision) = sync_revision(plan, &deployment, sets, current) {
+        plan.patch(&deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
+        clean_up(plan, &deployment, sets, current);
+    } else if deployment.spec()["paused"] != true {
+        create(plan, &deployment, sets, snapshot);
+        // Nothing was scaled.
+        plan.events.clear();
     }
 }
 
@@ -189,7 +207,7 @@ fn sync_revision(plan: &mut Plan, deployment: &Object, sets: &[Object], current:
 
 /// Deletes the oldest ReplicaSets without pods that exceed `revisionHistoryLimit`.
 fn clean_up(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>) {
-    if !status::is_complete(deployment, sets, current) {
+    if !workload::is_template(deployment) && !status::is_complete(deployment, sets, current) {
         return;
     }
     let keep = usize::try_from(deployment.spec_number("/revisionHistoryLimit", HISTORY)).unwrap_or(0);

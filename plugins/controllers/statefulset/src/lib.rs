@@ -43,11 +43,13 @@ impl Controller for StatefulSet {
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        let Some(object) = snapshot.get(key).filter(workload::is_active) else {
+        let Some(object) = snapshot.get(key).filter(|object| !object.is_deleting()) else {
             return Ok(plan);
         };
         if key.resource == CLAIMS {
             expansion::expand(&object, snapshot, &mut plan);
+        } else if workload::is_template(&object) {
+            revisions::record_template(&object, snapshot, &mut plan);
         } else if let Some(rollout) = Rollout::read(&object, snapshot, now_ms, &mut plan) {
             rollout.advance(&mut plan);
         }

@@ -12,7 +12,12 @@ pub const MAX_BATCH: usize = 500;
 
 /// Returns whether a workload's controller acts on it: it is not being deleted, and not only for the members of a federation.
 pub fn is_active(workload: &Object) -> bool {
-    !workload.is_deleting() && !workload.labels().contains_key(federation_model::TEMPLATE)
+    !workload.is_deleting() && !is_template(workload)
+}
+
+/// Returns whether only the members of a federation run a workload. The hub keeps its history, for `rollout undo`.
+pub fn is_template(workload: &Object) -> bool {
+    workload.labels().contains_key(federation_model::TEMPLATE)
 }
 
 /// Returns the items of a list; none if the value is not a list.

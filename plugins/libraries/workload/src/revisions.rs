@@ -80,6 +80,13 @@ impl<'a> History<'a> {
     }
 }
 
+/// Keeps the history of a workload whose pods run in the members of a federation.
+pub fn record_template(owner: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
+    if let Some(history) = History::record(owner, snapshot, plan) {
+        history.prune(|name| owner.status()["currentRevision"] == name, plan);
+    }
+}
+
 /// Creates a revision under a free name, and returns the name.
 fn create(owner: &Object, data: &Value, number: i64, snapshot: &dyn Snapshot, plan: &mut Plan) -> String {
     let (pods, namespace) = (&owner.spec()["template"], &owner.key.namespace);
