@@ -35,6 +35,11 @@ pub trait PluginSource: Debug + Send + Sync {
     /// Returns true if [`PluginSource::pull`] accepts only signed components. The server then refuses uploads.
     fn requires_signatures(&self) -> bool;
 
+    /// Returns true for a component that this binary carries for one of its commands. Its upload needs no signature.
+    fn is_built_in(&self, _component: &[u8]) -> bool {
+        false
+    }
+
     /// Checks the syntax of an image's name.
     ///
     /// # Errors

@@ -71,6 +71,10 @@ impl PluginSource for PluginImages {
         !self.keys.is_empty()
     }
 
+    fn is_built_in(&self, component: &[u8]) -> bool {
+        component == sampan_builtin::FEDERATION_CONTROLLER
+    }
+
     fn check_name(&self, image: &str) -> Result<(), PullError> {
         reference(image).map(drop)
     }

@@ -191,7 +191,9 @@ impl Plugins {
 
     /// Refuses uploaded bytes if plugins must be signed, unless they are those of a built-in plugin.
     fn check_origin(&self, sent: &Sent) -> Result<(), ApiError> {
-        let needs_signature = self.source().is_ok_and(|source| source.requires_signatures());
+        let needs_signature = self
+            .source()
+            .is_ok_and(|source| source.requires_signatures() && !source.is_built_in(&sent.bytes));
         let is_built_in = self.api.engine.precompiled().wasm(&sent.digest).is_some();
         if !needs_signature || is_built_in || !sent.header.image.is_empty() {
             return Ok(());
