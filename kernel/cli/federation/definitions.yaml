@@ -92,7 +92,7 @@ spec:
                 propagateDeps:
                   type: boolean
                   default: true
-                  description: Workloads take with them the ConfigMaps and Secrets that they name, and their Services.
+                  description: Workloads take with them the ConfigMaps, Secrets and ServiceAccounts that they name, and their Services.
                 placement:
                   type: object
                   description: The members that get the objects, and their shares of the replicas.
@@ -193,5 +193,38 @@ spec:
               type: object
               properties:
                 manifests: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+                objects:
+                  type: object
+                  description: Lists of objects, each as KIND.GROUP/NAME.
+                  properties:
+                    selected: {type: array, items: {type: string}, description: A selector has matched them.}
+                    dependencies: {type: array, items: {type: string}, description: Selected objects need them.}
+                    optional: {type: array, items: {type: string}, description: Dependencies that the member may have itself.}
+                    retained: {type: array, items: {type: string}, description: They stay until they are replaced and unused.}
+                    inUse: {type: array, items: {type: string}, description: Pods of this Work may use them.}
                 evicted: {type: boolean, description: Other members run all or some of the replicas of this one.}
             status: {type: object, x-kubernetes-preserve-unknown-fields: true}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: policybindings.federation.sampan
+spec:
+  group: federation.sampan
+  scope: Namespaced
+  names: {plural: policybindings, kind: PolicyBinding}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema:
+        openAPIV3Schema:
+          type: object
+          description: >-
+            The dependent of a policy that stands for its Works. After a deletion of the policy with --cascade=orphan, the
+            members keep its objects until this is deleted.
+          properties:
+            spec:
+              type: object
+              properties:
+                policyGeneration: {type: integer, description: The last generation that the controller has placed.}

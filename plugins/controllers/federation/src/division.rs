@@ -1,9 +1,11 @@
 //! Divides the replicas of a workload among members, and moves them only as fast as their replacements become ready.
 use crate::{
     members::{self, Member, RETURN_STEPS, State},
-    templates::{Template, pod_template},
+    overrides,
+    templates::Template,
+    works,
 };
-use federation_model::{items, quantities, requests};
+use federation_model::{items, pod_template, quantities, requests};
 use sampan_sdk::controller::Object;
 use serde_json::Value;
 
@@ -13,8 +15,8 @@ struct Share {
     weight: u64,
     /// The replicas in its Work.
     current: u64,
-    /// Those of them that are known to be ready.
-    ready: u64,
+    /// Those of them that are ready; `None` without a report.
+    ready: Option<u64>,
     /// As [`Member::steps`].
     steps: u64,
 }
@@ -26,12 +28,13 @@ pub fn divides(policy: &Object) -> bool {
 
 /// Returns the replicas of each member; `None` if each gets the template as it is.
 pub fn replicas(policy: &Object, template: &Template, members: &[Member]) -> Option<Vec<u64>> {
-    let wanted = template.replicas().filter(|_| divides(policy))?;
+    let wanted = template.replicas()?;
     let preference = &policy.spec()["placement"]["replicaScheduling"]["weightPreference"];
     let is_dynamic = !preference["dynamicWeight"].is_null();
     let share = |member: &Member| {
-        let current = template.among(member.spec())["spec"]["replicas"].as_u64().unwrap_or(0);
-        let ready = template.among(member.status())["status"]["readyReplicas"].as_u64();
+        let replicas = |spec| works::find(spec, &template.id)["spec"]["replicas"].as_u64();
+        let current = member.specs().find_map(replicas).unwrap_or(0);
+        let rollout = member.rollout(&template.id);
         let weight = if is_dynamic {
             current.saturating_add(room(template, &member.cluster))
         } else {
@@ -41,11 +44,17 @@ pub fn replicas(policy: &Object, template: &Template, members: &[Member]) -> Opt
             state: member.state,
             weight,
             current,
-            ready: ready.unwrap_or(0).min(current),
+            ready: rollout
+                .report
+                .get("status")
+                .map(|_| rollout.count("readyReplicas").min(current)),
             steps: member.steps,
         }
     };
     let shares: Vec<Share> = members.iter().map(share).collect();
+    if !divides(policy) {
+        return overridden(policy, template, members).map(|targets| with_cover(targets, &shares));
+    }
     let counted = shares
         .iter()
         .filter(|one| matches!(one.state, State::Ready | State::Silent));
@@ -66,6 +75,24 @@ pub fn replicas(policy: &Object, template: &Template, members: &[Member]) -> Opt
     Some(with_cover(targets, &shares))
 }
 
+/// Returns the replicas of each member if overrides set some: a change of those moves replicas, as one of weights does.
+fn overridden(policy: &Object, template: &Template, members: &[Member]) -> Option<Vec<u64>> {
+    let wanted = template.replicas().filter(|_| members::any_ready(members))?;
+    let mut is_overridden = false;
+    let target = |member: &Member| {
+        if member.state == State::Excluded {
+            return Some(0);
+        }
+        let mut manifest = template.manifest.clone();
+        overrides::apply(policy, &template.object, &member.cluster, &mut manifest).ok()?;
+        let replicas = manifest["spec"]["replicas"].as_u64()?;
+        is_overridden |= replicas != wanted;
+        Some(replicas)
+    };
+    let targets: Option<Vec<u64>> = members.iter().map(target).collect();
+    targets.filter(|_| is_overridden)
+}
+
 fn static_weight(preference: &Value, cluster: &Object) -> u64 {
     let mut entries = items(&preference["staticWeightList"]).iter();
     let entry = entries.find(|entry| members::matches(&entry["targetCluster"], cluster));
@@ -76,7 +103,7 @@ fn static_weight(preference: &Value, cluster: &Object) -> u64 {
 fn room(template: &Template, cluster: &Object) -> u64 {
     let summary = &cluster.status()["resourceSummary"];
     let free = quantities(&summary["allocatable"]).minus(quantities(&summary["allocated"]));
-    let pod = requests(&pod_template(&template.object)["spec"]);
+    let pod = requests(&pod_template(&template.manifest)["spec"]);
     let limits = [
         free.milli_cpu.checked_div(pod.milli_cpu),
         free.memory.checked_div(pod.memory),
@@ -91,8 +118,8 @@ fn targets(wanted: u64, shares: &[Share], first: usize) -> Vec<u64> {
     let has_ready = shares.iter().any(is_ready);
     let among_all = by_weight(wanted, shares, counts, first);
     let fixed = |(share, among_all): (&Share, u64)| match share.state {
-        State::Ready | State::Excluded => 0,
         _ if !has_ready => share.current,
+        State::Ready | State::Excluded => 0,
         State::Silent => share.current.min(among_all),
         State::Evicted => share.current.min(wanted),
     };
@@ -129,17 +156,25 @@ fn by_weight(total: u64, shares: &[Share], takes_part: impl Fn(&Share) -> bool, 
 }
 
 /// Lets members keep ready replicas above their targets, as many as are not ready yet in the others, or have not returned
-/// to them yet.
+/// to them yet. Replicas without a report may be ready, so they stay, too, but replace none.
 fn with_cover(mut targets: Vec<u64>, shares: &[Share]) -> Vec<u64> {
     let counts = |at: &usize| shares[*at].state != State::Evicted;
     let counted = (0..shares.len()).filter(counts);
     let returned = |at: usize| targets[at].saturating_mul(shares[at].steps).div_ceil(RETURN_STEPS);
-    let lacks = |at: usize| targets[at].saturating_sub(shares[at].ready.min(returned(at)));
-    let mut missing: u64 = counted.map(lacks).sum();
+    let lacks = |at: usize| targets[at].saturating_sub(shares[at].ready.unwrap_or(0).min(returned(at)));
+    let lacks: Vec<u64> = (0..shares.len()).map(lacks).collect();
+    let mut missing: u64 = counted.map(|at| lacks[at]).sum();
     for at in (0..shares.len()).filter(counts) {
-        let cover = missing.min(shares[at].ready.saturating_sub(targets[at]));
+        let cover = missing.min(shares[at].ready.unwrap_or(0).saturating_sub(targets[at]));
         targets[at] += cover;
         missing -= cover;
+    }
+    for at in (0..shares.len())
+        .filter(counts)
+        .filter(|at| shares[*at].ready.is_none())
+    {
+        let surplus = shares[at].current.saturating_sub(targets[at]);
+        targets[at] += surplus.min(missing.saturating_sub(lacks[at]));
     }
     targets
 }

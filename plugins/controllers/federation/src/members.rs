@@ -1,8 +1,13 @@
 //! The members as one policy sees them: which it selects, and which have been silent for too long.
-use crate::{templates::has_labels, work_key};
-use federation_model::{items, text};
+use crate::{
+    CLUSTERS,
+    rollout::Rollout,
+    templates::has_labels,
+    works::{self, work_key},
+};
+use federation_model::{NAMESPACE, items, text, worker_name};
 use sampan_sdk::{
-    controller::{Object, Plan, Snapshot},
+    controller::{Key, Object, Plan, Query, Snapshot},
     time,
 };
 use serde_json::Value;
@@ -30,9 +35,43 @@ pub struct Member {
     pub state: State,
     /// The steps of its return that are done: none while it is evicted, and all if it never was.
     pub steps: u64,
+    /// The Works of other policies with workloads that this policy is about to take over.
+    pub predecessors: Vec<Object>,
+    /// The Work cannot be brought up to date.
+    pub is_outdated: bool,
+    is_worker_down: bool,
 }
 
 impl Member {
+    /// Returns whether the policy relies on this member.
+    pub fn counts(&self) -> bool {
+        matches!(self.state, State::Ready | State::Silent)
+    }
+
+    /// Returns why the reports about a reachable member may be stale. A worker that is held up says so in the message of `Ready`.
+    pub fn why_stale(&self) -> Option<&str> {
+        if self.is_worker_down {
+            return Some("its worker does not run");
+        }
+        let message = text(&self.cluster.condition("Ready")?["message"]);
+        (self.is_reachable() && !message.is_empty()).then_some(message)
+    }
+
+    pub fn rollout(&self, id: &str) -> Rollout<'_> {
+        let report = works::find(self.status(), id);
+        Rollout {
+            member: self.cluster.name(),
+            manifest: works::find(self.spec(), id),
+            report,
+            is_current: !self.is_outdated && self.is_observed() && report["current"] == true,
+        }
+    }
+
+    /// Returns the spec of the Work, and then those of its predecessors.
+    pub fn specs(&self) -> impl Iterator<Item = &Value> {
+        self.work.iter().chain(&self.predecessors).map(Object::spec)
+    }
+
     pub fn is_reachable(&self) -> bool {
         self.cluster.has_condition("Ready", "True")
     }
@@ -51,7 +90,10 @@ impl Member {
 
     /// Returns the status of the Work; null without one, or if the member cannot be asked.
     pub fn status(&self) -> &Value {
-        let work = self.work.as_ref().filter(|_| self.is_reachable());
+        let work = self
+            .work
+            .as_ref()
+            .filter(|_| self.is_reachable() && self.why_stale().is_none());
         work.map_or(&Value::Null, Object::status)
     }
 
@@ -70,23 +112,42 @@ pub fn matches(affinity: &Value, cluster: &Object) -> bool {
         && has_labels(cluster, &affinity["labelSelector"])
 }
 
-/// Returns the members that a policy selects or has a Work for, and requeues it for the next change of a state. A member whose
-/// Work is being deleted is left out until that is gone.
-pub fn classify(policy: &Object, all: Vec<Object>, state: &dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Vec<Member> {
-    let affinity = &policy.spec()["placement"]["clusterAffinity"];
+pub fn any_ready(members: &[Member]) -> bool {
+    members.iter().any(|member| member.state == State::Ready)
+}
+
+/// Returns the members that a policy selects, as `Ready`, and the others that it has a Work for. A member whose Work is being
+/// deleted is left out until that is gone.
+pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snapshot) -> Vec<Member> {
+    let workers = snapshot.list(&Query::in_namespace("deployments.apps", NAMESPACE).only(&["status.readyReplicas"]));
     let member = |cluster: Object| {
-        let work = state.get(&work_key(cluster.name(), &policy.key));
-        let is_selected = !cluster.is_deleting() && matches(affinity, &cluster);
+        let work = snapshot.get(&work_key(cluster.name(), policy));
+        let is_selected = !cluster.is_deleting() && selects(&cluster);
         let takes_part = work.as_ref().map_or(is_selected, |work| !work.is_deleting());
-        let state = if is_selected { State::Ready } else { State::Excluded };
-        takes_part.then_some(Member {
+        let name = worker_name(cluster.name());
+        let is_down =
+            |worker: &Object| worker.name() == name && worker.status()["readyReplicas"].as_u64().unwrap_or(0) == 0;
+        takes_part.then(|| Member {
             cluster,
             work,
-            state,
+            state: if is_selected { State::Ready } else { State::Excluded },
             steps: RETURN_STEPS,
+            predecessors: Vec::new(),
+            is_outdated: false,
+            is_worker_down: workers.iter().any(is_down),
         })
     };
-    let mut members: Vec<Member> = all.into_iter().filter_map(member).collect();
+    snapshot
+        .list(&Query::all(CLUSTERS))
+        .into_iter()
+        .filter_map(member)
+        .collect()
+}
+
+/// Returns the members of a policy with their states, and requeues it for the next change of one.
+pub fn classify(policy: &Object, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Vec<Member> {
+    let affinity = &policy.spec()["placement"]["clusterAffinity"];
+    let mut members = read(&policy.key, |cluster| matches(affinity, cluster), snapshot);
     let since = |member: &Member| time::parse(text(&member.cluster.condition("Ready")?["lastTransitionTime"]));
     // Silence counts only while another member answers: otherwise the hub may be the one that is cut off.
     let answering = members

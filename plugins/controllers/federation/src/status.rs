@@ -1,17 +1,12 @@
 //! Reports what the members run: in the status of the policy, and in that of the workloads that the hub does not run itself.
-use crate::{
-    WORKS, division,
-    members::{Member, State},
-    templates::Template,
-};
-use federation_model::{RESOURCES, TEMPLATE, items, text};
+use crate::{WORKS, division, members::Member, templates::Template, workload_status, works};
+use federation_model::{is_listed, items, object_id, text};
 use sampan_sdk::{
     controller::{Object, Plan},
     pod_model::conditions,
     time,
 };
-use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
 
 /// The most problems in the message of a condition.
 const MAX_NAMED: usize = 5;
@@ -19,7 +14,7 @@ const MAX_NAMED: usize = 5;
 /// The cause of a condition that is false.
 #[derive(Clone)]
 pub struct Problem {
-    reason: String,
+    pub reason: String,
     message: String,
 }
 
@@ -29,6 +24,11 @@ impl Problem {
             reason: reason.to_owned(),
             message: message.to_owned(),
         }
+    }
+
+    /// A cause says more than a member that has not reported yet, or a count of pods.
+    fn is_vague(&self) -> bool {
+        matches!(&*self.reason, "Pending" | "NotReady")
     }
 }
 
@@ -47,7 +47,7 @@ pub fn report(
     }
     let scaled = || templates.iter().filter(|template| template.replicas().is_some());
     let sum = |part: &Value, pointer: &str| -> u64 {
-        let numbers = scaled().filter_map(|template| template.among(part).pointer(pointer)?.as_u64());
+        let numbers = scaled().filter_map(|template| works::find(part, &template.id).pointer(pointer)?.as_u64());
         numbers.sum()
     };
     let replicas = |member: &Member| sum(member.spec(), "/spec/replicas");
@@ -60,14 +60,13 @@ pub fn report(
     let all_ready: u64 = members.iter().map(ready).sum();
     let not_applied: Vec<Problem> = members.iter().filter_map(why_not_applied).collect();
     let mut not_ready = problems.to_vec();
-    if all_ready < wanted {
+    let counted = || members.iter().filter(|member| member.counts());
+    not_ready.extend(counted().filter_map(why_not_ready));
+    if counted().next().is_none() {
+        not_ready.push(Problem::new("NotReady", "no selected member is ready"));
+    } else if all_ready < wanted {
         let message = format!("{all_ready} of {wanted} replicas are ready");
-        not_ready.push(Problem::new("NotReady", &message));
-    } else if !templates.iter().all(|template| is_current(template, members)) {
-        not_ready.push(Problem::new(
-            "NotReady",
-            "a member has not acted on the last change yet",
-        ));
+        not_ready.insert(problems.len(), Problem::new("NotReady", &message));
     }
     let mut all = items(&policy.status()["conditions"]).to_vec();
     for (kind, problems) in [
@@ -87,29 +86,39 @@ pub fn report(
         "clusters": clusters, "conditions": all,
     });
     plan.patch_status(policy, status);
+    let members: Vec<&Member> = members.iter().collect();
     for template in templates {
-        report_workload(template, members, plan);
+        workload_status::report(&template.object, &members, true, now_ms, plan);
     }
 }
 
+/// Returns the messages of the most telling problems as one.
+pub fn messages(problems: &[Problem]) -> String {
+    let mut sorted: Vec<&Problem> = problems.iter().collect();
+    sorted.sort_by_key(|problem| problem.is_vague());
+    let messages: Vec<&str> = sorted.iter().take(MAX_NAMED).map(|one| &*one.message).collect();
+    messages.join("; ")
+}
+
 fn condition(kind: &str, problems: &[Problem], policy: &Object, now_ms: u64) -> Value {
-    let messages: Vec<&str> = problems.iter().take(MAX_NAMED).map(|one| &*one.message).collect();
-    // A cause says more than a member that has not reported yet.
-    let cause = problems.iter().min_by_key(|problem| problem.reason == "Pending");
+    let cause = problems.iter().min_by_key(|problem| problem.is_vague());
     json!({
         "type": kind, "status": if problems.is_empty() { "True" } else { "False" },
-        "reason": cause.map_or(kind, |problem| &problem.reason), "message": messages.join("; "),
+        "reason": cause.map_or(kind, |problem| &problem.reason), "message": messages(problems),
         "observedGeneration": policy.generation(), "lastTransitionTime": time::format(now_ms),
     })
 }
 
 fn why_not_applied(member: &Member) -> Option<Problem> {
+    let name = member.cluster.name();
+    if let Some(cause) = member.why_stale() {
+        return Some(Problem::new("Unknown", &format!("{name}: {cause}")));
+    }
     let condition = if member.is_reachable() {
         conditions::find(member.status(), "Applied").filter(|_| member.is_observed())
     } else {
         member.cluster.condition("Ready")
     };
-    let name = member.cluster.name();
     let Some(condition) = condition else {
         return Some(Problem::new(
             "Pending",
@@ -120,39 +129,13 @@ fn why_not_applied(member: &Member) -> Option<Problem> {
     (condition["status"] != "True").then(|| Problem::new(text(&condition["reason"]), &message))
 }
 
-/// Returns whether the controllers of the members that count have seen the latest spec of an object.
-fn is_current(template: &Template, members: &[Member]) -> bool {
-    let mut counted = members.iter().filter(|member| member.state != State::Evicted);
-    counted.all(|member| member.is_observed() && template.among(member.status())["current"] == true)
-}
-
-/// Sets the counts in the status of a workload to their sums over the members.
-fn report_workload(template: &Template, members: &[Member], plan: &mut Plan) {
-    let workload = &template.object;
-    if !workload.labels().contains_key(TEMPLATE) || !RESOURCES[..3].contains(&&*workload.key.resource) {
-        return;
+fn why_not_ready(member: &Member) -> Option<Problem> {
+    if let Some(problem) = why_not_applied(member) {
+        return Some(Problem::new("NotReady", &problem.message));
     }
-    let counts = |status: &Value| {
-        let fields = status.as_object().into_iter().flatten();
-        let counts = fields.filter_map(|(name, count)| Some((name.clone(), count.as_u64()?)));
-        counts
-            .filter(|(name, _)| name != "observedGeneration")
-            .collect::<Vec<_>>()
-    };
-    let mut sums: BTreeMap<String, u64> = counts(workload.status())
-        .into_iter()
-        .map(|(name, _)| (name, 0))
-        .collect();
-    for member in members {
-        for (name, count) in counts(&template.among(member.status())["status"]) {
-            *sums.entry(name).or_default() += count;
-        }
-    }
-    // The servers leave out counts of 0.
-    sums.retain(|name, sum| workload.status()[name].as_u64().unwrap_or(0) != *sum);
-    let mut status: Map<String, Value> = sums.into_iter().map(|(name, sum)| (name, sum.into())).collect();
-    if is_current(template, members) {
-        status.insert("observedGeneration".to_owned(), workload.generation().into());
-    }
-    plan.patch_status(workload, status.into());
+    let ids = items(&member.spec()["manifests"]).iter().map(object_id);
+    let wanted = ids.filter(|id| !is_listed(member.spec(), "retained", id));
+    wanted
+        .filter_map(|id| member.rollout(&id).why_incomplete())
+        .min_by_key(Problem::is_vague)
 }

@@ -1,10 +1,7 @@
 //! Finds the objects that a policy selects and those that they depend on, and removes from them what belongs to the hub.
-use crate::{POLICIES, POLL_MS, status::Problem};
-use federation_model::{RESOURCES, TEMPLATE, items, resource_of, text};
-use sampan_sdk::{
-    controller::{Key, Object, Plan, Query, Snapshot},
-    pod_model::references,
-};
+use crate::{POLICIES, POLL_MS, dependencies, status::Problem, works::Role};
+use federation_model::{RESOURCES, TEMPLATE, is_workload, items, object_id, resource_of, text};
+use sampan_sdk::controller::{Key, Object, Plan, Query, Snapshot};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -16,29 +13,31 @@ const LOCAL_ANNOTATIONS: [&str; 2] = [
 
 /// An object of the hub that members get.
 pub struct Template {
+    pub id: String,
+    pub role: Role,
     pub object: Object,
     /// The object as it is applied to a member, before overrides.
     pub manifest: Value,
 }
 
 impl Template {
+    pub fn new(object: Object, role: Role) -> Self {
+        Template {
+            id: object_id(&object.json),
+            role,
+            manifest: manifest(&object),
+            object,
+        }
+    }
+
     /// Returns the replicas of a Deployment or StatefulSet.
     pub fn replicas(&self) -> Option<u64> {
         let is_scaled = matches!(&*self.object.key.resource, "deployments.apps" | "statefulsets.apps");
         is_scaled.then(|| self.object.spec()["replicas"].as_u64().unwrap_or(1))
     }
-
-    /// Returns this object among those of a Work's spec or status.
-    pub fn among<'a>(&self, part: &'a Value) -> &'a Value {
-        let is_it = |other: &&Value| {
-            let has_same = |field: &str| other[field] == self.manifest[field];
-            has_same("apiVersion") && has_same("kind") && other["metadata"]["name"] == self.object.name()
-        };
-        items(&part["manifests"]).iter().find(is_it).unwrap_or(&Value::Null)
-    }
 }
 
-/// Returns the templates of a policy. Workloads come last, so that their pods find what they need.
+/// Returns the templates of a policy.
 pub fn select(policy: &Object, snapshot: &dyn Snapshot, problems: &mut Vec<Problem>, plan: &mut Plan) -> Vec<Template> {
     let namespace = &policy.key.namespace;
     let mut found = BTreeMap::new();
@@ -69,17 +68,41 @@ pub fn select(policy: &Object, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
         found.extend(objects.into_iter().map(|object| (object.key.clone(), object)));
     }
     leave_to_older_policies(policy, &mut found, snapshot, problems);
+    let selected = found.into_values().filter(is_portable);
+    let mut all: Vec<(Object, Role)> = selected.map(|object| (object, Role::Selected)).collect();
     if policy.spec()["propagateDeps"] != false {
-        let needed: Vec<Object> = found.values().flat_map(|one| dependencies(one, snapshot)).collect();
-        found.extend(needed.into_iter().map(|object| (object.key.clone(), object)));
+        let needed: Vec<_> = all
+            .iter()
+            .flat_map(|(one, _)| dependencies::read(&one.json, snapshot))
+            .collect();
+        all.extend(needed);
     }
-    let mut objects: Vec<Object> = found.into_values().filter(is_portable).collect();
-    objects.sort_by_key(|object| !pod_template(object).is_null());
-    let template = |object: Object| Template {
-        manifest: manifest(&object),
-        object,
-    };
-    objects.into_iter().map(template).collect()
+    all.sort_by_cached_key(|(object, role)| (object.key.clone(), *role));
+    all.dedup_by(|(one, _), (other, _)| one.key == other.key);
+    all.into_iter()
+        .map(|(object, role)| Template::new(object, role))
+        .collect()
+}
+
+/// Returns the hub's object for a manifest.
+pub fn original(manifest: &Value, snapshot: &dyn Snapshot) -> Option<Object> {
+    let [namespace, name] = ["namespace", "name"].map(|field| text(&manifest["metadata"][field]));
+    snapshot.get(&Key::new(&resource(manifest, snapshot)?, namespace, name))
+}
+
+/// Returns the metadata and the selectors of the policies of a namespace that are not being deleted, oldest first.
+pub fn policies(namespace: &str, snapshot: &dyn Snapshot) -> Vec<Object> {
+    let mut all =
+        snapshot.list(&Query::in_namespace(POLICIES, namespace).only(&["metadata", "spec.resourceSelectors"]));
+    all.retain(|policy| !policy.is_deleting());
+    all.sort_by_cached_key(|policy| (policy.created_ms(), policy.key.name.clone()));
+    all
+}
+
+pub fn is_selected_by(policy: &Object, object: &Object) -> bool {
+    items(&policy.spec()["resourceSelectors"])
+        .iter()
+        .any(|selector| selects(selector, object))
 }
 
 /// Returns whether an entry of `resourceSelectors` matches an object.
@@ -102,7 +125,7 @@ pub fn has_labels(object: &Object, selector: &Value) -> bool {
     is_empty || object.matches(selector)
 }
 
-/// Returns the resource of a selector's kind, if the hub has it and it is namespaced.
+/// Returns the resource of a selector's or a manifest's kind, if the hub has it and it is namespaced.
 fn resource(selector: &Value, snapshot: &dyn Snapshot) -> Option<String> {
     let version = text(&selector["apiVersion"]);
     let list = snapshot.get(&Key::new("APIResourceList", "", version))?;
@@ -121,15 +144,10 @@ fn leave_to_older_policies(
     snapshot: &dyn Snapshot,
     problems: &mut Vec<Problem>,
 ) {
-    let query = Query::in_namespace(POLICIES, &policy.key.namespace).only(&["metadata", "spec.resourceSelectors"]);
-    let mut older = snapshot.list(&query);
-    older.retain(|other| (other.created_ms(), other.name()) < (policy.created_ms(), policy.name()));
+    let all = policies(&policy.key.namespace, snapshot);
     found.retain(|_, object| {
-        let has_it = |other: &&Object| {
-            let mut selectors = items(&other.spec()["resourceSelectors"]).iter();
-            !pod_template(object).is_null() && selectors.any(|selector| selects(selector, object))
-        };
-        let Some(other) = older.iter().find(has_it) else {
+        let mut older = all.iter().take_while(|other| other.key != policy.key);
+        let Some(other) = older.find(|other| is_workload(&object.json) && is_selected_by(other, object)) else {
             return true;
         };
         let (kind, name) = (text(&object.json["kind"]), object.name());
@@ -139,30 +157,36 @@ fn leave_to_older_policies(
     });
 }
 
-/// Returns the template of a workload's pods; null for other objects.
-pub fn pod_template(object: &Object) -> &Value {
-    let spec = object.spec();
-    &spec.pointer("/jobTemplate/spec").unwrap_or(spec)["template"]
-}
-
-/// Returns the ConfigMaps and Secrets that a workload's pods name, and the Services that select them.
-fn dependencies(workload: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
-    let (pod, namespace) = (pod_template(workload), &workload.key.namespace);
-    if pod.is_null() || workload.is_deleting() {
-        return Vec::new();
+/// Removes the variables of containers that a later one of the same name hides, since server-side apply refuses such lists.
+pub fn remove_hidden_variables(manifest: &mut Value) {
+    let spec = if manifest["kind"] == "CronJob" {
+        "/spec/jobTemplate/spec"
+    } else {
+        "/spec"
+    };
+    for list in ["containers", "initContainers"] {
+        let containers = manifest
+            .pointer_mut(&format!("{spec}/template/spec/{list}"))
+            .and_then(Value::as_array_mut);
+        for env in containers
+            .into_iter()
+            .flatten()
+            .filter_map(|one| one.get_mut("env")?.as_array_mut())
+        {
+            for at in (0..env.len()).rev() {
+                let (name, later) = (text(&env[at]["name"]), &env[at + 1..]);
+                let uses_it = |other: &Value| text(&other["value"]).contains(&format!("$({name})"));
+                let next = later.iter().position(|other| other["name"] == name);
+                if next.is_some_and(|next| !later[..=next].iter().any(uses_it)) {
+                    env.remove(at);
+                }
+            }
+        }
     }
-    let pull_secrets = items(&pod["spec"]["imagePullSecrets"]).iter();
-    let secrets = references::secrets(&pod["spec"]).chain(pull_secrets.map(|secret| text(&secret["name"])));
-    let keys = secrets.map(|name| Key::new("secrets", namespace, name));
-    let keys = keys.chain(references::config_maps(&pod["spec"]).map(|name| Key::new("configmaps", namespace, name)));
-    let mut services = snapshot.list(&Query::in_namespace("services", namespace));
-    let pod = Object::new(Key::default(), 0, json!({"metadata": pod["metadata"]}));
-    services.retain(|service| pod.matches(&json!({"matchLabels": service.spec()["selector"]})));
-    keys.filter_map(|key| snapshot.get(&key)).chain(services).collect()
 }
 
 /// Returns false for objects that are being deleted, and for those that each cluster makes for itself.
-fn is_portable(object: &Object) -> bool {
+pub fn is_portable(object: &Object) -> bool {
     let is_local = match (&*object.key.resource, object.name()) {
         ("configmaps", "kube-root-ca.crt") | ("serviceaccounts", "default") => true,
         ("services", "kubernetes") => object.key.namespace == "default",

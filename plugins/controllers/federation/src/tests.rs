@@ -1,6 +1,8 @@
 //! Tests of the controller against members whose reports the test writes.
-use crate::{CLUSTERS, Federation, POLICIES, work_key};
-use federation_model::{FINALIZER, TEMPLATE, items};
+mod changes;
+
+use crate::{CLUSTERS, Federation, POLICIES, works::work_key};
+use federation_model::{FINALIZER, TEMPLATE, items, text};
 use sampan_sdk::{
     controller::{Controller, FakeSnapshot, Key, Object, Plan, Query, Snapshot},
     time,
@@ -30,11 +32,21 @@ impl Hub {
     /// Returns a hub whose three members run their shares of nine replicas.
     fn new() -> Self {
         let named = |name: &str| json!({"name": name, "namespace": "shop"});
-        let kinds = json!([{"name": "deployments", "kind": "Deployment", "namespaced": true}]);
+        let kind = |kind: &str| json!({"name": format!("{}s", kind.to_lowercase()), "kind": kind, "namespaced": true});
+        let kinds = ["Deployment", "DaemonSet"].map(kind);
+        let of_v1 = [
+            "ConfigMap",
+            "Secret",
+            "Service",
+            "ServiceAccount",
+            "PersistentVolumeClaim",
+        ]
+        .map(kind);
         let container = json!({"image": "web:1", "resources": {"requests": {"cpu": "1"}}});
         let pod = json!({"containers": [container], "volumes": [{"configMap": {"name": "used"}}]});
         let mut objects = vec![
             json!({"kind": "APIResourceList", "metadata": {"name": "apps/v1"}, "resources": kinds}),
+            json!({"kind": "APIResourceList", "metadata": {"name": "v1"}, "resources": of_v1}),
             json!({"apiVersion": "apps/v1", "kind": "Deployment",
                 "metadata": {"name": "web", "namespace": "shop", "uid": "1", "labels": {TEMPLATE: ""}},
                 "spec": {"replicas": 9, "template": {"metadata": {"labels": {"app": "web"}}, "spec": pod}}}),

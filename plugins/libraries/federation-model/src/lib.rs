@@ -21,6 +21,10 @@ pub const CLUSTER: &str = "federation.sampan.dev/cluster";
 /// The label with the id of the hub that has made an object in a member.
 pub const HUB: &str = "federation.sampan.dev/hub";
 
+/// Marks a Work with objects that its policy no longer gives to the member. The label has the policy's namespace, and the
+/// annotation the reason.
+pub const RETAINS: &str = "federation.sampan.dev/retains";
+
 /// Keeps a Work until its objects are deleted, and a ManagedCluster until its Works are.
 pub const FINALIZER: &str = "federation.sampan.dev/cleanup";
 
@@ -67,6 +71,36 @@ pub fn api_path(api_version: &str) -> String {
 pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<&'a Value> {
     let mut resources = items(&list["resources"]).iter();
     resources.find(|resource| resource["kind"] == kind && !text(&resource["name"]).contains('/'))
+}
+
+/// Returns the name of an object in the lists of a Work's `spec.objects`, as in `Deployment.apps/web`.
+pub fn object_id(manifest: &Value) -> String {
+    let (kind, name) = (text(&manifest["kind"]), text(&manifest["metadata"]["name"]));
+    match text(&manifest["apiVersion"]).split_once('/') {
+        Some((group, _)) => format!("{kind}.{group}/{name}"),
+        None => format!("{kind}/{name}"),
+    }
+}
+
+/// Returns whether the spec of a Work has an object in one of the lists of `objects`.
+pub fn is_listed(spec: &Value, list: &str, id: &str) -> bool {
+    items(&spec["objects"][list]).iter().any(|listed| listed == id)
+}
+
+/// Returns the template of a workload's pods; null for other objects.
+pub fn pod_template(manifest: &Value) -> &Value {
+    let spec = &manifest["spec"];
+    &spec.pointer("/jobTemplate/spec").unwrap_or(spec)["template"]
+}
+
+pub fn is_workload(manifest: &Value) -> bool {
+    !pod_template(manifest).is_null()
+}
+
+/// Returns whether an object has pods or data, so that its member leaves only once another member has it.
+pub fn needs_replacement(manifest: &Value) -> bool {
+    let has_data = matches!(text(&manifest["kind"]), "StatefulSet" | "PersistentVolumeClaim");
+    has_data || (is_workload(manifest) && manifest["spec"]["replicas"] != 0)
 }
 
 /// Returns the items of a list; none if the value is not a list.

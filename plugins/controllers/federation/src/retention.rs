@@ -1,0 +1,253 @@
+//! Decides which objects stay in a Work although the policy no longer gives them to the member.
+//!
+//! An object stays until its replacement is ready, and while pods may use it. It stays as it is, since the overrides that made
+//! it may no longer match. Only its deletion in the hub removes it at once.
+use crate::{
+    binding::is_orphaning,
+    dependencies,
+    members::{self, Member},
+    templates::{self, Template},
+    workload_status,
+    works::{self, Content, Item, Role},
+};
+use federation_model::{is_listed, is_workload, items, needs_replacement, text};
+use sampan_sdk::controller::{Key, Object, Plan, Query, Snapshot};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+const AWAITS_REPLACEMENT: &str = "its replacement is not ready";
+
+/// The state of the policy.
+#[derive(Clone, Copy)]
+pub enum Phase<'a> {
+    Active {
+        policy: &'a Object,
+        templates: &'a [Template],
+        /// The selected members have all that they get now, and it is ready.
+        is_ready: bool,
+        /// A selector matches nothing, as after a typing error.
+        has_empty_selector: bool,
+    },
+    Orphaned,
+    Deleted,
+}
+
+/// An object that some member no longer gets.
+#[derive(Default)]
+pub struct Former {
+    /// `None` if it is deleted in the hub.
+    original: Option<Object>,
+    /// The other policy that selects it.
+    successor: Option<Key>,
+    /// Why it stays if it was selected, apart from its use by pods.
+    reason: Option<String>,
+    /// The members in which it stays.
+    members: Vec<String>,
+}
+
+pub struct Retention<'a> {
+    pub policy: &'a Key,
+    pub phase: Phase<'a>,
+    pub snapshot: &'a dyn Snapshot,
+    pub now_ms: u64,
+    /// By their ids. Each is examined once for all members.
+    pub formers: BTreeMap<String, Former>,
+}
+
+impl Retention<'_> {
+    /// Returns the content of a member's Work: `wanted`, and the objects that stay. `shares` has its divided replicas.
+    pub fn complete(&mut self, member: &Member, mut wanted: Vec<Item>, shares: &BTreeMap<&str, u64>) -> Content {
+        let cluster = member.cluster.name();
+        let mut formers = works::others_than(member.spec(), &wanted);
+        for item in &mut formers {
+            item.retained = self.why_awaited(item, cluster);
+            if let Some(&replicas) = shares.get(&*item.id) {
+                item.manifest["spec"]["replicas"] = json!(replicas);
+                if replicas > 0 {
+                    item.retained = Some(AWAITS_REPLACEMENT.to_owned());
+                }
+            }
+        }
+        let delays_leaving = |item: &Item| item.retained.is_some() && needs_replacement(&item.manifest);
+        if member.cluster.is_deleting() && !formers.iter().any(delays_leaving) {
+            formers.iter_mut().for_each(|item| item.retained = None);
+        }
+        let in_use = self.retain_used(member, &wanted, &mut formers);
+        for item in formers.into_iter().filter(|item| item.retained.is_some()) {
+            self.formers
+                .entry(item.id.clone())
+                .or_default()
+                .members
+                .push(cluster.to_owned());
+            wanted.push(item);
+        }
+        // Workloads come last, so that their pods find what they need.
+        wanted.sort_by_key(|item| is_workload(&item.manifest));
+        Content { items: wanted, in_use }
+    }
+
+    pub fn retains_any(&self) -> bool {
+        self.formers.values().any(|former| !former.members.is_empty())
+    }
+
+    /// Writes the status of the workloads that no policy selects any more.
+    pub fn report(&self, members: &[Member], plan: &mut Plan) {
+        for (id, former) in &self.formers {
+            // Two policies that retain a workload must not undo each other's sums.
+            let is_first = || {
+                let others = works::of_others(self.policy, None, "selected", id, self.snapshot);
+                others.iter().all(|(_, other)| self.policy < other)
+            };
+            if let Some(original) = &former.original
+                && is_workload(&original.json)
+                && former.successor.is_none()
+                && self.template(id).is_none()
+                && is_first()
+            {
+                let retains = |member: &&Member| former.members.iter().any(|name| name == member.cluster.name());
+                let retaining: Vec<&Member> = members.iter().filter(retains).collect();
+                workload_status::report(original, &retaining, false, self.now_ms, plan);
+            }
+        }
+    }
+
+    fn template(&self, id: &str) -> Option<&Template> {
+        let Phase::Active { templates, .. } = self.phase else {
+            return None;
+        };
+        templates.iter().find(|template| template.id == id)
+    }
+
+    /// Returns why an object stays in a member for its own sake.
+    fn why_awaited(&mut self, item: &Item, cluster: &str) -> Option<String> {
+        if !self.formers.contains_key(&item.id) {
+            self.formers.insert(item.id.clone(), self.examine(item));
+        }
+        let former = self.formers.get(&item.id).filter(|_| item.role == Role::Selected)?;
+        let is_taken_over = former.successor.as_ref().is_some_and(|successor| {
+            let others = works::of_others(self.policy, Some(cluster), "selected", &item.id, self.snapshot);
+            others.iter().any(|(_, other)| other == successor)
+        });
+        former.reason.clone().filter(|_| !is_taken_over)
+    }
+
+    fn examine(&self, item: &Item) -> Former {
+        let template = self.template(&item.id);
+        let stored = template.map(|template| template.object.clone());
+        let original = match stored.or_else(|| templates::original(&item.manifest, self.snapshot)) {
+            Some(original) if !original.is_deleting() => original,
+            deleted => {
+                let is_orphaned =
+                    deleted.as_ref().is_some_and(is_orphaning) || self.has_orphaned_history(&item.manifest);
+                let reason = is_orphaned.then(|| "it was deleted with --cascade=orphan".to_owned());
+                return Former {
+                    reason,
+                    ..Former::default()
+                };
+            }
+        };
+        let mut policies = templates::policies(&self.policy.namespace, self.snapshot).into_iter();
+        let successor = policies.find(|other| template.is_none() && templates::is_selected_by(other, &original));
+        let successor = successor.map(|other| other.key);
+        let reason = match &successor {
+            Some(other) if self.is_ready_under(other, &item.id) => None,
+            Some(other) => Some(format!("it is not ready in the members of the policy {}", other.name)),
+            None => self.why_without_successor(item, template.is_some()).map(str::to_owned),
+        };
+        Former {
+            original: Some(original),
+            successor,
+            reason,
+            members: Vec::new(),
+        }
+    }
+
+    fn why_without_successor(&self, item: &Item, is_selected: bool) -> Option<&'static str> {
+        match self.phase {
+            Phase::Deleted => None,
+            Phase::Orphaned => Some("its policy was deleted with --cascade=orphan"),
+            Phase::Active { is_ready: false, .. } => Some(AWAITS_REPLACEMENT),
+            Phase::Active {
+                policy,
+                has_empty_selector,
+                ..
+            } => {
+                // If the former labels still match, the object has changed and the selector is right.
+                let key = Key::new("", "", text(&item.manifest["metadata"]["name"]));
+                let matched =
+                    is_selected || templates::is_selected_by(policy, &Object::new(key, 0, item.manifest.clone()));
+                (has_empty_selector && !matched).then_some("a selector of the policy matches nothing")
+            }
+        }
+    }
+
+    fn is_ready_under(&self, successor: &Key, id: &str) -> bool {
+        self.snapshot.get(successor).is_some_and(|policy| {
+            let members = members::classify(&policy, self.snapshot, self.now_ms, &mut Plan::default());
+            let is_ready = |member: &Member| member.rollout(id).is_ready() && !is_listed(member.spec(), "retained", id);
+            members::any_ready(&members) && members.iter().filter(|member| member.counts()).all(is_ready)
+        })
+    }
+
+    /// Returns whether a deleted workload has left its ReplicaSets or ControllerRevisions in the hub.
+    fn has_orphaned_history(&self, manifest: &Value) -> bool {
+        let resource = match text(&manifest["kind"]) {
+            "Deployment" => "replicasets.apps",
+            "StatefulSet" | "DaemonSet" => "controllerrevisions.apps",
+            _ => return false,
+        };
+        let selector = &manifest["spec"]["selector"];
+        let query = Query::in_namespace(resource, &self.policy.namespace).matching_labels(&selector["matchLabels"]);
+        let history = self.snapshot.list(&query.only(&["metadata"]));
+        history
+            .iter()
+            .any(|one| one.owners().is_empty() && one.matches(selector))
+    }
+
+    /// Retains the objects that pods in a member may use, and returns the ids of all that this Work's pods may.
+    fn retain_used(&self, member: &Member, wanted: &[Item], formers: &mut [Item]) -> BTreeSet<String> {
+        let staying = || {
+            wanted
+                .iter()
+                .chain(formers.iter().filter(|item| item.retained.is_some()))
+        };
+        let workloads = || staying().filter(|item| is_workload(&item.manifest));
+        let has_old_pods = workloads().any(|item| member.rollout(&item.id).may_have_old_pods(&item.manifest));
+        let keeps_services = has_old_pods || workloads().any(|item| item.retained.is_some());
+        let mut in_use: BTreeSet<String> = staying().flat_map(|item| dependencies::ids(&item.manifest)).collect();
+        for spec in member.specs().filter(|_| has_old_pods) {
+            in_use.extend(items(&spec["objects"]["inUse"]).iter().map(|id| text(id).to_owned()));
+            in_use.extend(items(&spec["manifests"]).iter().flat_map(dependencies::ids));
+        }
+        let exists = |item: &Item| {
+            self.formers
+                .get(&item.id)
+                .is_some_and(|former| former.original.is_some())
+        };
+        let mut open: Vec<&mut Item> = formers
+            .iter_mut()
+            .filter(|item| item.retained.is_none() && exists(item))
+            .collect();
+        // An account that stays needs its Secrets.
+        open.sort_by_key(|item| item.manifest["kind"] != "ServiceAccount");
+        for item in open {
+            let is_service = item.role == Role::Dependency && item.manifest["kind"] == "Service";
+            if in_use.contains(&item.id) || (is_service && keeps_services) || self.is_used_by_others(&item.id, member) {
+                in_use.extend(dependencies::ids(&item.manifest));
+                item.retained = Some("pods in the member may use it".to_owned());
+            }
+        }
+        in_use
+    }
+
+    /// Returns whether another Work of a member uses an object without having it.
+    fn is_used_by_others(&self, id: &str, member: &Member) -> bool {
+        let has_it = |work: &Object| {
+            ["selected", "dependencies", "optional"]
+                .iter()
+                .any(|list| is_listed(work.spec(), list, id))
+        };
+        let users = works::of_others(self.policy, Some(member.cluster.name()), "inUse", id, self.snapshot);
+        users.iter().any(|(work, _)| !has_it(work))
+    }
+}

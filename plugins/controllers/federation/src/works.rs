@@ -1,0 +1,174 @@
+//! Reads and writes Works. `spec.objects` lists why each manifest is in a Work, so that a policy can respect the Works of others
+//! without reading their manifests.
+use crate::{
+    POLICIES, WORKS,
+    members::{Member, RETURN_STEPS, State},
+    status::Problem,
+};
+use federation_model::{API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, is_listed, items, object_id};
+use sampan_sdk::controller::{Key, Object, Plan, Query, Snapshot};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The label of a Work with the namespace of its policy.
+const POLICY_NAMESPACE: &str = "federation.sampan.dev/namespace";
+
+/// The servers' limit of an object, less some room for the metadata and the status.
+const MAX_SPEC_BYTES: usize = 1_560_000;
+
+/// Why a policy has an object. Of two roles the first counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    Selected,
+    Dependency,
+    /// A dependency for which an object of the member's own will do.
+    Optional,
+}
+
+/// An object in a Work.
+pub struct Item {
+    pub id: String,
+    pub manifest: Value,
+    pub role: Role,
+    /// Why it stays, although the policy no longer gives it to the member.
+    pub retained: Option<String>,
+}
+
+impl Item {
+    pub fn new(manifest: Value, role: Role) -> Self {
+        Item {
+            id: object_id(&manifest),
+            manifest,
+            role,
+            retained: None,
+        }
+    }
+}
+
+/// The next content of a Work.
+pub struct Content {
+    pub items: Vec<Item>,
+    /// The objects that pods of the items may use, in whichever Work they are.
+    pub in_use: BTreeSet<String>,
+}
+
+/// Returns the key of a policy's Work for a member. Only the last part of the name can have dots.
+pub fn work_key(cluster: &str, policy: &Key) -> Key {
+    let name = format!("{cluster}.{}.{}", policy.namespace, policy.name);
+    Key::new(WORKS, NAMESPACE, &name)
+}
+
+/// Returns the member and the policy of a Work.
+pub fn parse_name(name: &str) -> Option<(&str, Key)> {
+    let (cluster, policy) = name.split_once('.')?;
+    let (namespace, name) = policy.split_once('.')?;
+    Some((cluster, Key::new(POLICIES, namespace, name)))
+}
+
+/// Returns an object among those of a Work's spec or status; null if it is missing.
+pub fn find<'a>(part: &'a Value, id: &str) -> &'a Value {
+    let has_name = |one: &Value| one["metadata"]["name"].as_str().is_some_and(|name| id.ends_with(name));
+    let mut manifests = items(&part["manifests"]).iter();
+    manifests
+        .find(|one| has_name(one) && object_id(one) == id)
+        .unwrap_or(&Value::Null)
+}
+
+/// Returns the objects of a Work's spec that are not among `wanted`.
+pub fn others_than(spec: &Value, wanted: &[Item]) -> Vec<Item> {
+    let item = |manifest: &Value| {
+        let id = object_id(manifest);
+        let mut roles = [("dependencies", Role::Dependency), ("optional", Role::Optional)].into_iter();
+        let role = roles
+            .find(|(list, _)| is_listed(spec, list, &id))
+            .map_or(Role::Selected, |(_, role)| role);
+        wanted
+            .iter()
+            .all(|item| item.id != id)
+            .then(|| Item::new(manifest.clone(), role))
+    };
+    items(&spec["manifests"]).iter().filter_map(item).collect()
+}
+
+/// Requeues the policies of a namespace whose Works retain objects. Some of these policies are deleted.
+pub fn requeue_retaining(namespace: &str, snapshot: &dyn Snapshot, plan: &mut Plan) {
+    let query = Query::in_namespace(WORKS, NAMESPACE).matching_labels(&json!({RETAINS: namespace}));
+    for work in snapshot.list(&query.only(&["kind"])) {
+        if let Some((_, policy)) = parse_name(work.name()) {
+            plan.requeue_after(&policy, 0);
+        }
+    }
+}
+
+/// Returns the Works of the namespace's other policies that have an object in a list of `spec.objects`, each with its policy and
+/// without its manifests. Without a `cluster` they are those of all members.
+pub fn of_others(
+    policy: &Key,
+    cluster: Option<&str>,
+    list: &str,
+    id: &str,
+    snapshot: &dyn Snapshot,
+) -> Vec<(Object, Key)> {
+    let mut labels = json!({POLICY_NAMESPACE: policy.namespace});
+    if let Some(cluster) = cluster {
+        labels[CLUSTER] = json!(cluster);
+    }
+    let query = Query::in_namespace(WORKS, NAMESPACE)
+        .matching_labels(&labels)
+        .with_field(&format!("spec.objects.{list}"), id);
+    let of_other = |work: Object| {
+        let (_, other) = parse_name(work.name())?;
+        (other != *policy && !work.is_deleting()).then_some((work, other))
+    };
+    let found = snapshot.list(&query.only(&["metadata.deletionTimestamp", "spec.objects"]));
+    found.into_iter().filter_map(of_other).collect()
+}
+
+/// Creates, changes or deletes the Work of a policy for a member.
+pub fn write(policy: &Key, member: &Member, content: Content, plan: &mut Plan) -> Result<(), Problem> {
+    if member.state == State::Excluded && content.items.is_empty() {
+        member.work.iter().for_each(|work| plan.delete(work));
+        return Ok(());
+    }
+    let cluster = member.cluster.name();
+    // The workloads are last, and the other objects mostly stay for their sake.
+    let reason = |item: &Item| item.retained.as_ref().map(|reason| format!("{}: {reason}", item.id));
+    let reason = content.items.iter().rev().find_map(reason);
+    let spec = spec(content, member);
+    if spec != *member.spec() && spec.to_string().len() > MAX_SPEC_BYTES {
+        let message = format!("{cluster}: the objects have over 1.5 MB together: divide them among several policies");
+        return Err(Problem::new("TooLarge", &message));
+    }
+    let mut labels = json!({CLUSTER: cluster, POLICY_NAMESPACE: policy.namespace});
+    if let Some(work) = &member.work {
+        labels[RETAINS] = json!(reason.as_ref().map(|_| &policy.namespace));
+        let metadata = json!({"labels": labels, "annotations": {RETAINS: reason}});
+        // The worker writes the status at any time, and its writes must not delay a change.
+        let work = Object {
+            revision: 0,
+            ..work.clone()
+        };
+        plan.patch(&work, json!({"metadata": metadata, "spec": spec}));
+    } else {
+        let metadata = json!({"name": work_key(cluster, policy).name, "labels": labels, "finalizers": [FINALIZER]});
+        let work = json!({"apiVersion": API_VERSION, "kind": "Work", "metadata": metadata, "spec": spec});
+        plan.create(WORKS, NAMESPACE, work);
+    }
+    Ok(())
+}
+
+fn spec(Content { items, in_use }: Content, member: &Member) -> Value {
+    let ids = |holds: fn(&Item) -> bool| -> Vec<&String> {
+        items.iter().filter(|item| holds(item)).map(|item| &item.id).collect()
+    };
+    let objects = json!({
+        "selected": ids(|item| item.role == Role::Selected),
+        "dependencies": ids(|item| item.role == Role::Dependency),
+        "optional": ids(|item| item.role == Role::Optional),
+        "retained": ids(|item| item.retained.is_some()),
+        "inUse": in_use,
+    });
+    let mut spec = json!({"objects": objects, "evicted": member.steps < RETURN_STEPS});
+    spec["manifests"] = items.into_iter().map(|item| item.manifest).collect();
+    spec
+}
