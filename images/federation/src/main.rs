@@ -1,9 +1,10 @@
 //! The worker of a federation: applies the hub's Works to one member, and reports their status and the member's health.
 //! `sampan federation join` runs one for each member, so each trusts one member's authority and waits for no other member.
 //!
-//! `worker` is the loop, `work` carries out one Work, `member` reads and writes objects there, `token` reads the claims of the
-//! member's token, and `api` makes the requests.
+//! `worker` is the loop, `informer` keeps the Works, `work` carries out one, `member` reads and writes objects there, `token` reads
+//! the claims of the member's token, and `api` makes the requests.
 mod api;
+mod informer;
 mod member;
 #[cfg(test)]
 mod tests;

@@ -1,19 +1,19 @@
 //! The objects in the member. An object without the label of this hub is never changed or deleted: each write has a
 //! precondition, so that this also holds if someone creates or replaces the object at the same moment.
-use crate::api::{Api, Error, escape};
-use federation_model::{HUB, api_path, items, quantities, requests, resource_of, text};
+use crate::api::{Api, Error, JSON, METADATA, escape};
+use federation_model::{HUB, api_path, quantities, requests, resource_of, text};
 use pod_model::{conditions, quantity, resources::Resources};
 use sampan_image_http::Host;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-
-/// Objects in one response, which is limited in bytes.
-const PAGE: usize = 200;
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, RandomState},
+};
 
 /// Why an object is not as the Work says.
 #[derive(Debug)]
 pub enum Failure {
-    /// The member does not answer, or refuses the token.
+    /// The member does not answer, asks for a pause, or refuses the token.
     Member(Error),
     /// The reason of a condition, and its message.
     Object(&'static str, String),
@@ -22,9 +22,9 @@ pub enum Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
-            Error::Unreachable(_) | Error::Refused(401, _) => Failure::Member(error),
+            Error::Unreachable(_) | Error::Busy(..) | Error::Refused(401, _) => Failure::Member(error),
             Error::Refused(403, message) => Failure::Object("Forbidden", message),
-            Error::Refused(_, message) => Failure::Object("Refused", message),
+            Error::Refused(_, message) | Error::TooLarge(message) => Failure::Object("Refused", message),
         }
     }
 }
@@ -40,8 +40,9 @@ pub struct Member<H> {
     pub hub_id: String,
     /// The APIResourceList of each apiVersion.
     discovery: BTreeMap<String, Value>,
-    /// By its path, the manifest that was last applied and the resourceVersion that resulted.
-    applied: BTreeMap<String, (Value, Value)>,
+    /// By its path, the hash of the manifest that was last applied, and the [`summary`] of the object that resulted.
+    applied: BTreeMap<String, (u64, Value)>,
+    hasher: RandomState,
 }
 
 impl<H: Host> Member<H> {
@@ -51,13 +52,17 @@ impl<H: Host> Member<H> {
             hub_id,
             discovery: BTreeMap::new(),
             applied: BTreeMap::new(),
+            hasher: RandomState::new(),
         }
     }
 
     /// Reads the object of a manifest. Fails with `KindMissing`, or with `NameTaken` if it is not this hub's.
     pub fn read(&mut self, manifest: &Value) -> Result<Found, Failure> {
         let path = self.path(manifest)?;
-        let object = self.api.find(&path)?;
+        let object = match self.unchanged(&path)? {
+            Some(object) => Some(object),
+            None => self.api.find(&path)?,
+        };
         let is_foreign = |object: &Value| object["metadata"]["labels"][HUB] != self.hub_id;
         if object.as_ref().is_some_and(is_foreign) {
             let message = "the member has an object of this name that the hub did not make";
@@ -66,23 +71,37 @@ impl<H: Host> Member<H> {
         Ok(Found { path, object })
     }
 
+    /// Returns the result of the last apply if the object is still the same. Its metadata are enough to tell.
+    fn unchanged(&mut self, path: &str) -> Result<Option<Value>, Error> {
+        let Some((_, known)) = self.applied.get(path) else {
+            return Ok(None);
+        };
+        match self.api.get_as(path, METADATA) {
+            Ok(object) => Ok(is_same_version(known, &object).then(|| known.clone())),
+            Err(Error::Refused(..)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Applies a manifest unless neither it nor the object has changed, and returns the object.
     pub fn apply(&mut self, manifest: &Value, Found { path, object }: Found) -> Result<Value, Failure> {
+        let hash = self.hasher.hash_one(manifest);
+        if let (Some(object), Some((last, known))) = (&object, self.applied.get(&path))
+            && *last == hash
+            && is_same_version(known, object)
+        {
+            return Ok(known.clone());
+        }
         let mut labelled = manifest.clone();
         labelled["metadata"]["labels"][HUB] = json!(self.hub_id);
         let written = match object {
             Some(object) => {
-                let known = self.applied.get(&path);
-                if known.is_some_and(|(last, at)| last == manifest && *at == object["metadata"]["resourceVersion"]) {
-                    return Ok(object);
-                }
                 labelled["metadata"]["uid"] = object["metadata"]["uid"].clone();
                 self.api.apply(&path, &labelled)?
             }
             None => self.create(&path, labelled)?,
         };
-        let revision = written["metadata"]["resourceVersion"].clone();
-        self.applied.insert(path, (manifest.clone(), revision));
+        self.applied.insert(path, (hash, summary(&written)));
         Ok(written)
     }
 
@@ -144,13 +163,13 @@ impl<H: Host> Member<H> {
     /// Returns the resources of the nodes that take pods, and the requests of the pods on them.
     pub fn resource_summary(&mut self) -> Result<Value, Error> {
         let (mut allocatable, mut allocated, mut nodes) = (Resources::default(), Resources::default(), Vec::new());
-        self.for_each("nodes", |node| {
+        self.api.list("/api/v1/nodes", JSON, |node| {
             if conditions::is_true(&node["status"], "Ready") && node["spec"]["unschedulable"] != true {
                 allocatable = allocatable.plus(quantities(&node["status"]["allocatable"]));
                 nodes.push(node["metadata"]["name"].clone());
             }
         })?;
-        self.for_each("pods", |pod| {
+        self.api.list("/api/v1/pods", JSON, |pod| {
             if nodes.contains(&pod["spec"]["nodeName"]) && !pod_model::is_finished(text(&pod["status"]["phase"])) {
                 allocated = allocated.plus(requests(&pod["spec"]));
             }
@@ -164,18 +183,20 @@ impl<H: Host> Member<H> {
         };
         Ok(json!({"allocatable": format(allocatable), "allocated": format(allocated)}))
     }
+}
 
-    fn for_each(&mut self, resource: &str, mut visit: impl FnMut(&Value)) -> Result<(), Error> {
-        let mut next = String::new();
-        loop {
-            let page = self
-                .api
-                .get(&format!("/api/v1/{resource}?limit={PAGE}&continue={next}"))?;
-            items(&page["items"]).iter().for_each(&mut visit);
-            next = escape(text(&page["metadata"]["continue"]));
-            if next.is_empty() {
-                return Ok(());
-            }
-        }
-    }
+fn is_same_version(one: &Value, other: &Value) -> bool {
+    ["uid", "resourceVersion"]
+        .iter()
+        .all(|field| one["metadata"][field] == other["metadata"][field])
+}
+
+/// Returns the parts of an object that the worker reads.
+fn summary(object: &Value) -> Value {
+    let fields = ["uid", "resourceVersion", "generation", "labels", "deletionTimestamp"];
+    let metadata: Value = fields
+        .into_iter()
+        .map(|name| (name, object["metadata"][name].clone()))
+        .collect();
+    json!({"apiVersion": object["apiVersion"], "metadata": metadata, "status": object["status"]})
 }

@@ -1,4 +1,6 @@
 //! Tests of the worker against a hub and a member that are maps of paths.
+mod requests;
+
 use crate::{api::Api, member::Member, work, worker::Worker};
 use base64::{Engine, prelude::*};
 use federation_model::{FINALIZER, HUB, items, token_path};
@@ -73,7 +75,7 @@ impl Clusters {
     /// Carries out the last of the Works, and returns the writes.
     fn sync(&self, works: &[Value]) -> Vec<Write> {
         let (mut hub, mut member) = self.apis(PathBuf::new());
-        work::sync(works.last().unwrap(), works, &mut hub, &mut member).unwrap();
+        work::sync(works.last().unwrap(), &Vec::from_iter(works), &mut hub, &mut member).unwrap();
         self.writes.take()
     }
 }
@@ -121,6 +123,24 @@ fn objects_of_others_are_neither_changed_nor_deleted() {
         assert!(writes.len() == 1 && writes[0].1.starts_with("hub/"), "{writes:?}");
         assert_eq!(writes[0].2["status"]["conditions"][0]["reason"], reason);
     }
+}
+
+#[test]
+fn a_retained_copy_yields_to_another_work_and_an_optional_one_to_the_member() {
+    let listing = |list: &str| {
+        let mut work = work("a", "1");
+        work["spec"]["objects"][list] = json!(["ConfigMap/settings"]);
+        work
+    };
+    for works in [
+        [listing("retained"), work("b", "2")],
+        [work("b", "2"), listing("retained")],
+    ] {
+        assert_eq!(Clusters::new(Some("ours")).sync(&works)[1].2["data"]["key"], "2");
+    }
+    let writes = Clusters::new(Some("theirs")).sync(&[listing("optional")]);
+    assert_eq!(writes.len(), 1);
+    assert_eq!(writes[0].2["status"]["conditions"][0]["reason"], "Applied");
 }
 
 #[test]

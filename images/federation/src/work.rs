@@ -1,11 +1,11 @@
 //! Carries out one Work. `status.manifests` names each object before it is created, so that a worker that was killed leaves none
 //! behind.
 use crate::{
-    api::{Api, Error},
+    api::{Api, Error, MAX_MESSAGE},
     member::{Failure, Member},
     time,
 };
-use federation_model::{API_VERSION, FINALIZER, NAMESPACE, items, text};
+use federation_model::{API_VERSION, FINALIZER, NAMESPACE, is_listed, items, object_id, text};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Map, Value, json};
@@ -47,10 +47,10 @@ pub fn now_seconds() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
-/// Returns the conditions of a status with one that is true if it has no cause.
-pub fn with_condition(status: &Value, kind: &str, cause: Option<(&str, String)>) -> Value {
-    let is_true = if cause.is_none() { "True" } else { "False" };
-    let (reason, message) = cause.unwrap_or((kind, String::new()));
+/// Returns the conditions of a status with one that is true if it has no reason.
+pub fn with_condition(status: &Value, kind: &str, reason: Option<&str>, message: &str) -> Value {
+    let is_true = if reason.is_none() { "True" } else { "False" };
+    let reason = reason.unwrap_or(kind);
     let now = time::format(now_seconds() * 1000);
     let mut all = conditions::all(status).to_vec();
     let new = json!({"type": kind, "status": is_true, "reason": reason, "message": message, "lastTransitionTime": now});
@@ -58,18 +58,27 @@ pub fn with_condition(status: &Value, kind: &str, cause: Option<(&str, String)>)
     all.into()
 }
 
-/// Brings the member to the state of one of its Works, `all`. Returns whether there was something new to report.
-pub fn sync<H: Host>(work: &Value, all: &[Value], hub: &mut Api<H>, member: &mut Member<H>) -> Result<bool, Failed> {
+/// Brings the member to the state of one of its Works, `all`. Returns the Work if there was something new to report.
+pub fn sync<H: Host>(
+    work: &Value,
+    all: &[&Value],
+    hub: &mut Api<H>,
+    member: &mut Member<H>,
+) -> Result<Option<Value>, Failed> {
     let path = format!("{}/{}", collection(), text(&work["metadata"]["name"]));
     let mut write = |path: &str, patch: Value| hub.merge(path, &patch).map_err(Failed::Hub);
     let mut problems = Problems::default();
     let known = items(&work["status"]["manifests"]);
     let mut entries: Vec<Value> = known.iter().map(entry).collect();
-    let mut found = Vec::new();
+    let (mut found, mut provided) = (Vec::new(), Vec::new());
     for manifest in wanted(work) {
-        let read = check_conflict(manifest, work, all).and_then(|()| member.read(manifest));
-        if let Some(read) = problems.note(manifest, read)? {
-            found.push((manifest, read));
+        let read = deciding(manifest, work, all).and_then(|manifest| Ok((manifest, member.read(manifest)?)));
+        if matches!(read, Err(Failure::Object("NameTaken", _)))
+            && is_listed(&work["spec"], "optional", &object_id(manifest))
+        {
+            provided.push(report(manifest, &Value::Null, true));
+        } else if let Some(read) = problems.note(manifest, read)? {
+            found.push(read);
             entries.extend(among(&entries, manifest).is_none().then(|| entry(manifest)));
         }
     }
@@ -86,33 +95,37 @@ pub fn sync<H: Host>(work: &Value, all: &[Value], hub: &mut Api<H>, member: &mut
             entries[at] = report;
         }
     }
+    entries.retain(|entry| among(&provided, entry).is_none());
+    entries.extend(provided);
     let mut left = Vec::new();
-    for entry in entries {
+    // Workloads are last, and go before the objects that they need.
+    for entry in entries.into_iter().rev() {
         let is_wanted_by = |work: &Value| among(wanted(work), &entry).is_some();
-        let is_shared = all.iter().any(is_wanted_by);
-        if is_wanted_by(work) || (!is_shared && problems.note(&entry, member.delete(&entry))?.is_none()) {
+        let is_shared = || all.iter().copied().any(is_wanted_by);
+        if is_wanted_by(work) || (!is_shared() && problems.note(&entry, member.delete(&entry))?.is_none()) {
             left.push(entry);
         }
     }
+    left.reverse();
     if is_deleting(work) && left.is_empty() {
         let finalizers = items(&work["metadata"]["finalizers"]).iter();
         let others: Vec<&Value> = finalizers.filter(|other| *other != FINALIZER).collect();
         let metadata = json!({"finalizers": others, "resourceVersion": work["metadata"]["resourceVersion"]});
-        return write(&path, json!({"metadata": metadata})).map(|_| false);
+        return write(&path, json!({"metadata": metadata})).map(|_| None);
     }
     let messages: Vec<&str> = problems.0.iter().take(MAX_NAMED).map(|(_, text)| &**text).collect();
-    let cause = problems.0.first().map(|(reason, _)| (*reason, messages.join("; ")));
-    let conditions = with_condition(&work["status"], "Applied", cause);
+    let reason = problems.0.first().map(|(reason, _)| *reason);
+    let conditions = with_condition(&work["status"], "Applied", reason, &messages.join("; "));
     let status =
         json!({"observedGeneration": work["metadata"]["generation"], "manifests": left, "conditions": conditions});
     if status == work["status"] {
-        return Ok(false);
+        return Ok(None);
     }
-    write(&format!("{path}/status"), json!({"status": status})).map(|_| true)
+    write(&format!("{path}/status"), json!({"status": status})).map(Some)
 }
 
-pub fn is_deleting(work: &Value) -> bool {
-    !work["metadata"]["deletionTimestamp"].is_null()
+pub fn is_deleting(object: &Value) -> bool {
+    !object["metadata"]["deletionTimestamp"].is_null()
 }
 
 fn wanted(work: &Value) -> &[Value] {
@@ -141,16 +154,21 @@ fn among(manifests: &[Value], manifest: &Value) -> Option<usize> {
     manifests.iter().position(|other| identity(other) == identity(manifest))
 }
 
-/// Works may share an object. If they differ about it, the first decides.
-fn check_conflict(manifest: &Value, work: &Value, all: &[Value]) -> Result<(), Failure> {
-    let name = &work["metadata"]["name"];
-    for other in all.iter().take_while(|other| other["metadata"]["name"] != *name) {
-        if among(wanted(other), manifest).is_some_and(|at| wanted(other)[at] != *manifest) {
+/// Returns the manifest that counts for an object, which Works may share: that of the first Work that does not just retain it.
+fn deciding<'a>(manifest: &'a Value, work: &Value, all: &[&'a Value]) -> Result<&'a Value, Failure> {
+    let id = object_id(manifest);
+    let retains = |work: &Value| is_listed(&work["spec"], "retained", &id);
+    let sharing = all
+        .iter()
+        .filter_map(|other| Some((*other, &wanted(other)[among(wanted(other), manifest)?])));
+    match sharing.min_by_key(|(other, _)| retains(other)) {
+        Some((_, theirs)) if retains(work) => Ok(theirs),
+        Some((other, theirs)) if theirs != manifest => {
             let message = format!("the Work {} has it with other content", other["metadata"]["name"]);
-            return Err(Failure::Object("PolicyConflict", message));
+            Err(Failure::Object("PolicyConflict", message))
         }
+        _ => Ok(manifest),
     }
-    Ok(())
 }
 
 /// Returns the part of a manifest that names its object.
@@ -159,13 +177,30 @@ fn entry(manifest: &Value) -> Value {
     json!({"apiVersion": manifest["apiVersion"], "kind": kind, "metadata": {"namespace": namespace, "name": name}})
 }
 
-/// Returns the entry of an object with the counts of its status.
+/// Returns the entry of an object with the counts of its status, and the conditions of a workload.
 fn report(manifest: &Value, object: &Value, is_applied: bool) -> Value {
     let mut counts: Map<String, Value> = object["status"].as_object().cloned().unwrap_or_default();
     let observed = counts.remove("observedGeneration").unwrap_or_default();
     counts.retain(|name, count| count.is_u64() && name != "collisionCount");
-    let is_observed = object["apiVersion"] != "apps/v1" || observed == object["metadata"]["generation"];
+    if let Some(jobs) = object["status"]["active"].as_array() {
+        counts.insert("active".to_owned(), jobs.len().into());
+    }
+    let has_rollouts = object["apiVersion"] == "apps/v1";
+    let is_observed = !has_rollouts || observed == object["metadata"]["generation"];
     let mut entry = entry(manifest);
-    (entry["status"], entry["current"]) = (counts.into(), json!(is_applied && is_observed));
+    entry["status"] = counts.into();
+    entry["current"] = json!(is_applied && is_observed && !is_deleting(object));
+    if has_rollouts {
+        let without_times = |condition: &Value| {
+            let field = |name| {
+                (
+                    name,
+                    text(&condition[name]).chars().take(MAX_MESSAGE).collect::<String>(),
+                )
+            };
+            Value::from_iter(["type", "status", "reason", "message"].map(field))
+        };
+        entry["conditions"] = conditions::all(&object["status"]).iter().map(without_times).collect();
+    }
     entry
 }

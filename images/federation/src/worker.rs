@@ -1,12 +1,14 @@
 //! The loop of the worker: it follows the hub's Works for its member, and asks the member at intervals.
 use crate::{
     api::{Api, Error},
+    informer::Informer,
     member::Member,
     time, token,
     work::{self, Failed},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use federation_model::{API_VERSION, CLUSTER, NAMESPACE, TOKEN_SECONDS, items, text, token_path, worker_name};
+use federation_model::{API_VERSION, NAMESPACE, TOKEN_SECONDS, token_path, worker_name};
+use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Value, json};
 use std::{
@@ -23,6 +25,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often the member's pods are summed up, and its token is renewed if that is due.
 const SUMMARY_PERIOD: Duration = Duration::from_secs(60);
 
+/// After this time without a complete pass, the condition `Ready` says that the reports are stale.
+const STALE_AFTER: Duration = Duration::from_secs(60);
+
 /// The next pass over a Work.
 struct Schedule {
     /// The uid, the generation and the deletion at the last pass. Another one needs a pass at once.
@@ -31,11 +36,20 @@ struct Schedule {
     delay: Duration,
 }
 
+fn version_of(work: &Value) -> Value {
+    json!([
+        work["metadata"]["uid"],
+        work["metadata"]["generation"],
+        work::is_deleting(work)
+    ])
+}
+
 pub struct Worker<H> {
     name: String,
     hub: Api<H>,
     member: Member<H>,
     period: Duration,
+    informer: Informer,
     schedules: BTreeMap<String, Schedule>,
     /// The status of the ManagedCluster, as of the last probe or write.
     status: Value,
@@ -43,6 +57,8 @@ pub struct Worker<H> {
     failure: Option<Error>,
     probe_due: Instant,
     summary_due: Instant,
+    /// The end of the last complete pass.
+    synced_at: Instant,
     last_logged: String,
 }
 
@@ -50,6 +66,7 @@ impl<H: Host> Worker<H> {
     pub fn new(name: String, hub: Api<H>, member: Member<H>, period: Duration) -> Self {
         let now = hub.host.now();
         Worker {
+            informer: Informer::new(&name),
             name,
             hub,
             member,
@@ -59,63 +76,59 @@ impl<H: Host> Worker<H> {
             failure: None,
             probe_due: now,
             summary_due: now,
+            synced_at: now,
             last_logged: String::new(),
         }
     }
 
     /// Does what is due, and waits until something is due again or a Work changes.
     pub fn step(&mut self) {
-        let path = format!("{}?labelSelector={CLUSTER}%3D{}", work::collection(), self.name);
-        let list = match self
-            .hub
-            .get(&path)
-            .and_then(|list| self.pass(items(&list["items"])).map(|()| list))
-        {
-            Ok(list) => list,
-            Err(error) => {
-                self.log(format!("the hub: {error}"));
-                return self.hub.host.sleep(RETRY_DELAY);
-            }
-        };
-        let due = self.schedules.values().map(|schedule| schedule.due);
-        let due = due.fold(self.probe_due, Instant::min);
-        let left = |hub: &Api<H>| due.saturating_duration_since(hub.host.now());
-        let timeout = left(&self.hub);
-        if !timeout.is_zero() && !self.hub.wait_for_change(&path, &list, timeout) {
-            let delay = left(&self.hub).min(RETRY_DELAY);
-            self.hub.host.sleep(delay);
+        if let Err(error) = self.pass().and_then(|()| self.wait()) {
+            self.log(format!("the hub: {error}"));
+            self.informer.invalidate();
+            self.hub.host.sleep(RETRY_DELAY);
         }
     }
 
-    /// Fails only for the hub.
-    fn pass(&mut self, works: &[Value]) -> Result<(), Error> {
+    fn wait(&mut self) -> Result<(), Error> {
+        let due = self.schedules.values().map(|schedule| schedule.due);
+        let left = due
+            .fold(self.probe_due, Instant::min)
+            .saturating_duration_since(self.hub.host.now());
+        let pause = self.member.api.paused_for().min(self.period);
+        self.informer.wait(&mut self.hub, left.max(pause))
+    }
+
+    /// Fails only for the hub. The probe and the renewal of the token do not depend on the Works.
+    fn pass(&mut self) -> Result<(), Error> {
         let cluster = format!("/apis/{API_VERSION}/managedclusters/{}", self.name);
         if self.hub.host.now() >= self.probe_due {
             self.status = self.hub.get(&cluster)?["status"].take();
             self.probe_due = self.hub.host.now() + self.period;
-            self.failure = self.member.api.get("/api").err();
+            // A server that sheds load has answered.
+            self.failure = self
+                .member
+                .api
+                .get("/api")
+                .err()
+                .filter(|error| !matches!(error, Error::Busy(429, _)));
+            // A watch on a dead connection looks like one without events.
+            self.informer.invalidate();
         }
         // The Works come first: the controller believes their counts as soon as the member is ready.
-        if self.failure.is_none() {
-            match self.sync_due(works) {
-                Ok(()) => {}
-                Err(Failed::Hub(error)) => return Err(error),
-                Err(Failed::Member(error)) => self.failure = Some(error),
-            }
+        let synced = self.sync_due();
+        let mut status = json!({});
+        if let Some(conditions) = self.conditions(&synced) {
+            status["conditions"] = conditions;
         }
-        let cause = self.failure.as_ref().map(|error| self.cause(error));
-        let mut status = json!({"conditions": work::with_condition(&self.status, "Ready", cause.clone())});
-        if let Some((_, message)) = cause {
-            self.schedules.clear();
-            self.log(message);
-        } else if self.hub.host.now() >= self.summary_due {
+        if self.failure.is_none() && self.member.api.paused_for().is_zero() && self.hub.host.now() >= self.summary_due {
             self.summary_due = self.hub.host.now() + SUMMARY_PERIOD;
+            if let Err(error) = self.renew_token() {
+                self.log(format!("cannot renew the member's token: {error}"));
+            }
             match self.member.resource_summary() {
                 Ok(summary) => status["resourceSummary"] = summary,
                 Err(error) => self.log(format!("cannot sum up the member's resources: {error}")),
-            }
-            if let Err(error) = self.renew_token() {
-                self.log(format!("cannot renew the member's token: {error}"));
             }
         }
         let mut fields = status.as_object().into_iter().flatten();
@@ -125,27 +138,86 @@ impl<H: Host> Worker<H> {
                 .merge(&format!("{cluster}/status"), &json!({"status": status}))?;
             self.status = written["status"].take();
         }
-        Ok(())
+        match synced {
+            Err(Failed::Hub(error)) => Err(error),
+            _ => Ok(()),
+        }
     }
 
-    fn sync_due(&mut self, works: &[Value]) -> Result<(), Failed> {
-        let exists = |name: &String| works.iter().any(|work| work["metadata"]["name"] == *name);
-        self.schedules.retain(|name, _| exists(name));
-        for work in works {
-            let metadata = &work["metadata"];
-            let (name, now) = (text(&metadata["name"]), self.hub.host.now());
-            let version = json!([metadata["uid"], metadata["generation"], work::is_deleting(work)]);
-            let last = self.schedules.get(name).filter(|last| last.version == version);
-            if last.is_some_and(|last| now < last.due) {
-                continue;
-            }
-            let has_changed = work::sync(work, works, &mut self.hub, &mut self.member)?;
-            let delay = last.filter(|_| !has_changed).map_or(MIN_DELAY, |last| last.delay * 2);
-            let delay = delay.min(self.period);
-            let due = self.hub.host.now() + delay;
-            self.schedules.insert(name.to_owned(), Schedule { version, due, delay });
+    /// Returns the member's conditions after [`Worker::sync_due`]; `None` if they stay as they are.
+    fn conditions(&mut self, synced: &Result<bool, Failed>) -> Option<Value> {
+        if let Some((reason, message)) = self.failure.as_ref().map(|error| self.cause(error)) {
+            self.schedules.clear();
+            self.log(message.clone());
+            return Some(work::with_condition(&self.status, "Ready", Some(reason), &message));
         }
-        Ok(())
+        let cause = match synced {
+            Ok(true) => {
+                self.synced_at = self.hub.host.now();
+                return Some(work::with_condition(&self.status, "Ready", None, ""));
+            }
+            Ok(false) => "its Works change faster than they are read".to_owned(),
+            Err(Failed::Hub(error)) => format!("the hub: {error}"),
+            Err(Failed::Member(error)) => {
+                self.log(error.to_string());
+                error.to_string()
+            }
+        };
+        // The counts of a member that was silent are stale from the start.
+        let is_stale =
+            self.hub.host.now() >= self.synced_at + STALE_AFTER || !conditions::is_true(&self.status, "Ready");
+        is_stale.then(|| work::with_condition(&self.status, "Ready", None, &format!("its reports are stale: {cause}")))
+    }
+
+    /// Carries out the Works that are due, and returns whether it got through them.
+    fn sync_due(&mut self) -> Result<bool, Failed> {
+        if !self.informer.refresh(&mut self.hub).map_err(Failed::Hub)? || self.failure.is_some() {
+            return Ok(false);
+        }
+        self.schedules.retain(|name, _| self.informer.works.contains_key(name));
+        let now = self.hub.host.now();
+        for (name, work) in &self.informer.works {
+            let version = version_of(work);
+            if self.schedules.get(name).is_none_or(|last| last.version != version) {
+                self.schedules.insert(
+                    name.clone(),
+                    Schedule {
+                        version,
+                        due: now,
+                        delay: Duration::ZERO,
+                    },
+                );
+            }
+        }
+        // The longest wait comes first, so a Work whose pass always fails holds up no other.
+        let mut due: Vec<_> = self.schedules.iter_mut().filter(|(_, one)| one.due <= now).collect();
+        due.sort_by_key(|(_, schedule)| schedule.due);
+        for (name, schedule) in due {
+            self.member.api.check_pause().map_err(Failed::Member)?;
+            let all: Vec<&Value> = self.informer.works.values().collect();
+            let synced = work::sync(&self.informer.works[name], &all, &mut self.hub, &mut self.member);
+            let delay = if matches!(synced, Ok(Some(_))) {
+                Duration::ZERO
+            } else {
+                schedule.delay * 2
+            };
+            schedule.delay = delay.max(MIN_DELAY).min(self.period);
+            schedule.due = self.hub.host.now() + schedule.delay;
+            match synced {
+                // The written Work may have a newer spec than the others.
+                Ok(Some(written)) if version_of(&written) == schedule.version => {
+                    drop(self.informer.works.insert(name.clone(), written))
+                }
+                Ok(_) => {}
+                Err(Failed::Member(error)) if !matches!(error, Error::Busy(..)) => {
+                    self.failure = Some(error);
+                    return Ok(false);
+                }
+                Err(failed) => return Err(failed),
+            }
+        }
+        self.member.api.check_pause().map_err(Failed::Member)?;
+        Ok(true)
     }
 
     /// Returns the reason and the message of the condition `Ready`.
