@@ -2,12 +2,13 @@
 use crate::{
     kubeconfig::decode,
     objects::{self, Worker},
+    proxy,
     rest::{self, Client, Endpoint},
 };
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{
-    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, TOKEN_SECONDS, account_name, api_path, items, text, token_path,
-    worker_name,
+    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, TOKEN_SECONDS, account_name, api_path, items,
+    needs_replacement, object_id, text, token_path, worker_name,
 };
 use sampan_manifests::{doc::condition, manifest};
 use sampan_output::terminal;
@@ -20,15 +21,26 @@ const DEFAULT_PERIOD_SECONDS: u64 = 5;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The time that the controller gets to act on a change that was made just before a `leave`.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
 /// The settings of a member. Those that are not given stay as of its last join.
 pub struct Registration {
     pub name: String,
     pub labels: Vec<(String, String)>,
     /// The URL at which the hub's nodes reach the member.
     pub address: Option<String>,
+    /// The proxy through which they do; empty for none.
+    pub proxy: Option<String>,
     pub period_seconds: Option<u64>,
     /// Further resources that the hub may write, as in `widgets.example.com`.
     pub allow: Vec<String>,
+}
+
+/// The result of [`Hub::prepare`].
+pub struct Prepared {
+    cluster: Value,
+    proxy: String,
 }
 
 pub struct Hub {
@@ -40,6 +52,22 @@ pub struct Hub {
 /// Returns the path of the ManagedClusters.
 pub(crate) fn clusters() -> String {
     format!("/apis/{API_VERSION}/managedclusters")
+}
+
+/// Returns the path of the Works that match an escaped label selector.
+pub(crate) fn works(selector: &str) -> String {
+    format!("/apis/{API_VERSION}/namespaces/{NAMESPACE}/works?labelSelector={selector}")
+}
+
+/// Returns the member of a Work, and the namespace and the name of its policy.
+pub(crate) fn parts_of_name(work: &Value) -> [&str; 3] {
+    let mut parts = text(&work["metadata"]["name"]).splitn(3, '.');
+    std::array::from_fn(|_| parts.next().unwrap_or_default())
+}
+
+fn definitions() -> Result<Vec<Value>> {
+    let documents = manifest::parse(DEFINITIONS).context("the definitions are invalid")?;
+    Ok(documents.into_iter().map(|one| one.value).collect())
 }
 
 async fn cluster_id(client: &Client) -> Result<String> {
@@ -56,16 +84,16 @@ impl Hub {
         Ok(Hub { client, id })
     }
 
-    /// Returns the ManagedCluster that a join would write, and changes nothing.
+    /// Returns the settings that a join would write, and changes nothing.
     ///
     /// # Errors
     /// If the member does not answer or is the hub, or if it or its name is registered in another way.
-    pub async fn prepare(&self, member: &Client, settings: Registration) -> Result<Value> {
+    pub async fn prepare(&self, member: &Client, settings: Registration) -> Result<Prepared> {
         let (id, name) = (cluster_id(member).await?, settings.name);
         ensure!(id != self.id, "{name} is the hub itself: select the hub with --context");
-        let all = self.client.find(&clusters()).await?.unwrap_or_default();
+        let all = self.client.list(&clusters()).await?;
         let mut spec = json!({"id": id, "apiEndpoint": member.endpoint.url, "periodSeconds": DEFAULT_PERIOD_SECONDS});
-        for known in items(&all["items"]) {
+        for known in &all {
             let known_name = text(&known["metadata"]["name"]);
             match (known_name == name, known["spec"]["id"] == id) {
                 (true, true) if known["metadata"]["deletionTimestamp"].is_null() => spec = known["spec"].clone(),
@@ -90,27 +118,53 @@ impl Hub {
             .map(|(key, value)| (key, Value::String(value)));
         let labels: Map<String, Value> = labels.collect();
         let metadata = json!({"name": name, "labels": labels, "finalizers": [FINALIZER]});
-        Ok(json!({"apiVersion": API_VERSION, "kind": "ManagedCluster", "metadata": metadata, "spec": spec}))
+        let of_context = Some(member.endpoint.proxy.clone()).filter(|proxy| !proxy.is_empty());
+        let proxy = match (settings.proxy.or(of_context), self.secret(&name).await?) {
+            (Some(given), _) => given,
+            (None, Some(secret)) => decode(text(&secret["data"]["proxy"]))?,
+            (None, None) => proxy::of_environment(text(&spec["apiEndpoint"])).unwrap_or_default(),
+        };
+        if !proxy.is_empty() {
+            proxy::parse(&proxy)?;
+        }
+        let cluster = json!({"apiVersion": API_VERSION, "kind": "ManagedCluster", "metadata": metadata, "spec": spec});
+        Ok(Prepared { cluster, proxy })
     }
 
-    /// Adds the kinds, the namespace and the workers' rights to the hub.
+    async fn secret(&self, member: &str) -> Result<Option<Value>> {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/secrets/{}", worker_name(member));
+        self.client.find(&path).await
+    }
+
+    /// Adds the kinds to the hub, and returns true if it had none of them.
     ///
     /// # Errors
     /// If the hub refuses one of them.
-    pub async fn install(&self) -> Result<()> {
-        let definitions = manifest::parse(DEFINITIONS).context("the definitions are invalid")?;
-        for object in definitions.into_iter().map(|one| one.value).chain(objects::of_hub()) {
-            self.client.apply(&object).await?;
+    pub async fn add_kinds(&self) -> Result<bool> {
+        let (definitions, mut is_first) = (definitions()?, true);
+        for definition in &definitions {
+            is_first &= self.client.find(&rest::path(definition)).await?.is_none();
+            self.client.apply(definition).await?;
         }
         let has_all = |list: &Value| {
-            let kinds = ["ManagedCluster", "PropagationPolicy", "Work"];
-            kinds
-                .iter()
-                .all(|kind| federation_model::resource_of(list, kind).is_some())
+            let mut kinds = definitions.iter().map(|one| text(&one["spec"]["names"]["kind"]));
+            kinds.all(|kind| federation_model::resource_of(list, kind).is_some())
         };
         let list = self.wait(&api_path(API_VERSION), self.client.timeout, &has_all).await?;
         ensure!(has_all(&list), "the hub does not serve the kinds of {API_VERSION}");
-        Ok(())
+        Ok(is_first)
+    }
+
+    /// Undoes the first [`Hub::add_kinds`], and warns of definitions that stay.
+    pub async fn remove_kinds(&self) {
+        for definition in definitions().unwrap_or_default() {
+            if let Err(error) = self.client.delete(&rest::path(&definition)).await {
+                terminal::warn(&format!(
+                    "the definition {} stays: {error:#}",
+                    definition["metadata"]["name"]
+                ));
+            }
+        }
     }
 
     /// Gives the hub an account in the member, stores the result of [`Hub::prepare`], and waits until a worker of `image`
@@ -118,7 +172,11 @@ impl Hub {
     ///
     /// # Errors
     /// If a cluster refuses an object, or the member is not ready in time.
-    pub async fn join(&self, member: &Client, cluster: &Value, image: &str, timeout: Duration) -> Result<()> {
+    pub async fn join(&self, member: &Client, prepared: &Prepared, image: &str, timeout: Duration) -> Result<()> {
+        let Prepared { cluster, proxy } = prepared;
+        for object in objects::of_hub() {
+            self.client.apply(&object).await?;
+        }
         let role = objects::member_role(&self.id, &cluster["spec"]["allow"]);
         for object in objects::member_account(&member.apply(&role).await?) {
             member.apply(&object).await?;
@@ -134,19 +192,25 @@ impl Hub {
         };
         let worker = Worker {
             image,
+            proxy,
             hub_id: &self.id,
             hub_url: &self.client.endpoint.url,
             ca_pem: &member.endpoint.ca_pem,
             token: text(&issued["status"]["token"]),
         };
-        for object in worker.objects(&stored) {
-            self.client.apply(&object).await?;
-        }
-        let is_ready = |cluster: &Value| condition(cluster, "Ready")["status"] == "True";
+        let secret = self.client.apply(&worker.secret(&stored)).await?;
+        self.client.apply(&worker.deployment(&stored, &secret)).await?;
+        let is_ready = |cluster: &Value| {
+            let ready = condition(cluster, "Ready");
+            ready["status"] == "True" && text(&ready["message"]).is_empty()
+        };
         let last = self.wait(&path, timeout, &is_ready).await?;
         let name = text(&cluster["metadata"]["name"]);
         match condition(&last, "Ready")["message"].as_str() {
             _ if is_ready(&last) => Ok(()),
+            Some(message) if !proxy.is_empty() => {
+                bail!("{name} is registered, but not ready through its proxy, which --proxy changes: {message}")
+            }
             Some(message) => bail!("{name} is registered, but not ready: {message}"),
             None => bail!(
                 "{name} is registered, but its worker has not reported: see `sampan describe pods -n {NAMESPACE} -l \
@@ -158,23 +222,36 @@ impl Hub {
     /// Removes a member, after the hub's objects in it unless `force` is set. Returns whether other members remain.
     ///
     /// # Errors
-    /// If there is no such member, or its objects are not removed in time.
+    /// If there is no such member, no other can take its workloads, or its objects are not removed in time.
     pub async fn leave(&self, name: &str, force: bool, timeout: Duration) -> Result<bool> {
         let path = format!("{}/{name}", clusters());
         let cluster = self.client.find(&path).await?;
         let cluster = cluster.with_context(|| format!("{name} is no member: `sampan federation status` lists them"))?;
-        let secret = format!("/api/v1/namespaces/{NAMESPACE}/secrets/{}", worker_name(name));
-        let secret = self.client.find(&secret).await?.unwrap_or_default();
-        self.client.delete(&path).await?;
-        if force {
-            let patch = json!({"metadata": {"finalizers": null}});
-            if let Err(error) = self.client.merge(&path, &patch).await {
-                // The controller may have been faster.
-                ensure!(self.client.find(&path).await?.is_none(), "{error:#}");
-            }
+        let secret = self.secret(name).await?.unwrap_or_default();
+        let works = works(&format!("{CLUSTER}%3D{name}"));
+        if !force && !self.irreplaceable(&works).await?.is_empty() {
+            tokio::time::sleep(SETTLE_TIME).await;
+            let objects = self.irreplaceable(&works).await?.join(", ");
+            ensure!(
+                objects.is_empty(),
+                "no other member takes {objects}: select one in the policy, delete the policy, or leave the objects in \
+             {name} with --force"
+            );
         }
-        let works = format!("/apis/{API_VERSION}/namespaces/{NAMESPACE}/works?labelSelector={CLUSTER}%3D{name}");
-        let is_empty = |list: &Value| items(&list["items"]).is_empty();
+        // Without its finalizer the member is gone at once, before the controller deletes anything in it.
+        if force
+            && let Err(error) = self
+                .client
+                .merge(&path, &json!({"metadata": {"finalizers": null}}))
+                .await
+        {
+            // The controller may have completed an earlier `leave`.
+            ensure!(self.client.find(&path).await?.is_none(), "{error:#}");
+        }
+        self.client.delete(&path).await?;
+        let works = format!("{works}&limit=1");
+        let is_empty =
+            |list: &Value| items(&list["items"]).is_empty() && text(&list["metadata"]["continue"]).is_empty();
         let has_left = self.wait(&path, timeout, &Value::is_null).await?.is_null()
             && is_empty(&self.wait(&works, timeout, &is_empty).await?);
         let removal = format!("`kubectl delete clusterrole {}` in {name}", account_name(&self.id));
@@ -186,7 +263,29 @@ impl Hub {
         if let Err(error) = self.remove_account(&cluster, &secret).await {
             terminal::warn(&format!("cannot remove the hub's account ({error:#}): run {removal}"));
         }
-        Ok(!is_empty(&self.client.find(&clusters()).await?.unwrap_or_default()))
+        Ok(!self.client.list(&clusters()).await?.is_empty())
+    }
+
+    /// Returns the objects with pods or data in a member's Works whose policies select no other member.
+    async fn irreplaceable(&self, works: &str) -> Result<Vec<String>> {
+        let mut found = Vec::new();
+        for work in self.client.list(works).await? {
+            let first = items(&work["spec"]["manifests"])
+                .iter()
+                .find(|one| needs_replacement(one));
+            let Some(first) = first.filter(|_| work["metadata"]["deletionTimestamp"].is_null()) else {
+                continue;
+            };
+            let [member, namespace, name] = parts_of_name(&work);
+            let path = format!("/apis/{API_VERSION}/namespaces/{namespace}/propagationpolicies/{name}");
+            let takes_it = |other: &Value| other["name"] != member && other["state"] != "Excluded";
+            let stays = match self.client.find(&path).await? {
+                Some(policy) => !items(&policy["status"]["clusters"]).iter().any(takes_it),
+                None => work["metadata"]["labels"][RETAINS].is_string(),
+            };
+            found.extend(stays.then(|| format!("{} of the policy {namespace}/{name}", object_id(first))));
+        }
+        Ok(found)
     }
 
     async fn remove_account(&self, cluster: &Value, secret: &Value) -> Result<()> {
@@ -194,6 +293,7 @@ impl Hub {
             url: text(&cluster["spec"]["apiEndpoint"]).to_owned(),
             ca_pem: decode(text(&secret["data"]["ca.crt"]))?,
             token: decode(text(&secret["data"]["token"]))?,
+            proxy: decode(text(&secret["data"]["proxy"]))?,
             ..Endpoint::default()
         };
         // The role owns the account and the binding.
@@ -202,13 +302,14 @@ impl Hub {
         member.delete(&role).await
     }
 
-    /// Reads a path until a condition holds or the time is over, and returns its last value; null if it does not exist.
+    /// Reads a path until a condition holds or the time is over, and returns its last value; null if it does not exist. The
+    /// hub may restart meanwhile.
     async fn wait(&self, path: &str, timeout: Duration, holds: &impl Fn(&Value) -> bool) -> Result<Value> {
         let began = Instant::now();
         loop {
-            let value = self.client.find(path).await?.unwrap_or_default();
-            if holds(&value) || began.elapsed() >= timeout {
-                return Ok(value);
+            let value = self.client.find(path).await.map(Option::unwrap_or_default);
+            if value.as_ref().is_ok_and(holds) || began.elapsed() >= timeout {
+                return value;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -39,6 +39,7 @@ pub fn read_kubeconfig(file: &Path, context: &str) -> Result<Endpoint> {
     };
     let endpoint = Endpoint {
         url: text(&cluster["server"]).to_owned(),
+        proxy: text(&cluster["proxy-url"]).to_owned(),
         ca_pem: content(&cluster, "certificate-authority")?,
         cert_pem: content(&user, "client-certificate")?,
         key_pem: content(&user, "client-key")?,

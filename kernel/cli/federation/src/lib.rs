@@ -2,10 +2,14 @@
 mod hub;
 mod kubeconfig;
 mod objects;
+mod proxy;
 mod rest;
 mod status;
+#[cfg(test)]
+mod tests;
 
-pub use hub::{Hub, Registration};
+pub use federation_model::TEMPLATE;
+pub use hub::{Hub, Prepared, Registration};
 pub use kubeconfig::read_kubeconfig;
 pub use rest::{Client, Endpoint};
 pub use status::status;

@@ -1,5 +1,6 @@
 //! The objects of a federation in the hub and in a member. The worker's variables and paths are those that
 //! `images/federation/src/main.rs` reads.
+use crate::proxy;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use federation_model::{CLUSTER, NAMESPACE, RESOURCES, account_name, items, text, worker_name};
 use serde_json::{Value, json};
@@ -46,7 +47,7 @@ pub fn of_hub() -> [Value; 6] {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     let account = account(NAMESPACE, "worker");
     let rules = vec![
-        rule(GROUP, &["works"], &["list", "watch", "patch"]),
+        rule(GROUP, &["works"], &["get", "list", "watch", "patch"]),
         rule(GROUP, &["works/status"], &["patch"]),
         rule("", &["secrets"], &["patch"]),
     ];
@@ -97,16 +98,28 @@ pub struct Worker<'a> {
     pub hub_url: &'a str,
     pub ca_pem: &'a str,
     pub token: &'a str,
+    /// Empty for none. It is kept in the Secret, since it may have a password.
+    pub proxy: &'a str,
+}
+
+fn worker_metadata(cluster: &Value) -> Value {
+    let member = text(&cluster["metadata"]["name"]);
+    json!({"name": worker_name(member), "namespace": NAMESPACE, "labels": {CLUSTER: member}})
 }
 
 impl Worker<'_> {
-    /// Returns the Secret and the Deployment for a stored ManagedCluster.
-    pub fn objects(&self, cluster: &Value) -> [Value; 2] {
-        let member = text(&cluster["metadata"]["name"]);
-        let (name, labels) = (worker_name(member), json!({CLUSTER: member}));
-        let metadata = json!({"name": name, "namespace": NAMESPACE, "labels": labels});
-        let data = json!({"token": BASE64_STANDARD.encode(self.token), "ca.crt": BASE64_STANDARD.encode(self.ca_pem)});
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data});
+    /// Returns the Secret for a stored ManagedCluster.
+    pub fn secret(&self, cluster: &Value) -> Value {
+        let data = [("token", self.token), ("ca.crt", self.ca_pem), ("proxy", self.proxy)];
+        let data = Value::from_iter(data.map(|(name, content)| (name, BASE64_STANDARD.encode(content))));
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": worker_metadata(cluster), "data": data});
+        owned(secret, cluster)
+    }
+
+    /// Returns the Deployment for a stored ManagedCluster and its stored Secret.
+    pub fn deployment(&self, cluster: &Value, secret: &Value) -> Value {
+        let (member, metadata) = (text(&cluster["metadata"]["name"]), worker_metadata(cluster));
+        let (name, labels) = (&metadata["name"], &metadata["labels"]);
         let period = cluster["spec"]["periodSeconds"].to_string();
         let variables = [
             ("MEMBER", member),
@@ -119,7 +132,15 @@ impl Worker<'_> {
                 "/etc/member:/var/run/secrets/kubernetes.io/serviceaccount",
             ),
         ];
-        let env = variables.map(|(name, value)| json!({"name": name, "value": value}));
+        let mut env = Vec::from(variables.map(|(name, value)| json!({"name": name, "value": value})));
+        // Authorities and variables are read at the start, so others need a new pod.
+        let mut annotations = json!({"federation.sampan.dev/ca": self.ca_pem});
+        if !self.proxy.is_empty() {
+            let exceptions = proxy::exceptions(self.hub_url, text(&cluster["spec"]["apiEndpoint"]));
+            env.push(json!({"name": "HTTPS_PROXY", "valueFrom": {"secretKeyRef": {"name": name, "key": "proxy"}}}));
+            env.push(json!({"name": "NO_PROXY", "value": exceptions}));
+            annotations["federation.sampan.dev/secret-version"] = secret["metadata"]["resourceVersion"].clone();
+        }
         let security = json!({"readOnlyRootFilesystem": true, "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
         let container = json!({
             "name": "worker", "image": self.image, "imagePullPolicy": "Never", "env": env, "securityContext": security,
@@ -130,12 +151,10 @@ impl Worker<'_> {
             "serviceAccountName": "worker", "enableServiceLinks": false, "containers": [container],
             "volumes": [{"name": "member", "secret": {"secretName": name}}],
         });
-        // Authorities are read at the start, so another one needs a new pod.
-        let annotations = json!({"federation.sampan.dev/ca": self.ca_pem});
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {
             "replicas": 1, "selector": {"matchLabels": labels}, "strategy": {"type": "Recreate"},
             "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": pod},
         }});
-        [secret, deployment].map(|object| owned(object, cluster))
+        owned(deployment, cluster)
     }
 }

@@ -1,21 +1,41 @@
 //! A small client of Kubernetes' REST API: a member need not be a Sampan cluster.
+use crate::proxy;
 use anyhow::{Context, Result, bail, ensure};
-use bytes::Bytes;
 use federation_model::{api_path, text};
-use http::{Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
+use reqwest::{Method, Proxy, StatusCode, Url, header, redirect};
 use rustls::{
-    pki_types::{PrivateKeyDer, ServerName, pem::PemObject},
+    pki_types::{PrivateKeyDer, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
 };
+use sampan_output::terminal;
 use serde_json::Value;
-use std::{sync::Arc, time::Duration};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 /// The most bytes of a response.
 const MAX_RESPONSE: usize = 64 << 20;
+
+/// Objects in one page. So many of the largest fit into a response.
+const PAGE: usize = 40;
+
+/// A request is sent this often to a server that asks for pauses, as in client-go, and this often to one that fails.
+const MAX_ATTEMPTS: u32 = 10;
+const MAX_FAILURES: u32 = 4;
+
+const FIRST_DELAY: Duration = Duration::from_millis(250);
+
+/// A longer `Retry-After` ends the command.
+const MAX_DELAY: Duration = Duration::from_secs(120);
+
+const JSON: &str = "application/json";
+
+struct Response {
+    status: StatusCode,
+    retry_after: Option<Duration>,
+    json: Value,
+}
 
 /// The address of a cluster's API, and the credentials for it. Empty texts stand for none.
 #[derive(Default)]
@@ -26,11 +46,13 @@ pub struct Endpoint {
     pub cert_pem: String,
     pub key_pem: String,
     pub token: String,
+    /// Without one, the variables for proxies count.
+    pub proxy: String,
 }
 
 pub struct Client {
     pub endpoint: Endpoint,
-    tls: TlsConnector,
+    http: reqwest::Client,
     pub timeout: Duration,
 }
 
@@ -52,7 +74,7 @@ impl Client {
     /// `timeout` is that of each request.
     ///
     /// # Errors
-    /// If the URL is not one of HTTPS, or the client's certificate or key is invalid.
+    /// If the URL is not one of HTTPS, or the proxy or the client's certificate or key is invalid.
     pub fn new(mut endpoint: Endpoint, timeout: Duration) -> Result<Self> {
         endpoint.url = endpoint.url.trim_end_matches('/').to_owned();
         ensure!(
@@ -74,23 +96,56 @@ impl Client {
             let pair = pair.context("the client's certificate is invalid")?;
             config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
         }
-        let tls = TlsConnector::from(Arc::new(config));
-        Ok(Client { endpoint, tls, timeout })
+        let mut builder = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none());
+        let given = Some(endpoint.proxy.clone()).filter(|proxy| !proxy.is_empty());
+        if let Some(proxy) = given.or_else(|| proxy::of_environment(&endpoint.url)) {
+            builder = builder.proxy(Proxy::https(proxy::parse(&proxy)?)?);
+        }
+        let http = builder.timeout(timeout).tls_backend_preconfigured(config).build()?;
+        Ok(Client {
+            endpoint,
+            http,
+            timeout,
+        })
     }
 
-    /// Reads an object or a list; `None` if it does not exist.
+    /// Reads the items of a list page by page; none if its kind does not exist.
+    pub(crate) async fn list(&self, path: &str) -> Result<Vec<Value>> {
+        let (mut all, mut next, mut may_restart) = (Vec::new(), String::new(), true);
+        loop {
+            let mut url = self.url(path)?;
+            url.query_pairs_mut()
+                .append_pair("limit", &PAGE.to_string())
+                .append_pair("continue", &next);
+            let response = self.send(Method::GET, url, JSON, None).await?;
+            if response.status == StatusCode::GONE && may_restart {
+                (all, next, may_restart) = (Vec::new(), String::new(), false);
+                continue;
+            }
+            let mut page = self.content(response)?.unwrap_or_default();
+            if let Value::Array(items) = page["items"].take() {
+                all.extend(items);
+            }
+            text(&page["metadata"]["continue"]).clone_into(&mut next);
+            if next.is_empty() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Reads an object; `None` if it does not exist.
     pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>> {
-        self.call(Method::GET, path, "application/json", None).await
+        self.call(Method::GET, path, JSON, None).await
     }
 
     /// Succeeds, too, if the object does not exist.
     pub(crate) async fn delete(&self, path: &str) -> Result<()> {
-        self.call(Method::DELETE, path, "application/json", None).await?;
+        self.call(Method::DELETE, path, JSON, None).await?;
         Ok(())
     }
 
     pub(crate) async fn post(&self, path: &str, object: &Value) -> Result<Value> {
-        self.write(Method::POST, path, "application/json", object).await
+        self.write(Method::POST, path, JSON, object).await
     }
 
     pub(crate) async fn merge(&self, path: &str, patch: &Value) -> Result<Value> {
@@ -110,49 +165,85 @@ impl Client {
     }
 
     async fn call(&self, method: Method, path: &str, media_type: &str, body: Option<&Value>) -> Result<Option<Value>> {
-        let url = &self.endpoint.url;
-        let exchange = tokio::time::timeout(self.timeout, self.exchange(method, path, media_type, body)).await;
-        let exchange = exchange.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        let (status, bytes) = exchange.with_context(|| format!("no answer from {url}"))?;
-        let json: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        self.content(self.send(method, self.url(path)?, media_type, body).await?)
+    }
+
+    fn url(&self, path: &str) -> Result<Url> {
+        let server = &self.endpoint.url;
+        Url::parse(&format!("{server}{path}")).with_context(|| format!("{server:?} is no valid URL"))
+    }
+
+    fn content(&self, Response { status, json, .. }: Response) -> Result<Option<Value>> {
         if status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
         if !status.is_success() || !json.is_object() {
-            bail!("{url} answers {status}: {}", json["message"]);
+            bail!("{} answers {status}: {}", self.endpoint.url, json["message"]);
         }
         Ok(Some(json))
     }
 
-    async fn exchange(
-        &self,
-        method: Method,
-        path: &str,
-        media_type: &str,
-        body: Option<&Value>,
-    ) -> Result<(StatusCode, Bytes)> {
-        let uri: Uri = format!("{}{path}", self.endpoint.url).parse()?;
-        let authority = uri.authority().context("the URL has no host")?;
-        let host = authority.host().trim_matches(['[', ']']);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
-            .header(header::HOST, authority.as_str())
-            .header(header::ACCEPT, "application/json")
-            .header(header::CONTENT_TYPE, media_type);
-        if !self.endpoint.token.is_empty() {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {}", self.endpoint.token));
+    /// Sends a request, and repeats it after a pause that the server asks for, or after a failure other than a timeout. No
+    /// request of this crate does harm if it arrives twice.
+    async fn send(&self, method: Method, url: Url, media_type: &str, body: Option<&Value>) -> Result<Response> {
+        let (server, mut attempts) = (&self.endpoint.url, 0);
+        loop {
+            let response = self.exchange(method.clone(), url.clone(), media_type, body).await;
+            let backoff = sampan_backoff::delay(FIRST_DELAY, MAX_DELAY, attempts);
+            attempts += 1;
+            let is_transient = |error: &reqwest::Error| !error.is_timeout();
+            let delay = match response
+                .as_ref()
+                .map(|response| (response.status.as_u16(), response.retry_after))
+            {
+                Ok((429 | 500.., Some(pause))) if attempts < MAX_ATTEMPTS => {
+                    let request = format!("{server} asks for a pause of {} s", pause.as_secs());
+                    ensure!(pause <= MAX_DELAY, "{request}: try again then");
+                    terminal::warn(&request);
+                    pause
+                }
+                Ok((429 | 502..=504, None)) if attempts < MAX_FAILURES => backoff,
+                Err(error) if attempts < MAX_FAILURES && error.downcast_ref().is_some_and(is_transient) => backoff,
+                _ => return response.with_context(|| format!("no answer from {server}")),
+            };
+            tokio::time::sleep(delay).await;
         }
-        let request = request.body(Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default())))?;
-        let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(443))).await?;
-        stream.set_nodelay(true)?;
-        let stream = self.tls.connect(ServerName::try_from(host.to_owned())?, stream).await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // It ends when the sender is dropped.
-        tokio::spawn(connection);
-        let response = sender.send_request(request).await?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), MAX_RESPONSE).collect().await;
-        Ok((status, body.map_err(|error| anyhow::anyhow!("{error}"))?.to_bytes()))
     }
+
+    async fn exchange(&self, method: Method, url: Url, media_type: &str, body: Option<&Value>) -> Result<Response> {
+        let mut request = self.http.request(method, url).header(header::ACCEPT, JSON);
+        if let Some(body) = body {
+            request = request.header(header::CONTENT_TYPE, media_type).body(body.to_string());
+        }
+        if !self.endpoint.token.is_empty() {
+            request = request.bearer_auth(&self.endpoint.token);
+        }
+        let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
+        let mut bytes = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            bytes.extend_from_slice(&chunk);
+            ensure!(
+                bytes.len() <= MAX_RESPONSE,
+                "the response is larger than {} MiB",
+                MAX_RESPONSE >> 20
+            );
+        }
+        let retry_after = response.headers().get(header::RETRY_AFTER);
+        Ok(Response {
+            status: response.status(),
+            retry_after: retry_after.and_then(|value| retry_delay(value.to_str().ok()?)),
+            json: serde_json::from_slice(&bytes).unwrap_or_default(),
+        })
+    }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+fn retry_delay(value: &str) -> Option<Duration> {
+    let until_date = || {
+        httpdate::parse_http_date(value)
+            .ok()?
+            .duration_since(SystemTime::now())
+            .ok()
+    };
+    value.parse().ok().map(Duration::from_secs).or_else(until_date)
 }

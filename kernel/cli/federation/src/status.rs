@@ -1,33 +1,50 @@
 //! The tables of `sampan federation status`.
-use crate::{hub::clusters, rest::Client};
+use crate::{
+    hub::{clusters, parts_of_name, works},
+    rest::Client,
+};
 use anyhow::Result;
-use federation_model::{API_VERSION, NAMESPACE, items, text, worker_name};
+use federation_model::{API_VERSION, NAMESPACE, RETAINS, items, text, worker_name};
 use sampan_manifests::doc::condition;
-use sampan_output::Table;
+use sampan_output::{Table, terminal};
 use serde_json::Value;
 
-/// Returns the members of a hub and the policies of all its namespaces as text; `None` if it has no members.
+/// Returns the members of a hub, all its policies and the retained objects as text; `None` if it has no members.
 ///
 /// # Errors
 /// If the hub does not answer, or refuses a list.
 pub async fn status(hub: &Client) -> Result<Option<String>> {
-    let members = hub.find(&clusters()).await?.unwrap_or_default();
-    if items(&members["items"]).is_empty() {
+    let members = hub.list(&clusters()).await?;
+    if members.is_empty() {
         return Ok(None);
     }
     let workers = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments");
-    let workers = hub.find(&workers).await?.unwrap_or_default();
+    let workers = hub.list(&workers).await?;
     let mut table = Table::new(["MEMBER", "STATUS", "ENDPOINT", "LABELS", "MESSAGE"]);
-    for member in items(&members["items"]) {
-        table.row(member_row(member, items(&workers["items"])));
+    for member in &members {
+        table.row(member_row(member, &workers));
     }
     let mut tables = table.to_text(true);
     let policies = format!("/apis/{API_VERSION}/propagationpolicies");
-    let policies = hub.find(&policies).await?.unwrap_or_default();
-    if !items(&policies["items"]).is_empty() {
+    let policies = hub.list(&policies).await?;
+    if !policies.is_empty() {
         let mut table = Table::new(["NAMESPACE", "POLICY", "READY", "MEMBERS", "STATUS", "MESSAGE"]);
-        for policy in items(&policies["items"]) {
+        for policy in &policies {
             table.row(policy_row(policy));
+        }
+        tables = format!("{tables}\n{}", table.to_text(true));
+    }
+    // Works have the content of Secrets, so not every reader of policies may list them.
+    let retaining = hub.list(&works(RETAINS)).await;
+    let retaining = retaining.inspect_err(|error| terminal::warn(&format!("cannot list retained objects: {error:#}")));
+    let mut retaining = retaining.unwrap_or_default();
+    retaining.retain(|work| work["metadata"]["deletionTimestamp"].is_null());
+    if !retaining.is_empty() {
+        let mut table = Table::new(["NAMESPACE", "POLICY", "MEMBER", "RETAINED"]);
+        for work in &retaining {
+            let [member, namespace, policy] = parts_of_name(work);
+            let reason = text(&work["metadata"]["annotations"][RETAINS]);
+            table.row([namespace, policy, member, reason].map(str::to_owned));
         }
         tables = format!("{tables}\n{}", table.to_text(true));
     }
@@ -42,6 +59,8 @@ fn member_row(member: &Value, workers: &[Value]) -> [String; 5] {
         ("Unknown", "its worker does not run")
     } else if ready["status"] == "True" && !member["metadata"]["deletionTimestamp"].is_null() {
         ("Leaving", "")
+    } else if ready["status"] == "True" && !text(&ready["message"]).is_empty() {
+        ("Unknown", text(&ready["message"]))
     } else {
         (ready["reason"].as_str().unwrap_or("Unknown"), text(&ready["message"]))
     };
@@ -64,7 +83,12 @@ fn policy_row(policy: &Value) -> [String; 6] {
     let members: Vec<String> = items(&policy["status"]["clusters"]).iter().map(share).collect();
     let conditions = ["Scheduled", "Applied", "Ready"].map(|name| condition(policy, name));
     let cause = conditions.into_iter().find(|one| one["status"] != "True");
-    let cause = cause.unwrap_or(conditions[2]);
+    let is_observed = policy["status"]["observedGeneration"] == policy["metadata"]["generation"];
+    let cause = if is_observed {
+        cause.unwrap_or(conditions[2])
+    } else {
+        &Value::Null
+    };
     [
         text(&policy["metadata"]["namespace"]).to_owned(),
         text(&policy["metadata"]["name"]).to_owned(),

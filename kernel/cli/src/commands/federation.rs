@@ -16,6 +16,13 @@ use std::{path::PathBuf, time::Duration};
 /// The name of the controller, and of its slot.
 const PLUGIN: &str = "federation";
 
+/// The grants that need consent: the first is sensitive, and older controllers lack the others.
+const GRANTS: [&str; 3] = [
+    "read:secrets",
+    "read:policybindings.federation.sampan",
+    "write:policybindings.federation.sampan",
+];
+
 const JOIN_EXAMPLES: &str = "Examples:
   sampan federation join east --label region=eu
   sampan federation join prod --kubeconfig ~/.kube/config --name cloud
@@ -37,7 +44,7 @@ enum Verb {
         /// Name of the member
         #[arg(value_parser = member_name)]
         name: String,
-        /// Do not wait for the member, in which the hub's objects may then remain
+        /// Do not wait for the member or for replacements, and leave the hub's objects in it
         #[arg(long)]
         force: bool,
         /// Time to wait until the hub's objects are removed from it
@@ -67,6 +74,10 @@ struct JoinArgs {
     /// URL at which the hub's nodes reach the member's Kubernetes API [default: as at its last join, else the context's]
     #[arg(long, value_name = "URL", value_parser = address)]
     address: Option<String>,
+    /// HTTP proxy through which the hub's pods reach the member; '' for none [default: the kubeconfig's, else as at its last
+    /// join, else by the variables for proxies]
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
     /// Further resources that the hub may write in the member [default: as at its last join]
     #[arg(long, value_name = "RESOURCE.GROUP", value_delimiter = ',')]
     allow: Vec<String>,
@@ -127,7 +138,7 @@ async fn client(global: &Global) -> Result<Client> {
         ca_pem: access.ca_pem,
         cert_pem: access.cert_pem,
         key_pem: access.key_pem,
-        token: String::new(),
+        ..Endpoint::default()
     };
     Client::new(endpoint, global.request_timeout)
 }
@@ -146,13 +157,17 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
         name: name.clone(),
         labels: args.label,
         address: args.address,
+        proxy: args.proxy,
         period_seconds: args.period.map(|period| period.as_secs().max(1)),
         allow: args.allow,
     };
     let cluster = hub.prepare(&member, settings).await?;
-    hub.install().await?;
+    let is_first = hub.add_kinds().await?;
     let session = global.session()?;
     let loaded = load_controller(&session).await;
+    if loaded.is_err() && is_first {
+        hub.remove_kinds().await;
+    }
     loaded.context("cannot load the controller")?;
     let image = sampan_container::builtin_name(sampan_builtin::WORKER_IMAGE);
     let loaded = load_component(&image, sampan_builtin::FEDERATION_WORKER, &session).await;
@@ -177,7 +192,7 @@ async fn load_controller(session: &Session) -> Result<()> {
     if !plugins.iter().any(is_current) {
         let header = PluginHeader {
             name: PLUGIN.to_owned(),
-            grants: vec!["read:secrets".to_owned()],
+            grants: GRANTS.map(str::to_owned).into(),
             replace: true,
             ..PluginHeader::default()
         };

@@ -42,12 +42,16 @@ impl Clusters {
         // Tests share a cache of compiled code.
         let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("whole-cache");
         fs::create_dir_all(&cache).unwrap();
+        // The controller is part of the binary, and needs no signature.
+        let key = clusters.path("cosign.pub");
+        fs::write(&key, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+        let signed = format!("--plugin-key {}", key.display());
         for host in [HUB, EAST, WEST, NORTH] {
             let (name, data) = (NAMES[host], clusters.path(NAMES[host]));
             fs::create_dir(&data).unwrap();
             std::os::unix::fs::symlink(&cache, data.join("cache")).unwrap();
             // The workers run in pods with a network of their own.
-            let mode = if host == HUB { "" } else { "--rootless" };
+            let mode = if host == HUB { signed.as_str() } else { "--rootless" };
             let flags = format!("--name {name} --cluster-name {name} --listen {}:7443", ip(host));
             let line = format!(
                 "up {mode} {flags} --stop-pods --shutdown-grace-period=2s --data-dir {}",
@@ -199,6 +203,8 @@ fn a_federation_spreads_replicas_moves_them_and_names_what_is_wrong() {
         spread(&clusters);
         fail_over_and_return(&clusters);
         kill_worker(&clusters);
+        replace_policy(&clusters);
+        undo_stuck_rollout(&clusters);
         name_causes(&clusters);
         if let Some(kubeconfig) = kubeconfig {
             use_kubernetes(&clusters, &kubeconfig);
@@ -280,6 +286,52 @@ fn kill_worker(clusters: &Clusters) {
     assert_eq!(clusters.ok(WEST, uid), before);
 }
 
+/// The objects outlast a policy that is deleted after its successor is made, and one that orphans them before.
+fn replace_policy(clusters: &Clusters) {
+    let uids =
+        || MEMBERS.map(|host| clusters.ok(host, "get deploy/greeter svc/greeter cm/greeter -o jsonpath={..uid}"));
+    let before = uids();
+    let stored: Value = serde_json::from_str(&clusters.ok(HUB, "get pp greeter -o json")).unwrap();
+    let named = |name| json!({"apiVersion": stored["apiVersion"], "kind": stored["kind"], "metadata": {"name": name}, "spec": stored["spec"]});
+    let until_alone = |name: &str| {
+        clusters.until_status(&[name, "east=3/3,north=3/3,west=3/3", " Ready"]);
+        waits::until!(let all = clusters.ok(HUB, "get works,policybindings -A -o name"); all.lines().all(|one| one.ends_with(name)),
+            within TIMEOUT, every 100 ms, "{all}");
+    };
+    clusters.apply(HUB, &named("next"));
+    clusters.ok(HUB, "delete pp greeter");
+    until_alone("next");
+    clusters.ok(HUB, "delete pp next --cascade=orphan");
+    clusters.until_status(&["next", "west", "--cascade=orphan"]);
+    clusters.apply(HUB, &named("greeter"));
+    until_alone("greeter");
+    assert_eq!(uids(), before);
+}
+
+fn undo_stuck_rollout(clusters: &Clusters) {
+    clusters.ok(HUB, "create serviceaccount app");
+    let container = json!({"name": "greeter", "image": "typo:1", "envFrom": null});
+    let pod = json!({"serviceAccountName": "app", "containers": [container]});
+    let patch = json!({"spec": {"progressDeadlineSeconds": 1, "template": {"spec": pod}}});
+    clusters.ok(HUB, &format!("patch deployment greeter -p {patch}"));
+    let done = clusters.run(HUB, "rollout status deployment/greeter --timeout 60s");
+    assert!(
+        String::from_utf8_lossy(&done.stderr).contains("exceeded its progress deadline"),
+        "{done:?}"
+    );
+    clusters.until_status(&["ProgressDeadlineExceeded", "west: Deployment greeter"]);
+    clusters.ok(WEST, "get configmap/greeter serviceaccount/app");
+    clusters.ok(
+        HUB,
+        r#"patch deployment greeter -p {"spec":{"progressDeadlineSeconds":600}}"#,
+    );
+    clusters.ok(HUB, "rollout undo deployment/greeter");
+    clusters.until_status(&["greeter", "9/9", " Ready"]);
+    clusters.ok(HUB, "rollout status deployment/greeter --timeout 60s");
+    clusters.ok(HUB, "wait deployment/greeter --for=condition=Available");
+    assert_eq!(clusters.ok(HUB, "get pods -o name"), "");
+}
+
 fn policy(name: &str, api_version: &str, kind: &str, member: &str) -> Value {
     let selector = json!({"apiVersion": api_version, "kind": kind, "name": name});
     let spec = json!({"resourceSelectors": [selector], "placement": {"clusterAffinity": {"clusterNames": [member]}}});
@@ -355,7 +407,17 @@ fn leave(clusters: &Clusters) {
         within TIMEOUT, every 100 ms, "{names}");
 
     clusters.ok(HUB, "federation leave north --force");
+    let done = clusters.run(HUB, "federation leave east");
+    assert!(
+        String::from_utf8_lossy(&done.stderr).contains("no other member takes"),
+        "{done:?}"
+    );
+    for host in [NORTH, EAST] {
+        clusters.ok(host, "get deployment greeter");
+    }
+    clusters.ok(HUB, "delete pp greeter");
     clusters.ok(HUB, "federation leave east");
+    assert!(clusters.ok(HUB, "get deployment greeter").contains("0/9"));
     assert_eq!(clusters.ok(HUB, "get managedclusters,works -A -o name"), "");
     assert!(!clusters.ok(HUB, "get plugins -o name").contains("federation"));
 }

@@ -33,9 +33,11 @@ fn stateful_set(set: &Doc) -> (String, bool) {
     let wanted = number(&set.value, "/spec/replicas");
     let due = wanted - number(&set.value, "/spec/updateStrategy/rollingUpdate/partition");
     let [all, ready, updated] = ["replicas", "readyReplicas", "updatedReplicas"].map(|field| status(set, field));
+    // Each member of a federation may run all replicas.
+    let is_sum = set.value["metadata"]["labels"][sampan_federation::TEMPLATE].is_string();
     let awaited = if ready < wanted {
         format!("{} pods to be ready", wanted - ready)
-    } else if all > wanted {
+    } else if all > wanted && !is_sum {
         format!("{} pods to terminate", all - wanted)
     } else if updated < due {
         format!("partitioned roll out to finish: {updated} out of {due} new pods have been updated")
