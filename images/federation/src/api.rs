@@ -215,7 +215,7 @@ impl<H: Host> Api<H> {
             until_line: watch.is_some(),
         };
         let response = self.host.send(&request, &mut || {}).map_err(|cause| {
-            if cause.contains("larger than") {
+            if cause.starts_with(sampan_image_http::TOO_LARGE) {
                 Error::TooLarge(format!("{server}: {cause}"))
             } else {
                 Error::Unreachable(format!("no answer from {server}: {cause}"))

@@ -7,6 +7,9 @@ use std::{
 };
 pub use wasi::Wasi;
 
+/// The start of the error for a response that exceeds the limit.
+pub const TOO_LARGE: &str = "the response is larger than";
+
 pub struct Request<'a> {
     pub method: &'static str,
     pub url: &'a str,

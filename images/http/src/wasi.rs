@@ -142,7 +142,7 @@ fn read(incoming: &IncomingResponse, until_line: bool, timer: &mut Timer<'_>) ->
             Err(StreamError::LastOperationFailed(error)) => return Err(error.to_debug_string()),
         }
     }
-    Err(format!("the response is larger than {} MiB", MAX_RESPONSE >> 20))
+    Err(format!("{} {} MiB", crate::TOO_LARGE, MAX_RESPONSE >> 20))
 }
 
 /// Reads `Retry-After`, which has seconds or a date.

@@ -1,8 +1,7 @@
 //! The HTTP proxy through which a member is reached.
 use anyhow::{Context, Result};
-use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::Url;
-use std::{env, net::IpAddr};
+use sampan_tls::Proxies;
 
 /// Returns the host of a URL, without the brackets of IPv6.
 fn host(url: &str) -> Option<String> {
@@ -11,15 +10,12 @@ fn host(url: &str) -> Option<String> {
 
 /// Returns the proxy that `HTTPS_PROXY` and `NO_PROXY` choose for a URL, with its credentials. As in kubectl, loopback has none.
 pub fn of_environment(url: &str) -> Option<String> {
-    let host = host(url)?;
-    if host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()) {
-        return None;
-    }
-    Matcher::from_env().intercept(&url.parse().ok()?)?;
-    let mut values = ["HTTPS_PROXY", "https_proxy"]
-        .into_iter()
-        .filter_map(|name| env::var(name).ok());
-    values.find(|value| !value.is_empty())
+    let url = Url::parse(url).ok()?;
+    Some(
+        Proxies::from_env()
+            .choose(true, url.host_str()?, url.port_or_known_default()?)?
+            .url,
+    )
 }
 
 /// Parses the URL of a proxy, whose scheme may be missing. The error does not repeat it, since it may have a password.

@@ -9,10 +9,7 @@ use rustls::{
 };
 use sampan_output::terminal;
 use serde_json::Value;
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
 /// The most bytes of a response.
 const MAX_RESPONSE: usize = 64 << 20;
@@ -228,22 +225,10 @@ impl Client {
                 MAX_RESPONSE >> 20
             );
         }
-        let retry_after = response.headers().get(header::RETRY_AFTER);
         Ok(Response {
             status: response.status(),
-            retry_after: retry_after.and_then(|value| retry_delay(value.to_str().ok()?)),
+            retry_after: sampan_tls::retry_after(response.status(), response.headers()),
             json: serde_json::from_slice(&bytes).unwrap_or_default(),
         })
     }
-}
-
-/// Reads `Retry-After`, which has seconds or a date.
-fn retry_delay(value: &str) -> Option<Duration> {
-    let until_date = || {
-        httpdate::parse_http_date(value)
-            .ok()?
-            .duration_since(SystemTime::now())
-            .ok()
-    };
-    value.parse().ok().map(Duration::from_secs).or_else(until_date)
 }

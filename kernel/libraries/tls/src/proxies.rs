@@ -3,7 +3,7 @@
 //! Operators write these variables for Go programs, so Go's rules are added to those of hyper-util: loopback needs no proxy, and
 //! `NO_PROXY` may have ports, `*.domain`, and a `*` that includes addresses.
 use crate::{machine_authorities, trusting};
-use http::Uri;
+use http::{HeaderValue, Uri};
 use hyper_util::{
     client::{
         legacy::connect::proxy::Tunnel,
@@ -63,8 +63,8 @@ impl Proxies {
         }
     }
 
-    /// Returns the proxy for a server, or `None` if the connection is direct.
-    pub fn choose(&self, is_https: bool, host: &str, port: u16) -> Option<Proxy> {
+    /// Returns the URL of the proxy for a server, which may be invalid, or `None` if the connection is direct.
+    pub fn url(&self, is_https: bool, host: &str, port: u16) -> Option<&str> {
         let url = if is_https { &self.https } else { &self.http };
         let is_loopback =
             host.eq_ignore_ascii_case("localhost") || bare(host).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
@@ -73,12 +73,13 @@ impl Proxies {
             return None;
         }
         let exceptions: Vec<&str> = entries.map(|entry| exception(entry, port)).collect();
-        let matcher = Matcher::builder().all(url).no(exceptions.join(",")).build();
-        let parsed = matcher.intercept(&uri(host, port).ok()?)?;
-        Some(Proxy {
-            url: url.clone(),
-            parsed,
-        })
+        let matcher = Matcher::builder().all("any.invalid").no(exceptions.join(",")).build();
+        matcher.intercept(&uri(host, port).ok()?).map(|_| url.as_str())
+    }
+
+    /// Returns the proxy for a server, or `None` if the connection is direct. As in Go, an invalid URL counts as none.
+    pub fn choose(&self, is_https: bool, host: &str, port: u16) -> Option<Proxy> {
+        Proxy::parse(self.url(is_https, host, port)?)
     }
 
     /// Connects to an HTTPS server. The caller makes the handshake, and sets the timeout.
@@ -89,15 +90,7 @@ impl Proxies {
         let Some(proxy) = self.choose(true, host, port) else {
             return Ok(Box::new(connect_directly(host, port).await?));
         };
-        let mut tunnel = Tunnel::new(proxy.parsed.uri().clone(), tower::service_fn(connect_to_proxy));
-        if let Some(credentials) = proxy.parsed.basic_auth() {
-            tunnel = tunnel.with_auth(credentials.clone());
-        }
-        let stream = tunnel.call(uri(host, port)?).await.map_err(|error| {
-            let cause = error.source().unwrap_or(&error);
-            io::Error::other(proxy.explain(host, cause))
-        })?;
-        Ok(stream.into_inner())
+        proxy.tunnel(host, port, connect_to_proxy).await
     }
 }
 
@@ -109,6 +102,56 @@ impl fmt::Debug for Proxies {
 }
 
 impl Proxy {
+    pub fn parse(url: &str) -> Option<Self> {
+        let matcher = Matcher::builder().all(url).build();
+        let parsed = matcher.intercept(&Uri::from_static("https://any.invalid"))?;
+        Some(Proxy {
+            url: url.to_owned(),
+            parsed,
+        })
+    }
+
+    /// Returns the URL without the credentials.
+    pub fn uri(&self) -> &Uri {
+        self.parsed.uri()
+    }
+
+    /// Returns the value of `Proxy-Authorization`.
+    pub fn authorization(&self) -> Option<&HeaderValue> {
+        self.parsed.basic_auth()
+    }
+
+    /// Connects to a server through a proxy without TLS, for callers that need the socket itself.
+    ///
+    /// # Errors
+    /// As [`Proxies::connect`].
+    pub async fn plain_tunnel(&self, host: &str, port: u16) -> io::Result<TcpStream> {
+        let connect = |proxy: Uri| async move {
+            if proxy.scheme_str() != Some("http") {
+                return Err(io::Error::other("only a proxy with http:// is supported"));
+            }
+            let (host, port) = (proxy.host().unwrap_or_default(), proxy.port_u16().unwrap_or(80));
+            connect_directly(host, port).await.map(TokioIo::new)
+        };
+        self.tunnel(host, port, connect).await
+    }
+
+    async fn tunnel<S, F>(&self, host: &str, port: u16, connect: fn(Uri) -> F) -> io::Result<S>
+    where
+        S: ByteStream + 'static,
+        F: Future<Output = io::Result<TokioIo<S>>> + Send + 'static,
+    {
+        let mut tunnel = Tunnel::new(self.uri().clone(), tower::service_fn(connect));
+        if let Some(credentials) = self.authorization() {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
+        let stream = tunnel.call(uri(host, port)?).await.map_err(|error| {
+            let cause = error.source().unwrap_or(&error);
+            io::Error::other(self.explain(host, cause))
+        })?;
+        Ok(stream.into_inner())
+    }
+
     /// Returns the message of a failure to reach `host` through this proxy, without the credentials.
     pub fn explain(&self, host: &str, cause: impl fmt::Display) -> String {
         format!(
@@ -123,12 +166,7 @@ fn url_of(value: &str) -> String {
     let scheme = if value.contains("://") { "" } else { "http://" };
     let escaped = value.replacen('@', "%40", value.matches('@').count().saturating_sub(1));
     let url = format!("{scheme}{}", escaped.trim());
-    if Matcher::builder()
-        .all(&url)
-        .build()
-        .intercept(&Uri::from_static("https://any.invalid"))
-        .is_none()
-    {
+    if Proxy::parse(&url).is_none() {
         tracing::warn!(
             "a proxy variable is ignored: write it as http://[USER:PASSWORD@]HOST:PORT, with percent-encoding"
         );

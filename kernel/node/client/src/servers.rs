@@ -2,6 +2,7 @@
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use sampan_tls::Proxies;
 use std::{
     future::Future,
     io,
@@ -14,12 +15,15 @@ use tokio::net::TcpStream;
 
 /// Timeout of a connection to one server, after which the next is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same through a proxy.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Servers by `HOST:PORT`. Clones share the list. Each connection starts with the server after the one tried last, so a
 /// client that reconnects leaves its server.
 #[derive(Clone, Debug)]
 pub struct Servers {
     list: Arc<Mutex<ServerList>>,
+    proxies: Option<Arc<Proxies>>,
 }
 
 #[derive(Debug)]
@@ -42,7 +46,15 @@ impl Servers {
         };
         Servers {
             list: Arc::new(Mutex::new(list)),
+            proxies: None,
         }
+    }
+
+    /// Uses a proxy if no server is reached directly. Many machines have a proxy that does not reach their own network.
+    #[must_use]
+    pub fn with_proxies(mut self, proxies: Proxies) -> Self {
+        self.proxies = Some(Arc::new(proxies));
+        self
     }
 
     pub fn all(&self) -> Vec<String> {
@@ -83,7 +95,24 @@ impl Servers {
             };
             failure = io::Error::new(error.kind(), format!("{server}: {error}"));
         }
-        Err(failure)
+        self.connect_through_proxy(failure).await.map(TokioIo::new)
+    }
+
+    async fn connect_through_proxy(&self, direct: io::Error) -> io::Result<TcpStream> {
+        let mut message = direct.to_string();
+        for server in self.next_order() {
+            if let Some((host, Ok(port))) = server.rsplit_once(':').map(|(host, port)| (host, port.parse()))
+                && let Some(proxy) = self.proxies.as_ref().and_then(|all| all.choose(true, host, port))
+            {
+                self.list.lock().last = Some(server.clone());
+                message = match tokio::time::timeout(PROXY_TIMEOUT, proxy.plain_tunnel(host, port)).await {
+                    Ok(Ok(stream)) => return Ok(stream),
+                    Ok(Err(error)) => format!("{direct}; {error}"),
+                    Err(_) => format!("{direct}; {}", proxy.explain(host, "timed out")),
+                };
+            }
+        }
+        Err(io::Error::new(direct.kind(), message))
     }
 }
 
@@ -136,6 +165,26 @@ mod tests {
         let error = connect(&mut servers).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         assert!(error.to_string().contains(&closed.to_string()), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_proxy_is_used_only_if_no_server_is_reached_directly() {
+        use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        let ((proxy, at), (_listener, open)) = (listener().await, listener().await);
+        let proxies = Proxies::from_variables(|name| (name == "HTTPS_PROXY").then(|| at.to_string()));
+        // The kernel refuses TCP to a multicast address without sending a packet.
+        let far = "224.0.0.1:7443";
+        let mut servers = Servers::parse(&format!("{far},{open}")).with_proxies(proxies);
+        assert_eq!(connect(&mut servers).await.unwrap(), open);
+        servers.replace(vec![far.to_owned()]);
+        let serve = tokio::spawn(async move {
+            let (mut stream, mut head) = (BufReader::new(proxy.accept().await.unwrap().0), String::new());
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            (head, stream)
+        });
+        assert_eq!(connect(&mut servers).await.unwrap(), at);
+        assert!(serve.await.unwrap().0.starts_with(&format!("CONNECT {far} ")));
     }
 
     #[tokio::test]

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use http::Uri;
 use sampan_api::{ApiError, rpc};
 use sampan_client::Servers;
-use sampan_tls::{Credentials, KeyPair};
+use sampan_tls::{Credentials, KeyPair, Proxies};
 use std::{error::Error, io, sync::Arc};
 use tonic::{Code, ConnectError, Status, transport::Channel};
 
@@ -36,7 +36,7 @@ pub fn channel_to(access: &Access, servers: Servers) -> Result<Channel> {
         "" => host_of(&access.server)?,
         name => name.to_owned(),
     };
-    let dialer = credentials(access)?.dialer(servers, &host)?;
+    let dialer = credentials(access)?.dialer(servers.with_proxies(Proxies::from_env()), &host)?;
     let endpoint = sampan_client::endpoint()
         .max_frame_size(rpc::MAX_FRAME_SIZE)
         .initial_stream_window_size(STREAM_WINDOW)

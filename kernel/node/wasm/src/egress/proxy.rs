@@ -7,24 +7,14 @@ use http::{
 };
 use http_body_util::Empty;
 use hyper::client::conn::http1;
-use hyper_util::{
-    client::proxy::matcher::{Intercept, Matcher},
-    rt::TokioIo,
-};
+use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use wasmtime_wasi_http::Error;
 
-/// A proxy would take these for its own machine.
-const LOOPBACK: &str = "localhost,127.0.0.0/8,::1";
-
-/// The values of `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+/// The container's proxy variables, by their names in upper case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proxies {
-    http: Option<String>,
-    https: Option<String>,
-    exceptions: String,
-}
+pub struct Proxies(BTreeMap<String, String>);
 
 impl Proxies {
     /// Returns None if no proxy is set. `variables` must not have those of the image, which could otherwise name a
@@ -32,19 +22,20 @@ impl Proxies {
     pub fn from_variables(variables: &BTreeMap<String, String>) -> Option<Self> {
         let set = |name: &str| variables.get(name).filter(|value| !value.is_empty()).cloned();
         let variable = |name: &str| set(name).or_else(|| set(&name.to_ascii_lowercase()));
-        let (http, https) = (variable("HTTP_PROXY"), variable("HTTPS_PROXY"));
-        let [own, api] = ["NO_PROXY", "KUBERNETES_SERVICE_HOST"].map(|name| variable(name).unwrap_or_default());
-        let exceptions = format!("{LOOPBACK},{api},{own}");
-        (http.is_some() || https.is_some()).then_some(Proxies {
-            http,
-            https,
-            exceptions,
-        })
+        let named = |name: &str| Some((name.to_owned(), variable(name)?));
+        let mut kept: BTreeMap<_, _> = ["HTTP_PROXY", "HTTPS_PROXY"].into_iter().filter_map(named).collect();
+        if kept.is_empty() {
+            return None;
+        }
+        let exceptions = ["NO_PROXY", "KUBERNETES_SERVICE_HOST"].map(|name| variable(name).unwrap_or_default());
+        kept.insert("NO_PROXY".to_owned(), exceptions.join(","));
+        Some(Proxies(kept))
     }
 
     /// Returns the proxy for a destination, if it has one. An unusable proxy is an error, and is never bypassed.
     pub(super) fn select(&self, host: &str, port: u16, secure: bool) -> Result<Option<Proxy>, Error> {
-        let Some(url) = (if secure { &self.https } else { &self.http }) else {
+        let all = sampan_tls::Proxies::from_variables(|name| self.0.get(name).cloned());
+        let Some(url) = all.url(secure, host, port) else {
             return Ok(None);
         };
         let target = if host.contains(':') {
@@ -52,29 +43,13 @@ impl Proxies {
         } else {
             format!("{host}:{port}")
         };
-        let uri = parse(&format!("http://{target}"))?;
-        if self.is_exception(&uri, port) {
-            return Ok(None);
-        }
-        let server = Matcher::builder().all(url).build().intercept(&uri);
+        let server = sampan_tls::Proxy::parse(url);
         let Some(server) = server.filter(|server| matches!(server.uri().scheme_str(), Some("http" | "https"))) else {
             // The message leaves out the URL, which may have a password.
             eprintln!("the proxy for {target} is invalid: write http://[USER:PASSWORD@]HOST[:PORT], or https://");
             return Err(Error::ConfigurationError);
         };
         Ok(Some(Proxy { server, target }))
-    }
-
-    /// Adds to the matcher the forms that Go has: `HOST:PORT`, `*.DOMAIN`, and `*` for addresses too.
-    fn is_exception(&self, uri: &Uri, port: u16) -> bool {
-        let port = format!(":{port}");
-        let entries = self.exceptions.split(',').map(str::trim).map(|entry| {
-            let host = entry.strip_suffix(&port).unwrap_or(entry);
-            host.trim_start_matches("*.").trim_matches(['[', ']'])
-        });
-        let hosts: Vec<&str> = entries.collect();
-        let matcher = Matcher::builder().all("proxy.invalid").no(hosts.join(",")).build();
-        hosts.contains(&"*") || matcher.intercept(uri).is_none()
     }
 }
 
@@ -84,7 +59,7 @@ fn parse(uri: &str) -> Result<Uri, Error> {
 
 /// The proxy of one request.
 pub(super) struct Proxy {
-    server: Intercept,
+    server: sampan_tls::Proxy,
     /// `HOST:PORT`, as the allowlist has seen them. The proxy gets no other spelling, which it might read differently.
     target: String,
 }
@@ -113,7 +88,7 @@ impl Proxy {
     fn set_headers<B>(&self, request: &mut Request<B>, authority: &str) -> Result<(), Error> {
         let host = HeaderValue::from_str(authority).map_err(|_| Error::HttpRequestUriInvalid)?;
         request.headers_mut().insert(HOST, host);
-        if let Some(credentials) = self.server.basic_auth() {
+        if let Some(credentials) = self.server.authorization() {
             request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
         }
         Ok(())
