@@ -20,6 +20,20 @@ pub const MAX_FRAME_SIZE: u32 = 60_000;
 /// The HTTP/2 window of the requests on a connection to a server or a node, in bytes. It holds the whole [`STDIN_WINDOW`].
 pub const REQUEST_WINDOW: u32 = 4 << 20;
 
+impl Member {
+    /// Returns whether the leader has not heard from it for three seconds, after which a server refuses its clients.
+    pub fn is_cut_off(&self) -> bool {
+        // Only the leader reports a lag.
+        self.lag.is_some() && self.silent_ms > Some(3000)
+    }
+
+    pub fn is_at_quota(&self) -> bool {
+        self.disk
+            .as_ref()
+            .is_some_and(|disk| disk.state_bytes >= disk.quota_bytes)
+    }
+}
+
 impl From<exec_request::Input> for ExecRequest {
     fn from(input: exec_request::Input) -> Self {
         ExecRequest { input: Some(input) }

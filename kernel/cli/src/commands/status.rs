@@ -247,16 +247,16 @@ fn state(member: &rpc::Member) -> String {
         _ => return "no room".to_owned(),
     }
     if member.away.is_empty() {
-        // Only the leader reports a lag. After three seconds without the leader, a server refuses its clients.
-        if member.lag.is_some() && member.silent_ms > Some(3000) {
+        if member.is_cut_off() {
             return "cut off".to_owned();
         }
         // The error of a rejected write says how to proceed.
-        let full = member
-            .disk
-            .as_ref()
-            .is_some_and(|disk| disk.state_bytes >= disk.quota_bytes);
-        return if full { "quota reached" } else { "active" }.to_owned();
+        return if member.is_at_quota() {
+            "quota reached"
+        } else {
+            "active"
+        }
+        .to_owned();
     }
     match member.silent_ms {
         // The leader reaches this member, but the server that answered the request does not.

@@ -365,8 +365,8 @@ fn spawn_background_tasks(
         spawn_loop(crate::api_server::follow_plugins(api.clone())),
         spawn_loop(retention::run(api.clone())),
         spawn_loop(health::report(api.clone(), running.health.clone())),
-        tokio::spawn(repair::record_members(api.clone())),
-        tokio::spawn(crate::api_server::keep_time(api.clone())),
+        spawn_loop(repair::record_members(api.clone())),
+        spawn_loop(crate::api_server::keep_time(api.clone())),
         spawn_loop(aggregation::follow(api.clone())),
         spawn_loop(flow_control::follow(api.clone())),
     ];

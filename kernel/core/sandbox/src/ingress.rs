@@ -4,7 +4,7 @@ mod check;
 mod routing;
 
 pub use bounds::Bounds;
-pub use check::check;
+pub use check::{MAX_ROUTES, check};
 pub use routing::Routing;
 
 use crate::{instance::world, node_plugin::node_plugin};

@@ -221,17 +221,27 @@ impl ControlPlane {
         Ok(created.unwrap_or_default().object()?.field_value("status"))
     }
 
-    /// Returns the objects of a small selection.
+    /// Returns the objects of a selection, which are read in pages.
     ///
     /// # Errors
     /// If the control plane refuses, or is unreachable.
     pub async fn list(&self, selection: rpc::Selection) -> Result<Vec<Object>, ApiError> {
-        let request = rpc::ListRequest {
+        let mut request = rpc::ListRequest {
             selection: Some(selection),
+            limit: 500,
             ..rpc::ListRequest::default()
         };
-        let response = in_time(GET_TIMEOUT, self.objects().list(request)).await?;
-        response.objects.iter().map(rpc::Object::object).collect()
+        let mut objects = Vec::new();
+        loop {
+            let page = in_time(GET_TIMEOUT, self.objects().list(request.clone())).await?;
+            for object in &page.objects {
+                objects.push(object.object()?);
+            }
+            request.continue_token = page.continue_token;
+            if request.continue_token.is_empty() {
+                return Ok(objects);
+            }
+        }
     }
 
     /// Returns the component of a plugin. The caller checks its digest.

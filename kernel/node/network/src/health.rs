@@ -13,6 +13,7 @@ pub enum Part {
     Dns,
     Ingress,
     Plugins,
+    IngressPaths,
     /// The ingress at the addresses of the second IP family.
     IngressFamily,
     Port(SocketAddr),
@@ -43,6 +44,7 @@ impl NetworkHealth {
         let reason = match problems.clone().next()?.0 {
             // The plugin `load-balancer` reads this reason.
             Part::Ingress => "IngressUnavailable",
+            Part::IngressPaths => "TooManyPaths",
             Part::Plugins => "PluginFailed",
             _ => "PortUnavailable",
         };

@@ -32,6 +32,8 @@ pub struct Cluster {
     access: Access,
     /// The server that has answered, on a machine without a server.
     reached: OnceLock<String>,
+    /// Set if the node has not become ready during the start.
+    unready: OnceLock<()>,
     node: String,
     /// Ranges of the node's pods.
     pod_cidr: String,
@@ -108,6 +110,7 @@ impl Cluster {
             gateway: listening.map(serve).transpose()?,
             access: admin_access(&settings, &server)?,
             reached: OnceLock::new(),
+            unready: OnceLock::new(),
             server: Some(server),
             agent: None,
             node: settings.name.clone(),
@@ -161,6 +164,7 @@ impl Cluster {
             agent: Some(agent),
             access,
             reached: OnceLock::new(),
+            unready: OnceLock::new(),
             node: settings.name,
             pod_cidr: settings.pod_cidr,
             rootless: settings.rootless,
@@ -238,6 +242,7 @@ impl Cluster {
         };
         let begun = Instant::now();
         if !readiness::is_node_ready(&access, &self.node).await? {
+            self.unready.get_or_init(|| ());
             terminal::warn(&format!(
                 "node {} is not ready after {}s: see `sampan describe node`",
                 self.node,
@@ -294,6 +299,7 @@ impl Cluster {
     pub(super) fn describe_node(&self) -> String {
         match (&self.agent, self.rootless) {
             (None, _) => ", without a node".to_owned(),
+            _ if self.unready.get().is_some() => format!(", but node {} is not", self.node),
             (Some(_), false) if self.server.is_none() => format!(", with this machine as node {}", self.node),
             (Some(_), false) => format!(", with node {}", self.node),
             (Some(_), true) => format!(", with node {} (no root: Wasm workloads only)", self.node),

@@ -31,9 +31,6 @@ const FORBIDDEN_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for all custom objects, which may wait for conversion webhooks.
 const CUSTOM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time without the leader after which a server refuses its clients.
-const CUT_OFF_AFTER_MS: u64 = 3000;
-
 /// Limit of the findings in each list of the page.
 const MAX_SHOWN: usize = 50;
 
@@ -129,14 +126,12 @@ async fn poll(scope: &Scope, inventory: &RefCell<Inventory>, session: &Session) 
 pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusResponse) {
     let mut list = List::empty(State::Read);
     for member in &servers.members {
-        let is_full = member
-            .disk
-            .as_ref()
-            .is_some_and(|disk| disk.state_bytes >= disk.quota_bytes);
-        let quota = if is_full { "the state has reached its quota" } else { "" };
-        // Only the leader reports a lag.
-        let is_cut_off = member.lag.is_some() && member.silent_ms > Some(CUT_OFF_AFTER_MS);
-        let silence = if is_cut_off {
+        let quota = if member.is_at_quota() {
+            "the state has reached its quota"
+        } else {
+            ""
+        };
+        let silence = if member.is_cut_off() {
             "the leader does not hear from it"
         } else {
             ""

@@ -145,7 +145,13 @@ fn node(node: &Doc) -> Option<Problem> {
         let (message, since) = (text(ready, "/message"), text(ready, "/lastTransitionTime"));
         return Some(Problem::new(Level::Wrong, "NotReady", message, since));
     }
-    let types = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
+    let types = [
+        "MemoryPressure",
+        "DiskPressure",
+        "PIDPressure",
+        "NetworkUnavailable",
+        "NetworkDegraded",
+    ];
     with_status(node, &types, "True")
 }
 
@@ -276,6 +282,14 @@ mod tests {
         assert_eq!(waiting("ContainerCreating").unwrap().0, Level::Waiting);
         let crash = "CrashLoopBackOff: container c exited with code 137 (OOMKilled)";
         assert_eq!(waiting("CrashLoopBackOff"), Some((Level::Wrong, crash.to_owned())));
+    }
+
+    #[test]
+    fn a_ready_node_whose_ingress_is_closed_has_a_problem() {
+        let conditions = json!([{"type": "Ready", "status": "True"},
+            {"type": "NetworkDegraded", "status": "True", "reason": "IngressUnavailable"}]);
+        let node = Doc::new(json!({"apiVersion": "v1", "kind": "Node", "status": {"conditions": conditions}}));
+        assert_eq!(of(&node.unwrap()).unwrap().reason, "IngressUnavailable");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use sampan_api::is_name;
 
 /// Limits of the backends in a pool and of the routes of a host.
 const MAX_BACKENDS: usize = 10_000;
-const MAX_ROUTES: usize = 10_000;
+pub const MAX_ROUTES: usize = 10_000;
 
 /// Limits of a pool's name and of a path, in bytes. Request heads are limited, so longer paths never match.
 const MAX_NAME_BYTES: usize = 1024;

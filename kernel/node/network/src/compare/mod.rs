@@ -199,19 +199,13 @@ impl PluginComparer {
         mut inputs: ComparisonInputs<P>,
     ) -> Result<ComparisonInputs<P>, ComparisonError> {
         for resource in std::mem::take(&mut inputs.unknown) {
-            let request = rpc::ListRequest {
-                selection: Some(rpc::Selection::of(&resource)),
-                ..rpc::ListRequest::default()
-            };
-            let failed = |why| ComparisonError::List {
+            let listed = self.plane.list(rpc::Selection::of(&resource)).await;
+            let listed = listed.map_err(|error| ComparisonError::List {
                 resource: resource.clone(),
-                why,
-            };
-            let answer = self.plane.objects().list(request).await;
-            let answer = answer.map_err(|status| failed(status.message().to_owned()))?;
+                why: error.message,
+            })?;
             let mut objects = ObjectIndex::default();
-            for object in answer.into_inner().objects {
-                let object = object.object().map_err(|error| failed(error.to_string()))?;
+            for object in listed {
                 for change in objects.take(&resource, ObjectEvent::Applied(Box::new(object))) {
                     inputs.update(&change);
                 }

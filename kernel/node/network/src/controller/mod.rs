@@ -360,6 +360,7 @@ impl NetworkController {
     fn serve_ingresses(&mut self, ops: &[RoutingOp]) {
         let sockets = self.update_routes(ops);
         self.health.set(Part::Ingress, self.ingress_server.failure().cloned());
+        self.health.set(Part::IngressPaths, self.ingress_options.excess());
         let partial = "the ingress cannot listen at the node's second address: free its ports, and restart the node";
         self.health.set(
             Part::IngressFamily,

@@ -99,7 +99,7 @@ impl Dns {
     pub fn start(config: DnsConfig) -> Result<Dns, DnsError> {
         let sockets = bind(&config.listen)?;
         let mut dns = Dns::without_sockets(config, sockets.iter().map(|sockets| sockets.address).collect())?;
-        dns.tasks.push(tokio::spawn(serve(sockets, dns.responder.clone())));
+        dns.tasks.push(spawn_loop(serve(sockets, dns.responder.clone())));
         Ok(dns)
     }
 
@@ -114,7 +114,7 @@ impl Dns {
         };
         // The node's first report must have the result.
         let (mut sockets, responder) = (attempt(), dns.responder.clone());
-        dns.tasks.push(tokio::spawn(async move {
+        dns.tasks.push(spawn_loop(async move {
             while sockets.is_none() {
                 tokio::time::sleep(BIND_RETRY_DELAY).await;
                 sockets = attempt();

@@ -107,6 +107,22 @@ impl IngressOptions {
         self.are_unknown
     }
 
+    /// Returns a message if a host has more paths than a plan may have, so that some are not served.
+    pub(crate) fn excess(&self) -> Option<String> {
+        use sampan_sandbox::ingress::MAX_ROUTES;
+        if self.by_route.len() <= MAX_ROUTES {
+            return None;
+        }
+        let paths = || self.by_route.iter().filter(|((_, path), _)| path.is_some());
+        let mut pairs = paths().zip(paths().skip(MAX_ROUTES));
+        let (_, (_, ranks)) = pairs.find(|((first, _), (later, _))| first.0 == later.0)?;
+        let Key { namespace, name, .. } = &ranks.first()?.key;
+        Some(format!(
+            "a host of the Ingress {namespace}/{name} has more than {MAX_ROUTES} paths, and its shortest prefixes are not \
+             served: use more hosts"
+        ))
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.ingresses.keys()
     }

@@ -55,6 +55,16 @@ fn is_open(table: &Table, path: &str) -> bool {
 }
 
 #[test]
+fn a_host_with_too_many_paths_is_named() {
+    let mut large = ingress("large", "note", "Prefix", "/");
+    let paths = (0..10_000).map(|number| json!({"path": format!("/{number}"), "pathType": "Prefix"}));
+    large["spec"]["rules"][0]["http"]["paths"] = paths.collect();
+    assert_eq!(options(std::slice::from_ref(&large)).excess(), None);
+    let excess = options(&[large, ingress("more", "note", "Prefix", "/more")]).excess();
+    assert!(excess.unwrap().contains("a/more has more than 10000 paths"));
+}
+
+#[test]
 fn a_closed_path_is_served_by_no_other_rule() {
     let specific = "ImplementationSpecific";
     for (annotation, kind, path, closed, open) in [
