@@ -1,5 +1,7 @@
 //! Reports the tests that a machine cannot run. libtest hides the output of a test that passes, so a test program collects its
 //! skips and prints them when it ends. `.ci/skips` reads these lines.
+pub mod programs;
+
 use std::{
     io::Write,
     sync::{Mutex, PoisonError},

@@ -139,6 +139,24 @@ pub fn hidden_skips(files: &[(PathBuf, String)]) -> Vec<String> {
     hiding.map(|(path, _)| path.display().to_string()).collect()
 }
 
+/// Returns the programs that the kernel's test programs start by name, although a machine may lack them.
+pub fn unchecked_programs(files: &[(PathBuf, String)]) -> Vec<String> {
+    /// Debian's essential packages have these.
+    const ESSENTIAL: [&str; 10] = [
+        "bash", "env", "install", "ldd", "mount", "nsenter", "sh", "sleep", "timeout", "unshare",
+    ];
+    let is_test =
+        |path: &PathBuf| path.starts_with("kernel") && path.iter().any(|part| part == "tests" || part == "tests.rs");
+    let mut found = Vec::new();
+    for (path, text) in files.iter().filter(|(path, _)| is_test(path)) {
+        let calls = text.split("Command::new(\"").skip(1);
+        let programs = calls.filter_map(|call| call.split('"').next());
+        let unchecked = programs.filter(|program| !ESSENTIAL.contains(&program.trim_start_matches("/bin/")));
+        found.extend(unchecked.map(|program| format!("{}: {program}", path.display())));
+    }
+    found
+}
+
 /// Returns modules with a banned name.
 pub fn badly_named(files: &[(PathBuf, String)]) -> Vec<String> {
     let is_banned = |part: &str| BANNED.contains(&part.trim_end_matches(".rs"));

@@ -83,6 +83,14 @@ fn skips_are_reported() {
 }
 
 #[test]
+fn tests_check_the_programs_that_they_start() {
+    none(
+        "use `have` and `command` of `skips::programs`",
+        tidy::unchecked_programs(&tidy::sources(&tidy::root())),
+    );
+}
+
+#[test]
 fn api_and_state_are_sans_io() {
     let root = tidy::root();
     none("give these as inputs", tidy::not_sans_io(&root, &tidy::sources(&root)));

@@ -83,10 +83,9 @@ fn read(path: &str) -> String {
 /// Runs a page on a new cluster, and checks that it deletes what it has created.
 fn follow(page: &str) {
     let has_database = page.contains("-f examples/database");
-    let has_kubectl = || root().join("target/kubernetes/bin/kubectl").exists() || have(&["kubectl"]);
     let can_run = possible()
         && have(&["curl"])
-        && (!page.contains("kubectl") || has_kubectl())
+        && (!page.contains("kubectl") || have(&["kubectl"]))
         && (!has_database || have(&TOOLS) && have(&["pg_createcluster"]));
     if !can_run {
         return;

@@ -2,12 +2,11 @@
 use crate::{
     bench::{ok, root, run, sampan},
     test_server::TestServer,
-    tools::find,
+    tools::have,
 };
 use std::{
     env, fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 /// A project with the name `mine`.
@@ -38,10 +37,12 @@ impl Project {
                 let parent = self.dir.parent().unwrap();
                 if !parent.join("node_modules").exists() {
                     fs::copy(self.dir.join("package.json"), parent.join("package.json")).unwrap();
-                    ok(Command::new("npm").arg("install").current_dir(parent));
+                    ok(skips::programs::command("npm").arg("install").current_dir(parent));
                 }
                 for script in ["check", "build"] {
-                    ok(Command::new("npm").args(["run", script]).current_dir(&self.dir));
+                    ok(skips::programs::command("npm")
+                        .args(["run", script])
+                        .current_dir(&self.dir));
                 }
             }
             language => {
@@ -53,7 +54,10 @@ impl Project {
                     env::var("PATH").unwrap(),
                     root().join("target/python/bin").display()
                 );
-                ok(Command::new("make").arg("-C").arg(&self.dir).env("PATH", path));
+                ok(skips::programs::command("make")
+                    .arg("-C")
+                    .arg(&self.dir)
+                    .env("PATH", path));
             }
         }
         self.dir.join("mine.wasm")
@@ -84,9 +88,8 @@ impl Project {
 
 #[test]
 fn an_admission_plugin_in_c_logs_and_fails_with_its_message() {
-    let tools = ["clang", "wasm-ld", "make"].iter().all(|tool| find(tool).is_some());
-    if !tools || !Path::new("/usr/lib/wasm32-wasi/libc.a").exists() {
-        return skips::skip!("needs make, clang, lld, wasi-libc, libclang-rt-dev-wasm32; `.ci/packages` installs them");
+    if !have(&["clang", "wasm-ld", "make", "/usr/lib/wasm32-wasi/libc.a"]) {
+        return;
     }
     let dir = tempfile::tempdir().unwrap();
     let project = Project::new(dir.path(), "c", "admission");

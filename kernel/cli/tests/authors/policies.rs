@@ -1,7 +1,7 @@
 //! One policy in three languages: each must answer a trace byte for byte like the policy in Rust, run natively.
 use crate::{
     bench::{built, ok, root, run, sampan},
-    tools::find,
+    tools::{find, have},
 };
 use apart::Apart;
 use sampan_sdk::{
@@ -57,14 +57,13 @@ fn a_policy_in_rust_with_the_sdk_answers_like_the_native_one() {
 
 #[test]
 fn a_policy_in_c_without_the_sdk_answers_like_the_native_one() {
-    let tools = ["clang", "wasm-ld"].iter().all(|tool| find(tool).is_some());
-    if !tools || !Path::new("/usr/lib/wasm32-wasi/libc.a").exists() {
-        return skips::skip!("needs clang, lld, wasi-libc, libclang-rt-dev-wasm32; `.ci/packages` installs them");
+    if !have(&["clang", "wasm-ld", "/usr/lib/wasm32-wasi/libc.a"]) {
+        return;
     }
     let expected = Expected::new();
     header(expected.dir.path());
     let module = expected.path("apart-c.wasm");
-    let mut clang = Command::new("clang");
+    let mut clang = skips::programs::command("clang");
     clang.args([
         "--target=wasm32-wasi",
         "-mexec-model=reactor",
@@ -99,10 +98,7 @@ fn header(dir: &Path) {
 
 #[test]
 fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
-    let installed = root().join("target/python/bin/componentize-py");
-    let Some(tool) = find("componentize-py").or(installed.is_file().then_some(installed)) else {
-        return skips::skip!("needs componentize-py; `.ci/packages` installs it");
-    };
+    let Some(tool) = find("componentize-py") else { return };
     let expected = Expected::new();
     let wit = expected.path("wit");
     fs::create_dir_all(wit.join("deps/lifecycle")).unwrap();

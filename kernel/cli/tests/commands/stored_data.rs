@@ -1,11 +1,16 @@
-//! Data directories of earlier formats open with all their objects. `format-1` was written by the first release, `format-2` by
-//! the second; objects.json has what was in each, without events and tokens, which expire. `single_node/stored_volumes.rs`
-//! checks the volumes of `format-2`.
+//! Data directories of earlier formats open with all their objects. Each of `format-1` to `format-3` was written by one
+//! release; objects.json has what was in it, without events and tokens, which expire. `single_node/stored_volumes.rs` checks
+//! the volumes.
 use crate::test_server::TestServer;
 use sampan_api::Object;
 use sampan_kinds::schema;
 use serde_json::Value;
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// Fields that the control plane changes as soon as it runs: nothing in these clusters sends heartbeats any more.
 const CHANGING: [&str; 4] = ["metadata", "status", "endpoints", "subsets"];
@@ -54,17 +59,50 @@ fn data_of_format_2_opens_whole() {
     opens_whole("format-2", "data.tar.zst", "h-1");
 }
 
-fn opens_whole(format: &str, archive: &str, name: &str) {
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+#[test]
+fn data_of_format_3_opens_whole() {
+    opens_whole("format-3", "data.tar.zst", "h-1");
+}
+
+/// That release has saved the snapshot from its data. The source paths in its components are overwritten with `x`.
+#[test]
+fn a_snapshot_of_format_3_is_restored_whole() {
+    let (fixture, dir) = (fixture("format-3"), tempfile::tempdir().unwrap());
+    let packed = fs::File::open(fixture.join("saved.snap.zst")).unwrap();
+    fs::write(dir.path().join("saved.snap"), zstd::decode_all(packed).unwrap()).unwrap();
+    let mut restore = Command::new(env!("CARGO_BIN_EXE_sampan"));
+    restore.args("snapshot restore saved.snap --data-dir data --name h-1".split(' '));
+    let restored = restore.current_dir(&dir).output().unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+    let server = TestServer::with(dir, &["--no-agent", "--name", "h-1"]);
+
+    // A restored cluster has servers and an authority of its own.
+    let mut before = objects(&fixture);
+    before.retain(|object| object["kind"] != "Member" && !object["data"].to_string().contains("BEGIN CERTIFICATE"));
+    has_all(&server, &before);
+}
+
+fn fixture(format: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/commands")
-        .join(format);
+        .join(format)
+}
+
+fn objects(fixture: &Path) -> Vec<Value> {
+    serde_json::from_slice(&fs::read(fixture.join("objects.json")).unwrap()).unwrap()
+}
+
+fn opens_whole(format: &str, archive: &str, name: &str) {
+    let fixture = fixture(format);
     let dir = tempfile::tempdir().unwrap();
     let packed = fs::File::open(fixture.join(archive)).unwrap();
     let mut unpacked = tar::Archive::new(zstd::Decoder::new(packed).unwrap());
     unpacked.unpack(dir.path()).unwrap();
     let server = TestServer::with(dir, &["--no-agent", "--name", name]);
+    has_all(&server, &objects(&fixture));
+}
 
-    let before: Vec<Value> = serde_json::from_slice(&fs::read(fixture.join("objects.json")).unwrap()).unwrap();
+fn has_all(server: &TestServer, before: &[Value]) {
     let mut kinds: Vec<String> = before.iter().map(|object| key(object).0).collect();
     kinds.dedup();
     let mut now = BTreeMap::new();
@@ -74,7 +112,7 @@ fn opens_whole(format: &str, archive: &str, name: &str) {
         now.extend(items.iter().map(|object| (key(object), object.clone())));
     }
     assert!(before.len() > 50, "the fixture has many objects");
-    for object in &before {
+    for object in before {
         let key = key(object);
         let stored = now.get(&key).unwrap_or_else(|| panic!("{key:?} is lost"));
         assert_eq!(lasting(stored), lasting(object), "{key:?}");

@@ -1,10 +1,10 @@
 //! Tests of roles, tokens and impersonation with kubectl, from outside and from a pod.
 use crate::{
-    clients::{Clients, control_plane, program, send},
+    clients::{Clients, control_plane, send},
     cluster::{Cluster, SLEEP, is_root},
     network::{Network, possible},
     test_server::TestServer,
-    tools::have,
+    tools::{find, have},
 };
 use serde_json::{Value, json};
 use std::{fs, path::Path};
@@ -125,7 +125,7 @@ fn tokens_work_until_their_account_is_deleted(server: &TestServer, clients: &Cli
 
 fn pod(name: &str, mut spec: Value) -> String {
     // kubectl may be linked dynamically.
-    let kubectl = fs::canonicalize(program("kubectl").unwrap()).unwrap();
+    let kubectl = fs::canonicalize(find("kubectl").unwrap()).unwrap();
     let files = [
         ("kubectl", &*kubectl),
         ("lib", Path::new("/lib")),

@@ -117,8 +117,8 @@ fn answer(stream: &mut BufReader<impl Read + Write>) -> Option<()> {
 
 #[test]
 fn a_webhook_behind_a_service_mutates_the_pods_of_a_deployment() {
-    if !is_root() || tools::find("busybox").is_none() {
-        return skips::skip!("needs root and busybox");
+    if !is_root() || !tools::have(&["busybox"]) {
+        return;
     }
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     let Some(kubectl) = Clients::of(&cluster) else { return };

@@ -1,29 +1,15 @@
 //! Runs kubectl, Helm and curl against the Kubernetes API of a test's cluster.
 #![allow(dead_code)] // Each test program that includes this file uses a part of it.
-use crate::{
-    test_server::{Done, TIMEOUT, TestServer},
-    tools,
-};
+use crate::test_server::{Done, TIMEOUT, TestServer};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
+use skips::programs;
 use std::{
     fs,
     io::{BufRead, BufReader, Lines, Write},
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, ChildStdout, Command, Stdio},
 };
-
-/// Returns a program on the PATH, or the one that `.ci/packages` has installed.
-pub fn program(name: &str) -> Option<PathBuf> {
-    let installed = Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .join("../kubernetes/bin")
-        .join(name);
-    let found = installed.is_file().then_some(installed).or_else(|| tools::find(name));
-    if found.is_none() {
-        skips::skip!("needs {name}; `.ci/packages` installs it");
-    }
-    found
-}
 
 /// The clients of one cluster, with the rights of its administrator.
 pub struct Clients {
@@ -107,7 +93,7 @@ pub fn finish(command: &mut Command, stdin: &[u8]) -> Done {
 impl Clients {
     /// Returns `None`, and says so, if kubectl or curl is missing.
     pub fn of(server: &TestServer) -> Option<Self> {
-        program("kubectl").and(program("curl"))?;
+        programs::find("kubectl").and(programs::find("curl"))?;
         let dir = server.dir.path().join("clients");
         let path = dir.join("kubeconfig");
         server.ok(&format!("config kubeconfig -o {}", path.display()));
@@ -131,7 +117,7 @@ impl Clients {
 
     /// Returns a command of a program that reads the kubeconfig, with its caches in the test's directory.
     pub fn command(&self, name: &str) -> Command {
-        let mut command = Command::new(program(name).unwrap());
+        let mut command = programs::command(name);
         command
             .env("KUBECONFIG", self.dir.join("kubeconfig"))
             .env("HOME", &self.dir);

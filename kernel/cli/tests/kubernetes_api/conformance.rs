@@ -1,10 +1,9 @@
 //! Runs the Python tests of `tests/conformance` on a cluster of two nodes in network namespaces.
 use crate::{
-    clients::program,
     leftovers,
     network::{Network, OURS, ip, possible},
     test_server::TIMEOUT,
-    tools::{busybox, have},
+    tools::{busybox, find, have},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -117,7 +116,11 @@ impl TwoNodes {
         let root = self.path("busybox");
         busybox(&root);
         fs::set_permissions(root.join("tmp"), Permissions::from_mode(0o1777)).unwrap();
-        let applets = Command::new("busybox").arg("--list").output().unwrap().stdout;
+        let applets = skips::programs::command("busybox")
+            .arg("--list")
+            .output()
+            .unwrap()
+            .stdout;
         for applet in String::from_utf8(applets).unwrap().lines() {
             let link = root.join("bin").join(applet);
             if !link.exists() {
@@ -214,12 +217,8 @@ fn defer_signals() {
 
 #[test]
 fn the_conformance_cases_pass() {
-    let environment = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../python/bin");
-    if !environment.join("pytest").is_file() {
-        skips::skip!("needs pytest; `.ci/packages` installs it");
-        return;
-    }
-    let Some(kubectl) = program("kubectl") else { return };
+    let Some(pytest) = find("pytest") else { return };
+    let Some(kubectl) = find("kubectl") else { return };
     if !possible() || !have(&["busybox"]) {
         return;
     }
@@ -229,7 +228,7 @@ fn the_conformance_cases_pass() {
     let run = std::thread::spawn(move || {
         let cluster = TwoNodes::start();
         let passes: [&[&str]; 2] = [&["-m", "not serial"], &["-m", "serial", "-n0"]];
-        let codes = passes.map(|args| cluster.pytest(&environment.join("python"), &kubectl, args));
+        let codes = passes.map(|args| cluster.pytest(&pytest.with_file_name("python"), &kubectl, args));
         let passed = codes.contains(&Some(0)) && codes.iter().all(|code| matches!(code, Some(0 | NO_TESTS)));
         assert!(passed, "pytest has ended with {codes:?}");
     });

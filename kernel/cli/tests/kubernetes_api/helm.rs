@@ -1,6 +1,6 @@
 //! Helm installs, upgrades, rolls back, tests and uninstalls a chart that is written as the public ones are.
 use crate::{
-    clients::{Clients, finish, program},
+    clients::{Clients, finish},
     cluster::{Cluster, is_root},
     tools::have,
 };
@@ -87,7 +87,7 @@ spec: {restartPolicy: Never, containers: [{name: c, image: "busybox:1", command:
 
 #[test]
 fn helm_takes_a_chart_through_its_life() {
-    if !is_root() || !have(&["busybox"]) || program("helm").is_none() {
+    if !is_root() || !have(&["busybox", "helm"]) {
         return;
     }
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);

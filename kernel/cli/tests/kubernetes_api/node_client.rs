@@ -2,23 +2,22 @@
 use crate::{
     clients::{Clients, finish},
     cluster::{Cluster, is_root},
-    tools::have,
+    tools::{find, have},
 };
-use std::{os::unix::fs::symlink, path::Path};
+use std::os::unix::fs::symlink;
 
 #[test]
 fn the_client_for_node_js_writes_informs_and_executes() {
-    let modules = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../node/node_modules");
-    if !modules.join("@kubernetes/client-node").is_dir() {
-        return skips::skip!("needs @kubernetes/client-node; `.ci/packages` installs it");
-    }
+    let Some(library) = find("@kubernetes/client-node") else {
+        return;
+    };
     if !have(&["busybox", "node"]) || !is_root() {
         return;
     }
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     let Some(clients) = Clients::of(&cluster) else { return };
     cluster.load_busybox("busybox:1");
-    symlink(modules, cluster.dir.path().join("node_modules")).unwrap();
+    symlink(library.join("../.."), cluster.dir.path().join("node_modules")).unwrap();
     let script = cluster.file(
         "client.mjs",
         &std::fs::read_to_string("tests/kubernetes_api/node_client.mjs").unwrap(),

@@ -3,26 +3,14 @@ use crate::{
     clients::{Clients, Process},
     helm::DEFINITION,
     test_server::TestServer,
+    tools::find,
 };
-use std::{
-    net::TcpListener,
-    path::{Path, PathBuf},
-    process::Command,
-};
-
-/// Returns the Python that `.ci/packages` has installed the libraries for.
-fn python() -> Option<PathBuf> {
-    let environment = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../python/bin");
-    if !environment.join("kopf").is_file() {
-        skips::skip!("needs kopf; `.ci/packages` installs it");
-        return None;
-    }
-    Some(environment.join("python"))
-}
+use std::{net::TcpListener, process::Command};
 
 #[test]
 fn an_operator_outlives_its_server_and_its_leader() {
-    let Some(python) = python() else { return };
+    let Some(kopf) = find("kopf") else { return };
+    let python = kopf.with_file_name("python");
     let address = TcpListener::bind("127.0.0.61:0").unwrap().local_addr().unwrap();
     let flags = ["--no-agent", "--kube-api", &address.to_string()];
     let mut server = TestServer::with(tempfile::tempdir().unwrap(), &flags);

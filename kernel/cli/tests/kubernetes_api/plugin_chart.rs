@@ -1,6 +1,6 @@
 //! A chart installs a signed controller plugin from a registry. Bad upgrades leave the version before deciding.
 use crate::{
-    clients::{Clients, finish, program},
+    clients::{Clients, finish},
     registry::Registry,
     test_server::TestServer,
     tools::have,
@@ -9,7 +9,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::{KeyPair, SigningKey};
 use sampan_container::Digest;
 use serde_json::{Value, json};
-use std::{fs, process::Command};
+use std::fs;
 
 const CHART: &str = "apiVersion: v2\nname: marker\nversion: 1.0.0\n";
 
@@ -28,7 +28,7 @@ struct Repository(String);
 
 impl Repository {
     fn send(method: &str, url: &str, media_type: &str, body: &[u8]) -> String {
-        let mut curl = Command::new("curl");
+        let mut curl = skips::programs::command("curl");
         curl.args(["-sSfi", "--noproxy", "*", "--data-binary", "@-", "-X", method, url]);
         let done = finish(curl.arg(format!("-HContent-Type: {media_type}")), body);
         assert_eq!(done.code, 0, "{method} {url}: {done:?}");
@@ -107,7 +107,7 @@ fn write_chart(kubectl: &Clients) {
 
 #[test]
 fn a_chart_installs_a_plugin_and_bad_upgrades_leave_it_deciding() {
-    if !have(&["docker-registry"]) || program("helm").is_none() {
+    if !have(&["docker-registry", "helm"]) {
         return;
     }
     let registry = Registry::start();

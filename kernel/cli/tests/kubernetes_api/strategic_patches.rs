@@ -1,5 +1,5 @@
 //! Compares strategic merge patches with those of `kubectl patch --local`, for seeded random objects and patches.
-use crate::clients::{finish, program};
+use crate::{clients::finish, tools::find};
 use sampan_patch::Patch;
 use seeded::Random;
 use serde_json::{Value, json};
@@ -133,7 +133,7 @@ fn drop_directives(value: &mut Value) {
 
 #[test]
 fn strategic_patches_give_what_kubectl_gives() {
-    let Some(kubectl) = program("kubectl") else { return };
+    let Some(kubectl) = find("kubectl") else { return };
     let kind = sampan_api::kinds::of_name("daemonset").unwrap();
     let home = tempfile::tempdir().unwrap();
     for seed in 0..PATCHES {

@@ -4,10 +4,10 @@ mod proxy;
 mod websockets;
 
 use crate::{
-    clients::{Clients, finish, program},
+    clients::{Clients, finish},
     cluster::{Cluster, SLEEP, is_root},
     test_server::{Done, TIMEOUT},
-    tools::{busybox, have},
+    tools::{busybox, find, have},
 };
 use serde_json::json;
 use std::{
@@ -229,7 +229,7 @@ fn commands(kubectl: Kubectl<'_>) {
 
 fn terminal(kubectl: Kubectl<'_>) {
     let inside = r#"until [ "$(stty size)" = "31 99" ]; do sleep 0.05; done; tty; read line; echo got $line; exit 4"#;
-    let path = program("kubectl").unwrap();
+    let path = find("kubectl").unwrap();
     let outside = format!(
         "stty rows 31 cols 99; {} exec -qit web -- sh -c '{inside}'; echo ended with $?",
         path.display()

@@ -4,6 +4,7 @@ use crate::{
     group::{FAKETIME, Group, NON_MEMBER, TIMEOUT, with_group},
     load::{Load, commit, create},
     nodes::until,
+    tools::have,
 };
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -54,8 +55,7 @@ async fn correct_the_clock(group: &mut Group, ahead: &str) {
 
 #[test]
 fn clocks_that_differ_by_an_hour_do_no_harm() {
-    if !std::path::Path::new(FAKETIME).exists() {
-        skips::skip!("needs libfaketime; `.ci/packages` installs it");
+    if !have(&[FAKETIME]) {
         return;
     }
     with_group(None, async |group| {

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 const ONE: usize = NODES[0];
@@ -30,7 +29,7 @@ struct LoopDevice(String);
 
 impl Drop for LoopDevice {
     fn drop(&mut self) {
-        let _ = Command::new("losetup").args(["-d", &self.0]).status();
+        let _ = skips::programs::command("losetup").args(["-d", &self.0]).status();
     }
 }
 
@@ -248,7 +247,7 @@ async fn block_and_inline(group: &Group, driver: &TestDriver) {
     fs::write(&image, [0; 4096]).unwrap();
     fs::create_dir(&files).unwrap();
     fs::write(files.join("text"), "hello").unwrap();
-    let attached = Command::new("losetup")
+    let attached = skips::programs::command("losetup")
         .args(["-f", "--show"])
         .arg(&image)
         .output()

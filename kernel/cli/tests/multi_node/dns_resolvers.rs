@@ -126,7 +126,7 @@ impl Resolver {
             return have(&["musl-gcc"]) && {
                 let source = root.with_extension("c");
                 fs::write(&source, ASKING).unwrap();
-                let mut compile = Command::new("musl-gcc");
+                let mut compile = skips::programs::command("musl-gcc");
                 compile
                     .args(["-static", "-o"])
                     .arg(root.join("bin/asking"))
@@ -136,7 +136,7 @@ impl Resolver {
             };
         }
         let Some(getent) = find("getent") else {
-            return have(&["getent"]);
+            return false;
         };
         let linked = Command::new("ldd").arg(&getent).output().unwrap();
         let linked = String::from_utf8_lossy(&linked.stdout).into_owned();

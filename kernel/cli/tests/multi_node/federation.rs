@@ -137,10 +137,7 @@ impl Clusters {
 
     /// Starts etcd and kube-apiserver, and returns the path of a kubeconfig; `None` if they are not installed.
     fn start_kubernetes(&mut self) -> Option<PathBuf> {
-        let [Some(etcd), Some(server), Some(openssl)] = ["etcd", "kube-apiserver", "openssl"].map(find) else {
-            skips::skip!("the fourth member needs kube-apiserver, etcd and openssl; the rest of the test runs");
-            return None;
-        };
+        let (server, etcd, openssl) = (find("kube-apiserver")?, find("etcd")?, find("openssl")?);
         let (home, address) = (self.path("kube"), ip(KUBE));
         fs::create_dir(&home).unwrap();
         fs::write(home.join("tokens"), "secret,admin,1,system:masters\n").unwrap();

@@ -25,7 +25,7 @@ pub const HUB: usize = SERVERS + NODES.len();
 pub const HOSTS: usize = HUB + 1;
 
 /// Debian's `libfaketime`, which changes the time that a process sees.
-pub const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
+pub const FAKETIME: &str = "libfaketimeMT.so.1";
 
 /// Where nodes serve their metrics, each on its own loopback interface.
 pub const METRICS: &str = "127.0.0.1:9444";

@@ -3,7 +3,7 @@ use crate::{
     group::{Group, NODES, SERVERS, TIMEOUT, with_group},
     nodes::join_nodes,
     pod_connectivity::{apply, fetch},
-    tools::have,
+    tools::{find, have},
 };
 use serde_json::Value;
 use std::{
@@ -148,10 +148,8 @@ fn check_names(group: &Group, prometheus: &Prometheus) {
 
 #[test]
 fn prometheus_scrapes_the_cluster_and_alerts_when_a_node_dies() {
-    let Ok(program) = root().join("target/prometheus/bin/prometheus").canonicalize() else {
-        skips::skip!("needs Prometheus; `.ci/packages` installs it");
-        return;
-    };
+    let Some(program) = find("prometheus") else { return };
+    let program = program.canonicalize().unwrap();
     if !have(&["busybox"]) {
         return;
     }

@@ -35,17 +35,15 @@ pub fn possible() -> bool {
         skips::skip!("needs root, to make network namespaces");
         return false;
     }
-    let there = Command::new("ip").args(["netns", "list"]).output();
-    let can = there.is_ok_and(|output| output.status.success());
-    if !can {
-        skips::skip!("needs `ip netns`; `.ci/packages` installs it");
-    }
-    can
+    skips::programs::have(&["ip", "nsenter"])
 }
 
 #[track_caller]
 fn run(line: &str) {
-    let output = Command::new("ip").args(line.split_whitespace()).output().unwrap();
+    let output = skips::programs::command("ip")
+        .args(line.split_whitespace())
+        .output()
+        .unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "ip {line}: {stderr}");
 }
@@ -199,7 +197,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for name in &self.made {
-            let _ = Command::new("ip").args(["netns", "del", name]).status();
+            let _ = skips::programs::command("ip").args(["netns", "del", name]).status();
         }
     }
 }

@@ -4,12 +4,12 @@ use crate::{
     group::{Group, NON_MEMBER, SERVERS, TIMEOUT, with_group},
     load::Load,
     server_crashes::MAX_WRITE_GAP,
+    tools::{find, have},
 };
 use serde_json::Value;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -34,20 +34,13 @@ spec:
         command: [sh, -c, \"trap 'exit 0' TERM; sleep 600 & wait\"]
 ";
 
-/// Returns the path of a program, if it is installed.
-fn find(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin"), PathBuf::from("/sbin")]);
-    dirs.map(|dir| dir.join(program)).find(|path| path.is_file())
-}
-
 /// Kills the shims of a node's pods when the test ends, also if it fails.
 struct Shims(PathBuf);
 
 impl Drop for Shims {
     fn drop(&mut self) {
         for (pid, _) in shims(&self.0) {
-            let _ = Command::new("kill").args(["-9", &pid.to_string()]).status();
+            let _ = skips::programs::command("kill").args(["-9", &pid.to_string()]).status();
         }
     }
 }
@@ -93,15 +86,6 @@ async fn run_pods(group: &mut Group) -> Shims {
     shims
 }
 
-/// Checks whether busybox is installed, and prints that the test is skipped if not.
-fn have_busybox() -> bool {
-    let there = find("busybox").is_some();
-    if !there {
-        skips::skip!("needs busybox; `.ci/packages` installs it");
-    }
-    there
-}
-
 /// Deletes the pods, waits until they have ended, and stops the node.
 async fn end_pods(group: &mut Group, by: usize, node: &Shims) {
     group.ok(by, "delete deployment sleepers");
@@ -112,7 +96,7 @@ async fn end_pods(group: &mut Group, by: usize, node: &Shims) {
 
 #[test]
 fn a_node_switches_from_a_removed_server_to_another() {
-    if !have_busybox() {
+    if !have(&["busybox", "kill"]) {
         return;
     }
     with_group(None, async |group| {
@@ -132,7 +116,7 @@ fn a_node_switches_from_a_removed_server_to_another() {
 
 #[test]
 fn an_upgrade_loses_no_write_and_restarts_no_pod() {
-    if !have_busybox() {
+    if !have(&["busybox", "kill"]) {
         return;
     }
     with_group(None, async |group| {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
 };
 
 /// An sshd that serves only SFTP, and ends with the test.
@@ -33,7 +33,7 @@ async fn file_server(group: &Group) -> FileServer {
     fs::create_dir_all(&share).unwrap();
     // sshd does not start without it.
     fs::create_dir_all("/run/sshd").unwrap();
-    let keygen = Command::new("ssh-keygen")
+    let keygen = skips::programs::command("ssh-keygen")
         .args(["-q", "-t", "ed25519", "-N", "", "-f", &key])
         .status();
     assert!(keygen.unwrap().success());

@@ -82,10 +82,9 @@ impl Drop for Dashboard {
 
 #[test]
 fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
-    let modules = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../browser/node_modules");
-    if !modules.join("playwright-core").is_dir() {
-        return skips::skip!("needs playwright-core; `.ci/packages` installs it");
-    }
+    let Some(playwright) = find("playwright-core") else {
+        return;
+    };
     if !have(&["busybox", "node", "chromium"]) || !network::possible() {
         return;
     }
@@ -107,7 +106,7 @@ fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
     refuses_strangers_and_changes_by_readers(&reader);
 
     let both = with_a_context_that_is_away(&cluster);
-    symlink(modules, cluster.dir.path().join("node_modules")).unwrap();
+    symlink(playwright.join(".."), cluster.dir.path().join("node_modules")).unwrap();
     // Chromium fails its pending requests whenever an address of its machine changes, as it does when pods start and end.
     let browser_host = Network::loopback();
     for dashboard in [&admin, &reader, &both] {

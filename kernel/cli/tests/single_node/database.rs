@@ -35,7 +35,7 @@ spec:
 ";
 
 fn psql(address: &str) -> Command {
-    let mut psql = Command::new("psql");
+    let mut psql = skips::programs::command("psql");
     psql.args([
         "-XAtq",
         &format!("postgres://postgres:example@{address}?connect_timeout=2"),

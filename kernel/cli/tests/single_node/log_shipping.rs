@@ -309,7 +309,9 @@ impl OpenSearch {
 
     fn get(path: &str) -> Value {
         let url = format!("http://{}:9200/logs-sampan-default/{path}", ip(0));
-        let output = Command::new("curl").args(["-s", "--noproxy", "*", &url]).output();
+        let output = skips::programs::command("curl")
+            .args(["-s", "--noproxy", "*", &url])
+            .output();
         serde_json::from_slice(&output.unwrap().stdout).unwrap_or_default()
     }
 }

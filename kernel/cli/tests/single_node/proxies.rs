@@ -11,7 +11,6 @@ use serde_json::json;
 use std::{
     io::{BufRead, BufReader},
     net::TcpListener,
-    process::Command,
     sync::mpsc,
 };
 
@@ -65,7 +64,7 @@ fn a_server_reaches_webhooks_and_its_provider_through_the_proxy() {
         &token,
         &format!("{url}/api/v1/pods"),
     ];
-    Command::new("curl").args(args).output().unwrap();
+    skips::programs::command("curl").args(args).output().unwrap();
     assert_eq!(
         requests.recv_timeout(TIMEOUT).unwrap(),
         "CONNECT provider.invalid:443 HTTP/1.1"

@@ -8,7 +8,7 @@ use std::{
     net::TcpStream,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
@@ -63,7 +63,7 @@ impl Registry {
             dir.path().join("data").display()
         );
         fs::write(&config, text).unwrap();
-        let child = Command::new("docker-registry")
+        let child = skips::programs::command("docker-registry")
             .arg("serve")
             .arg(&config)
             .stdout(Stdio::null())
@@ -169,7 +169,7 @@ fn nginx(root: &Path, page: Option<&str>) {
 
 /// Runs a program that must succeed, and returns its output.
 pub fn run(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().unwrap();
+    let output = skips::programs::command(program).args(arguments).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{program} {arguments:?}: {text}{errors}");

@@ -4,7 +4,7 @@ use crate::{
     tools::have,
 };
 use serde_json::{Value, json};
-use std::{fs, process::Command, thread};
+use std::{fs, thread};
 
 const IMAGE: &str = "localhost/busybox:1";
 
@@ -181,7 +181,7 @@ fn a_busy_pod_is_measured(cluster: &Cluster) {
         let config = cluster.dir.path().join("kubeconfig");
         cluster.ok(&format!("config kubeconfig -o {}", config.display()));
         let kubectl = |args: &str| {
-            let mut command = Command::new("kubectl");
+            let mut command = skips::programs::command("kubectl");
             command.env("KUBECONFIG", &config).env("HOME", cluster.dir.path());
             let output = command.args(args.split(' ')).output().unwrap();
             assert!(output.status.success(), "kubectl {args}: {output:?}");

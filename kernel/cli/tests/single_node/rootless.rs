@@ -16,10 +16,7 @@ fn home() -> Option<tempfile::TempDir> {
         skips::skip!("needs root, to become nobody");
         return None;
     }
-    if find("setpriv").is_none() {
-        skips::skip!("needs setpriv, of the package util-linux");
-        return None;
-    }
+    find("setpriv")?;
     let dir = tempfile::tempdir().unwrap();
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let (from, to) = (env!("CARGO_BIN_EXE_sampan"), dir.path().join("sampan"));
@@ -33,7 +30,7 @@ fn home() -> Option<tempfile::TempDir> {
 
 fn sampan(dir: &Path, args: &[&str]) -> Command {
     let home = dir.join("home");
-    let mut command = Command::new("setpriv");
+    let mut command = skips::programs::command("setpriv");
     command
         .args(["--reuid=65534", "--regid=65534", "--clear-groups", "--no-new-privs"])
         .arg(dir.join("sampan"))

@@ -2,7 +2,7 @@
 use crate::{
     cluster::{Cluster, is_root},
     test_server::{TIMEOUT, TestServer, up},
-    tools::have,
+    tools::{find, have},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ use std::{
 };
 
 /// Debian's `libfaketime`, which changes the time that a process sees.
-const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
+const FAKETIME: &str = "libfaketimeMT.so.1";
 
 const CRON_JOB: &str = r#"
 apiVersion: batch/v1
@@ -29,29 +29,32 @@ spec:
 "#;
 
 /// The wall clock of the processes that get its variables.
-struct Clock(PathBuf);
+struct Clock {
+    file: PathBuf,
+    library: PathBuf,
+}
 
 impl Clock {
     fn new(dir: &Path, offset: &str) -> Option<Self> {
-        if !Path::new(FAKETIME).exists() {
-            skips::skip!("needs libfaketime; `.ci/packages` installs it");
-            return None;
-        }
-        let clock = Clock(dir.join("clock"));
+        let library = find(FAKETIME)?;
+        let clock = Clock {
+            file: dir.join("clock"),
+            library,
+        };
         clock.set(offset);
         Some(clock)
     }
 
     fn set(&self, offset: &str) {
-        let aside = self.0.with_extension("new");
+        let aside = self.file.with_extension("new");
         fs::write(&aside, offset).unwrap();
-        fs::rename(aside, &self.0).unwrap();
+        fs::rename(aside, &self.file).unwrap();
     }
 
     fn variables(&self) -> Vec<(&'static str, String)> {
         let all = [
-            ("LD_PRELOAD", FAKETIME),
-            ("FAKETIME_TIMESTAMP_FILE", self.0.to_str().unwrap()),
+            ("LD_PRELOAD", self.library.to_str().unwrap()),
+            ("FAKETIME_TIMESTAMP_FILE", self.file.to_str().unwrap()),
             ("FAKETIME_CACHE_DURATION", "1"),
             ("DONT_FAKE_MONOTONIC", "1"),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),

@@ -3,7 +3,7 @@ use crate::{
     group::{Group, SERVERS},
     nodes::until,
 };
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, path::PathBuf};
 
 pub fn fault_file(group: &Group, host: usize) -> PathBuf {
     group.home(host).join("sync-fault")
@@ -13,7 +13,7 @@ pub fn fault_file(group: &Group, host: usize) -> PathBuf {
 pub fn prepare(group: &mut Group, host: usize) {
     let (source, library) = (group.home(host).join("faults.c"), group.home(host).join("faults.so"));
     fs::write(&source, include_str!("sync_faults.c")).unwrap();
-    let mut compiler = Command::new("cc");
+    let mut compiler = skips::programs::command("cc");
     compiler.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source);
     assert!(compiler.status().unwrap().success());
     group.set_variables(

@@ -34,7 +34,7 @@ impl Group {
         if let Some(offset) = self.clocks[host] {
             // Only the wall clock is wrong; the monotonic clock is not.
             command
-                .env("LD_PRELOAD", FAKETIME)
+                .env("LD_PRELOAD", crate::tools::find(FAKETIME).unwrap())
                 .env("FAKETIME", offset)
                 .env("DONT_FAKE_MONOTONIC", "1")
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

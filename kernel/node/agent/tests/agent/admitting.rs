@@ -69,8 +69,8 @@ async fn of_two_pods_with_one_port_of_the_node_the_second_is_turned_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_port_that_the_node_itself_uses_is_reported_as_a_conflict() {
-    if !rustix::process::geteuid().is_root() {
-        return skips::skip!("needs root");
+    if !crate::support::can_run_containers() {
+        return;
     }
     let mut bench = TestNode::prepare(false).await;
     bench.load_busybox().await;

@@ -166,8 +166,7 @@ impl Drop for FullDisk {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_keep_their_devices_and_a_plugin_holds_up_only_its_own() {
-    if !rustix::process::geteuid().is_root() {
-        skips::skip!("needs root");
+    if !crate::support::can_run_containers() {
         return;
     }
     let mut node = TestNode::prepare(false).await;

@@ -28,6 +28,15 @@ static SHIM: LazyLock<PathBuf> = LazyLock::new(|| {
     test.parent().unwrap().parent().unwrap().join("sampan-shim")
 });
 
+/// Checks for root and busybox, and reports the test as skipped without them.
+pub fn can_run_containers() -> bool {
+    if !rustix::process::geteuid().is_root() {
+        skips::skip!("needs root");
+        return false;
+    }
+    skips::programs::have(&["busybox"])
+}
+
 /// A node and its control plane. Dropping it stops both, and removes everything that is left of the pods.
 pub struct TestNode {
     pub plane: FakeControlPlane,
@@ -39,8 +48,7 @@ pub struct TestNode {
 impl TestNode {
     /// Starts a node. Prints a message and returns `None` if the test cannot run here.
     pub async fn start() -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            skips::skip!("needs root");
+        if !can_run_containers() {
             return None;
         }
         let mut bench = Self::prepare(false).await;
@@ -77,7 +85,7 @@ impl TestNode {
         let root = self.dir.path().join("busybox");
         fs::create_dir_all(root.join("bin")).unwrap();
         fs::create_dir_all(root.join("etc")).unwrap();
-        fs::copy("/usr/bin/busybox", root.join("bin/busybox")).unwrap();
+        fs::copy(skips::programs::find("busybox").unwrap(), root.join("bin/busybox")).unwrap();
         for tool in [
             "sh", "sleep", "cat", "echo", "nc", "httpd", "wget", "ping", "id", "env", "ls", "hostname", "ip", "true",
         ] {

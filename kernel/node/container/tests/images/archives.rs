@@ -15,7 +15,7 @@ fn skopeo(from: &str, to: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn archives_of_other_tools() {
-    if !have(&["skopeo", "umoci", "gzip", "unshare"]) || !is_root() {
+    if !have(&["skopeo", "umoci", "busybox", "gzip", "unshare"]) || !is_root() {
         return;
     }
     let work = tempfile::tempdir().unwrap();

@@ -13,7 +13,7 @@ use crate::support::{
     LOGIN, Registry, RegistryConfig, TempStore, have, is_root, make_layout, options, quiet, run, unused,
 };
 
-const TOOLS: [&str; 3] = ["docker-registry", "skopeo", "umoci"];
+const TOOLS: [&str; 4] = ["busybox", "docker-registry", "skopeo", "umoci"];
 
 fn ready() -> bool {
     have(&TOOLS) && is_root()
@@ -130,7 +130,7 @@ async fn check_prepared(scratch: &TempStore, reference: &Reference) -> Vec<PathB
     assert_eq!(resolve_user(&config.user, &lowers).unwrap().uid, 33);
     assert_eq!(
         fs::read(lowers[1].join("bin/busybox")).unwrap(),
-        fs::read("/bin/busybox").unwrap()
+        fs::read(crate::support::find("busybox").unwrap()).unwrap()
     );
     lowers
 }

@@ -5,24 +5,13 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Once;
 use std::time::Duration;
 
 use sampan_container::{Auth, PullOptions, Reference, Store};
+pub use skips::programs::{find, have};
 use tempfile::TempDir;
-
-/// Returns true if all of these programs are installed, and prints a message otherwise.
-pub fn have(tools: &[&str]) -> bool {
-    let missing: Vec<_> = tools
-        .iter()
-        .filter(|tool| !Path::new("/usr/bin").join(tool).exists())
-        .collect();
-    if !missing.is_empty() {
-        skips::skip!("needs {missing:?} in /usr/bin");
-    }
-    missing.is_empty()
-}
 
 /// Returns true for root, and prints a message otherwise.
 pub fn is_root() -> bool {
@@ -35,7 +24,7 @@ pub fn is_root() -> bool {
 
 /// Runs a program and returns its output. Panics if it fails.
 pub fn run(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().unwrap();
+    let output = skips::programs::command(program).args(arguments).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{program} {arguments:?}: {text}{errors}");
@@ -103,7 +92,7 @@ pub fn make_layout(dir: &Path) -> PathBuf {
     for folder in ["bin", "etc", "www/old", "tmp"] {
         fs::create_dir_all(rootfs.join(folder)).unwrap();
     }
-    fs::copy("/bin/busybox", rootfs.join("bin/busybox")).unwrap();
+    fs::copy(find("busybox").unwrap(), rootfs.join("bin/busybox")).unwrap();
     std::os::unix::fs::symlink("busybox", rootfs.join("bin/sh")).unwrap();
     fs::hard_link(rootfs.join("bin/busybox"), rootfs.join("bin/cat")).unwrap();
     fs::write(
@@ -194,7 +183,7 @@ impl Registry {
         }
         fs::write(path("config.yml"), config).unwrap();
         let log = fs::File::create(path("log")).unwrap();
-        let child = Command::new("/usr/bin/docker-registry")
+        let child = skips::programs::command("docker-registry")
             .args(["serve", &path("config.yml")])
             .stdout(Stdio::null())
             .stderr(log)

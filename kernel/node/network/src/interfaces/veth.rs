@@ -439,14 +439,15 @@ mod tests {
 
     #[test]
     fn the_way_out_is_that_of_this_network() {
+        let Some(ip) = skips::programs::find("ip") else { return };
         let Some(host) = Namespace::new() else { return };
-        host.inside(|| {
+        host.inside(move || {
             assert_eq!(mtu(), 1500, "there is none");
             let mut node = Netlink::open().unwrap();
             node.set_mtu(1, 8900).unwrap();
             node.set_up(1).unwrap();
             let route = ["route", "add", "default", "dev", "lo"];
-            assert!(Command::new("ip").args(route).status().unwrap().success());
+            assert!(Command::new(&ip).args(route).status().unwrap().success());
             assert_eq!(mtu(), 8900);
         });
     }

@@ -6,8 +6,8 @@ mod loopback;
 pub use health::HealthChecks;
 pub use loopback::LoopbackPorts;
 
-use sampan_supervision::supervised;
 use crate::health::{HealthReporter, Part};
+use sampan_supervision::supervised;
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, runtime::Handle, task::JoinSet};
 use tokio_util::task::AbortOnDropHandle;

@@ -214,7 +214,6 @@ fn changes_by_other_programs_are_detected_and_repaired() {
     let mut lab = Lab::of(3);
     lab.set(&entries([tcp(pool(&[lab.pods[1].address()]))]));
     let Some(whole) = lab.listing() else {
-        skips::skip!("needs the program nft");
         return;
     };
     let element = format!("{{ {SERVICE} . tcp . 80 }}");

@@ -11,7 +11,7 @@ use std::{
     fs::File,
     net::{IpAddr, Ipv4Addr},
     os::fd::AsFd,
-    process::{Command, Output},
+    process::Output,
     sync::atomic::{AtomicUsize, Ordering},
     thread,
     time::Instant,
@@ -29,9 +29,6 @@ pub fn lacking() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("needs root".to_owned());
     }
-    if Command::new("ip").arg("-V").output().is_err() {
-        return Some("needs the command ip".to_owned());
-    }
     sampan_network::datapath::available()
         .err()
         .map(|error| error.to_string())
@@ -45,11 +42,17 @@ macro_rules! or_skip {
             skips::skip!("{lacking}");
             return;
         }
+        if !skips::programs::have(&["ip"]) {
+            return;
+        }
     };
 }
 
 fn ip(arguments: &str) -> Output {
-    Command::new("ip").args(arguments.split(' ')).output().unwrap()
+    skips::programs::command("ip")
+        .args(arguments.split(' '))
+        .output()
+        .unwrap()
 }
 
 fn must(arguments: &str) {
@@ -99,8 +102,12 @@ impl Namespace {
     /// Runs `nft` inside. None: there is no such program.
     pub fn nft(&self, arguments: &[&str]) -> Option<String> {
         let all = ["netns", "exec", &self.0, "nft"];
-        Command::new("nft").arg("--version").output().ok()?;
-        let output = Command::new("ip").args(all).args(arguments).output().unwrap();
+        skips::programs::find("nft")?;
+        let output = skips::programs::command("ip")
+            .args(all)
+            .args(arguments)
+            .output()
+            .unwrap();
         assert!(
             output.status.success(),
             "nft {arguments:?}: {}",

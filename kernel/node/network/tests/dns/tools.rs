@@ -3,7 +3,6 @@ use crate::support::*;
 use hickory_proto::rr::RecordType::A;
 use std::{
     net::UdpSocket,
-    process::Command,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -11,15 +10,14 @@ use tokio::task::spawn_blocking;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dig_understands_it() {
-    if Command::new("dig").arg("-v").output().is_err() {
-        skips::skip!("needs dig (bind9-dnsutils)");
+    if !skips::programs::have(&["dig"]) {
         return;
     }
     let upstream = Server::new(|request, _| vec![address(request, 1)]).await;
     let dns = dns(&[upstream.address]);
     let port = dns.addresses()[0].port().to_string();
     let dig = async |args: &str| {
-        let mut command = Command::new("dig");
+        let mut command = skips::programs::command("dig");
         command.args(["@127.0.0.1", "-p", &port, "+timeout=10"]);
         command.args(args.split(' '));
         let output = spawn_blocking(move || command.output().unwrap()).await.unwrap();

@@ -12,7 +12,7 @@ use std::{
     fs::File,
     net::{IpAddr, SocketAddr},
     os::fd::AsFd,
-    process::{Command, Output},
+    process::Output,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -30,10 +30,8 @@ pub const PORT: u16 = 7473;
 /// Returns why the tests cannot run on this machine.
 pub fn lacking() -> Option<&'static str> {
     let root = rustix::process::geteuid().is_root();
-    let ip = Command::new("ip").arg("-V").output().is_ok();
-    match (root, ip, File::open("/dev/net/tun").is_ok()) {
+    match (root, File::open("/dev/net/tun").is_ok()) {
         (false, ..) => Some("it takes root"),
-        (_, false, _) => Some("it takes the command ip"),
         (.., false) => Some("it takes /dev/net/tun"),
         _ => None,
     }
@@ -45,6 +43,9 @@ macro_rules! or_skip {
     () => {
         if let Some(lacking) = $crate::stage::lacking() {
             skips::skip!("{lacking}");
+            return;
+        }
+        if !skips::programs::have(&["ip"]) {
             return;
         }
     };
@@ -98,7 +99,10 @@ impl Authority {
 }
 
 pub fn ip(arguments: &str) -> Output {
-    Command::new("ip").args(arguments.split(' ')).output().unwrap()
+    skips::programs::command("ip")
+        .args(arguments.split(' '))
+        .output()
+        .unwrap()
 }
 
 fn must(arguments: &str) {

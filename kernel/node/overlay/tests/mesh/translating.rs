@@ -4,11 +4,7 @@ use crate::{
     stage::{Host, Lab, Namespace, until},
     traffic::{Transfer, is_reached},
 };
-use std::{
-    net::IpAddr,
-    process::{Command, Stdio},
-    time::Instant,
-};
+use std::{net::IpAddr, process::Stdio, time::Instant};
 
 const RULES: &str = "add table ip nat
 add chain ip nat out { type nat hook postrouting priority srcnat; }
@@ -38,7 +34,7 @@ fn shield(lab: &mut Lab, at: usize) -> Namespace {
     host.underlay = IpAddr::from([10, 99, 0, 2]);
     router.within(|| {
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
-        let mut nft = Command::new("nft")
+        let mut nft = skips::programs::command("nft")
             .args(["-f", "-"])
             .stdin(Stdio::piped())
             .spawn()
@@ -63,8 +59,8 @@ fn seen_at(by: &Host, of: &str) -> Option<IpAddr> {
 #[test]
 fn a_transfer_lives_through_a_change_of_what_a_router_translates_to() {
     or_skip!();
-    if Command::new("nft").arg("-v").output().is_err() {
-        return skips::skip!("it takes the command nft; `.ci/packages` installs it");
+    if !skips::programs::have(&["nft"]) {
+        return;
     }
     // In both roles, since the names determine which node dials first.
     for shielded in [1, 0] {

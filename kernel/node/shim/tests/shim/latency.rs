@@ -4,7 +4,6 @@ use sampan_shim::{PodSpec, Request, launch};
 use std::{
     fs,
     path::Path,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -64,11 +63,14 @@ fn how_long_a_start_takes() {
 fn beside_runc(home: &Path) {
     let bundle = home.join("bundle");
     fs::create_dir_all(&bundle).unwrap();
-    let made = Command::new("runc").arg("spec").current_dir(&bundle).status();
-    if !made.is_ok_and(|status| status.success()) {
-        println!("runc: missing");
+    if !skips::programs::have(&["runc"]) {
         return;
     }
+    let made = skips::programs::command("runc")
+        .arg("spec")
+        .current_dir(&bundle)
+        .status();
+    assert!(made.unwrap().success());
     let config = bundle.join("config.json");
     let mut spec: serde_json::Value = serde_json::from_str(&fs::read_to_string(&config).unwrap()).unwrap();
     spec["process"]["terminal"] = false.into();
@@ -80,7 +82,7 @@ fn beside_runc(home: &Path) {
     for number in 0..ROUNDS {
         let begun = Instant::now();
         let name = format!("sampan-latency-{}-{number}", std::process::id());
-        let ran = Command::new("runc")
+        let ran = skips::programs::command("runc")
             .args(["--root"])
             .arg(home.join("runc"))
             .args(["run", &name])

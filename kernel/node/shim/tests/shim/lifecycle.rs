@@ -134,7 +134,8 @@ fn a_shim_is_shut_down_by_sigterm_too() {
     let Some(mut pod) = pod() else { return };
     let spec = pod.script("web", "sleep 1000");
     let pid = pod.start(&spec).unwrap().0.pid;
-    let killed = std::process::Command::new("/bin/kill")
+    let killed = skips::programs::command("busybox")
+        .arg("kill")
         .arg(pod.launched.info.pid.to_string())
         .status()
         .unwrap();

@@ -3,6 +3,7 @@ use sampan_shim::{
     Client, ClientError, ContainerSpec, ContainerState, DEFAULT_CAPABILITIES, Event, Launched, Log, Phase, PodSpec,
     Reply, Request, Rootfs, client, launch, sweep_cgroups,
 };
+use skips::programs::find;
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -14,7 +15,6 @@ use std::{
 use tempfile::TempDir;
 
 pub const SHIM: &str = env!("CARGO_BIN_EXE_sampan-shim");
-const BUSYBOX: &str = "/bin/busybox";
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 
 pub struct Pod {
@@ -42,11 +42,12 @@ pub fn pod_with_shared_mount() -> Option<Pod> {
         |home| {
             let (text, program, shared) = (home.join("text"), home.join("program"), home.join("shared"));
             fs::create_dir(&shared).unwrap();
+            let busybox = find("busybox").unwrap().display().to_string();
             let mount = format!(
-                "{BUSYBOX} mount -t tmpfs none {0} && {BUSYBOX} mount --make-shared {0}",
+                "{busybox} mount -t tmpfs none {0} && {busybox} mount --make-shared {0}",
                 shared.display()
             );
-            let unshare = format!("{BUSYBOX} unshare -m --propagation private");
+            let unshare = format!("{busybox} unshare -m --propagation private");
             fs::write(
                 &text,
                 format!("#!/bin/sh\nexec {unshare} /bin/sh -c '{mount} && exec \"$0\" \"$@\"' {SHIM} \"$@\"\n"),
@@ -71,10 +72,7 @@ fn launch_pod(change: impl FnOnce(&mut PodSpec), program: impl FnOnce(&Path) -> 
         skips::skip!("needs root");
         return None;
     }
-    if !Path::new(BUSYBOX).exists() {
-        skips::skip!("needs {BUSYBOX} (Debian: apt install busybox-static)");
-        return None;
-    }
+    find("busybox")?;
     let home = tempfile::tempdir().unwrap();
     // Longer than a socket address allows.
     let dir = home.path().join("pods").join("a-pod-with-a-very-long-name-".repeat(4));
@@ -112,8 +110,12 @@ fn busybox_rootfs(image: &Path) {
     for dir in ["bin", "etc", "tmp", "proc", "dev"] {
         fs::create_dir_all(image.join(dir)).unwrap();
     }
-    fs::copy(BUSYBOX, image.join("bin/busybox")).unwrap();
-    let applets = Command::new(BUSYBOX).arg("--list").output().unwrap().stdout;
+    fs::copy(find("busybox").unwrap(), image.join("bin/busybox")).unwrap();
+    let applets = skips::programs::command("busybox")
+        .arg("--list")
+        .output()
+        .unwrap()
+        .stdout;
     for applet in String::from_utf8(applets)
         .unwrap()
         .lines()

@@ -84,7 +84,7 @@ struct RedisServer(Child);
 
 impl RedisServer {
     fn start(address: SocketAddr) -> Option<Self> {
-        let mut command = Command::new("redis-server");
+        let mut command = Command::new(skips::programs::find("redis-server")?);
         command.args([
             "--save",
             "",
@@ -94,7 +94,7 @@ impl RedisServer {
             &address.ip().to_string(),
         ]);
         command.args(["--port", &address.port().to_string()]);
-        let server = RedisServer(command.stdout(Stdio::null()).spawn().ok()?);
+        let server = RedisServer(command.stdout(Stdio::null()).spawn().unwrap());
         waits::until!(TcpStream::connect(address).is_ok(),
             within Duration::from_secs(60), every 10 ms, "Redis does not listen");
         Some(server)
@@ -112,7 +112,7 @@ impl Drop for RedisServer {
 async fn buckets_in_redis() {
     let address = ports::reserve().unwrap();
     let Some(server) = RedisServer::start(address) else {
-        return skips::skip!("needs redis-server");
+        return;
     };
     let buckets = buckets(Backend::in_redis(&format!("redis://:secret@{address}/1\n")).unwrap());
     exercise(&buckets).await;

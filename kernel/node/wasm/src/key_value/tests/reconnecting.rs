@@ -41,7 +41,7 @@ fn tell<T: ::redis::FromRedisValue>(server: SocketAddr, command: &str) -> T {
 async fn writes_follow_the_primary() {
     let [first, second, nobody] = [(); 3].map(|()| ports::reserve().unwrap());
     let Some(_servers) = RedisServer::start(first).zip(RedisServer::start(second)) else {
-        return skips::skip!("needs redis-server");
+        return;
     };
     let server = Arc::new(Mutex::new(first));
     let bucket = bucket("redis", service(server.clone(), None).await);
@@ -75,7 +75,7 @@ async fn writes_follow_the_primary() {
 async fn a_write_succeeds_after_the_server_has_closed_an_idle_connection() {
     let address = ports::reserve().unwrap();
     let Some(_server) = RedisServer::start(address) else {
-        return skips::skip!("needs redis-server");
+        return;
     };
     let bucket = bucket("redis", address);
     assert_eq!(bucket.increment("n".to_owned(), 1).await, Ok(1));
@@ -89,7 +89,7 @@ async fn a_write_succeeds_after_the_server_has_closed_an_idle_connection() {
 async fn the_authorities_of_the_container_are_trusted() {
     let address = ports::reserve().unwrap();
     let Some(_server) = RedisServer::start(address) else {
-        return skips::skip!("needs redis-server");
+        return;
     };
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let volume = tempfile::tempdir().unwrap();
