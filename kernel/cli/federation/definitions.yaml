@@ -202,6 +202,7 @@ spec:
                     optional: {type: array, items: {type: string}, description: Dependencies that the member may have itself.}
                     retained: {type: array, items: {type: string}, description: They stay until they are replaced and unused.}
                     inUse: {type: array, items: {type: string}, description: Pods of this Work may use them.}
+                selectedMembers: {type: array, items: {type: string}, description: A change of them needs a new report.}
                 evicted: {type: boolean, description: Other members run all or some of the replicas of this one.}
             status: {type: object, x-kubernetes-preserve-unknown-fields: true}
 ---

@@ -279,11 +279,17 @@ impl Hub {
             let [member, namespace, name] = parts_of_name(&work);
             let path = format!("/apis/{API_VERSION}/namespaces/{namespace}/propagationpolicies/{name}");
             let takes_it = |other: &Value| other["name"] != member && other["state"] != "Excluded";
-            let stays = match self.client.find(&path).await? {
-                Some(policy) => !items(&policy["status"]["clusters"]).iter().any(takes_it),
-                None => work["metadata"]["labels"][RETAINS].is_string(),
+            let (stays, state) = match self.client.find(&path).await? {
+                Some(policy) => (
+                    !items(&policy["status"]["clusters"]).iter().any(takes_it),
+                    String::new(),
+                ),
+                None => (
+                    work["metadata"]["labels"][RETAINS].is_string(),
+                    format!(" (deleted; {})", text(&work["metadata"]["annotations"][RETAINS])),
+                ),
             };
-            found.extend(stays.then(|| format!("{} of the policy {namespace}/{name}", object_id(first))));
+            found.extend(stays.then(|| format!("{} of the policy {namespace}/{name}{state}", object_id(first))));
         }
         Ok(found)
     }

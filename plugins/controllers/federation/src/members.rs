@@ -39,6 +39,8 @@ pub struct Member {
     pub predecessors: Vec<Object>,
     /// The Work cannot be brought up to date.
     pub is_outdated: bool,
+    /// The names of all selected members. They are in each Work, so that no copy is removed on a report from before the change.
+    pub selected: Value,
     is_worker_down: bool,
 }
 
@@ -99,7 +101,11 @@ impl Member {
 
     /// Returns whether the worker has reported on the current spec of the Work.
     pub fn is_observed(&self) -> bool {
-        let generation = self.work.as_ref().map(Object::generation);
+        let work = self
+            .work
+            .as_ref()
+            .filter(|work| work.spec()["selectedMembers"] == self.selected);
+        let generation = work.map(Object::generation);
         generation.is_some_and(|generation| self.status()["observedGeneration"] == generation)
     }
 }
@@ -120,9 +126,12 @@ pub fn any_ready(members: &[Member]) -> bool {
 /// deleted is left out until that is gone.
 pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snapshot) -> Vec<Member> {
     let workers = snapshot.list(&Query::in_namespace("deployments.apps", NAMESPACE).only(&["status.readyReplicas"]));
+    let clusters = snapshot.list(&Query::all(CLUSTERS));
+    let selects = |cluster: &Object| !cluster.is_deleting() && selects(cluster);
+    let selected: Value = clusters.iter().filter(|one| selects(one)).map(Object::name).collect();
     let member = |cluster: Object| {
         let work = snapshot.get(&work_key(cluster.name(), policy));
-        let is_selected = !cluster.is_deleting() && selects(&cluster);
+        let is_selected = selects(&cluster);
         let takes_part = work.as_ref().map_or(is_selected, |work| !work.is_deleting());
         let name = worker_name(cluster.name());
         let is_down =
@@ -134,14 +143,11 @@ pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snap
             steps: RETURN_STEPS,
             predecessors: Vec::new(),
             is_outdated: false,
+            selected: selected.clone(),
             is_worker_down: workers.iter().any(is_down),
         })
     };
-    snapshot
-        .list(&Query::all(CLUSTERS))
-        .into_iter()
-        .filter_map(member)
-        .collect()
+    clusters.into_iter().filter_map(member).collect()
 }
 
 /// Returns the members of a policy with their states, and requeues it for the next change of one.

@@ -159,6 +159,23 @@ fn a_workload_goes_with_its_dependencies_and_its_status_comes_back() {
 }
 
 #[test]
+fn a_copy_is_removed_only_after_a_report_that_is_newer_than_the_change() {
+    let mut hub = Hub::new();
+    hub.patch(
+        &policy_key(),
+        json!({"spec": {"placement": {"replicaScheduling": null}}}),
+    );
+    hub.run(&NAMES);
+    hub.patch(
+        &policy_key(),
+        json!({"spec": {"placement": {"clusterAffinity": {"clusterNames": ["b"]}}}}),
+    );
+    assert_eq!(hub.shares(), [9, 9, 9]);
+    hub.run(&["b"]);
+    assert_eq!(hub.shares(), [0, 9, 0]);
+}
+
+#[test]
 fn replicas_leave_a_silent_member_late_and_return_as_they_become_ready() {
     let mut hub = Hub::new();
     hub.set_ready("a", false);

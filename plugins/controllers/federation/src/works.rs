@@ -168,7 +168,8 @@ fn spec(Content { items, in_use }: Content, member: &Member) -> Value {
         "retained": ids(|item| item.retained.is_some()),
         "inUse": in_use,
     });
-    let mut spec = json!({"objects": objects, "evicted": member.steps < RETURN_STEPS});
+    let mut spec =
+        json!({"objects": objects, "evicted": member.steps < RETURN_STEPS, "selectedMembers": member.selected});
     spec["manifests"] = items.into_iter().map(|item| item.manifest).collect();
     spec
 }
