@@ -19,9 +19,10 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 const ATTEMPTS: u32 = 4;
 const TEMPORARY_ATTEMPTS: u32 = 8;
 
-/// Rejected requests of a batch, above which they are not halved. Otherwise a container whose lines are all rejected
-/// would take a request for each, and delay the others.
+/// Rejected requests of a batch, above which they are halved only if a sample of their lines is taken. Otherwise a container
+/// whose lines are all rejected would take a request for each, and delay the others.
 const MAX_PARTS: usize = 128;
+const SAMPLES: usize = 16;
 
 /// Lines of a batch that are sent together.
 struct Part {
@@ -83,8 +84,8 @@ impl<H: Host> Shipper<H> {
     }
 
     /// Returns the next attempts for lines that a working receiver has rejected, and counts those that get none.
-    fn narrow(&mut self, rejections: Vec<(Rejected, u32)>) -> Vec<Part> {
-        let may_halve = rejections.len() < MAX_PARTS;
+    fn narrow(&mut self, mut rejections: Vec<(Rejected, u32)>) -> Vec<Part> {
+        let may_halve = rejections.len() < MAX_PARTS || self.takes_sample(&mut rejections);
         let (mut parts, mut delay) = (Vec::new(), Duration::ZERO);
         for (
             Rejected {
@@ -111,6 +112,21 @@ impl<H: Host> Shipper<H> {
         }
         self.wait(delay);
         parts
+    }
+
+    /// Sends single lines of rejected requests until one is taken.
+    fn takes_sample(&mut self, rejections: &mut [(Rejected, u32)]) -> bool {
+        let all = rejections.iter_mut().map(|(lines, _)| lines);
+        let parts = Vec::from_iter(all.filter(|lines| lines.is_of_request && lines.items.len() > 1));
+        let step = parts.len().div_ceil(SAMPLES).max(1);
+        for (number, lines) in parts.into_iter().step_by(step).enumerate() {
+            let at = number % lines.items.len();
+            if self.send(vec![lines.items[at].clone()]).is_empty() {
+                lines.items.remove(at);
+                return true;
+            }
+        }
+        false
     }
 
     fn takes_probe(&mut self) -> bool {

@@ -112,6 +112,20 @@ fn a_line_that_fails_its_request_costs_no_other() {
 }
 
 #[test]
+fn many_lines_that_fail_their_requests_cost_no_other() {
+    let (node, _cleanup) = node("many-lines");
+    node.count(0..2000);
+    run(&mut node.start(Protocol::Elasticsearch, |body| {
+        let mut lines = body.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        if lines.any(|line| line["message"].as_str().is_some_and(|text| text.ends_with('7'))) {
+            return response(403, &Value::Null);
+        }
+        accept(body)
+    }));
+    assert_eq!((node.counts().sent, node.counts().refused), (1800, 200));
+}
+
+#[test]
 fn a_document_that_always_fails_is_refused() {
     for status in [400, 500] {
         let respond = move |body: &str| bulk(body, (status, "a processor failed"), |line| line.contains(r#""3""#));
