@@ -13,6 +13,7 @@ pub enum Part {
     Dns,
     Ingress,
     Plugins,
+    Peers,
     IngressPaths,
     /// The ingress at the addresses of the second IP family.
     IngressFamily,
@@ -45,6 +46,7 @@ impl NetworkHealth {
             // The plugin `load-balancer` reads this reason.
             Part::Ingress => "IngressUnavailable",
             Part::IngressPaths => "TooManyPaths",
+            Part::Peers => "PeerUnreachable",
             Part::Plugins => "PluginFailed",
             _ => "PortUnavailable",
         };

@@ -1,8 +1,10 @@
 //! The controller `ingress-events`: records warning events for Ingresses whose class, annotations, certificates or Services cannot be used.
 //!
 //! Every node serves all Ingresses, so the leader reports once for all. The plugins on the nodes decide how requests are served.
+mod conflicts;
 mod problems;
 
+use conflicts::Conflicts;
 use problems::{CLASSES, Certificates, Problem};
 use sampan_sdk::controller::{Access, Controller, Description, Key, Plan, Query, Snapshot, Watch, description};
 use std::{
@@ -33,6 +35,7 @@ struct Checked {
 pub struct IngressEvents {
     /// A fresh instance, like a new leader, reports the persisting problems again.
     checked: RefCell<BTreeMap<Key, Checked>>,
+    conflicts: RefCell<Conflicts>,
 }
 
 impl Controller for IngressEvents {
@@ -86,12 +89,24 @@ impl IngressEvents {
     fn check(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) {
         let mut all = self.checked.borrow_mut();
         let ingress = snapshot.get(&Key::new(INGRESSES, &key.namespace, &key.name));
-        let Some(ingress) = ingress.filter(|ingress| !ingress.is_deleting()) else {
+        let ingress = ingress.filter(|ingress| !ingress.is_deleting());
+        let class = ingress
+            .as_ref()
+            .map_or(Ok(false), |one| problems::check_class(one, snapshot));
+        let mut conflicts = self.conflicts.borrow_mut();
+        for other in conflicts.set(key, ingress.as_ref().filter(|_| class == Ok(true))) {
+            plan.requeue_after(&other, 0);
+        }
+        let Some(ingress) = ingress else {
             all.remove(key);
             return;
         };
         let Checked { reported, certificates } = all.entry(key.clone()).or_default();
-        let problems = problems::of(&ingress, snapshot, certificates);
+        let mut problems = match class {
+            Ok(true) => problems::of(&ingress, snapshot, certificates),
+            other => Vec::from_iter(other.err()),
+        };
+        problems.extend(conflicts.of(key));
         // `sampan status` counts a warning until this event repeats its message.
         for resolved in reported.keys().filter(|problem| !problems.contains(problem)) {
             plan.normal(&ingress, "Resolved", format!("no longer true: {}", resolved.message));
@@ -154,6 +169,31 @@ mod tests {
         assert_eq!(events(&controller, &objects, 0), expected);
         assert!(events(&controller, &objects, 5000).is_empty());
         assert_eq!(events(&controller, &objects, REPEAT_MS), expected);
+    }
+
+    #[test]
+    fn paths_that_are_not_served_are_reported() {
+        let path = json!({"path": "/a/*", "backend": {"service": {"name": "web"}}});
+        let named = |name| {
+            object(
+                INGRESSES,
+                name,
+                json!({"rules": [{"host": "h", "http": {"paths": [path]}}]}),
+            )
+        };
+        let service = object("services", "web", json!({"type": "ExternalName"}));
+        let (controller, mut objects) = (IngressEvents::default(), [named("a"), named("b"), service]);
+        let found = events(&controller, &objects, 0).join("\n");
+        let conflict = "h/a/*/ is served by the older Ingress default/a";
+        let counts =
+            ["PathUnsupported", "ServiceUnsupported", "PathConflict", conflict].map(|text| found.matches(text).count());
+        assert_eq!(counts, [2, 2, 1, 1], "{found}");
+        objects[0].json["spec"]["rules"][0]["host"] = json!("other");
+        let found = events(&controller, &objects, 1);
+        assert!(
+            found.len() == 1 && found[0].starts_with("Resolved") && found[0].contains(conflict),
+            "{found:?}"
+        );
     }
 
     #[test]

@@ -24,8 +24,8 @@ pub struct Problem {
 /// The revision of each Secret of an Ingress, and why its certificate is unusable. The server's check of a key is expensive.
 pub type Certificates = BTreeMap<String, (u64, Option<String>)>;
 
-/// Returns the problems of an Ingress, and updates the results for its Secrets.
-pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
+/// Returns whether Sampan serves the class of an Ingress.
+pub fn check_class(ingress: &Object, snapshot: &dyn Snapshot) -> Result<bool, Problem> {
     let classes = snapshot.list(&Query::all(CLASSES));
     let mut names = ingress.spec()["ingressClassName"]
         .as_str()
@@ -38,12 +38,20 @@ pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certific
         is_default: class.annotation(annotations::DEFAULT_CLASS) == Some("true"),
         created_ms: class.created_ms(),
     });
-    match annotations::is_served(name, &Vec::from_iter(facts)) {
-        Some(true) => {}
-        Some(false) => return Vec::new(),
-        None => return vec![class_missing(ingress, name.unwrap_or_default(), &classes)],
-    }
+    annotations::is_served(name, &Vec::from_iter(facts))
+        .ok_or_else(|| class_missing(ingress, name.unwrap_or_default(), &classes))
+}
+
+/// Returns the problems of a served Ingress, and updates the results for its Secrets.
+pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
     let mut problems = Vec::from_iter(restrictions(ingress, ""));
+    problems.extend(paths(ingress).find(|path| annotations::is_pattern(path)).map(|path| Problem {
+        reason: "PathUnsupported",
+        message: format!(
+            "the path {} is compared as text, not as a pattern, and with a filter its requests get status 403: use a Prefix",
+            path["path"]
+        ),
+    }));
     problems.extend(of_secrets(ingress, snapshot, certificates));
     problems.extend(of_services(ingress, snapshot));
     let ignored = Vec::from_iter(keys_with(Meaning::NoEffect, ingress).take(MAX_PROBLEMS));
@@ -71,8 +79,12 @@ fn restrictions(object: &Object, place: &str) -> impl Iterator<Item = Problem> {
     })
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
+}
+
+fn paths(ingress: &Object) -> impl Iterator<Item = &Value> {
+    items(&ingress.spec()["rules"]).flat_map(|rule| items(&rule["http"]["paths"]))
 }
 
 fn is_served(class: &Object) -> bool {
@@ -125,10 +137,9 @@ fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Cert
 }
 
 fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
-    let paths = items(&ingress.spec()["rules"]).flat_map(|rule| items(&rule["http"]["paths"]));
     let backends = [&ingress.spec()["defaultBackend"]]
         .into_iter()
-        .chain(paths.map(|path| &path["backend"]));
+        .chain(paths(ingress).map(|path| &path["backend"]));
     let (mut seen, mut problems) = (BTreeSet::new(), Vec::new());
     for backend in backends {
         let (name, port) = (&backend["service"]["name"], &backend["service"]["port"]);
@@ -146,6 +157,10 @@ fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
         }
         let (reason, what) = match service {
             None => ("ServiceMissing", "not found".to_owned()),
+            Some(service) if service.spec()["type"] == "ExternalName" => (
+                "ServiceUnsupported",
+                "is an ExternalName, which has no endpoints: use a Service with an EndpointSlice".to_owned(),
+            ),
             Some(service) if items(&service.spec()["ports"]).any(is_wanted) => continue,
             Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),
         };

@@ -1,6 +1,10 @@
 //! Annotations for ingress controllers. Restrictions are recognised by words in their names, since each controller has
 //! its own spelling and adds new ones.
 use crate::{Meaning, admits_all, has_any, is_off, is_within, list};
+use serde_json::Value;
+
+/// The characters that make a path a pattern for other controllers.
+pub const OPERATORS: &str = "*?{+([|^$\\";
 
 /// Names the slot of the filter plugin that requests pass first.
 pub const FILTER: &str = "ingress.sampan.dev/filter";
@@ -27,7 +31,7 @@ const CONTROLLERS: &[&str] = &[
 #[rustfmt::skip]
 const PREFIXES: &[&str] = &[
     "kubernetes.io/ingress.", "zalando.org/skipper-", "networking.gke.io/v1beta1.FrontendConfig",
-    "networking.gke.io/managed-certificates",
+    "networking.gke.io/managed-certificates", "cloud.google.com/backend-config", "beta.cloud.google.com/backend-config",
 ];
 
 const ALLOW_LISTS: &[&str] = &["whitelist", "white-list", "allowlist", "allow-list", "inbound-cidrs"];
@@ -58,7 +62,10 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
         return Meaning::Accepted;
     }
     // A misspelt key must not turn a login off.
-    if key == "sampan.dev/filter" || (key.len().abs_diff(FILTER.len()) <= 2 && strsim::osa_distance(key, FILTER) <= 2) {
+    let has_other_domain = key
+        .strip_suffix("/filter")
+        .is_some_and(|domain| domain.contains("sampan"));
+    if has_other_domain || (key.len().abs_diff(FILTER.len()) <= 2 && strsim::osa_distance(key, FILTER) <= 2) {
         return Meaning::Restriction;
     }
     let Some(name) = name_of(key) else {
@@ -93,6 +100,18 @@ pub fn needs_https(key: &str, value: &str, has_tls: bool) -> bool {
         "listen-ports" => value.contains("\"HTTPS\"") && !value.contains("\"HTTP\""),
         _ => false,
     }
+}
+
+/// Returns whether a path of a rule was written as a wildcard or a regular expression, which Sampan compares as text.
+pub fn is_pattern(path: &Value) -> bool {
+    let operators = if path["pathType"] == "ImplementationSpecific" {
+        OPERATORS
+    } else {
+        "*("
+    };
+    path["path"]
+        .as_str()
+        .is_some_and(|text| text.contains(|letter| operators.contains(letter)))
 }
 
 /// Returns whether a restriction is for whole hosts, and so also for the paths of other Ingresses.

@@ -23,7 +23,7 @@ const LOAD_BALANCERS: &[&str] = &[
     "load-balancer.hetzner.cloud", "loadbalancer.openstack.org", "oraclecloud.com",
 ];
 
-const ALLOW_LISTS: &[&str] = &["allowed-ip", "allowed-service-tags", "allow-rules", "source-ranges"];
+const ALLOW_LISTS: &[&str] = &["allowed-ip", "allowed-service-tags", "allow-rules", "source-range"];
 
 #[rustfmt::skip]
 const RESTRICTIONS: &[&str] = &[

@@ -30,6 +30,7 @@ pub enum Detail {
     None,
     /// A pod with a problem.
     Pod {
+        node: String,
         labels: Labels,
     },
     /// `labels` are those of its template.
@@ -126,6 +127,7 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
     let is_ready = |endpoint: &Value| endpoint["conditions"]["ready"] != false;
     match doc.built_in_kind() {
         "Pod" if has_problem => Detail::Pod {
+            node: field("/spec/nodeName"),
             labels: text_map(value, "/metadata/labels"),
         },
         "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {

@@ -43,6 +43,8 @@ pub struct Relations<'a> {
     served: HashMap<(&'a str, &'a str), Vec<&'a String>>,
     /// The controllers of pods that start, stop or are stuck.
     busy: BTreeSet<&'a Reference>,
+    /// The names of the nodes, if they could be read.
+    nodes: Option<BTreeSet<&'a String>>,
 }
 
 impl<'a> Relations<'a> {
@@ -88,12 +90,25 @@ impl<'a> Relations<'a> {
             warnings,
             served,
             busy,
+            nodes: inventory
+                .complete("nodes")
+                .map(|all| all.within("").map(|node| &node.object.name).collect()),
         }
     }
 
     /// Returns an object's most important problem.
     pub fn problem(&self, facts: &Facts) -> Option<Problem> {
         let warning = self.warnings.get(facts.uid.as_str()).map(|(_, warning)| *warning);
+        if let Detail::Pod { node, .. } = &facts.detail
+            && is_troubled(facts)
+            && !node.is_empty()
+            && self.nodes.as_ref().is_some_and(|all| !all.contains(node))
+        {
+            return Some(Problem::wrong(
+                "NodeMissing",
+                &format!("its node \"{node}\" does not exist"),
+            ));
+        }
         if let Some(own) = &facts.problem {
             let is_harmless = self.is_superseded(facts, own) || (warning.is_none() && self.awaits_pod(facts, own));
             return (!is_harmless).then(|| self.explain(facts, own, warning));
@@ -205,7 +220,7 @@ impl<'a> Relations<'a> {
             .flat_map(|list| list.within(&service.namespace))
         {
             let (labels, wants_pods) = match &facts.detail {
-                Detail::Pod { labels } if is_troubled(facts) => (labels, true),
+                Detail::Pod { labels, .. } if is_troubled(facts) => (labels, true),
                 Detail::Workload { labels, wants_pods } => (labels, *wants_pods),
                 Detail::CronJob { labels, .. } => (labels, false),
                 _ => continue,

@@ -66,6 +66,14 @@ fn condition(name: &str, status: &str) -> Value {
 }
 
 #[test]
+fn a_pod_on_a_node_that_does_not_exist_is_named() {
+    finds(
+        &[("po", json!({"spec": {"nodeName": "typo"}}))],
+        "its node \"typo\" does not exist",
+    );
+}
+
+#[test]
 fn a_start_an_unread_list_or_a_stuck_server_is_not_healthy() {
     let verdict = |inventory: &Inventory| Report::of(inventory, &Scope::default()).verdict;
     assert_eq!(

@@ -36,6 +36,8 @@ Ingress haproxy.org/allow-list 192.0.2.0/24 403
 Ingress konghq.com/plugins login 403
 Ingress alb.ingress.kubernetes.io/scheme internal 403
 Ingress ingress.sampan.dev/filters gate 403
+Ingress ingress.sampan.io/filter gate 403
+Service cloud.google.com/backend-config {} another
 Ingress ingres.sampan.dev/fitler gate 403
 Ingress ingress.sampan.dev/rewirte / mean
 Ingress ingress.sampan.dev/rewrite v2 path

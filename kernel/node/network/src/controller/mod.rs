@@ -1,6 +1,7 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
 mod activation;
+mod away_peers;
 pub mod host_port_conflicts;
 mod pacing;
 mod storing;
@@ -156,6 +157,7 @@ impl NetworkController {
     fn run(mut self) {
         let mut look = Instant::now() + VERIFY_INTERVAL;
         let mut pace = Pacing::new(Instant::now());
+        let mut away_peers = away_peers::AwayPeers::default();
         loop {
             let retries = self.host_network.has_pending_work() || self.ingress_server.failure().is_some();
             let wake = if retries && !self.adopting {
@@ -191,6 +193,9 @@ impl NetworkController {
             let ops = self.reconcile();
             if Instant::now() >= look {
                 self.host_network.verify();
+                let peers = self.host_network.peers().into_iter();
+                let away = peers.filter(|peer| peer.connected.is_none()).map(|peer| peer.name);
+                self.health.set(Part::Peers, away_peers.check(away, &self.objects));
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }

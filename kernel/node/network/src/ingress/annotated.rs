@@ -13,9 +13,6 @@ use serde_json::Value;
 
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
 
-/// The characters that make a path a pattern for other controllers.
-const OPERATORS: &str = "*?{+([|^$\\";
-
 /// An Ingress, as the proxy needs it and the node stores it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Annotated {
@@ -36,13 +33,23 @@ pub struct ClosedPrefix {
     text: String,
     /// Longer routes are closed, too.
     covers_routes: bool,
+    pub unless: Option<Exception>,
+}
+
+/// The requests that a closed prefix lets pass.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Exception {
+    /// Their route has this filter.
+    Filtered(String),
+    /// They use HTTPS. The others are redirected.
+    Encrypted,
 }
 
 impl ClosedPrefix {
     fn of(path: &Value) -> Option<Self> {
         let mut text = path["path"].text().to_owned();
-        let covers_routes = text.contains(|letter| OPERATORS.contains(letter));
-        if let Some(end) = text.find(|letter| covers_routes && (letter == '.' || OPERATORS.contains(letter))) {
+        let covers_routes = text.contains(|letter| ingress::OPERATORS.contains(letter));
+        if let Some(end) = text.find(|letter| covers_routes && (letter == '.' || ingress::OPERATORS.contains(letter))) {
             let rest = text.split_off(end);
             if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
                 text.clear();
@@ -50,7 +57,11 @@ impl ClosedPrefix {
                 text.pop();
             }
         }
-        (covers_routes || path["pathType"] == "ImplementationSpecific").then_some(ClosedPrefix { text, covers_routes })
+        (covers_routes || path["pathType"] == "ImplementationSpecific").then_some(ClosedPrefix {
+            text,
+            covers_routes,
+            unless: None,
+        })
     }
 
     /// Returns whether a path is closed, of which a route has matched so many bytes.
@@ -91,6 +102,18 @@ impl Annotated {
         let class = spec["ingressClassName"]
             .as_str()
             .or(annotations.get(ingress::CLASS).map(String::as_str));
+        let redirects = annotations
+            .get(SSL_REDIRECT)
+            .map_or(needs_https, |value| value == "true");
+        let filter = annotations.get(ingress::FILTER).cloned();
+        let mut closed = closed_prefixes(&spec, &restrictions);
+        let exceptions = [
+            filter.clone().map(Exception::Filtered),
+            redirects.then_some(Exception::Encrypted),
+        ];
+        for exception in exceptions.iter().flatten() {
+            closed.extend(patterns(&spec, exception));
+        }
         Annotated {
             is_foreign: ingress::is_served(class, &classes(objects)) != Some(true),
             created_ms: created_ms(object),
@@ -101,15 +124,13 @@ impl Annotated {
                 } else {
                     Access::Closed
                 },
-                redirects: annotations
-                    .get(SSL_REDIRECT)
-                    .map_or(needs_https, |value| value == "true"),
+                redirects,
                 timeout: [TIMEOUT, ingress::NGINX_TIMEOUT]
                     .into_iter()
                     .find_map(|name| timeout(annotations.get(name)?).ok()),
             },
-            filter: annotations.get(ingress::FILTER).cloned(),
-            closed: closed_prefixes(&spec, &restrictions),
+            filter,
+            closed,
         }
     }
 }
@@ -154,6 +175,7 @@ fn closed_prefixes(spec: &Value, restrictions: &[&str]) -> Vec<(HostName, Closed
     let all = ClosedPrefix {
         text: String::new(),
         covers_routes: true,
+        unless: None,
     };
     let all = restrictions.iter().any(|key| ingress::covers_hosts(key)).then_some(all);
     let rules = spec["rules"].items().iter().filter(|_| !restrictions.is_empty());
@@ -162,6 +184,22 @@ fn closed_prefixes(spec: &Value, restrictions: &[&str]) -> Vec<(HostName, Closed
         prefixes.chain(all.clone()).map(|prefix| (host_name(rule), prefix))
     });
     closed.collect()
+}
+
+/// Returns the prefixes of the patterns. Their own routes match hardly any of the requests that they are meant for.
+fn patterns(spec: &Value, exception: &Exception) -> Vec<(HostName, ClosedPrefix)> {
+    let mut found = Vec::new();
+    for rule in spec["rules"].items() {
+        let paths = rule["http"]["paths"]
+            .items()
+            .iter()
+            .filter(|path| ingress::is_pattern(path));
+        for mut prefix in paths.filter_map(ClosedPrefix::of) {
+            prefix.unless = Some(exception.clone());
+            found.push((host_name(rule), prefix));
+        }
+    }
+    found
 }
 
 fn host_name(rule: &Value) -> HostName {

@@ -72,11 +72,18 @@ fn a_closed_path_is_served_by_no_other_rule() {
             LOGIN,
             "Prefix",
             "/admin",
-            "/admin /admin/x //admin /%61dmin /admin%2Fx /c%61rt",
+            "/admin /admin/x //admin /%61dmin /admin%2Fx /c%61rt /admin;x /;a/admin /cart;x",
             "/ /admins /admin/public /a%20b /cart//1 /%",
         ),
         (LOGIN, specific, "/admin", "/admin.php /Admin", "/ /admin/public"),
         (LOGIN, specific, "/admins?(/|$)(.*)", "/admin /admin/public", "/ /cart"),
+        (
+            "ingress.sampan.dev/filter",
+            specific,
+            "/ca.*",
+            "/ca /cash/1",
+            "/ /cart/1",
+        ),
         (LOGIN, specific, "/a|/b", "/b", ""),
         (LOGIN, "Prefix", "/", "/ /x", "/cart"),
         ("nginx.org/server-snippets", "Prefix", "/admin", "/ /cart", ""),
@@ -104,6 +111,21 @@ fn a_default_backend_has_the_restrictions_and_the_filter_of_its_ingress() {
             Some("gate")
         );
     }
+}
+
+#[test]
+fn a_pattern_that_needs_https_is_redirected_by_any_rule() {
+    let login = ingress(
+        "b",
+        "nginx.ingress.kubernetes.io/force-ssl-redirect",
+        "Prefix",
+        "/login(/|$)(.*)",
+    );
+    let table = table(&options(&[ingress("a", "none", "Prefix", "/"), login]), &["/"]);
+    assert_eq!(
+        ["/login/", "/"].map(|path| table.find("shop", path).unwrap().options.redirects),
+        [true, false]
+    );
 }
 
 #[test]

@@ -95,10 +95,12 @@ fn has_dot_segments(path: &str) -> bool {
 
 /// Returns a path as most backends read it, decoded and with single slashes. None: it has that form.
 pub fn normalized(path: &str) -> Option<String> {
-    if !path.contains('%') && !path.contains("//") {
+    if !path.contains(['%', ';']) && !path.contains("//") {
         return None;
     }
-    let mut bytes = Vec::from_iter(percent_encoding::percent_decode_str(path));
+    // Servlet containers drop the parameters of each segment.
+    let path = Vec::from_iter(path.split('/').filter_map(|segment| segment.split(';').next())).join("/");
+    let mut bytes = Vec::from_iter(percent_encoding::percent_decode_str(&path));
     bytes.dedup_by(|next, before| [*before, *next] == *b"//");
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }

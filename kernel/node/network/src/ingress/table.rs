@@ -1,6 +1,6 @@
 //! The routing table, converted for fast matching of requests. It is equivalent to the plugins' entries.
 use super::{
-    annotated::ClosedPrefix,
+    annotated::{ClosedPrefix, Exception},
     options::{Access, IngressOptions, RouteOptions, route_key},
     request_target,
 };
@@ -236,8 +236,12 @@ impl HostRoutes {
     fn find(&self, path: &str) -> Option<RouteMatch<'_>> {
         let mut found = self.route(path);
         let matched = found.map_or(0, |found| found.matched);
-        if self.closed.iter().any(|prefix| prefix.covers(path, matched)) {
-            found.get_or_insert_default().options.access = Access::Closed;
+        for prefix in self.closed.iter().filter(|prefix| prefix.covers(path, matched)) {
+            match (&prefix.unless, &mut found) {
+                (Some(Exception::Filtered(name)), Some(route)) if route.filter == Some(name) => {}
+                (Some(Exception::Encrypted), Some(route)) => route.options.redirects = true,
+                _ => found.get_or_insert_default().options.access = Access::Closed,
+            }
         }
         found
     }
