@@ -14,8 +14,9 @@ use std::{
 
 const REPORT: &str = "busybox stat -Lc '%a %u:%g %n' /etc/resolv.conf /etc/hosts /etc/hostname / /bin /dev/shm \
     /dev/termination-log /data /empty /part /facts /facts/a /facts/a/name /var/run/secrets/*/*/token; \
-    busybox grep -E '^(Umask|Groups|SigBlk|SigIgn)' /proc/self/status; busybox cut -d' ' -f19,41 /proc/self/stat; \
-    cat /proc/self/limits /proc/self/oom_score_adj /proc/self/personality; ls /proc/self/fd; echo $OF_THE_NODE";
+    busybox grep -E '^(Umask|Groups|SigBlk|SigIgn|THP)' /proc/self/status; busybox cut -d' ' -f19,41 /proc/self/stat; \
+    cat /proc/self/limits /proc/self/oom_score_adj /proc/self/personality /proc/self/timerslack_ns; \
+    ls /proc/self/fd; echo $OF_THE_NODE";
 
 /// Runs a pod from a new image, and returns its report.
 fn report(cluster: &Cluster, name: &str) -> String {
@@ -54,6 +55,7 @@ fn change_attributes() -> io::Result<()> {
         libc::signal(libc::SIGQUIT, libc::SIG_IGN);
         libc::sched_setscheduler(0, libc::SCHED_BATCH, &std::mem::zeroed());
         libc::personality(libc::ADDR_NO_RANDOMIZE as _);
+        libc::prctl(libc::PR_SET_TIMERSLACK, 7_000_u64);
         libc::umask(0o077);
         libc::nice(1);
         libc::dup(2);
@@ -69,6 +71,8 @@ fn a_pod_inherits_nothing_from_the_process_of_its_node() {
     let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     let usual = report(&cluster, "usual");
     assert!(usual.contains("644 0:0 /etc/resolv.conf"), "{usual}");
+    let has_huge_pages = fs::exists("/sys/kernel/mm/transparent_hugepage").unwrap();
+    assert_eq!(usual.contains("THP_enabled:\t1"), has_huge_pages, "{usual}");
     assert_eq!(cluster.stop(), 0);
     // SAFETY: the function makes system calls. It allocates nothing and takes no lock.
     cluster.again_with(|up| unsafe { up.gid(77).env("OF_THE_NODE", "1").pre_exec(change_attributes) });

@@ -9,6 +9,7 @@ use rustix::{
 };
 
 const UMASK: Mode = Mode::from_raw_mode(0o022);
+const DEFAULT_TIMER_SLACK_NS: u64 = 50_000;
 const UNLIMITED: u64 = u64::MAX;
 
 /// The limits that pods do not have, with their flags of `ulimit`.
@@ -37,6 +38,7 @@ pub(crate) fn reset_for_pod() {
     umask(UMASK);
     sys::reset_scheduling_and_personality();
     let _ = setpriority_process(None, 0);
+    let _ = thread::set_current_timer_slack(std::num::NonZeroU64::new(DEFAULT_TIMER_SLACK_NS));
     for (resource, _) in LIFTED {
         set_limit(resource, UNLIMITED, UNLIMITED);
     }

@@ -48,6 +48,9 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     sys::reset_signals();
     if plan.linked.is_some() {
         title::set(&spec.args);
+    } else {
+        // The node's allocator has turned them off, and `execve` keeps that.
+        let _ = rustix::thread::disable_transparent_huge_pages(false);
     }
     setsid().doing(|| "cannot create a session".to_owned())?;
     let cgroup_entry = plan.cgroup.open_entry();
