@@ -6,6 +6,7 @@ mod spelling;
 mod texts;
 mod yaml;
 
+pub use encoding::decode;
 pub use error::ManifestError;
 pub use texts::needs_quotes;
 pub use yaml::{Document, MAX_BYTES, Malformed, SourcePositions, parse};

@@ -45,14 +45,15 @@ impl Contexts {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Contexts::default()),
             file => file.with_context(what)?,
         };
-        let mut text = String::new();
-        if file.take(MAX_FILE + 1).read_to_string(&mut text).with_context(what)? as u64 > MAX_FILE {
+        let mut bytes = Vec::new();
+        if file.take(MAX_FILE + 1).read_to_end(&mut bytes).with_context(what)? as u64 > MAX_FILE {
             bail!(
                 "{} is larger than {} MiB: use another file",
                 path.display(),
                 MAX_FILE >> 20
             );
         }
+        let text = sampan_manifests::manifest::decode(bytes).map_err(|error| invalid(error.to_string()))?;
         let options = sampan_gateway::yaml::options(&text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
         let parsed = serde_saphyr::from_str_with_options::<Option<Self>>(&text, options);
         let parsed = parsed.map_err(|error| invalid(error.without_snippet().to_string()))?;

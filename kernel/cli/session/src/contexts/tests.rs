@@ -3,6 +3,14 @@ use super::*;
 use std::{fs, os::unix::fs::PermissionsExt};
 
 #[test]
+fn a_config_in_utf_16_is_read() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let units = "\u{feff}current-context: lab\r\n".encode_utf16();
+    fs::write(&file, Vec::from_iter(units.flat_map(u16::to_le_bytes))).unwrap();
+    assert_eq!(Contexts::read(file.path()).unwrap().current_context, "lab");
+}
+
+#[test]
 fn a_context_learns_of_other_servers() {
     let mut contexts = Contexts::default();
     contexts.put(&access("c"));

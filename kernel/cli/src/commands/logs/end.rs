@@ -3,7 +3,7 @@ use super::{LogsArgs, containers};
 use crate::remote;
 use anyhow::Result;
 use sampan_api::{LabelSelector, rpc};
-use sampan_manifests::doc::{Doc, list, number, text_map};
+use sampan_manifests::doc::{Doc, is_true, list, number, text_map};
 use sampan_session::{Session, WatchEvent, failure};
 use std::{collections::HashSet, time::Duration};
 
@@ -11,12 +11,13 @@ use std::{collections::HashSet, time::Duration};
 const CHECK_DELAY: Duration = Duration::from_secs(2);
 
 /// The workloads that replace their pods, each with the field that says how many it wants.
-const WORKLOADS: [(&str, &str); 5] = [
+const WORKLOADS: [(&str, &str); 6] = [
     ("deployments.apps", "/spec/replicas"),
     ("statefulsets.apps", "/spec/replicas"),
     ("daemonsets.apps", "/status/desiredNumberScheduled"),
     ("replicasets.apps", "/spec/replicas"),
     ("replicationcontrollers", "/spec/replicas"),
+    ("jobs.batch", "/spec/parallelism"),
 ];
 
 /// The selected pods.
@@ -24,7 +25,7 @@ const WORKLOADS: [(&str, &str); 5] = [
 pub struct Pods {
     /// UIDs of those that may still log.
     unfinished: HashSet<String>,
-    /// True if one has had an owner other than a Job.
+    /// True if one has had an owner.
     may_be_replaced: bool,
     /// True while a restarted watch repeats the pods.
     is_incomplete: bool,
@@ -32,8 +33,7 @@ pub struct Pods {
 
 impl Pods {
     pub fn insert(&mut self, pod: &Doc, args: &LogsArgs) {
-        let owners = list(&pod.value, "/metadata/ownerReferences");
-        self.may_be_replaced |= owners.iter().any(|owner| owner["kind"] != "Job");
+        self.may_be_replaced |= !list(&pod.value, "/metadata/ownerReferences").is_empty();
         if has_finished(pod, args) {
             self.unfinished.remove(pod.uid());
         } else {
@@ -88,14 +88,45 @@ async fn are_wanted(pods: &rpc::Selection, session: &Session) -> Result<bool> {
             Err(error) if failure::is_forbidden(&error) => continue,
             listed => listed?.objects,
         };
-        let wants = |workload: &Doc| {
-            number(&workload.value, replicas) > 0
-                && workload.text("/metadata/deletionTimestamp").is_empty()
-                && selector.matches(&text_map(&workload.value, "/spec/template/metadata/labels"))
-        };
-        if workloads.iter().any(wants) {
+        if workloads
+            .iter()
+            .any(|workload| wants_pods(workload, replicas, &selector))
+        {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+fn wants_pods(workload: &Doc, replicas: &str, selector: &LabelSelector) -> bool {
+    let is_over = ["Complete", "Failed", "Suspended"]
+        .iter()
+        .any(|name| is_true(&workload.value, name));
+    !is_over
+        && number(&workload.value, replicas) > 0
+        && workload.text("/metadata/deletionTimestamp").is_empty()
+        && selector.matches(&text_map(&workload.value, "/spec/template/metadata/labels"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_job_is_followed_until_it_is_over() {
+        let (_, field) = WORKLOADS
+            .iter()
+            .find(|(resource, _)| *resource == "jobs.batch")
+            .unwrap();
+        for (status, wants) in [("False", true), ("True", false)] {
+            let job = Doc::new(json!({"apiVersion": "batch/v1", "kind": "Job",
+                "spec": {"parallelism": 1, "template": {"metadata": {"labels": {"job-name": "a"}}}},
+                "status": {"conditions": [{"type": "Complete", "status": status}]}}));
+            assert_eq!(
+                wants_pods(&job.unwrap(), field, &LabelSelector::parse("job-name=a").unwrap()),
+                wants
+            );
+        }
+    }
 }
