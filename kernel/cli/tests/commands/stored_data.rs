@@ -79,6 +79,7 @@ fn a_snapshot_of_format_3_is_restored_whole() {
     // A restored cluster has servers and an authority of its own.
     let mut before = objects(&fixture);
     before.retain(|object| object["kind"] != "Member" && !object["data"].to_string().contains("BEGIN CERTIFICATE"));
+    before.retain(|object| !(key(object).0.starts_with("Endpoint") && key(object).2 == "kubernetes"));
     has_all(&server, &before);
 }
 

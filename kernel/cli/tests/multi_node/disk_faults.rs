@@ -184,6 +184,7 @@ fn a_torn_log_is_cut_and_a_damaged_server_repairs_itself_from_the_others() {
         group
             .wait_for_output(2, before, "once the others have a majority")
             .await;
+        group.wait_for_output(2, before, "intact up to entry ").await;
         group.start(0).await;
         group.wait_for_output(2, before, "is ready on").await;
         group.settled().await;

@@ -7,12 +7,12 @@
 use crate::{cluster_object::Build, membership::FIRST_MEMBER, token};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{
-    SnapshotFileError,
+    SnapshotFileError, clock,
     peers::{self, Peer, members},
     read_snapshot_file, write_checkpoint,
 };
 pub use sampan_state::ChecksumVerifier;
-use sampan_state::{Header, Store, restore_as_new_cluster};
+use sampan_state::{Header, Store, restore_as_new_cluster, skip_used_revisions};
 use sampan_tls::files::{private_dir, read_small, write_private};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -21,6 +21,9 @@ use std::{
     io,
     path::{Path, PathBuf},
 };
+
+/// More than a cluster writes on average, so the clock gives a revision that no cluster has reached.
+const REVISIONS_PER_MS: u64 = 10;
 
 /// A restore writes here until it is complete; leftovers of an interrupted one may be deleted.
 const ASIDE: &str = ".restoring";
@@ -160,7 +163,9 @@ pub fn restore(path: &Path, data: &Path, names: Names) -> Result<Restored, Backu
     let contents = contents(&store, header, bytes);
     let cluster_name = names.cluster_name.unwrap_or_else(|| contents.cluster_name.clone());
     let cluster = new_cluster(&cluster_name);
-    let (store, header) = restore_as_new_cluster(store, &cluster, FIRST_MEMBER, stays);
+    let (mut store, mut header) = restore_as_new_cluster(store, &cluster, FIRST_MEMBER, stays);
+    // The file knows nothing of later repairs, or of its earlier restores.
+    skip_used_revisions(&mut store, &mut header, clock::now_millis() * REVISIONS_PER_MS);
     let names = Names {
         cluster_name: Some(cluster_name.clone()),
         name: names.name,

@@ -85,7 +85,10 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
     })
     .unwrap();
     let state = replica.snapshot();
-    assert_eq!(state.revision(), seen.revision + REVISION_GAP);
+    assert!(
+        state.revision() > seen.revision + 100 * REVISION_GAP,
+        "above those of later repairs"
+    );
     assert_eq!(state.list(&Selection::of("*")).count(), 2);
     assert!(state.get(&Key::new("namespaces", "", "kept")).is_some());
     assert_eq!(state.blobs().count(), 1);

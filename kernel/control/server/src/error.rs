@@ -28,10 +28,15 @@ pub enum StartError {
     /// A later start may succeed.
     #[error(
         "{damage}. This server repairs itself once the others have a majority without it ({failures}). If they cannot have \
-         one, run `sampan up --force-new-cluster` on an intact server, and join again here with --rejoin. Only if none is \
-         intact, run `sampan up --force-new-cluster --repair` here"
+         one, go on with the server that is furthest: the records here are intact up to entry {intact}. If `sampan status` \
+         shows another server's APPLIED as at least that, run `sampan up --force-new-cluster` there, and join again here \
+         with --rejoin. Otherwise run `sampan up --force-new-cluster --repair` here, and let the others join again"
     )]
-    RepairWaits { damage: String, failures: String },
+    RepairWaits {
+        damage: String,
+        failures: String,
+        intact: u64,
+    },
     #[error("{damage}, and this server was removed from its cluster: join again with --rejoin")]
     DamagedAndRemoved { damage: String },
     #[error(

@@ -169,7 +169,12 @@ async fn from_peers(own: &mut ReplicaConfig, lock: &Lock, others: &[Peer], damag
         }
     }
     let failures = failures.join("; ");
-    Err(StartError::RepairWaits { damage, failures })
+    let intact = Salvage::read(own, lock)?.map_or(0, |salvage| salvage.header.index);
+    Err(StartError::RepairWaits {
+        damage,
+        failures,
+        intact,
+    })
 }
 
 /// Connects to a server, and returns the key and the revision of the Member that has one of these ids now.

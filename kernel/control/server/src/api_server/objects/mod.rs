@@ -37,8 +37,8 @@ use tonic::{Request, Response, Status};
 /// Implementation of the service `Objects`.
 pub struct Objects(pub Arc<ApiServer>);
 
-/// Maximum number of attempts for a change that conflicts with others.
-const ATTEMPTS: usize = 8;
+/// Maximum number of attempts for a change that conflicts with others. A follower loses most attempts to the leader's clients.
+const ATTEMPTS: usize = 64;
 
 type RpcResult<T> = Result<Response<T>, Status>;
 
