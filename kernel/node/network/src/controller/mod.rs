@@ -465,7 +465,9 @@ impl NetworkController {
         {
             self.health.establish();
         }
-        if !self.ingresses.have_pending_work() {
+        // A report changes the Node, which the plugins of all nodes watch, so a failure that is retried gets none.
+        let is_retried = self.slots.due().or(self.ingresses.due()).is_some();
+        if !is_retried && !self.ingresses.have_pending_work() {
             let idle = Vec::from_iter(self.slots.idle().chain(self.ingresses.idle())).join(", ");
             let problem = || {
                 format!("no plugin runs in the slot {idle}, so changes have no effect: see the events of its plugin")
