@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 fn ingress(name: &str, class: &str, secret: &str, service: &str, port: Value) -> Value {
+    let path = format!("/{name}");
     let backend = json!({"service": {"name": service, "port": port}});
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": {
         "ingressClassName": class, "tls": [{"hosts": ["shop.example"], "secretName": secret}],
-        "rules": [{"host": "shop.example", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}]}})
+        "rules": [{"host": "shop.example", "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend}]}}]}})
 }
 
 fn service(name: &str) -> Value {
@@ -22,7 +23,7 @@ fn secret(name: &str, kind: &str, pair: &KeyPair) -> Value {
         "stringData": {"tls.crt": pair.cert_pem, "tls.key": pair.key_pem}})
 }
 
-/// Returns the events of all Ingresses, sorted, with their counts.
+/// Returns the warnings of all Ingresses, sorted, with their counts.
 async fn event_lines(client: &mut Client) -> Vec<String> {
     let request = rpc::ListRequest {
         selection: selection("events"),
@@ -32,7 +33,7 @@ async fn event_lines(client: &mut Client) -> Vec<String> {
     let events = events
         .iter()
         .map(json_of)
-        .filter(|event| event["involvedObject"]["kind"] == "Ingress");
+        .filter(|event| event["involvedObject"]["kind"] == "Ingress" && event["type"] == "Warning");
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let line = |event: Value| {
         assert_eq!(event["source"]["component"], "ingress");

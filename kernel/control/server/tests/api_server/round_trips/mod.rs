@@ -126,6 +126,10 @@ impl Client {
         );
         let mut manifest = self.vary(random, generate::example(kind, seed), false).await;
         manifest["metadata"]["annotations"] = json!({"note": generate::text(random)});
+        // The server replaces the rules of an aggregated role, so each apply of others is a change, as in Kubernetes.
+        if manifest["aggregationRule"].is_object() {
+            manifest.as_object_mut().unwrap().remove("rules");
+        }
         let (key, mut found) = (key_of(&manifest), Vec::new());
         // Plans cannot create all kinds.
         if seed % 3 != 2 || self.store(&manifest).await.is_err() {
