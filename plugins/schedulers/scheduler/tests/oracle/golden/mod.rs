@@ -194,6 +194,10 @@ fn the_tests_that_the_page_names_are_there() {
         ("scan", include_str!("../scan.rs")),
         // The tests of what the kernel does are in the kernel.
         (
+            "limits",
+            include_str!("../../../../../../tests/cluster/tests/policies/limits.rs"),
+        ),
+        (
             "rules",
             include_str!("../../../../../../tests/cluster/tests/policies/rules.rs"),
         ),
