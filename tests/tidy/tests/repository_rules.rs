@@ -1,22 +1,47 @@
 //! Checks the repository's rules: imports follow the table, files have a module header and are short, and names say
 //! something.
+#![allow(clippy::expect_used)] // A panic here is the test failing.
+
 use std::process::Command;
 
 fn none(rule: &str, found: Vec<String>) {
     assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));
 }
 
+fn cargo(arguments: &[&str], rustflags: &str) -> String {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(tidy::root()).env("RUSTFLAGS", rustflags);
+    let output = cargo.args(arguments).arg("--offline").output().expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("cargo prints text")
+}
+
+fn metadata() -> serde_json::Value {
+    let printed = cargo(&["metadata", "--format-version", "1", "--no-deps"], "");
+    serde_json::from_str(&printed).expect("cargo metadata prints JSON")
+}
+
 #[test]
 fn imports_follow_the_table() {
-    let output = Command::new(env!("CARGO"))
-        .current_dir(tidy::root())
-        .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
-        .output()
-        .expect("cargo runs");
-    let metadata = serde_json::from_slice(&output.stdout).expect("cargo metadata prints JSON");
     none(
         "the table does not allow these imports",
-        tidy::forbidden_imports(&metadata),
+        tidy::forbidden_imports(&metadata()),
+    );
+}
+
+#[test]
+fn the_tests_of_one_crate_get_the_features_of_the_workspace() {
+    none(
+        "add workspace-hack to the dev-dependencies of these",
+        tidy::without_workspace_hack(&metadata()),
+    );
+    let tree = |selection| {
+        let arguments = ["tree", selection, "--prefix=none", "--format={p} {f}"];
+        cargo(&arguments, "--cfg workspace_hack")
+    };
+    none(
+        "tests/workspace-hack must depend on what asks for these features",
+        tidy::other_features(&tree("--workspace"), &tree("--package=workspace-hack")),
     );
 }
 
