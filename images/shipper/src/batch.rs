@@ -6,10 +6,10 @@ use crate::{
     labels::PodLabels,
     log::Line,
     logs::{OWN_CONTAINER, Origin},
-    state::Position,
+    state::{Position, Progress},
 };
 use serde_json::{Map, Value, json};
-use std::{io::Write, ops::Range, time::UNIX_EPOCH};
+use std::{io::Write, ops::Range, rc::Rc, time::UNIX_EPOCH};
 
 /// A batch is sent once it has this many bytes.
 const MAX_BYTES: usize = 1 << 20;
@@ -105,6 +105,15 @@ fn members(object: &Value) -> String {
     encoded.collect()
 }
 
+/// The place from which lines were read.
+#[derive(Default)]
+pub struct Start {
+    pub log: String,
+    pub progress: Option<Progress>,
+    /// Counts the reads of all logs.
+    pub read: u64,
+}
+
 /// An encoded line.
 #[derive(Clone)]
 pub struct Item {
@@ -116,6 +125,13 @@ pub struct Item {
     pub has_labels: bool,
     /// The file that it was read from.
     pub file: u64,
+    pub start: Rc<Start>,
+}
+
+impl Item {
+    pub fn bytes(&self) -> usize {
+        self.line.len()
+    }
 }
 
 /// Lines that wait to be sent.
@@ -138,6 +154,37 @@ impl Batch {
         }
     }
 
+    /// Returns a batch of the same protocol that has reserved no memory.
+    pub fn empty(&self) -> Batch {
+        Batch {
+            protocol: self.protocol,
+            bytes: Vec::new(),
+            items: Vec::new(),
+            time: Vec::new(),
+        }
+    }
+
+    /// Appends the bytes of another batch's items, which then refer to this one.
+    pub fn copy_lines(&mut self, from: &Batch, items: &mut [Item]) {
+        self.time.clone_from(&from.time);
+        let mut append = |range: &Range<usize>| {
+            self.bytes.extend_from_slice(&from.bytes[range.clone()]);
+            self.bytes.len() - range.len()..self.bytes.len()
+        };
+        for group in items.chunk_by_mut(|one, next| one.head == next.head) {
+            let head = append(&group[0].head);
+            for item in group {
+                let line = append(&item.line);
+                let (old, new) = match from.protocol {
+                    Protocol::Otlp => (item.head.start, head.start),
+                    Protocol::Elasticsearch | Protocol::Loki => (item.line.start, line.start),
+                };
+                item.labels = item.labels.start - old + new..item.labels.end - old + new;
+                (item.head, item.line) = (head.clone(), line);
+            }
+        }
+    }
+
     /// Returns a batch that has only [`PROBE`], without labels.
     pub fn probe(&self, node: &str) -> Batch {
         let origin = Origin {
@@ -155,13 +202,11 @@ impl Batch {
             text: PROBE.as_bytes(),
             position: Position { file: nanos, offset: 0 },
         };
-        let mut probe = Batch {
-            protocol: self.protocol,
-            bytes: Vec::new(),
-            items: Vec::new(),
-            time: Vec::new(),
-        };
-        probe.push(&Source::new(self.protocol, origin, node, &PodLabels::new()), &line);
+        let (mut probe, source) = (
+            self.empty(),
+            Source::new(self.protocol, origin, node, &PodLabels::new()),
+        );
+        probe.push(&source, &Rc::default(), &line);
         probe.items[0].has_labels = false;
         probe
     }
@@ -175,7 +220,7 @@ impl Batch {
         self.items.clear();
     }
 
-    pub fn push(&mut self, source: &Source, line: &Line<'_>) {
+    pub fn push(&mut self, source: &Source, start: &Rc<Start>, line: &Line<'_>) {
         if self.items.is_empty() {
             line.time.clone_into(&mut self.time);
         }
@@ -187,7 +232,7 @@ impl Batch {
                 out.len() - source.head.len()..out.len()
             }
         };
-        let start = out.len();
+        let first_byte = out.len();
         // Writes to a vector do not fail.
         let _ = encode(self.protocol, source, line, out);
         let end_of_labels = match self.protocol {
@@ -196,10 +241,11 @@ impl Batch {
         };
         self.items.push(Item {
             head,
-            line: start..out.len(),
+            line: first_byte..out.len(),
             labels: end_of_labels - source.label_bytes..end_of_labels,
             has_labels: true,
             file: line.position.file,
+            start: start.clone(),
         });
     }
 

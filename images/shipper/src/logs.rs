@@ -153,12 +153,14 @@ impl Logs {
         result
     }
 
-    /// Deletes the files that are read, and forgets the logs that have ended. All lines that were read must be sent.
-    pub fn release(&mut self) -> io::Result<()> {
-        let deleted = self.entries.values_mut().map(Entry::delete_read_files);
+    /// Deletes the files that are read, and forgets the logs that have ended. All lines that were read must be sent, except
+    /// those of held logs.
+    pub fn release(&mut self, is_held: impl Fn(&str) -> bool) -> io::Result<()> {
+        let sent = self.entries.iter_mut().filter(|(name, _)| !is_held(name));
+        let deleted = sent.map(|(_, entry)| entry.delete_read_files());
         let failure = deleted.filter_map(Result::err).reduce(|first, _| first);
         self.entries
-            .retain(|_, entry| !entry.has_ended || !entry.handed_over.is_empty());
+            .retain(|name, entry| is_held(name) || !entry.has_ended || !entry.handed_over.is_empty());
         failure.map_or(Ok(()), Err)
     }
 }

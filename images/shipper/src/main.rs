@@ -1,13 +1,15 @@
 //! The log shipper: sends the logs of a node's containers to a receiver. `sampan logs ship` runs it as a DaemonSet.
 //!
-//! `logs` finds the files, `log` reads those of one container, `batch` encodes lines, `receiver` sends them, and `shipper`
-//! is the loop. Its tests run natively.
+//! `logs` finds the files, `log` reads those of one container, `batch` encodes lines, `receiver` sends them, `held` keeps
+//! those that wait for another attempt, and `shipper` is the loop. Its tests run natively.
 mod batch;
 mod cri;
 mod handover;
+mod held;
 mod labels;
 mod log;
 mod logs;
+mod readiness;
 mod receiver;
 mod shipper;
 mod state;
@@ -59,6 +61,7 @@ fn settings() -> Result<Settings, String> {
         state: "/var/lib/log-shipper/state.json".into(),
         node: required("NODE_NAME")?,
         max_removed: MAX_REMOVED,
+        readiness_port: env::var("READINESS_PORT").ok().and_then(|port| port.parse().ok()),
         receiver: Receiver {
             protocol,
             url: required("URL")?,

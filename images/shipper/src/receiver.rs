@@ -30,6 +30,8 @@ pub struct Receiver {
 pub struct Outcome {
     /// The lines that are to be sent again, since the fault is not theirs.
     pub again: Vec<Item>,
+    /// The error of `again` was for single items of a bulk.
+    pub is_of_items: bool,
     /// The lines that are to be sent again at once, now without their labels.
     pub unlabeled: Vec<Item>,
     pub rejected: Rejected,
@@ -43,8 +45,20 @@ pub struct Rejected {
     pub items: Vec<Item>,
     /// The error was for the whole request, so a single line may have caused it.
     pub is_of_request: bool,
-    /// The protocol calls the error temporary.
-    pub is_temporary: bool,
+    pub severity: Severity,
+}
+
+/// How long lines are tried whose error does not concern others.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Severity {
+    #[default]
+    Permanent,
+    /// The protocol calls the error temporary, but it may be that of a line.
+    Temporary,
+    /// The error is waited out.
+    Unavailable,
+    /// The same, and further requests would make it worse.
+    RateLimited,
 }
 
 /// Returns true for a status that the content of a line can cause. A firewall answers some texts with 403.
@@ -100,7 +114,11 @@ impl Receiver {
                 let rejected = Rejected {
                     items: items.to_vec(),
                     is_of_request: true,
-                    is_temporary: status == 500 && protocol != Protocol::Otlp,
+                    severity: if status == 500 && protocol != Protocol::Otlp {
+                        Severity::Temporary
+                    } else {
+                        Severity::Permanent
+                    },
                 };
                 return Outcome {
                     rejected,
@@ -136,7 +154,10 @@ fn rejected(body: &[u8]) -> Option<u64> {
 
 /// Reads the response of the bulk API, which has a result for each item. None: it is no such response.
 fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
-    let mut outcome = Outcome::default();
+    let mut outcome = Outcome {
+        is_of_items: true,
+        ..Outcome::default()
+    };
     // The field stands before the items, whose parsing would take longer than encoding the lines.
     if memchr::memmem::find(&body[..body.len().min(64)], br#""errors":false"#).is_some() {
         counts.sent += items.len() as u64;
@@ -157,7 +178,9 @@ fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
             }
             Some(status) if may_be_of_line(status) => {
                 outcome.rejected.items.push(item.clone());
-                outcome.rejected.is_temporary |= status == 500;
+                if status == 500 {
+                    outcome.rejected.severity = Severity::Temporary;
+                }
             }
             _ => outcome.again.push(item.clone()),
         }

@@ -1,13 +1,15 @@
-//! The loop: fills a batch from all logs in turn, sends it until the receiver has taken or refused each line, and then
-//! saves the positions. There is no queue: while the receiver is slow or away, the lines wait in their files.
+//! The loop: fills a batch from all logs in turn, sends it until each line is taken, refused or held, and then saves the
+//! positions. There is no queue: while the receiver is slow or away, the lines wait in their files.
 mod delivery;
 
 use crate::{
-    batch::{Batch, Source},
+    batch::{Batch, Source, Start},
     handover::Handover,
+    held::{Held, HeldLog},
     labels::Labels,
     log::{CHUNK, Line},
     logs::{Logs, Origin},
+    readiness::Readiness,
     receiver::Receiver,
     state::{Counts, State},
 };
@@ -16,6 +18,7 @@ use std::{
     collections::BTreeSet,
     ops::Bound,
     path::PathBuf,
+    rc::Rc,
     time::{Duration, Instant},
 };
 
@@ -40,6 +43,7 @@ pub struct Settings {
     pub node: String,
     /// Unread bytes of removed files, above which lines are dropped.
     pub max_removed: u64,
+    pub readiness_port: Option<u16>,
     pub receiver: Receiver,
     pub labels: Labels,
 }
@@ -48,6 +52,7 @@ pub struct Settings {
 struct Input {
     logs: Logs,
     handover: Handover,
+    readiness: Readiness,
     counts: Counts,
     buffer: Vec<u8>,
     max_removed: u64,
@@ -57,6 +62,7 @@ struct Input {
 impl Input {
     /// Opens new files before the node can remove them, and drops the oldest lines if removed files take too much room.
     fn scan(&mut self) {
+        self.readiness.answer();
         if let Err(error) = self.handover.renew(&mut self.counts) {
             self.problem = Some(format!("cannot ask the node for the logs of removed pods: {error}"));
         }
@@ -95,11 +101,13 @@ pub struct Shipper<H> {
     node: String,
     state: PathBuf,
     batch: Batch,
+    held: Held,
     body: Vec<u8>,
     /// The most lines of a request. It falls when the receiver finds one too large.
     max_lines: usize,
     /// The log that was read last.
     turn: String,
+    reads: u64,
     next_scan: Instant,
     next_save: Instant,
     next_report: Instant,
@@ -116,6 +124,7 @@ impl<H: Host> Shipper<H> {
             input: Input {
                 logs: Logs::new(settings.logs, handover.directory.clone(), logs),
                 handover,
+                readiness: Readiness::new(settings.readiness_port),
                 counts,
                 buffer: vec![0; CHUNK],
                 max_removed: settings.max_removed,
@@ -126,9 +135,11 @@ impl<H: Host> Shipper<H> {
             labels: settings.labels,
             node: settings.node,
             state: settings.state,
+            held: Held::default(),
             body: Vec::new(),
             max_lines: usize::MAX,
             turn: String::new(),
+            reads: 0,
             next_scan: now,
             next_save: now,
             next_report: now,
@@ -143,8 +154,9 @@ impl<H: Host> Shipper<H> {
         self.fill();
         let has_more = self.batch.is_full();
         self.deliver();
-        let entries = self.input.logs.entries.len();
-        if let Err(error) = self.input.logs.release() {
+        self.retry_held();
+        let (entries, held) = (self.input.logs.entries.len(), self.held.logs());
+        if let Err(error) = self.input.logs.release(|name| held.contains_key(name)) {
             self.input.problem = Some(format!("cannot remove {error}"));
         }
         let has_fewer_logs = self.input.logs.entries.len() < entries;
@@ -175,10 +187,15 @@ impl<H: Host> Shipper<H> {
     fn fill(&mut self) {
         let entries = self.input.logs.entries.values();
         let is_crowded = entries.map(|entry| entry.log.incomplete_bytes()).sum::<usize>() > MAX_INCOMPLETE;
-        while !self.batch.is_full() {
+        let (held, has_room) = (self.held.logs(), !self.held.is_full());
+        let may_read = |name: &str| !held.get(name).is_some_and(HeldLog::is_full);
+        while has_room && !self.batch.is_full() {
             let entries = &self.input.logs.entries;
             let later = entries.range::<str, _>((Bound::Excluded(self.turn.as_str()), Bound::Unbounded));
-            let Some((name, _)) = later.chain(entries).find(|(_, entry)| entry.is_due) else {
+            let Some((name, _)) = later
+                .chain(entries)
+                .find(|(name, entry)| entry.is_due && may_read(name))
+            else {
                 return;
             };
             self.turn.clone_from(name);
@@ -201,8 +218,14 @@ impl<H: Host> Shipper<H> {
             return;
         };
         let source = Source::new(self.receiver.protocol, origin, &self.node, &labels);
+        self.reads += 1;
+        let start = Rc::new(Start {
+            log: name.clone(),
+            progress: entry.log.progress(),
+            read: self.reads,
+        });
         let mut take = |line: &Line<'_>| {
-            batch.push(&source, line);
+            batch.push(&source, &start, line);
             !batch.is_full()
         };
         match entry.log.read(&mut input.buffer, &mut input.counts, &mut take) {
@@ -213,9 +236,9 @@ impl<H: Host> Shipper<H> {
             }
         }
         entry.has_ended = entry.is_removed && !entry.is_due;
-        entry
-            .log
-            .flush(entry.has_ended || is_crowded, &mut |line| batch.push(&source, line));
+        entry.log.flush(entry.has_ended || is_crowded, &mut |line| {
+            batch.push(&source, &start, line)
+        });
     }
 
     fn wait(&mut self, time: Duration) {
@@ -246,10 +269,13 @@ impl<H: Host> Shipper<H> {
         }
     }
 
-    /// No line may be in the batch: the positions are behind all lines that were read.
+    /// No line may be in the batch: the positions are behind all lines that were read and are not held.
     fn save(&mut self) {
-        let logs = self.input.logs.entries.iter();
-        let logs = logs.filter_map(|(name, entry)| Some((name.clone(), entry.log.progress()?)));
+        let held = self.held.logs();
+        let logs = self.input.logs.entries.iter().filter_map(|(name, entry)| {
+            let progress = held.get(name).map_or_else(|| entry.log.progress(), |log| log.progress);
+            Some((name.clone(), progress?))
+        });
         let (logs, counts) = (logs.collect(), self.input.counts);
         self.write(State { logs, counts });
     }

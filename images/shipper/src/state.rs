@@ -36,6 +36,10 @@ pub struct Counts {
 }
 
 impl Counts {
+    pub fn arrived(&self) -> u64 {
+        self.sent + self.duplicate
+    }
+
     pub fn losses(&self) -> u64 {
         self.refused + self.dropped + self.malformed + self.gaps
     }

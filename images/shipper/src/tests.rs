@@ -1,4 +1,5 @@
 //! Tests of the whole shipper, with files in a temporary directory and a receiver and a clock in memory.
+mod held_lines;
 mod rejections;
 mod removed_pods;
 
@@ -72,6 +73,7 @@ impl Node {
             state: self.0.join("state.json"),
             node: "n1".to_owned(),
             max_removed: 1000,
+            readiness_port: None,
             receiver: Receiver {
                 protocol,
                 url: "http://receiver.example/".to_owned(),

@@ -1,4 +1,4 @@
-//! Sends a batch until each of its lines is taken or counted as refused.
+//! Sends a batch until each of its lines is taken, counted as refused, or held for a later attempt.
 //!
 //! A status does not show whose fault an error is: a missing pipeline and a malformed document both get 400. So a line is
 //! given up only if the receiver rejects it several times, and takes a probe after each. While it rejects the probe too,
@@ -6,7 +6,8 @@
 use super::Shipper;
 use crate::{
     batch::Item,
-    receiver::{Outcome, Rejected},
+    held::{Part, Rejections},
+    receiver::{Outcome, Rejected, Severity},
     state::Counts,
 };
 use sampan_image_http::Host;
@@ -19,26 +20,13 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 const ATTEMPTS: u32 = 4;
 const TEMPORARY_ATTEMPTS: u32 = 8;
 
+/// Repetitions of a new batch after errors that are waited out, before the shipper looks for their cause among its lines.
+const REPETITIONS: u32 = 3;
+
 /// Rejected requests of a batch, above which they are halved only if a sample of their lines is taken. Otherwise a container
 /// whose lines are all rejected would take a request for each, and delay the others.
 const MAX_PARTS: usize = 128;
 const SAMPLES: usize = 16;
-
-/// Lines of a batch that are sent together.
-struct Part {
-    items: Vec<Item>,
-    /// Its rejections in a row by a receiver that takes other lines.
-    failures: u32,
-}
-
-impl Part {
-    fn new(items: impl Into<Vec<Item>>) -> Part {
-        Part {
-            items: items.into(),
-            failures: 0,
-        }
-    }
-}
 
 fn retry_delay(earlier_failures: u32) -> Duration {
     (FIRST_RETRY_DELAY * 2_u32.saturating_pow(earlier_failures)).min(MAX_RETRY_DELAY)
@@ -58,13 +46,25 @@ fn split(items: &[Item], may_halve: bool) -> Option<Vec<Part>> {
 
 impl<H: Host> Shipper<H> {
     pub(super) fn deliver(&mut self) {
-        let (mut parts, mut failed_probes) = (vec![Part::new(take(&mut self.batch.items))], 0);
+        let items = take(&mut self.batch.items);
+        self.settle(vec![Part::new(items)], REPETITIONS);
+    }
+
+    /// Sends a batch of the held lines that are due.
+    pub(super) fn retry_held(&mut self) {
+        let parts = self.held.take_due(self.host.now(), &mut self.batch);
+        self.settle(parts, 0);
+    }
+
+    fn settle(&mut self, mut parts: Vec<Part>, mut repetitions: u32) {
+        let mut failed_probes = 0;
         while !parts.is_empty() {
             let (sent, mut rejections) = (self.input.counts.sent, Vec::new());
             for part in take(&mut parts) {
-                rejections.extend(self.send(part.items).into_iter().map(|lines| (lines, part.failures)));
+                let rejected = self.send(part.items, take(&mut repetitions));
+                rejections.extend(rejected.into_iter().map(|lines| (lines, part.rejections)));
             }
-            let probes = match rejections.iter().map(|(_, failures)| *failures).max() {
+            let probes = match rejections.iter().map(|(_, earlier)| earlier.failures).max() {
                 None => 0,
                 // Lines that were taken save the probe, except on the way to a refusal.
                 Some(0) if self.input.counts.sent > sent => 0,
@@ -83,45 +83,62 @@ impl<H: Host> Shipper<H> {
         self.batch.clear();
     }
 
-    /// Returns the next attempts for lines that a working receiver has rejected, and counts those that get none.
-    fn narrow(&mut self, mut rejections: Vec<(Rejected, u32)>) -> Vec<Part> {
+    /// Returns the next attempts for lines that a working receiver has rejected. Holds those that are not due at once, and
+    /// counts those that get none.
+    fn narrow(&mut self, mut rejections: Vec<(Rejected, Rejections)>) -> Vec<Part> {
         let may_halve = rejections.len() < MAX_PARTS || self.takes_sample(&mut rejections);
-        let (mut parts, mut delay) = (Vec::new(), Duration::ZERO);
-        for (
-            Rejected {
-                mut items,
-                is_of_request,
-                is_temporary,
-            },
-            earlier,
-        ) in rejections
-        {
-            let attempts = if is_temporary { TEMPORARY_ATTEMPTS } else { ATTEMPTS };
-            let failures = earlier + 1;
-            if is_of_request && let Some(smaller) = split(&items, may_halve) {
+        let (mut parts, mut pause) = (Vec::new(), Duration::ZERO);
+        for (lines, earlier) in rejections {
+            let (mut items, mut rejections) = (lines.items, earlier);
+            let may_halve = match lines.severity {
+                Severity::Permanent | Severity::Temporary => may_halve,
+                // Halving again at each attempt would end in a request for each line.
+                Severity::Unavailable => may_halve && earlier.waits == 0,
+                Severity::RateLimited => false,
+            };
+            if lines.is_of_request
+                && let Some(smaller) = split(&items, may_halve)
+            {
                 parts.extend(smaller);
-            } else if failures >= attempts {
-                self.input.counts.refused += items.len() as u64;
-            } else {
-                for item in &mut items {
-                    item.has_labels &= failures + 1 < attempts;
+                continue;
+            }
+            let (attempts, delay) = match lines.severity {
+                Severity::Permanent => (Some(ATTEMPTS), FIRST_RETRY_DELAY),
+                Severity::Temporary => (Some(TEMPORARY_ATTEMPTS), retry_delay(earlier.failures)),
+                Severity::Unavailable | Severity::RateLimited => (None, retry_delay(earlier.waits.saturating_add(1))),
+            };
+            if let Some(attempts) = attempts {
+                rejections.failures += 1;
+                if rejections.failures >= attempts {
+                    self.input.counts.refused += items.len() as u64;
+                    continue;
                 }
-                delay = delay.max(retry_delay(if is_temporary { earlier } else { 0 }));
-                parts.push(Part { items, failures });
+                for item in &mut items {
+                    item.has_labels &= rejections.failures + 1 < attempts;
+                }
+            } else {
+                rejections.waits = earlier.waits.saturating_add(1);
+            }
+            let part = Part { items, rejections };
+            if delay > FIRST_RETRY_DELAY {
+                self.held.push(part, &self.batch, self.host.now() + delay);
+            } else {
+                pause = delay;
+                parts.push(part);
             }
         }
-        self.wait(delay);
+        self.wait(pause);
         parts
     }
 
     /// Sends single lines of rejected requests until one is taken.
-    fn takes_sample(&mut self, rejections: &mut [(Rejected, u32)]) -> bool {
+    fn takes_sample(&mut self, rejections: &mut [(Rejected, Rejections)]) -> bool {
         let all = rejections.iter_mut().map(|(lines, _)| lines);
         let parts = Vec::from_iter(all.filter(|lines| lines.is_of_request && lines.items.len() > 1));
         let step = parts.len().div_ceil(SAMPLES).max(1);
         for (number, lines) in parts.into_iter().step_by(step).enumerate() {
             let at = number % lines.items.len();
-            if self.send(vec![lines.items[at].clone()]).is_empty() {
+            if self.send(vec![lines.items[at].clone()], 0).is_empty() {
                 lines.items.remove(at);
                 return true;
             }
@@ -132,28 +149,35 @@ impl<H: Host> Shipper<H> {
     fn takes_probe(&mut self) -> bool {
         let (probe, input, mut counts) = (self.batch.probe(&self.node), &mut self.input, Counts::default());
         let request = self.receiver.request(probe.body(&probe.items, &mut self.body));
+        let begun = self.host.now();
         if let Ok(response) = self.host.send(&request, &mut || input.scan()) {
             self.receiver.outcome(&probe.items, &response, &mut counts);
             self.wait(response.retry_after.unwrap_or_default());
         }
-        counts.sent + counts.duplicate > 0
+        self.input.readiness.note(counts.arrived() > 0, begun, self.host.now());
+        counts.arrived() > 0
     }
 
-    /// Sends lines until the receiver has taken or rejected each.
-    fn send(&mut self, mut waiting: Vec<Item>) -> Vec<Rejected> {
+    /// Sends lines until the receiver has taken or rejected each. An error that is waited out counts as a rejection after
+    /// `repetitions`, unless the receiver asks for a pause.
+    fn send(&mut self, mut waiting: Vec<Item>, repetitions: u32) -> Vec<Rejected> {
         let (mut rejections, mut failures) = (Vec::new(), 0);
         while !waiting.is_empty() {
             let lines = waiting.len().min(self.max_lines);
             let (items, input) = (&waiting[..lines], &mut self.input);
             let request = self.receiver.request(self.batch.body(items, &mut self.body));
-            let mut delay = Duration::ZERO;
-            let outcome = match self.host.send(&request, &mut || input.scan()) {
+            let (mut delay, mut severity) = (Duration::ZERO, Severity::Unavailable);
+            let (begun, arrived) = (self.host.now(), input.counts.arrived());
+            let mut outcome = match self.host.send(&request, &mut || input.scan()) {
                 Ok(response) if response.status == 413 && lines > 1 => {
                     self.max_lines = lines / 2;
                     continue;
                 }
                 Ok(response) => {
                     delay = response.retry_after.unwrap_or_default();
+                    if response.status == 429 {
+                        severity = Severity::RateLimited;
+                    }
                     self.receiver.outcome(items, &response, &mut input.counts)
                 }
                 Err(error) => Outcome {
@@ -162,7 +186,10 @@ impl<H: Host> Shipper<H> {
                     ..Outcome::default()
                 },
             };
-            match outcome.problem {
+            input
+                .readiness
+                .note(input.counts.arrived() > arrived, begun, self.host.now());
+            match outcome.problem.take() {
                 Some(problem) if outcome.unlabeled.is_empty() => {
                     input.problem = Some(format!("the receiver has not taken all lines: {problem}"));
                 }
@@ -175,7 +202,13 @@ impl<H: Host> Shipper<H> {
             if outcome.again.len() < lines {
                 failures = 0;
             }
-            if !outcome.again.is_empty() {
+            if !outcome.again.is_empty() && failures >= repetitions && delay.is_zero() {
+                rejections.push(Rejected {
+                    items: take(&mut outcome.again),
+                    is_of_request: !outcome.is_of_items,
+                    severity,
+                });
+            } else if !outcome.again.is_empty() {
                 delay = delay.max(retry_delay(failures));
                 failures += 1;
             }

@@ -1,10 +1,10 @@
 //! Tests which errors of a receiver cost a line, and which are waited out.
 use super::*;
 
-const PROTOCOLS: [Protocol; 3] = [Protocol::Elasticsearch, Protocol::Loki, Protocol::Otlp];
+pub const PROTOCOLS: [Protocol; 3] = [Protocol::Elasticsearch, Protocol::Loki, Protocol::Otlp];
 
 /// Answers a bulk request, with an error for the selected documents.
-fn bulk(body: &str, (status, reason): (u16, &str), is_rejected: impl Fn(&str) -> bool) -> Response {
+pub fn bulk(body: &str, (status, reason): (u16, &str), is_rejected: impl Fn(&str) -> bool) -> Response {
     let item = |document: &str| match is_rejected(document) {
         true => json!({"create": {"status": status, "error": {"reason": reason}}}),
         false => json!({"create": {"status": 201}}),
@@ -14,7 +14,7 @@ fn bulk(body: &str, (status, reason): (u16, &str), is_rejected: impl Fn(&str) ->
 }
 
 /// Returns a receiver that answers each request that has a text with a status.
-fn rejecting(text: &'static str, status: u16) -> impl FnMut(&str) -> Response {
+pub fn rejecting(text: &'static str, status: u16) -> impl FnMut(&str) -> Response {
     move |body| {
         if body.contains(text) {
             response(status, &Value::Null)
@@ -34,10 +34,11 @@ fn ship(
     let (node, _cleanup) = node(test);
     node.count(0..lines);
     let mut requests = 0..1000;
-    let values = run(&mut node.start(protocol, move |body| {
+    let mut shipper = node.start(protocol, move |body| {
         requests.next().expect("the shipper makes too many requests");
         respond(body)
-    }));
+    });
+    let values = (0..3).flat_map(|_| run(&mut shipper)).collect();
     ((node.counts().sent, node.counts().refused), values)
 }
 
