@@ -117,7 +117,8 @@ impl<H: Host> Worker<H> {
         }
         // The Works come first: the controller believes their counts as soon as the member is ready.
         let synced = self.sync_due();
-        let mut status = json!({});
+        // The answer to the controller's ping shows that this loop runs.
+        let mut status = json!({"pong": self.status["ping"].as_u64().unwrap_or(0)});
         if let Some(conditions) = self.conditions(&synced) {
             status["conditions"] = conditions;
         }

@@ -203,3 +203,16 @@ fn a_long_pause_is_reported() {
         "{ready}"
     );
 }
+
+#[test]
+fn a_ping_is_answered_and_the_mark_of_a_missed_one_is_removed() {
+    let (servers, mut worker) = Servers::start(1);
+    assert_eq!(servers.run(&mut worker, 0)["pong"], 0);
+    let ready = json!({"type": "Ready", "status": "True", "reason": "Ready", "message": "its reports are stale"});
+    servers.0.borrow_mut().objects.get_mut(CLUSTER).unwrap()["status"] = json!({"ping": 7, "conditions": [ready]});
+    let status = servers.run(&mut worker, 6);
+    assert!(
+        status["pong"] == 7 && text(&status["conditions"][0]["message"]).is_empty(),
+        "{status}"
+    );
+}

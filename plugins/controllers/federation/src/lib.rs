@@ -3,12 +3,13 @@
 //!
 //! `templates` finds the objects, `members` says which clusters take part, `division` how many replicas each gets,
 //! `overrides` changes objects for a member, `retention` says which former objects stay, and `status` reports. `placement`
-//! calls them in this order.
+//! calls them in this order. `ping` checks that the workers answer.
 mod binding;
 mod dependencies;
 mod division;
 mod members;
 mod overrides;
+mod ping;
 mod placement;
 mod retention;
 mod rollout;
@@ -65,6 +66,9 @@ impl Controller for Federation {
             POLICIES => placement::place(key, snapshot, now_ms, &mut plan),
             CLUSTERS => {
                 release(&key.name, snapshot, &mut plan);
+                if let Some(cluster) = snapshot.get(key).filter(|cluster| !cluster.is_deleting()) {
+                    ping::check(&cluster, now_ms, &mut plan);
+                }
                 requeue(Query::all(POLICIES), snapshot, &mut plan);
             }
             WORKS => {

@@ -68,7 +68,7 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
         has_empty_selector,
     };
     problems.extend(write(retention, &mut members, assignments, plan));
-    status::report(policy, templates, &members, &problems, now_ms, plan);
+    status::report(policy, templates, &members, &problems, snapshot, now_ms, plan);
 }
 
 fn find_predecessors(policy: &Key, member: &mut Member, templates: &[Template], snapshot: &dyn Snapshot) {

@@ -90,9 +90,12 @@ impl Retention<'_> {
         self.formers.values().any(|former| !former.members.is_empty())
     }
 
-    /// Writes the status of the workloads that no policy selects any more.
+    /// Writes the status of the workloads that no policy selects any more, and lets the successors of the others sum them up.
     pub fn report(&self, members: &[Member], plan: &mut Plan) {
         for (id, former) in &self.formers {
+            if let Some(successor) = former.successor.as_ref().filter(|_| works::are_written(plan)) {
+                plan.requeue_after(successor, 0);
+            }
             // Two policies that retain a workload must not undo each other's sums.
             let is_first = || {
                 let others = works::of_others(self.policy, None, "selected", id, self.snapshot);

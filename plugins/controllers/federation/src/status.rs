@@ -1,12 +1,18 @@
 //! Reports what the members run: in the status of the policy, and in that of the workloads that the hub does not run itself.
-use crate::{WORKS, division, members::Member, templates::Template, workload_status, works};
-use federation_model::{is_listed, items, object_id, text};
+use crate::{
+    POLL_MS, division,
+    members::{self, Member},
+    templates::Template,
+    workload_status, works,
+};
+use federation_model::{is_listed, is_workload, items, object_id, text};
 use sampan_sdk::{
-    controller::{Object, Plan},
+    controller::{Key, Object, Plan, Snapshot},
     pod_model::conditions,
     time,
 };
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// The most problems in the message of a condition.
 const MAX_NAMED: usize = 5;
@@ -38,11 +44,22 @@ pub fn report(
     templates: &[Template],
     members: &[Member],
     problems: &[Problem],
+    snapshot: &dyn Snapshot,
     now_ms: u64,
     plan: &mut Plan,
 ) {
+    let observed = observed_objects(templates);
     // The change of the Works causes the next call.
-    if plan.writes.iter().any(|write| write.key.resource == WORKS) {
+    if works::are_written(plan) {
+        if policy.has_condition("Ready", "True") && policy.status()["observedObjects"] != observed {
+            let pending = [Problem::new(
+                "NotReady",
+                "the members have not acted on the last change yet",
+            )];
+            let mut all = conditions::all(policy.status()).to_vec();
+            conditions::set(&mut all, condition("Ready", &pending, policy, now_ms));
+            plan.patch_status(policy, json!({"conditions": all}));
+        }
         return;
     }
     let scaled = || templates.iter().filter(|template| template.replicas().is_some());
@@ -83,13 +100,53 @@ pub fn report(
     let clusters: Vec<Value> = members.iter().map(entry).collect();
     let status = json!({
         "observedGeneration": policy.generation(), "replicas": wanted, "readyReplicas": all_ready,
-        "clusters": clusters, "conditions": all,
+        "clusters": clusters, "conditions": all, "observedObjects": observed,
     });
     plan.patch_status(policy, status);
-    let members: Vec<&Member> = members.iter().collect();
-    for template in templates {
-        workload_status::report(&template.object, &members, true, now_ms, plan);
+    report_workloads(policy, templates, members, snapshot, now_ms, plan);
+}
+
+fn report_workloads(
+    policy: &Object,
+    templates: &[Template],
+    members: &[Member],
+    snapshot: &dyn Snapshot,
+    now_ms: u64,
+    plan: &mut Plan,
+) {
+    for template in templates.iter().filter(|template| is_workload(&template.manifest)) {
+        let others = retaining(policy, &template.id, members, snapshot);
+        if !others.is_empty() {
+            // Reports on the Works of other policies do not requeue this one.
+            plan.requeue_after(&policy.key, POLL_MS);
+        }
+        let all: Vec<&Member> = members.iter().chain(&others).collect();
+        workload_status::report(&template.object, &all, true, now_ms, plan);
     }
+}
+
+/// Returns the versions that a status is about. The policy's own generation does not change with its objects.
+fn observed_objects(templates: &[Template]) -> Value {
+    let entry = |Template { object, .. }: &Template| json!({"resource": object.key.resource, "name": object.name(), "generation": object.generation()});
+    templates.iter().map(entry).collect()
+}
+
+/// Returns the members in which another policy retains a workload, as that policy sees them, unless one of `own` reports on it.
+fn retaining(policy: &Object, id: &str, own: &[Member], snapshot: &dyn Snapshot) -> Vec<Member> {
+    let others = works::of_others(&policy.key, None, "retained", id, snapshot);
+    let others: BTreeSet<Key> = others.into_iter().map(|(_, other)| other).collect();
+    let mut found = Vec::new();
+    for member in others
+        .iter()
+        .flat_map(|other| members::read(other, |_| false, snapshot))
+    {
+        let reports =
+            |one: &Member| one.cluster.key == member.cluster.key && !one.rollout(id).report["status"].is_null();
+        if is_listed(member.spec(), "retained", id) && !own.iter().chain(&found).any(reports) {
+            found.push(member);
+        }
+    }
+    found
 }
 
 /// Returns the messages of the most telling problems as one.

@@ -1,5 +1,6 @@
 //! Tests of the controller against members whose reports the test writes.
 mod changes;
+mod freshness;
 
 use crate::{CLUSTERS, Federation, POLICIES, works::work_key};
 use federation_model::{FINALIZER, TEMPLATE, items, text};

@@ -124,6 +124,10 @@ pub fn of_others(
     found.into_iter().filter_map(of_other).collect()
 }
 
+pub fn are_written(plan: &Plan) -> bool {
+    plan.writes.iter().any(|write| write.key.resource == WORKS)
+}
+
 /// Creates, changes or deletes the Work of a policy for a member.
 pub fn write(policy: &Key, member: &Member, content: Content, plan: &mut Plan) -> Result<(), Problem> {
     if member.state == State::Excluded && content.items.is_empty() {

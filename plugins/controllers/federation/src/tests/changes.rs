@@ -28,7 +28,7 @@ impl Hub {
         panic!("the controller never rests");
     }
 
-    fn change(&mut self, key: &Key, patch: Value) {
+    pub fn change(&mut self, key: &Key, patch: Value) {
         let mut plan = Plan::default();
         plan.patch(&self.get(key), patch);
         self.commit(plan);
@@ -44,7 +44,7 @@ impl Hub {
         self.commit(plan);
     }
 
-    fn delete(&mut self, key: &Key) {
+    pub fn delete(&mut self, key: &Key) {
         let mut plan = Plan::default();
         plan.delete(&self.get(key));
         self.commit(plan);
@@ -58,7 +58,7 @@ impl Hub {
         self.change(&deployment_key(), json!({"spec": {"template": {"spec": spec}}}));
     }
 
-    fn add_policy(&mut self, placement: Value) {
+    pub fn add_policy(&mut self, placement: Value) {
         let mut spec = json!({"resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment"}]});
         spec["placement"] = placement;
         self.create(POLICIES, json!({"metadata": {"name": "new"}, "spec": spec}));
@@ -98,7 +98,7 @@ impl Hub {
     }
 
     /// Lets members report complete rollouts, as far as `spoil` leaves the entries of workloads so.
-    fn answer(&mut self, members: &[&str], spoil: impl Fn(&mut Value)) {
+    pub fn answer(&mut self, members: &[&str], spoil: impl Fn(&mut Value)) {
         let entry = |manifest: &Value| {
             let (mut entry, all) = (manifest.clone(), &manifest["spec"]["replicas"]);
             entry["current"] = json!(true);
@@ -121,7 +121,7 @@ impl Hub {
         }
     }
 
-    fn finish(&mut self, members: &[&str]) {
+    pub fn finish(&mut self, members: &[&str]) {
         self.answer(members, |_| {});
     }
 }
@@ -130,11 +130,11 @@ fn object(kind: &str, name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}})
 }
 
-fn only(name: &str) -> Value {
+pub fn only(name: &str) -> Value {
     json!({"clusterAffinity": {"clusterNames": [name]}})
 }
 
-fn unready(entry: &mut Value) {
+pub fn unready(entry: &mut Value) {
     entry["status"] = json!({});
 }
 
