@@ -1,5 +1,5 @@
 //! OCI images: names as Docker reads them, a registry client, a content-addressed store, safe unpacking into overlay
-//! lowers, archives, and building.
+//! lowers, archives of images and of volumes, and building.
 //!
 //! A node needs four calls: [`Store::open`], [`Store::pull`] (or [`Store::load`], [`Store::build`]), [`Store::prepare`]
 //! just before a container starts, and [`Store::remove`]. Pulling over TLS needs a process-wide rustls provider.
@@ -34,6 +34,7 @@ mod spin;
 mod store;
 mod unpack;
 mod user;
+pub mod volume_archive;
 
 pub use auth::Auth;
 pub use build::{BaseImage, BaseLayers, BuildSource, TEMPORARY_PREFIX, build_archive, resolve_owner};

@@ -4,7 +4,6 @@
 //! mounted meanwhile, and the next agent removes what a killed one has left.
 use super::{
     Storage, StorageError,
-    archive::{self, Dialect, fd_path},
     fence::Fence,
     stream::{RequestReader, Responder, Responses, respond},
 };
@@ -12,6 +11,7 @@ use crate::pod::volumes::claimed::ClaimedVolume;
 use k8s_openapi::api::core::v1::Pod;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2, syncfs};
 use sampan_api::{ApiError, rpc};
+use sampan_container::volume_archive::{self as archive, Dialect, fd_path};
 use serde_json::json;
 use std::{
     ffi::OsString,

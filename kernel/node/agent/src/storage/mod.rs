@@ -5,7 +5,6 @@
 //! and `health` report what the drivers say about the node and its volumes. Every step can be repeated after a crash.
 //! `csi` passes the volumes of CSI drivers on to the crate `sampan-csi`.
 mod access;
-mod archive;
 mod attach;
 mod capacity;
 mod compare;

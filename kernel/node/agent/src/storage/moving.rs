@@ -4,7 +4,6 @@
 //! as of a former leader, changes nothing.
 use super::{
     Storage, StorageError,
-    archive::{self, Dialect},
     fence::Fence,
     stream::{RequestReader, Responder, Responses, respond},
     usage,
@@ -12,6 +11,7 @@ use super::{
 use crate::pod::storage::disk_usage;
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use sampan_api::{ApiError, Key, Object, Reason, rpc, storage};
+use sampan_container::volume_archive::{self as archive, Dialect};
 use sampan_sandbox::storage::Backing;
 use std::{
     fs::{self, File},
