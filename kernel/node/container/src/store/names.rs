@@ -81,6 +81,10 @@ impl Names {
     }
 
     pub(super) fn put(&mut self, image: Image) -> Result<()> {
+        // Each start of a container may pull again, and all readers would wait for the disk.
+        if self.images.get(&image.name) == Some(&image) {
+            return Ok(());
+        }
         let name = image.name.clone();
         let before = self.images.insert(name.clone(), image);
         self.write().inspect_err(|_| {

@@ -114,3 +114,15 @@ async fn a_plugin_is_pushed_and_pulled_although_each_request_fails_once() {
     let pulled = artifact::pull(&image, &options, &[]).await.unwrap();
     assert_eq!(pulled.component, Artifact::new().module);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pull_of_an_unchanged_image_leaves_the_index_alone() {
+    use std::os::unix::fs::MetadataExt;
+    let server = Server::start(|request| Artifact::new().answer(request));
+    let (scratch, options) = (TempStore::new(), PullOptions::default());
+    let inode = || fs::metadata(scratch.path("index.json")).unwrap().ino();
+    scratch.store.pull(&image(&server), &options, quiet).await.unwrap();
+    let before = inode();
+    scratch.store.pull(&image(&server), &options, quiet).await.unwrap();
+    assert_eq!(inode(), before);
+}
