@@ -132,6 +132,11 @@ impl Container {
         flow
     }
 
+    /// Tries to note lost output in the log, and returns the bytes that are not noted.
+    pub fn note_loss(&mut self) -> u64 {
+        self.log.as_mut().map_or(0, LogFile::note_loss)
+    }
+
     /// Reads the remaining output of a container that has ended.
     fn drain(&mut self) {
         for stream in 0..self.streams.len() {
@@ -199,6 +204,7 @@ impl Container {
     /// Records the end of its first process, by an exit code or a signal.
     pub fn ended(&mut self, code: Option<i32>, signal: Option<i32>, dir: &Path) {
         self.drain();
+        self.state.lost_output = self.note_loss();
         self.stdio = Stdio::default();
         let oom_kills = self.cgroup.oom_kills();
         let state = &mut self.state;

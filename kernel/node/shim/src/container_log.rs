@@ -60,9 +60,15 @@ impl LogFile {
         })
     }
 
+    /// Tries to write the note of a loss, and returns the lost bytes of which the log still does not tell.
+    pub fn note_loss(&mut self) -> u64 {
+        self.append(&[]);
+        self.lost
+    }
+
     /// Appends whole lines.
     pub fn append(&mut self, lines: &[u8]) {
-        if lines.is_empty() {
+        if lines.is_empty() && self.lost == 0 {
             return;
         }
         if self.size >= self.max_size {

@@ -45,6 +45,8 @@ pub(crate) fn reset_for_pod() {
     set_limit(Resource::Nproc, UNLIMITED, UNLIMITED);
     set_limit(Resource::Stack, 8 << 20, UNLIMITED);
     set_limit(Resource::Core, 0, UNLIMITED);
+    set_limit(Resource::Nice, 0, 0);
+    set_limit(Resource::Rtprio, 0, 0);
     set_limit(Resource::Nofile, 1 << 20, 1 << 20);
     // A pod has no field for these, so an operator grants more through the node's process.
     for (resource, least) in [

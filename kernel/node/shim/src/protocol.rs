@@ -400,6 +400,9 @@ pub struct ContainerState {
     /// Whether the shim stopped it because of SIGTERM. Its exit code then does not say that its work is done.
     #[serde(default)]
     pub interrupted: bool,
+    /// Bytes that were lost at the end of its log, which could not be written.
+    #[serde(default)]
+    pub lost_output: u64,
 }
 
 /// Phase of a container's life cycle.

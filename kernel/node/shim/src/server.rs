@@ -30,6 +30,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before another attempt to remove a cgroup that was not empty.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
+/// Delay before another attempt to note lost output in a log. Its container may never print again.
+const LOG_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Source of an epoll event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
@@ -135,7 +138,9 @@ impl Server {
                 return Ok(());
             }
             let retry = (self.closing.is_some() || self.has_leftover_cgroups()).then_some(RETRY_DELAY);
-            let timeouts = [retry, grace, self.expire_execs(), self.expire_commands()];
+            let lost: u64 = self.containers.values_mut().map(Container::note_loss).sum();
+            let log_retry = (lost > 0).then_some(LOG_RETRY_DELAY);
+            let timeouts = [retry, log_retry, grace, self.expire_execs(), self.expire_commands()];
             let timeout = timeouts.into_iter().flatten().min().map(timespec);
             events.clear();
             match epoll::wait(&self.epoll, spare_capacity(&mut events), timeout.as_ref()) {

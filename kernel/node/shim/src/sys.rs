@@ -189,7 +189,7 @@ pub fn accept_signals() {
     }
 }
 
-/// Undoes `chrt`, `ionice` and `setarch`, as far as the calling thread may.
+/// Undoes `chrt`, `ionice`, `numactl --membind` and `setarch`, as far as the calling thread may.
 pub fn reset_scheduling_and_personality() {
     const IOPRIO_WHO_PROCESS: libc::c_int = 1;
     let priority: libc::c_int = 0;
@@ -197,8 +197,15 @@ pub fn reset_scheduling_and_personality() {
     unsafe {
         libc::syscall(libc::SYS_sched_setscheduler, 0, libc::SCHED_OTHER, &raw const priority);
         libc::syscall(libc::SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, 0);
+        libc::syscall(libc::SYS_set_mempolicy, libc::MPOL_DEFAULT, 0_usize, 0_usize);
         libc::personality(0);
     }
+}
+
+/// Gives this process an empty session keyring, if the kernel has keys.
+pub fn new_session_keyring() {
+    // SAFETY: takes numbers only. A keyring without a name is always a new one.
+    unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING, 0_usize) };
 }
 
 /// Makes a write without a reader fail and not end the process, as Rust's runtime does before `main`.

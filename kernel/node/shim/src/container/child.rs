@@ -106,6 +106,10 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     for (resource, soft, hard) in &plan.rlimits {
         sys::set_rlimit(*resource, *soft, *hard).doing(|| "cannot set a resource limit".to_owned())?;
     }
+    if plan.isolated {
+        // The node's keyring may hold the keys of the login that has started it.
+        sys::new_session_keyring();
+    }
     confine(plan)?;
     // The kernel clears the setting when the user changes.
     die_with_parent(&plan.report)?;

@@ -6,9 +6,11 @@
 mod basics;
 mod confinement;
 mod exec;
+mod inherited;
 mod latency;
 mod lifecycle;
 mod limits;
+mod logs;
 mod mounts;
 mod sharing;
 mod test_pod;
