@@ -2,11 +2,14 @@
 //!
 //! Every node serves all Ingresses, so the leader reports once for all. The plugins on the nodes decide how requests are served.
 mod conflicts;
+mod endpoints;
 mod problems;
 
 use conflicts::Conflicts;
 use problems::{CLASSES, Certificates, Problem};
-use sampan_sdk::controller::{Access, Controller, Description, Key, Plan, Query, Snapshot, Watch, description};
+use sampan_sdk::controller::{
+    Access, Controller, Description, Key, Plan, Predicate, Query, Snapshot, Watch, description,
+};
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
@@ -48,11 +51,20 @@ impl Controller for IngressEvents {
     }
 
     fn watches() -> Vec<Watch> {
-        [INGRESSES, CLASSES, "secrets", "services"].map(Watch::For).into()
+        [INGRESSES, CLASSES, "secrets", "services", endpoints::SLICES]
+            .map(Watch::For)
+            .into()
+    }
+
+    fn predicates() -> Vec<Predicate> {
+        vec![Predicate::labels(endpoints::SLICES, endpoints::NOT_OF_PODS)]
     }
 
     fn access() -> Option<Access> {
-        Some(Access::default())
+        Some(Access {
+            reads: &["nodes"],
+            writes: &[],
+        })
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
@@ -197,6 +209,30 @@ mod tests {
     }
 
     #[test]
+    fn an_endpoint_outside_of_the_cluster_is_reported() {
+        let node = json!({"spec": {"podCIDRs": ["10.42.1.0/24"]},
+            "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
+        for (address, is_reported) in [
+            ("10.42.1.9", false),
+            ("192.0.2.1", false),
+            ("192.0.2.2", true),
+            ("10.42.0.9", true),
+        ] {
+            let mut slice = object(endpoints::SLICES, "web-1", Value::Null);
+            slice.json["metadata"]["labels"] = json!({"kubernetes.io/service-name": "web"});
+            slice.json["endpoints"] = json!([{"addresses": [address]}]);
+            let objects = [
+                ingress("sampan", &json!({"number": 80})),
+                object("services", "web", json!({"ports": [{"port": 80}]})),
+                Object::new(Key::new("nodes", "", "n1"), 1, node.clone()),
+                slice,
+            ];
+            let found = events(&IngressEvents::default(), &objects, 0).concat();
+            assert_eq!(found.contains("EndpointUnsupported"), is_reported, "{address}: {found}");
+        }
+    }
+
+    #[test]
     fn ports_and_certificates_must_be_usable() {
         let ports = json!({"ports": [{"name": "http", "port": 80}, {"port": 53, "protocol": "UDP"}]});
         let found = |port: Value, problem: Value| {
@@ -252,5 +288,11 @@ mod tests {
             assert!(found("sampan").contains(expected), "{}", found("sampan"));
         }
         assert!(found("haproxy").contains("cannot enforce the annotation haproxy.org/auth-type"));
+    }
+
+    #[test]
+    fn the_advice_for_an_internal_class_says_that_it_opens_the_ingress() {
+        let found = |class| events(&IngressEvents::default(), &[ingress(class, &json!({"number": 80}))], 0).concat();
+        assert!(found("gce-internal").contains("not private") && !found("gce").contains("not private"));
     }
 }

@@ -1,5 +1,8 @@
 //! Finds what keeps an Ingress from being served.
-use network_annotations::{Meaning, ingress as annotations};
+use network_annotations::{
+    Meaning,
+    ingress::{self as annotations, CONTROLLER, Class, OWN_CLASS},
+};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
@@ -7,10 +10,6 @@ use sampan_sdk::{
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
-
-/// The Ingress class that Sampan serves, with the same rules as in the plugin `ingress`.
-const CLASS: &str = "sampan";
-const CONTROLLER: &str = "sampan.dev/ingress";
 
 /// Maximum number of problems reported for one Ingress.
 const MAX_PROBLEMS: usize = 10;
@@ -32,11 +31,13 @@ pub fn check_class(ingress: &Object, snapshot: &dyn Snapshot) -> Result<bool, Pr
         .into_iter()
         .chain(ingress.annotation(annotations::CLASS));
     let name = names.find(|name| !name.is_empty());
-    let facts = classes.iter().map(|class| annotations::Class {
-        name: class.name().to_owned(),
-        controller: class.spec()["controller"].as_str().unwrap_or_default().to_owned(),
-        is_default: class.annotation(annotations::DEFAULT_CLASS) == Some("true"),
-        created_ms: class.created_ms(),
+    let facts = classes.iter().map(|class| {
+        Class::new(
+            class.name(),
+            class.spec(),
+            |key| class.annotation(key),
+            class.created_ms(),
+        )
     });
     annotations::is_served(name, &Vec::from_iter(facts))
         .ok_or_else(|| class_missing(ingress, name.unwrap_or_default(), &classes))
@@ -92,14 +93,19 @@ fn is_served(class: &Object) -> bool {
 }
 
 fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
-    let then = restrictions(ingress, ". Then ")
-        .next()
-        .map(|problem| problem.message)
-        .unwrap_or_default();
+    // The name may be all that keeps an Ingress private.
+    let is_private = ["internal", "private", "tailscale", "vpn"]
+        .iter()
+        .any(|word| name.contains(word));
+    let then = match restrictions(ingress, ". Then ").next() {
+        Some(problem) => problem.message,
+        None if is_private => ". Then it is not private: every client that reaches a node is served".to_owned(),
+        None => String::new(),
+    };
     let served = classes
         .iter()
         .find(|class| is_served(class))
-        .map_or(CLASS, Object::name);
+        .map_or(OWN_CLASS, Object::name);
     Problem {
         reason: "ClassMissing",
         message: format!(
@@ -154,12 +160,13 @@ fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
         let service = snapshot.get(&Key::new("services", &ingress.key.namespace, name));
         if let Some(service) = &service {
             problems.extend(restrictions(service, &format!("Service \"{name}\": ")));
+            problems.extend(crate::endpoints::outside(service, snapshot));
         }
         let (reason, what) = match service {
             None => ("ServiceMissing", "not found".to_owned()),
             Some(service) if service.spec()["type"] == "ExternalName" => (
                 "ServiceUnsupported",
-                "is an ExternalName, which has no endpoints: use a Service with an EndpointSlice".to_owned(),
+                "is an ExternalName, which has no endpoints: name the Service of its pods, or run a proxy to that host in a pod".to_owned(),
             ),
             Some(service) if items(&service.spec()["ports"]).any(is_wanted) => continue,
             Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),

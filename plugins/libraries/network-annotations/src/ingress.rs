@@ -12,8 +12,15 @@ pub const FILTER: &str = "ingress.sampan.dev/filter";
 /// Names the class of an Ingress whose spec does not.
 pub const CLASS: &str = "kubernetes.io/ingress.class";
 
+/// The class that needs no IngressClass, and the controller of the IngressClasses that Sampan serves.
+pub const OWN_CLASS: &str = "sampan";
+pub const CONTROLLER: &str = "sampan.dev/ingress";
+
+/// With the value `master`, the annotations of an Ingress apply to all others with its host.
+pub const MERGEABLE: &str = "nginx.org/mergeable-ingress-type";
+
 /// Marks the default IngressClass.
-pub const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
+const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 
 pub const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout";
 
@@ -24,7 +31,8 @@ const CONTROLLERS: &[&str] = &[
     "haproxy.com", "haproxy-ingress.github.io", "router.openshift.io", "konghq.com", "projectcontour.io",
     "contour.heptio.com", "apisix.apache.org", "ingress.pomerium.io", "ingress.cilium.io", "higress.io",
     "ingress.citrix.com", "ingress.appscode.com", "ingress.bluemix.net", "ingress.gcp.kubernetes.io", "k8s.ngrok.com",
-    "bunkerweb.io",
+    "bunkerweb.io", "ingress.oraclecloud.com", "oci-native-ingress.oraclecloud.com", "ingress.alb.yc.io",
+    "alb.networking.azure.io", "ako.vmware.com",
 ];
 
 /// The beginnings of controllers' annotations in domains that other programs use, too.
@@ -32,6 +40,15 @@ const CONTROLLERS: &[&str] = &[
 const PREFIXES: &[&str] = &[
     "kubernetes.io/ingress.", "zalando.org/skipper-", "networking.gke.io/v1beta1.FrontendConfig",
     "networking.gke.io/managed-certificates", "cloud.google.com/backend-config", "beta.cloud.google.com/backend-config",
+    "zalando.org/aws-load-balancer-", "zalando.org/aws-waf-",
+];
+
+/// The beginnings of names that are restrictions below any domain that resembles a controller's: one may be misspelt, and
+/// ingress-nginx can be given another.
+#[rustfmt::skip]
+const DISTINCT_NAMES: &[&str] = &[
+    "auth-type", "auth-url", "auth-secret", "auth-tls-", "basic-auth", "whitelist-", "allowlist-", "denylist-",
+    "server-snippet", "configuration-snippet", "router.middlewares",
 ];
 
 const ALLOW_LISTS: &[&str] = &["whitelist", "white-list", "allowlist", "allow-list", "inbound-cidrs"];
@@ -40,20 +57,29 @@ const ALLOW_LISTS: &[&str] = &["whitelist", "white-list", "allowlist", "allow-li
 const RESTRICTIONS: &[&str] = &[
     // Logins, and certificates of clients. With passthrough the backend checks these.
     "auth", "jwt", "oidc", "client-ca", "mtls", "tls.options", "passthrough", "allowed_", "satisfy", "csrf",
+    "ssl-profile",
     // Addresses of clients, and private listeners.
     "deny", "blacklist", "black-list", "block", "source-range", "security-group", "private-ip", "entrypoints",
-    "entry-points",
+    "entry-points", "internal", "allowed-hosts", "-acl", ".acl",
     // Firewalls, and conditions on requests.
     "waf", "modsecurity", "owasp", "app-protect", "conditions.", "predicate", "http-allow-methods",
     // Configuration that may contain any of these.
     "snippet", "middleware", "plugin", "filter", "policies", "traffic-policy", "modules", "config-backend",
-    "config-frontend", "skipper-routes",
+    "config-frontend", "skipper-routes", "backend-config", "cr-backend", "cr-frontend", "ingress-extension",
 ];
 
 /// Returns the name of a controller's annotation, without its domain.
 fn name_of(key: &str) -> Option<&str> {
-    let (domain, name) = key.split_once('/')?;
-    (is_within(domain, CONTROLLERS) || PREFIXES.iter().any(|prefix| key.starts_with(prefix))).then_some(name)
+    let Some((domain, name)) = key.split_once('/') else {
+        return key.strip_prefix("traefik.");
+    };
+    let is_known = is_within(domain, CONTROLLERS) || PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    let is_distinct = || {
+        name.ends_with("list-source-range")
+            || (DISTINCT_NAMES.iter().any(|start| name.starts_with(start))
+                && has_any(domain, &["ingress", "nginx", "traefik", "haproxy", "sampan"]))
+    };
+    (is_known || is_distinct()).then_some(name)
 }
 
 /// Returns the meaning of an annotation of an Ingress, or of a Service behind one.
@@ -74,9 +100,10 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
     let is_restriction = match name {
         "ssl-redirect" | "force-ssl-redirect" | "ingress.allow-http" => return Meaning::Accepted,
         "router.entrypoints" if list(value).any(|one| one == "web" || one == "http") => return Meaning::Accepted,
-        "scheme" => value == "internal",
-        "policy" | "methods" | "snis" => true,
-        "allow_public_unauthenticated_access" => false,
+        "scheme" | "aws-load-balancer-scheme" | "address-type" => has_any(value, &["internal", "intranet"]),
+        "policy" | "methods" | "snis" | "override" => true,
+        // The lists are those of exceptions from a limit of rates.
+        "allow_public_unauthenticated_access" | "limit-whitelist" | "limit-allowlist" => false,
         // The solver of cert-manager admits all clients in this way.
         _ if has_any(name, ALLOW_LISTS) && admits_all(value) => return Meaning::Accepted,
         _ => has_any(name, ALLOW_LISTS) || has_any(name, RESTRICTIONS) || name.starts_with("headers."),
@@ -94,9 +121,12 @@ pub fn needs_https(key: &str, value: &str, has_tls: bool) -> bool {
     match name_of(key).unwrap_or_default() {
         "ssl-redirect" => !is_off(value) && (has_tls || !key.starts_with("nginx.")),
         "force-ssl-redirect" | "redirect-to-https" | "http-to-https" | "router.tls" => !is_off(value),
-        "force-https" => value == "enabled",
-        "ingress.allow-http" => value == "false",
-        "router.entrypoints" | "protocols" => !is_off(value) && list(value).all(is_secure),
+        // GKE's FrontendConfig holds the redirect and the policy for TLS.
+        "v1beta1.FrontendConfig" => !is_off(value),
+        "force-https" => value == "enabled" || value == "true",
+        "ingress.allow-http" => value.trim().eq_ignore_ascii_case("false"),
+        "insecure-termination" => value == "redirect" || value == "disallow",
+        "router.entrypoints" | "protocols" | "redirect-entry-point" => !is_off(value) && list(value).all(is_secure),
         "listen-ports" => value.contains("\"HTTPS\"") && !value.contains("\"HTTP\""),
         _ => false,
     }
@@ -116,7 +146,11 @@ pub fn is_pattern(path: &Value) -> bool {
 
 /// Returns whether a restriction is for whole hosts, and so also for the paths of other Ingresses.
 pub fn covers_hosts(key: &str) -> bool {
-    has_any(key, &["server-snippet", "auth-tls", "client-ca"])
+    #[rustfmt::skip]
+    const OF_HOSTS: &[&str] = &[
+        "server-snippet", "auth-tls", "client-ca", "mtls", "mutual-auth", "tls.options", "ssl-profile", "passthrough",
+    ];
+    has_any(key, OF_HOSTS)
 }
 
 /// Returns the consequence of a restriction and the remedy, for warnings and events.
@@ -131,21 +165,37 @@ pub fn refusal(key: &str) -> String {
 
 /// The fields of an IngressClass that decide about its Ingresses.
 pub struct Class {
-    pub name: String,
-    pub controller: String,
-    pub is_default: bool,
-    pub created_ms: u64,
+    name: String,
+    is_ours: bool,
+    is_default: bool,
+    created_ms: u64,
+}
+
+impl Class {
+    /// `annotation` looks up the annotations of the class.
+    pub fn new<'a>(name: &str, spec: &Value, annotation: impl Fn(&str) -> Option<&'a str>, created_ms: u64) -> Self {
+        Class {
+            name: name.to_owned(),
+            is_ours: spec["controller"] == CONTROLLER,
+            is_default: annotation(DEFAULT_CLASS) == Some("true"),
+            created_ms,
+        }
+    }
+
+    /// Returns whether the class has Sampan's controller.
+    pub fn is_ours(&self) -> bool {
+        self.is_ours
+    }
 }
 
 /// Returns whether Sampan serves the Ingresses of a class, or those without one. None: the class does not exist. `classes`
 /// are ordered by name.
 pub fn is_served(class: Option<&str>, classes: &[Class]) -> Option<bool> {
-    let is_ours = |class: &Class| class.controller == "sampan.dev/ingress";
     let Some(name) = class.filter(|name| !name.is_empty()) else {
         // Of several default classes the newest counts, then the first by name.
         let defaults = classes.iter().rev().filter(|class| class.is_default);
-        return Some(defaults.max_by_key(|class| class.created_ms).is_none_or(is_ours));
+        return Some(defaults.max_by_key(|class| class.created_ms).is_none_or(Class::is_ours));
     };
     let found = classes.iter().find(|class| class.name == name);
-    found.map(is_ours).or((name == "sampan").then_some(true))
+    found.map(Class::is_ours).or((name == OWN_CLASS).then_some(true))
 }

@@ -20,7 +20,8 @@ pub const ADDRESSES: [&str; 5] = [
 const LOAD_BALANCERS: &[&str] = &[
     "service.beta.kubernetes.io", "service.kubernetes.io", "metallb.io", "metallb.universe.tf", "lbipam.cilium.io",
     "service.cilium.io", "io.cilium", "kube-vip.io", "purelb.io", "networking.gke.io", "cloud.google.com",
-    "load-balancer.hetzner.cloud", "loadbalancer.openstack.org", "oraclecloud.com",
+    "load-balancer.hetzner.cloud", "loadbalancer.openstack.org", "oraclecloud.com", "projectcalico.org", "loxilb.io",
+    "lb.kubesphere.io", "openelb.kubesphere.io", "kubernetes.civo.com", "yandex.cloud",
 ];
 
 const ALLOW_LISTS: &[&str] = &["allowed-ip", "allowed-service-tags", "allow-rules", "source-range"];
@@ -53,10 +54,28 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
     }
 }
 
+/// Returns whether an annotation without effect asks another load balancer for an address.
+pub fn requests_address(key: &str) -> bool {
+    let (_, name) = key.split_once('/').unwrap_or_default();
+    has_any(
+        name,
+        &[
+            "loadbalancerip",
+            "addresses",
+            "staticip",
+            "-ipv4",
+            "-ipv6",
+            "eip-",
+            "pip-name",
+        ],
+    )
+}
+
 /// Returns the consequence of a restriction and the remedy, for warnings and events.
 pub fn refusal(key: &str) -> String {
     format!(
         "the load balancer gets no address, because Sampan cannot enforce the annotation {key}, which restricts access: \
-         replace it with spec.loadBalancerSourceRanges, or set the spec.loadBalancerClass of a controller that enforces it"
+         replace it with spec.loadBalancerSourceRanges, or set the spec.loadBalancerClass of a controller that enforces it. \
+         Node ports stay open, as in Kubernetes"
     )
 }

@@ -1,6 +1,7 @@
 //! Sets the addresses of Ingresses. Every ready node serves all Ingresses, so they all have the same addresses. The
 //! plugin `ingress` selects Ingresses by the same rules.
 use crate::{address_of, takes_traffic};
+use network_annotations::ingress::{CLASS, Class, is_served};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
@@ -10,14 +11,6 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 pub const RESOURCE: &str = "ingresses.networking.k8s.io";
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
-
-/// The class that is handled even if no IngressClass with this name exists, and the `spec.controller` of handled
-/// classes.
-const CLASS: &str = "sampan";
-const CONTROLLER: &str = "sampan.dev/ingress";
-
-const ANNOTATION: &str = "kubernetes.io/ingress.class";
-const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 
 /// Reconciles all Ingresses again.
 pub fn wake(plan: &mut Plan, snapshot: &dyn Snapshot) {
@@ -61,35 +54,18 @@ pub fn is_any_served(snapshot: &dyn Snapshot) -> bool {
 
 fn is_ours(ingress: &Object, snapshot: &dyn Snapshot) -> bool {
     let classes = snapshot.list(&Query::all(CLASSES));
-    let controls = |class: &Object| class.spec()["controller"] == CONTROLLER;
+    let classes = classes.iter().map(|class| {
+        Class::new(
+            class.name(),
+            class.spec(),
+            |key| class.annotation(key),
+            class.created_ms(),
+        )
+    });
     let spec = ingress.spec()["ingressClassName"].as_str();
-    let mut named = spec.into_iter().chain(annotation(ingress, ANNOTATION));
-    match named.find(|name| !name.is_empty()) {
-        Some(name) => match classes.iter().find(|class| class.name() == name) {
-            Some(class) => controls(class),
-            None => name == CLASS,
-        },
-        None => default_class(&classes).is_none_or(controls),
-    }
-}
-
-/// Returns the class of Ingresses that name none. If several classes are marked as default, the newest is used, then
-/// the first by name.
-fn default_class(classes: &[Object]) -> Option<&Object> {
-    let defaults = classes
-        .iter()
-        .filter(|class| annotation(class, DEFAULT) == Some("true"));
-    let made = |class: &Object| {
-        class.json["metadata"]["creationTimestamp"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    };
-    let newest_first =
-        |one: &&Object, other: &&Object| made(other).cmp(&made(one)).then_with(|| one.name().cmp(other.name()));
-    defaults.min_by(newest_first)
-}
-
-fn annotation<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
-    object.json["metadata"]["annotations"][name].as_str()
+    let name = spec
+        .into_iter()
+        .chain(ingress.annotation(CLASS))
+        .find(|name| !name.is_empty());
+    is_served(name, &Vec::from_iter(classes)) == Some(true)
 }

@@ -57,6 +57,9 @@ pub const OF_INTERFACE: [&str; 3] = [
 const SECCOMP: &str = "use securityContext.seccompProfile";
 const TOPOLOGY: &str = "use spec.trafficDistribution";
 const LABEL: &str = "set it as a label";
+const NO_CNI: &str = "it is for a CNI plugin, and none runs";
+const POLICY: &str = "no CNI plugin runs: use a NetworkPolicy";
+const BUDGET: &str = "Sampan's evictions ignore it: use a PodDisruptionBudget";
 
 /// Annotations without effect: the kind, the beginning of the key, and the remedy.
 #[rustfmt::skip]
@@ -71,12 +74,22 @@ pub const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
     ("Pod", "kubernetes.io/config.mirror", "there are no static pods"),
     ("Pod", "k8s.v1.cni.cncf.io/networks", "a pod has one interface, and no CNI plugin runs"),
     ("Pod", "cni.projectcalico.org/ip", "use the annotation sampan.dev/ip-address"),
+    ("Pod", "cni.projectcalico.org/", NO_CNI),
+    ("Pod", "qos.projectcalico.org/", "use the annotations kubernetes.io/ingress-bandwidth and kubernetes.io/egress-bandwidth"),
+    ("Pod", "policy.cilium.io/", POLICY),
+    ("Pod", "io.cilium", NO_CNI),
+    ("Pod", "cluster-autoscaler.kubernetes.io/safe-to-evict", BUDGET),
+    ("Pod", "karpenter.sh/do-not-", BUDGET),
+    ("Pod", "openshift.io/required-scc", "use securityContext, and the labels of Pod Security on the namespace"),
     ("Pod", "io.kubernetes.cri", "no CRI runtime runs: use runtimeClassName and securityContext"),
     ("Namespace", "scheduler.alpha.kubernetes.io/node-selector", "its pods may run on any node: give them a nodeSelector, or require one with an admission policy"),
     ("Namespace", "scheduler.alpha.kubernetes.io/defaultTolerations", "give the pods tolerations"),
     ("Namespace", "scheduler.alpha.kubernetes.io/tolerationsWhitelist", "its pods may have any toleration: restrict them with an admission policy"),
     ("Namespace", "net.beta.kubernetes.io/network-policy", "use a NetworkPolicy"),
     ("Namespace", "pod-security.kubernetes.io/", LABEL),
+    ("Namespace", "openshift.io/node-selector", "its pods may run on any node: give them a nodeSelector"),
+    ("Namespace", "cni.projectcalico.org/", NO_CNI),
+    ("NetworkPolicy", "k8s.v1.cni.cncf.io/policy-for", "a pod has one interface, and the policy applies to it"),
     ("Node", "scheduler.alpha.kubernetes.io/", "use spec.taints"),
     ("Node", "alpha.kubernetes.io/provided-node-ip", "start the node with --advertise"),
     ("Node", "node.kubernetes.io/exclude-from-external-load-balancers", LABEL),
@@ -85,11 +98,19 @@ pub const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
     ("Service", "service.alpha.kubernetes.io/tolerate-unready-endpoints", "use spec.publishNotReadyAddresses"),
     ("Service", "service.beta.kubernetes.io/external-traffic", "use spec.externalTrafficPolicy"),
     ("Service", "service.kubernetes.io/service-proxy-name", LABEL),
+    ("Service", "service.cilium.io/global", "there is no network between clusters"),
+    ("Service", "io.cilium/global-service", "there is no network between clusters"),
+    ("Service", "service.cilium.io/", NO_CNI),
+    ("Service", "kube-router.io/", NO_CNI),
     ("PersistentVolume", "pv.beta.kubernetes.io/gid", "use securityContext.supplementalGroups of the pods"),
     ("PersistentVolume", "volume.alpha.kubernetes.io/node-affinity", "use spec.nodeAffinity"),
     (ANY, "volume.beta.kubernetes.io/mount-options", "use mountOptions of the volume or its class"),
     (ANY, "volume.alpha.kubernetes.io/storage-class", "use spec.storageClassName"),
     ("StorageClass", "storageclass.beta.kubernetes.io/is-default-class", "use storageclass.kubernetes.io/is-default-class"),
+    (ANY, "ipam.cilium.io/", NO_CNI),
+    (ANY, "ipam.antrea.io/", NO_CNI),
+    (ANY, "ovn.kubernetes.io/", NO_CNI),
+    (ANY, "endpointslice.kubernetes.io/skip-mirror", LABEL),
     (ANY, "federation.sampan.dev/template", LABEL),
     (ANY, "sampan.dev/external-metrics", LABEL),
 ];

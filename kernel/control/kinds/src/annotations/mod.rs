@@ -2,6 +2,7 @@
 mod known;
 #[cfg(test)]
 mod tests;
+mod unenforced;
 
 use crate::{Document, FieldValue};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, WITHOUT_EFFECT};
@@ -9,6 +10,7 @@ use network_annotations::{Meaning, ingress, service};
 use sampan_api::{Selection, ingress_annotations::timeout, kinds::nearest, meta::LAST_APPLIED, wasm_annotations};
 use sampan_state::Snapshot;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Limit of the warnings about one object, which become headers of a response.
 const MAX_WARNINGS: usize = 32;
@@ -17,10 +19,14 @@ const NO_EFFECT: &str = "has no effect";
 
 /// Returns the warnings about the annotations of an admitted object, and of its template of pods.
 pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
+    let (kind, mut warnings) = (
+        object.kind.as_str(),
+        Vec::from_iter(unenforced::of_policy(object, state)),
+    );
     if object.is_custom() {
-        return Vec::new();
+        return warnings;
     }
-    let (kind, mut warnings) = (object.kind.as_str(), Vec::new());
+    let of_mesh = |key: &str, value: &str| no_effect(&unenforced::of_mesh(key, value, state)?);
     let is_served = kind == "Ingress" && may_be_served(object, state);
     for (key, value) in object
         .metadata
@@ -34,14 +40,24 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
             "Pod" if is_of_pods(key) => of_pod(&object["spec"], key),
             _ => None,
         };
-        let warning = specific.or_else(|| by_name(kind, key));
+        let warning = specific
+            .or_else(|| misplaced(kind, key, value))
+            .or_else(|| by_name(kind, key))
+            .or_else(|| of_mesh(key, value));
         warnings.extend(warning.map(|warning| format!("metadata.annotations[{key}]: {warning}")));
     }
     if let Some(path) = template_path(kind) {
         let template = object.at(path);
-        for (key, _) in network_annotations::of(template) {
-            let warning = of_pod(&template["spec"], key).or_else(|| by_name("Pod", key));
+        for (key, value) in network_annotations::of(template) {
+            let warning = of_pod(&template["spec"], key).or_else(|| misplaced("Pod", key, value));
+            let warning = warning.or_else(|| by_name("Pod", key)).or_else(|| of_mesh(key, value));
             warnings.extend(warning.map(|warning| format!("{path}.metadata.annotations[{key}]: {warning}")));
+        }
+    }
+    for (at, claim) in object["spec"]["volumeClaimTemplates"].indexed() {
+        for (key, _) in network_annotations::of(claim) {
+            let field = |warning| format!("spec.volumeClaimTemplates[{at}].metadata.annotations[{key}]: {warning}");
+            warnings.extend(by_name("PersistentVolumeClaim", key).map(field));
         }
     }
     if warnings.len() > MAX_WARNINGS {
@@ -50,6 +66,28 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
         warnings.push(format!("{rest} more annotations are not honoured"));
     }
     warnings
+}
+
+/// Returns the warnings about an update of the annotations that a node reads only when it starts a pod or a container.
+pub fn update_warnings(stored: &Document, next: &Document) -> Vec<String> {
+    if next.kind != "Pod" || next.is_custom() || stored["spec"]["nodeName"].text().is_empty() {
+        return Vec::new();
+    }
+    let (before, after) = (&stored.metadata.annotations, &next.metadata.annotations);
+    let keys = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(|key| is_of_pods(key)));
+    let changed = keys.into_iter().filter(|key| before.get(*key) != after.get(*key));
+    let why = "on a pod that has started: change the pod's template, or delete the pod and create it again";
+    let warnings = changed.map(|key| format!("metadata.annotations[{key}]: the change {NO_EFFECT} {why}"));
+    warnings.take(MAX_WARNINGS).collect()
+}
+
+/// Returns a warning if the restriction of an ingress controller is on a kind where no controller reads it.
+fn misplaced(kind: &str, key: &str, value: &str) -> Option<String> {
+    let is_behind_ingress = ["Pod", "Namespace"].contains(&kind) || template_path(kind).is_some();
+    if !is_behind_ingress || ingress::meaning(key, value) != Meaning::Restriction {
+        return None;
+    }
+    no_effect("it is for an Ingress or its Service")
 }
 
 fn no_effect(why: &str) -> Option<String> {
@@ -122,15 +160,11 @@ fn of_pod(spec: &Value, key: &str) -> Option<String> {
 
 fn classes(state: &Snapshot) -> Vec<ingress::Class> {
     let selection = Selection::of("ingressclasses.networking.k8s.io");
-    let classes = state.list(&selection).map(|(_, class)| ingress::Class {
-        name: class.metadata.name.clone(),
-        controller: class.field_value("spec")["controller"].text().to_owned(),
-        is_default: class
-            .metadata
-            .annotations
-            .get(ingress::DEFAULT_CLASS)
-            .is_some_and(|is| is == "true"),
-        created_ms: class.metadata.creation_timestamp.map_or(0, |time| time.as_millis()),
+    let classes = state.list(&selection).map(|(_, class)| {
+        let meta = &class.metadata;
+        let annotation = |key: &str| meta.annotations.get(key).map(String::as_str);
+        let created_ms = meta.creation_timestamp.map_or(0, |time| time.as_millis());
+        ingress::Class::new(&meta.name, &class.field_value("spec"), annotation, created_ms)
     });
     classes.collect()
 }
@@ -163,12 +197,7 @@ fn of_ingress(key: &str, value: &str) -> Option<String> {
 }
 
 fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<String> {
-    let has_other_controller = || {
-        let classes = classes(state);
-        classes
-            .iter()
-            .any(|class| ingress::is_served(Some(&class.name), &classes) == Some(false))
-    };
+    let has_other_controller = || !classes(state).iter().all(ingress::Class::is_ours);
     match ingress::meaning(key, value) {
         Meaning::Restriction if !has_other_controller() => {
             return Some(format!(
@@ -186,6 +215,7 @@ fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<
     match service::meaning(key, value) {
         _ if !service::is_served(spec["loadBalancerClass"].text()) => None,
         Meaning::Restriction => Some(service::refusal(key)),
+        Meaning::NoEffect if service::requests_address(key) => no_effect("use spec.loadBalancerIP"),
         Meaning::NoEffect => without_effect("Service", key)
             .or_else(|| no_effect("it is for another load balancer, which spec.loadBalancerClass would have to name")),
         Meaning::Accepted if key == service::SOURCE_RANGES && !spec["loadBalancerSourceRanges"].items().is_empty() => {

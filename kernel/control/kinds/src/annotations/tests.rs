@@ -37,7 +37,30 @@ Ingress konghq.com/plugins login 403
 Ingress alb.ingress.kubernetes.io/scheme internal 403
 Ingress ingress.sampan.dev/filters gate 403
 Ingress ingress.sampan.io/filter gate 403
-Service cloud.google.com/backend-config {} another
+Service cloud.google.com/backend-config {\"default\":\"iap\"} 403
+Service beta.cloud.google.com/backend-config {\"default\":\"armor\"} 403
+Ingress nginx.ingress.kubernets.io/auth-type basic 403
+Ingress example.com/whitelist-source-range 192.0.2.0/24 403
+Ingress ingress.example.com/author me -
+Ingress vault.hashicorp.com/auth-type kubernetes -
+Ingress traefik.frontend.auth.basic user:hash 403
+Ingress traefik.ingress.kubernetes.io/router.tls.options mtls hosts
+Ingress octavia.ingress.kubernetes.io/internal true 403
+Ingress zalando.org/aws-load-balancer-scheme internal 403
+Ingress appgw.ingress.kubernetes.io/appgw-ssl-profile mtls hosts
+Ingress haproxy.org/cr-backend acls 403
+Ingress konghq.com/override routes 403
+Ingress nginx.ingress.kubernetes.io/limit-whitelist 192.0.2.0/24 effect
+Ingress networking.gke.io/v1beta1.FrontendConfig https -
+Service projectcalico.org/loadBalancerIPs [] spec.loadBalancerIP
+Service service.beta.kubernetes.io/azure-load-balancer-ipv4 192.0.2.1 spec.loadBalancerIP
+Service service.cilium.io/global true clusters
+Deployment nginx.ingress.kubernetes.io/auth-type basic Ingress
+Namespace config.linkerd.io/default-inbound-policy deny webhook
+Pod sidecar.istio.io/inject true webhook
+Pod sidecar.istio.io/inject false -
+Pod qos.projectcalico.org/egressBandwidth 1M kubernetes.io/egress-bandwidth
+Pod cluster-autoscaler.kubernetes.io/safe-to-evict false PodDisruptionBudget
 Ingress ingres.sampan.dev/fitler gate 403
 Ingress ingress.sampan.dev/rewirte / mean
 Ingress ingress.sampan.dev/rewrite v2 path
@@ -88,6 +111,48 @@ fn only_annotations_that_are_not_honoured_get_a_warning() {
         &cluster(),
     );
     assert!(found.contains("sampan.dev/ip-address"), "{found}");
+    let claim = json!({"metadata": {"annotations": {"volume.beta.kubernetes.io/mount-options": "noexec"}}});
+    let set = manifest("StatefulSet", json!({}), json!({"volumeClaimTemplates": [claim]}));
+    assert!(warned(set, &cluster()).contains("mountOptions"));
+}
+
+#[test]
+fn a_mesh_that_is_installed_reads_its_annotations() {
+    let mut injector = manifest("MutatingWebhookConfiguration", json!({}), Value::Null);
+    injector["webhooks"] = json!([{"name": "linkerd-proxy-injector.linkerd.io"}]);
+    let pod = manifest("Pod", json!({"linkerd.io/inject": "enabled"}), json!({}));
+    assert_eq!(warned(pod, &with(cluster(), injector)), "");
+}
+
+#[test]
+fn a_policy_that_is_not_enforced_gets_a_warning() {
+    let cilium = json!({"apiVersion": "cilium.io/v2", "kind": "CiliumNetworkPolicy", "metadata": {"name": "deny"}});
+    assert!(warned(cilium, &cluster()).contains("restricts nothing"));
+    let on_node = |spec| {
+        let node = manifest(
+            "Node",
+            json!({sampan_api::service_account::NODE_ANNOTATION: "true"}),
+            spec,
+        );
+        warned(manifest("NetworkPolicy", json!({}), json!({})), &with(cluster(), node))
+    };
+    assert!(on_node(json!({})).contains("without root"));
+    assert_eq!(on_node(json!({"podCIDR": "10.42.0.0/24"})), "");
+}
+
+#[test]
+fn a_limit_that_comes_after_the_start_of_a_pod_gets_a_warning() {
+    let count = |node: &str, key: &str| {
+        let pod = |annotations| Document::from_value(manifest("Pod", annotations, json!({"nodeName": node}))).unwrap();
+        update_warnings(
+            &pod(json!({"kubernetes.io/ingress-bandwidth": "1M"})),
+            &pod(json!({"kubernetes.io/ingress-bandwidth": "1M", key: "1M"})),
+        )
+        .len()
+    };
+    assert_eq!(count("n1", "kubernetes.io/egress-bandwidth"), 1);
+    assert_eq!(count("n1", "container.apparmor.security.beta.kubernetes.io/c"), 1);
+    assert_eq!(count("n1", "note") + count("", "kubernetes.io/egress-bandwidth"), 0);
 }
 
 #[test]

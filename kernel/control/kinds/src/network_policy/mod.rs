@@ -1,5 +1,5 @@
 //! NetworkPolicies. An invalid one must be refused, since ignoring it would admit traffic that it was to block.
-use crate::{Causes, Document, FieldValue, Strategy, strategy::Defaults};
+use crate::{Causes, Document, FieldValue, Strategy, names::is_port_name, strategy::Defaults};
 use sampan_api::ranges;
 use sampan_printers::columns::{AGE, NAME, selector, standard};
 use serde_json::{Map, Value, json};
@@ -100,6 +100,18 @@ fn peer(path: &str, peer: &Value, causes: &mut Causes) {
 
 /// Adds warnings about accepted policies that may not do what was intended.
 fn warn(policy: &Document, warnings: &mut Vec<String>) {
+    for direction in ["ingress", "egress"] {
+        for (at, rule) in policy["spec"][direction].indexed() {
+            for (number, port) in rule["ports"].indexed() {
+                if let Some(name) = port["port"].as_str().filter(|name| !is_port_name(name)) {
+                    warnings.push(format!(
+                        "spec.{direction}[{at}].ports[{number}].port: \"{name}\" is not the name of a port, and allows nothing: \
+                         write a number without quotes"
+                    ));
+                }
+            }
+        }
+    }
     let mut check_host_bits = |field: String, text: &Value| {
         let text = text.text();
         let Some(range) = ranges::any(text) else { return };
@@ -216,6 +228,17 @@ mod tests {
             ]
         );
         assert!(policy(json!({"ipBlock": {"cidr": "fd42::/64"}})).is_empty());
+    }
+
+    #[test]
+    fn a_number_in_quotes_gets_a_warning() {
+        let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "p"},
+            "spec": {"podSelector": {}, "ingress": [{"ports": [{"port": "http"}, {"port": "8080"}]}]}});
+        let warnings = manifest(policy.to_string().as_bytes()).unwrap().1;
+        assert!(
+            warnings.len() == 1 && warnings[0].contains("ports[1].port"),
+            "{warnings:?}"
+        );
     }
 
     #[test]

@@ -78,6 +78,10 @@ fn port(at: &str, port: &Value, causes: &mut Causes) {
     if !name.is_empty() && !is_dns_label(name) {
         causes.add(format!("{at}.name"), bad_dns_label(name, "name of a port"));
     }
+    // Admission checks the others against the cluster's range.
+    if port["nodePort"].number() < 0 {
+        causes.port_number(format!("{at}.nodePort"), port["nodePort"].number());
+    }
     // 0 and "" stand for the port itself.
     match &port["targetPort"] {
         Value::String(name) if !name.is_empty() && !is_port_name(name) => {
@@ -251,6 +255,11 @@ mod tests {
                 port(json!({"name": "UPPER"})),
                 "spec.ports[0].name",
                 "\"UPPER\" is not a valid name of a port",
+            ),
+            (
+                port(json!({"nodePort": -1})),
+                "spec.ports[0].nodePort",
+                "-1 is not a valid port",
             ),
             (port(json!({"name": "a.b"})), "spec.ports[0].name", "63 at most"),
         ]);

@@ -46,6 +46,12 @@ pub enum Exception {
 }
 
 impl ClosedPrefix {
+    const WHOLE_HOST: Self = ClosedPrefix {
+        text: String::new(),
+        covers_routes: true,
+        unless: None,
+    };
+
     fn of(path: &Value) -> Option<Self> {
         let mut text = path["path"].text().to_owned();
         let covers_routes = text.contains(|letter| ingress::OPERATORS.contains(letter));
@@ -106,13 +112,14 @@ impl Annotated {
             .get(SSL_REDIRECT)
             .map_or(needs_https, |value| value == "true");
         let filter = annotations.get(ingress::FILTER).cloned();
-        let mut closed = closed_prefixes(&spec, &restrictions);
+        let is_master = annotations.get(ingress::MERGEABLE).is_some_and(|role| role == "master");
+        let mut closed = closed_prefixes(&spec, &restrictions, is_master);
         let exceptions = [
             filter.clone().map(Exception::Filtered),
             redirects.then_some(Exception::Encrypted),
         ];
         for exception in exceptions.iter().flatten() {
-            closed.extend(patterns(&spec, exception));
+            closed.extend(patterns(&spec, exception, is_master));
         }
         Annotated {
             is_foreign: ingress::is_served(class, &classes(objects)) != Some(true),
@@ -140,15 +147,14 @@ fn created_ms(object: &Object) -> u64 {
 }
 
 fn classes(objects: &ObjectIndex) -> Vec<ingress::Class> {
-    let classes = objects.of(CLASSES).map(|(_, class)| ingress::Class {
-        name: class.metadata.name.clone(),
-        controller: class.field_value("spec")["controller"].text().to_owned(),
-        is_default: class
-            .metadata
-            .annotations
-            .get(ingress::DEFAULT_CLASS)
-            .is_some_and(|is| is == "true"),
-        created_ms: created_ms(class),
+    let classes = objects.of(CLASSES).map(|(_, class)| {
+        let annotation = |key: &str| class.metadata.annotations.get(key).map(String::as_str);
+        ingress::Class::new(
+            &class.metadata.name,
+            &class.field_value("spec"),
+            annotation,
+            created_ms(class),
+        )
     });
     classes.collect()
 }
@@ -171,13 +177,9 @@ fn routes(spec: &Value) -> Vec<RouteKey> {
     routes
 }
 
-fn closed_prefixes(spec: &Value, restrictions: &[&str]) -> Vec<(HostName, ClosedPrefix)> {
-    let all = ClosedPrefix {
-        text: String::new(),
-        covers_routes: true,
-        unless: None,
-    };
-    let all = restrictions.iter().any(|key| ingress::covers_hosts(key)).then_some(all);
+fn closed_prefixes(spec: &Value, restrictions: &[&str], is_master: bool) -> Vec<(HostName, ClosedPrefix)> {
+    let covers_hosts = is_master || restrictions.iter().any(|key| ingress::covers_hosts(key));
+    let all = covers_hosts.then_some(ClosedPrefix::WHOLE_HOST);
     let rules = spec["rules"].items().iter().filter(|_| !restrictions.is_empty());
     let closed = rules.flat_map(|rule| {
         let prefixes = rule["http"]["paths"].items().iter().filter_map(ClosedPrefix::of);
@@ -186,15 +188,19 @@ fn closed_prefixes(spec: &Value, restrictions: &[&str]) -> Vec<(HostName, Closed
     closed.collect()
 }
 
-/// Returns the prefixes of the patterns. Their own routes match hardly any of the requests that they are meant for.
-fn patterns(spec: &Value, exception: &Exception) -> Vec<(HostName, ClosedPrefix)> {
+/// Returns the prefixes of the patterns, and the hosts of a master. Their own routes match hardly any of the requests that
+/// they are meant for.
+fn patterns(spec: &Value, exception: &Exception, is_master: bool) -> Vec<(HostName, ClosedPrefix)> {
     let mut found = Vec::new();
     for rule in spec["rules"].items() {
         let paths = rule["http"]["paths"]
             .items()
             .iter()
             .filter(|path| ingress::is_pattern(path));
-        for mut prefix in paths.filter_map(ClosedPrefix::of) {
+        for mut prefix in paths
+            .filter_map(ClosedPrefix::of)
+            .chain(is_master.then_some(ClosedPrefix::WHOLE_HOST))
+        {
             prefix.unless = Some(exception.clone());
             found.push((host_name(rule), prefix));
         }

@@ -5,7 +5,7 @@
 use super::annotated::{Annotated, CLASSES, ClosedPrefix, restrictions};
 use crate::objects::{ObjectChange, ObjectIndex};
 use sampan_api::{Key, Object};
-use sampan_sandbox::ingress::{HostName, Path};
+use sampan_sandbox::ingress::{HostName, MAX_ROUTES, Path};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,12 +73,37 @@ impl Rank {
     }
 }
 
+/// The number of different paths of each host.
+#[derive(Default)]
+struct PathCounts {
+    /// No number is 0.
+    by_host: BTreeMap<HostName, usize>,
+    /// The hosts with more than a plan may have.
+    excessive: BTreeSet<HostName>,
+}
+
+impl PathCounts {
+    fn change(&mut self, (host, path): &RouteKey, by: isize) {
+        if path.is_none() {
+            return;
+        }
+        let count = self.by_host.remove(host).unwrap_or(0).saturating_add_signed(by);
+        self.by_host.extend((count > 0).then(|| (host.clone(), count)));
+        if count > MAX_ROUTES {
+            self.excessive.insert(host.clone());
+        } else {
+            self.excessive.remove(host);
+        }
+    }
+}
+
 /// The options of all Ingresses.
 #[derive(Default)]
 pub struct IngressOptions {
     ingresses: BTreeMap<Key, Annotated>,
     /// The Ingresses with each route. No set is empty.
     by_route: BTreeMap<RouteKey, BTreeSet<Rank>>,
+    paths: PathCounts,
     /// The Ingresses that close prefixes of each host. No set is empty.
     closing: BTreeMap<HostName, BTreeSet<Key>>,
     restricted_services: BTreeSet<Key>,
@@ -109,17 +134,14 @@ impl IngressOptions {
 
     /// Returns a message if a host has more paths than a plan may have, so that some are not served.
     pub(crate) fn excess(&self) -> Option<String> {
-        use sampan_sandbox::ingress::MAX_ROUTES;
-        if self.by_route.len() <= MAX_ROUTES {
-            return None;
-        }
-        let paths = || self.by_route.iter().filter(|((_, path), _)| path.is_some());
-        let mut pairs = paths().zip(paths().skip(MAX_ROUTES));
-        let (_, (_, ranks)) = pairs.find(|((first, _), (later, _))| first.0 == later.0)?;
-        let Key { namespace, name, .. } = &ranks.first()?.key;
+        let host = match self.paths.excessive.first()? {
+            HostName::Exact(name) => name.clone(),
+            HostName::Wildcard(domain) => format!("*.{domain}"),
+            HostName::Any => "*".to_owned(),
+        };
         Some(format!(
-            "a host of the Ingress {namespace}/{name} has more than {MAX_ROUTES} paths, and its shortest prefixes are not \
-             served: use more hosts"
+            "the Ingresses of the host {host} have more than {MAX_ROUTES} paths, and the shortest prefixes are not served: use \
+             more hosts"
         ))
     }
 
@@ -177,7 +199,9 @@ impl IngressOptions {
         }
         if let Some(before) = self.ingresses.remove(key) {
             for route in &before.routes {
-                remove(&mut self.by_route, route, &Rank::of(key, &before, route));
+                if remove(&mut self.by_route, route, &Rank::of(key, &before, route)) {
+                    self.paths.change(route, -1);
+                }
                 self.changed_hosts.insert(route.0.clone());
             }
             for (host, _) in before.closed {
@@ -187,10 +211,11 @@ impl IngressOptions {
         }
         if let Some(after) = after {
             for route in &after.routes {
-                self.by_route
-                    .entry(route.clone())
-                    .or_default()
-                    .insert(Rank::of(key, &after, route));
+                let ranks = self.by_route.entry(route.clone()).or_default();
+                if ranks.is_empty() {
+                    self.paths.change(route, 1);
+                }
+                ranks.insert(Rank::of(key, &after, route));
                 self.changed_hosts.insert(route.0.clone());
             }
             for (host, _) in after.closed.iter().filter(|_| !after.is_foreign) {
@@ -248,13 +273,12 @@ impl IngressOptions {
     }
 }
 
-fn remove<K: Ord, V: Ord>(index: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
-    if index
+/// Returns whether the key has lost its last value.
+fn remove<K: Ord, V: Ord>(index: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) -> bool {
+    let is_empty = index
         .get_mut(key)
-        .is_some_and(|values| values.remove(value) && values.is_empty())
-    {
-        index.remove(key);
-    }
+        .is_some_and(|values| values.remove(value) && values.is_empty());
+    is_empty && index.remove(key).is_some()
 }
 
 #[cfg(test)]

@@ -60,8 +60,10 @@ fn a_host_with_too_many_paths_is_named() {
     let paths = (0..10_000).map(|number| json!({"path": format!("/{number}"), "pathType": "Prefix"}));
     large["spec"]["rules"][0]["http"]["paths"] = paths.collect();
     assert_eq!(options(std::slice::from_ref(&large)).excess(), None);
-    let excess = options(&[large, ingress("more", "note", "Prefix", "/more")]).excess();
-    assert!(excess.unwrap().contains("a/more has more than 10000 paths"));
+    let mut options = options(&[large, ingress("more", "note", "Prefix", "/more")]);
+    assert!(options.excess().unwrap().contains("shop have more than 10000 paths"));
+    options.set(&Key::new(RESOURCE, "a", "more"), None);
+    assert_eq!(options.excess(), None);
 }
 
 #[test]
@@ -72,7 +74,7 @@ fn a_closed_path_is_served_by_no_other_rule() {
             LOGIN,
             "Prefix",
             "/admin",
-            "/admin /admin/x //admin /%61dmin /admin%2Fx /c%61rt /admin;x /;a/admin /cart;x",
+            "/admin /admin/x //admin /%61dmin /admin%2Fx /c%61rt /admin;x /;a/admin /cart;x /\\admin /admin%5Cx",
             "/ /admins /admin/public /a%20b /cart//1 /%",
         ),
         (LOGIN, specific, "/admin", "/admin.php /Admin", "/ /admin/public"),
@@ -126,6 +128,24 @@ fn a_pattern_that_needs_https_is_redirected_by_any_rule() {
         ["/login/", "/"].map(|path| table.find("shop", path).unwrap().options.redirects),
         [true, false]
     );
+}
+
+#[test]
+fn the_annotations_of_a_master_apply_to_its_minions() {
+    let found = |annotation| {
+        let mut master = ingress("master", annotation, "Prefix", "/");
+        master["metadata"]["annotations"]["nginx.org/mergeable-ingress-type"] = json!("master");
+        master["spec"] = json!({"rules": [{"host": "shop"}]});
+        let table = table(
+            &options(&[master, ingress("minion", "none", "Prefix", "/tea")]),
+            &["/tea"],
+        );
+        let options = table.find("shop", "/tea").unwrap().options;
+        (options.access, options.redirects)
+    };
+    assert_eq!(found("none"), (Access::Open, false));
+    assert_eq!(found("nginx.org/basic-auth-secret"), (Access::Closed, false));
+    assert_eq!(found("nginx.org/redirect-to-https"), (Access::Open, true));
 }
 
 #[test]

@@ -90,17 +90,22 @@ fn has_dot_segments(path: &str) -> bool {
         .replace("%2f", "/")
         .replace("%5c", "/")
         .replace('\\', "/");
-    plain.split('/').any(|segment| segment == "." || segment == "..")
+    // Servlet containers drop the parameters of a segment before they resolve it.
+    plain
+        .split('/')
+        .any(|segment| matches!(segment.split(';').next(), Some("." | "..")))
 }
 
 /// Returns a path as most backends read it, decoded and with single slashes. None: it has that form.
 pub fn normalized(path: &str) -> Option<String> {
-    if !path.contains(['%', ';']) && !path.contains("//") {
+    if !path.contains(['%', ';', '\\']) && !path.contains("//") {
         return None;
     }
     // Servlet containers drop the parameters of each segment.
     let path = Vec::from_iter(path.split('/').filter_map(|segment| segment.split(';').next())).join("/");
-    let mut bytes = Vec::from_iter(percent_encoding::percent_decode_str(&path));
+    // IIS and the URL parsers of JavaScript read a backslash as a slash.
+    let decoded = percent_encoding::percent_decode_str(&path);
+    let mut bytes = Vec::from_iter(decoded.map(|byte| if byte == b'\\' { b'/' } else { byte }));
     bytes.dedup_by(|next, before| [*before, *next] == *b"//");
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -166,6 +171,9 @@ mod tests {
             "/a/..%2fb",
             "/a/%2e%2e%5cb",
             "/a/..\\b",
+            "/a/..;/b",
+            "/a/%2e%2e;c=d/b",
+            "/.;/b",
         ] {
             assert!(host(bad, &["a"]).is_err(), "{bad}");
         }

@@ -1,0 +1,67 @@
+//! Warnings about restrictions that need a program or a privilege which the cluster lacks.
+use crate::{Document, FieldValue};
+use sampan_api::{Selection, service_account::NODE_ANNOTATION};
+use sampan_state::Snapshot;
+
+/// The beginnings of the annotations for the proxies of service meshes, each with the domain of the webhook that adds them.
+const MESHES: &[(&str, &str)] = &[
+    ("sidecar.istio.io/", "istio.io"),
+    ("traffic.sidecar.istio.io/", "istio.io"),
+    ("proxy.istio.io/", "istio.io"),
+    ("networking.istio.io/", "istio.io"),
+    ("linkerd.io/inject", "linkerd.io"),
+    ("config.linkerd.io/", "linkerd.io"),
+];
+
+/// The domains of the policies that only a CNI plugin enforces.
+const CNI_GROUPS: &[&str] = &[
+    "cilium.io",
+    "projectcalico.org",
+    "antrea.io",
+    "policy.networking.k8s.io",
+    "k8s.cni.cncf.io",
+];
+
+/// Returns why an annotation for a service mesh has no effect.
+pub fn of_mesh(key: &str, value: &str, state: &Snapshot) -> Option<String> {
+    let (_, domain) = MESHES.iter().find(|(prefix, _)| key.starts_with(prefix))?;
+    let selection = Selection::of("mutatingwebhookconfigurations.admissionregistration.k8s.io");
+    let is_installed = || {
+        state.list(&selection).any(|(_, configuration)| {
+            let webhooks = configuration.field_value("webhooks");
+            webhooks
+                .items()
+                .iter()
+                .any(|webhook| webhook["name"].text().ends_with(domain))
+        })
+    };
+    (!["false", "disabled"].contains(&value) && !is_installed())
+        .then(|| format!("no webhook of {domain} is installed, so no proxy encrypts or restricts connections"))
+}
+
+/// Returns a warning if an object is a policy for the network that some pods will not be subject to.
+pub fn of_policy(object: &Document, state: &Snapshot) -> Option<String> {
+    if !object.kind.ends_with("NetworkPolicy") {
+        return None;
+    }
+    if object.is_custom() {
+        let (group, _) = object.api_version.split_once('/')?;
+        return CNI_GROUPS.iter().any(|domain| group.ends_with(domain)).then(|| {
+            format!(
+                "a {} restricts nothing, because no CNI plugin runs: use a NetworkPolicy of networking.k8s.io",
+                object.kind
+            )
+        });
+    }
+    // Of the nodes with an agent, only those without root have no range.
+    let selection = Selection::of("nodes");
+    let mut agents = state
+        .list(&selection)
+        .filter(|(_, node)| node.metadata.annotations.contains_key(NODE_ANNOTATION));
+    let (_, node) = agents.find(|(_, node)| node.field_value("spec")["podCIDR"].text().is_empty())?;
+    Some(format!(
+        "the policy restricts no pod on the node {}, which runs without root: run it as root, or set the annotation \
+         wasm.sampan.dev/allowed-hosts on the pods",
+        node.metadata.name
+    ))
+}
