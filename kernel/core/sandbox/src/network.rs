@@ -5,7 +5,7 @@ mod check;
 mod datapath;
 
 pub use bounds::{Bounds, NodeBounds};
-pub use check::check;
+pub use check::{MAX_BACKENDS, MAX_MEMBERS, MAX_PORTS, MAX_RULES, check};
 pub use datapath::Datapath;
 
 use crate::{instance::world, node_plugin::node_plugin};

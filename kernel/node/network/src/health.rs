@@ -15,6 +15,10 @@ pub enum Part {
     Plugins,
     Peers,
     IngressPaths,
+    Endpoints,
+    PolicyRules,
+    /// The queue for connections to workloads without replicas.
+    Waking,
     /// The ingress at the addresses of the second IP family.
     IngressFamily,
     Port(SocketAddr),
@@ -46,6 +50,9 @@ impl NetworkHealth {
             // The plugin `load-balancer` reads this reason.
             Part::Ingress => "IngressUnavailable",
             Part::IngressPaths => "TooManyPaths",
+            Part::Endpoints => "TooManyEndpoints",
+            Part::PolicyRules => "TooManyRules",
+            Part::Waking => "WakingUnavailable",
             Part::Peers => "PeerUnreachable",
             Part::Plugins => "PluginFailed",
             _ => "PortUnavailable",

@@ -65,15 +65,18 @@ struct OverlayInstance {
 }
 
 impl OverlayInstance {
-    fn start(&mut self) -> Result<(), HostNetworkError> {
-        let overlay = Overlay::start(self.config.clone())?;
-        let gateway = Gateway {
+    fn gateway(&self, overlay: &Overlay) -> Gateway {
+        Gateway {
             interface: self.config.tun.clone(),
             mtu: overlay.mtu().into(),
             range: self.range,
             services: self.services,
-        };
-        gateway.raise()?;
+        }
+    }
+
+    fn start(&mut self) -> Result<(), HostNetworkError> {
+        let overlay = Overlay::start(self.config.clone())?;
+        self.gateway(&overlay).raise()?;
         // Keep a port that the system has chosen.
         self.config.bind = overlay.local_addr();
         overlay.set_peers(self.peers.clone());
@@ -325,6 +328,7 @@ impl HostNetwork {
     /// Checks whether other programs have changed our resources, and repairs them.
     pub fn verify(&mut self) {
         self.firewall.allow();
+        self.verify_overlay();
         match self.kernel.as_mut().map(KernelDatapath::repair) {
             Some(Ok(done)) if done.repaired => {
                 tracing::warn!("another program had changed the datapath: it was restored")
@@ -335,11 +339,19 @@ impl HostNetwork {
             }
             _ => {}
         }
-        let ended = |overlay: &Overlay| matches!(overlay.drops(), Err(OverlayError::Ended));
-        if self.overlay_instance.overlay.as_ref().is_some_and(ended) {
+    }
+
+    fn verify_overlay(&mut self) {
+        let instance = &self.overlay_instance;
+        let Some(overlay) = &instance.overlay else { return };
+        if matches!(overlay.drops(), Err(OverlayError::Ended)) {
             tracing::warn!("the overlay has stopped: restarting it");
-            self.restart_overlay();
+            return self.restart_overlay();
         }
+        // The host's network service may take the interface down, or remove its routes, or the address at which DNS answers.
+        let raised = instance.gateway(overlay).repair();
+        self.health
+            .set(Part::Overlay, raised.err().map(|error| error.to_string()));
     }
 
     /// Removes everything from this machine.
@@ -423,3 +435,7 @@ pub fn ranges_of(ranges: DualStackRange) -> Vec<Range> {
     };
     ranges.iter().map(one).collect()
 }
+
+#[cfg(test)]
+#[path = "host_network_tests.rs"]
+pub mod tests;

@@ -26,6 +26,8 @@ mod node_address;
 mod node_ports;
 mod objects;
 mod plugins;
+#[cfg(test)]
+mod testing;
 pub mod trace;
 mod waking;
 

@@ -3,7 +3,7 @@ use crate::{
     NetworkConfig, NodeAddress,
     cluster_bounds::ClusterBounds,
     compare::{ComparisonError, PluginComparer, PluginComparison},
-    controller::{ControllerEvent, NetworkController, host_port_conflicts::HostPortConflicts},
+    controller::{ControllerEvent, NetworkController, ReachedLimits, host_port_conflicts::HostPortConflicts},
     dns::{Dns, DnsConfig, PORT as DNS_PORT},
     health::{HealthReporter, NetworkHealth, Part},
     host_network::{self, HostNetwork},
@@ -166,8 +166,7 @@ impl PreparedNetwork {
         let events = EventSink(Arc::new(move |event| drop(events.send(ControllerEvent::Plugin(event)))));
         let comparer = PluginComparer::new(engine.clone(), plane.clone(), inputs.clone());
         let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), events.clone()));
-        let dns = self.dns.clone();
-        let subscribers = WatchSubscribers::new(&config.name, events.clone(), dns.clone());
+        let subscribers = WatchSubscribers::new(&config.name, events.clone(), self.dns.clone());
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let ready_pods = subscribers.ready_pods.subscribe();
         let informers = Informers::start(plane.clone(), subscribers);
@@ -210,6 +209,7 @@ impl PreparedNetwork {
             isolation: Isolation::resuming(restored.isolation),
             looks: Vec::new(),
             health: self.health.clone(),
+            limits: ReachedLimits::default(),
             adopting: true,
             adopted: None,
             listeners: Listeners::new(plane, &node_address.listening),
@@ -225,7 +225,7 @@ impl PreparedNetwork {
             ipam,
             services,
             ready_pods,
-            dns,
+            dns: self.dns,
             synced,
             health: self.health,
         })

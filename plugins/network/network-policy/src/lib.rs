@@ -4,6 +4,7 @@
 //! <https://kubernetes.io/docs/concepts/services-networking/network-policies/>. The peers of a rule are a separate set
 //! of addresses, so that a pod that starts or stops on another node changes a set, but no rule.
 mod dns;
+mod limits;
 mod nodes;
 mod peers;
 mod rules;
@@ -183,7 +184,8 @@ fn of_pod(name: &NamespacedName, pod: &Pod, view: &View) -> Option<Entry> {
                 .collect(),
         )
     };
-    let (ingress, egress) = (rules(Direction::Ingress), rules(Direction::Egress));
+    let (mut ingress, mut egress) = (rules(Direction::Ingress), rules(Direction::Egress));
+    limits::cut(&mut ingress, &mut egress);
     (ingress.is_some() || egress.is_some()).then(|| {
         Entry::Rules(PodRules {
             pod: PodKey {

@@ -1,6 +1,8 @@
 //! Computes the addresses of the peers that the rules of a policy select.
 use crate::{
-    isolates, nodes,
+    isolates,
+    limits::MAX_MEMBERS,
+    nodes,
     rules::{self, NamedPort},
 };
 use sampan_sdk::network::{
@@ -75,10 +77,9 @@ pub fn sets(policy: &NamespacedName, object: &NetworkPolicy, view: &View) -> Vec
 }
 
 pub fn set(name: String, members: Vec<Range>) -> Entry {
-    Entry::Peers(PeerSet {
-        name,
-        members: dedup_ranges(members),
-    })
+    let mut members = dedup_ranges(members);
+    members.truncate(MAX_MEMBERS);
+    Entry::Peers(PeerSet { name, members })
 }
 
 /// Returns the addresses of a rule's peers.

@@ -9,11 +9,14 @@ use super::{
 };
 use crate::{InvalidAnswer, error::invalid, tables::EntriesAfterPlan};
 
-/// Limits of the backends of a frontend, members of a set, rules of a pod, and ports of a rule.
-const MAX_BACKENDS: usize = 10_000;
-const MAX_MEMBERS: usize = 200_000;
-const MAX_RULES: usize = 10_000;
-const MAX_PORTS: usize = 1000;
+/// Limit of the backends of a frontend.
+pub const MAX_BACKENDS: usize = 10_000;
+/// Limit of the members of a set.
+pub const MAX_MEMBERS: usize = 200_000;
+/// Limit of the rules of a pod.
+pub const MAX_RULES: usize = 10_000;
+/// Limit of the ports of a rule.
+pub const MAX_PORTS: usize = 1000;
 
 /// Limit of a name in bytes.
 const MAX_NAME_BYTES: usize = 1024;

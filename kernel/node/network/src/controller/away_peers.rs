@@ -1,6 +1,10 @@
 //! Finds the nodes that reach the servers but not this node's overlay, as behind a firewall.
-use crate::objects::ObjectIndex;
+use crate::{
+    health::{HealthReporter, Part},
+    objects::ObjectIndex,
+};
 use sampan_api::{Key, pod_model::conditions};
+use sampan_overlay::PeerStatus;
 use std::collections::BTreeSet;
 
 /// The ready nodes that were away at the last check.
@@ -8,8 +12,13 @@ use std::collections::BTreeSet;
 pub struct AwayPeers(BTreeSet<String>);
 
 impl AwayPeers {
+    pub fn report(&mut self, peers: Vec<PeerStatus>, objects: &ObjectIndex, health: &HealthReporter) {
+        let away = peers.into_iter().filter(|peer| peer.connected.is_none());
+        health.set(Part::Peers, self.check(away.map(|peer| peer.name), objects));
+    }
+
     /// Returns a message if a ready node is away at two checks in a row. One that restarts or has died is not.
-    pub fn check(&mut self, away: impl Iterator<Item = String>, objects: &ObjectIndex) -> Option<String> {
+    fn check(&mut self, away: impl Iterator<Item = String>, objects: &ObjectIndex) -> Option<String> {
         let is_ready = |name: &String| {
             let node = objects.get(&Key::new("nodes", "", name));
             node.is_some_and(|node| conditions::is_true(&node.field_value("status"), "Ready"))
@@ -25,18 +34,46 @@ impl AwayPeers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host_network::{HostNetwork, tests::with_network};
     use sampan_api::Object;
     use sampan_client::WatchEvent;
+    use sampan_overlay::Peer;
     use serde_json::json;
 
-    #[test]
-    fn only_a_ready_node_that_stays_away_is_reported() {
-        let (mut peers, mut objects) = (AwayPeers::default(), ObjectIndex::default());
+    fn nodes() -> ObjectIndex {
+        let mut objects = ObjectIndex::default();
         for (name, status) in [("dead", "Unknown"), ("ready", "True")] {
             let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
                 "status": {"conditions": [{"type": "Ready", "status": status}]}});
             objects.take("nodes", WatchEvent::Applied(Object::from_value(&node).unwrap().into()));
         }
+        objects
+    }
+
+    #[test]
+    fn a_peer_that_drops_packets_degrades_the_node() {
+        with_network(|mut network, health| {
+            let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+            let (name, address) = ("ready".to_owned(), silent.local_addr().unwrap());
+            network.set_peers(vec![Peer {
+                name,
+                address,
+                ranges: vec!["10.42.2.0/24".parse().unwrap()],
+            }]);
+            let mut peers = AwayPeers::default();
+            let mut reason = |network: &HostNetwork| {
+                peers.report(network.peers(), &nodes(), &health);
+                health.subscribe().borrow().degraded().map(|(reason, _)| reason)
+            };
+            assert_eq!([reason(&network), reason(&network)], [None, Some("PeerUnreachable")]);
+            network.set_peers(Vec::new());
+            assert_eq!(reason(&network), None);
+        });
+    }
+
+    #[test]
+    fn only_a_ready_node_that_stays_away_is_reported() {
+        let (mut peers, objects) = (AwayPeers::default(), nodes());
         let mut check = |away: &str| peers.check(away.split(' ').map(str::to_owned), &objects);
         assert_eq!(check("dead ready"), None);
         assert!(check("dead ready").unwrap().contains("node ready:"));

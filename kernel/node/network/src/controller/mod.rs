@@ -3,6 +3,7 @@
 mod activation;
 mod away_peers;
 pub mod host_port_conflicts;
+mod limits;
 mod pacing;
 mod storing;
 
@@ -35,6 +36,7 @@ use crate::{
     waking::Waking,
 };
 use host_port_conflicts::HostPortConflicts;
+pub use limits::ReachedLimits;
 use pacing::Pacing;
 use sampan_api::{Key, plugin};
 use sampan_client::BatchWriter;
@@ -137,6 +139,7 @@ pub struct NetworkController {
     pub isolation: Isolation,
     pub looks: Vec<Inspection>,
     pub health: HealthReporter,
+    pub limits: ReachedLimits,
     /// Existing pods are still being discovered.
     pub adopting: bool,
     /// Notified when the first datapath is applied.
@@ -151,6 +154,11 @@ impl NetworkController {
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
         self.serve_ingresses(&[]);
+        // Later plans name only what differs from the stored ones.
+        let entries = self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
+        entries.for_each(|entry| self.limits.set(entry));
+        let entries = self.ingresses.sums().flat_map(|(_, routing)| routing.entries());
+        entries.for_each(|entry| self.limits.set_routing(entry));
         thread::Builder::new().name("network".to_owned()).spawn(|| self.run())
     }
 
@@ -193,9 +201,7 @@ impl NetworkController {
             let ops = self.reconcile();
             if Instant::now() >= look {
                 self.host_network.verify();
-                let peers = self.host_network.peers().into_iter();
-                let away = peers.filter(|peer| peer.connected.is_none()).map(|peer| peer.name);
-                self.health.set(Part::Peers, away_peers.check(away, &self.objects));
+                away_peers.report(self.host_network.peers(), &self.objects, &self.health);
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
@@ -206,6 +212,7 @@ impl NetworkController {
             self.waking.hold(&ops, entries);
             self.settle(&ops);
             self.waking.release();
+            self.health.set(Part::Waking, self.waking.failure().cloned());
             if let Some(began) = began {
                 pace.charge(pacing::thread_time().saturating_sub(began), Instant::now());
             }
@@ -327,6 +334,8 @@ impl NetworkController {
         failures.extend(failed);
         failures.iter().for_each(|failure| self.failed(failure));
         self.store_plans(&ops, &onward);
+        self.limits.apply(&ops, &onward);
+        self.limits.report(&self.health);
         self.health_checks.reconcile(&self.objects);
         self.loopback_ports.apply(&ops);
         self.loopback_ports.set_host_ports(self.host_network.pods());

@@ -47,6 +47,7 @@ pub use kernel::{ChangeResult, KernelDatapath};
 pub use listeners::Listener;
 pub(crate) use nft::{DroppingChain, PacketQueue, dropping_chains};
 pub use pods::PodLink;
+pub(crate) use policies::{MOST_RULES, kernel_rules};
 pub use settings::Settings;
 
 /// Checks that the kernel has nf_tables, and that this process may use it.

@@ -22,7 +22,7 @@ use std::{
 };
 
 /// Maximum number of rules in the kernel for the rules of one pod.
-const MOST_RULES: usize = 50_000;
+pub const MOST_RULES: usize = 50_000;
 
 /// A pod with more ingress rules has them in buckets.
 const MAX_DIRECT_RULES: usize = 16;
@@ -84,16 +84,20 @@ impl PodPolicies {
     }
 
     fn check_size(&self) -> Result<(), RulesError> {
-        let size = |rule: &Rule| {
-            rule.peers.as_ref().map_or(1, |_| FAMILIES.len())
-                * rule.ports.as_ref().map_or(1, |ports| merged(ports).len())
-        };
         let mut directions = self.ingress.iter().chain(&self.egress);
-        if directions.any(|rules| rules.iter().map(size).sum::<usize>() > MOST_RULES) {
+        if directions.any(|rules| kernel_rules(rules) > MOST_RULES) {
             return Err(RulesError::TooMany);
         }
         Ok(())
     }
+}
+
+/// Returns the number of rules that the kernel gets for these.
+pub fn kernel_rules(rules: &[Rule]) -> usize {
+    let size = |rule: &Rule| {
+        rule.peers.as_ref().map_or(1, |_| FAMILIES.len()) * rule.ports.as_ref().map_or(1, |ports| merged(ports).len())
+    };
+    rules.iter().map(size).sum()
 }
 
 /// The content of a chain. All but a bucket drop the packets that reach their end.

@@ -3,7 +3,7 @@ use super::{
     address::PodCidr,
     error::{ErrorContext, InterfaceError},
     ipv6,
-    netlink::Netlink,
+    netlink::{CREATE, Netlink, REPLACE},
 };
 use sampan_api::dual_stack::DualStackRange;
 use std::{fs, io, net::IpAddr};
@@ -31,6 +31,15 @@ impl Gateway {
     /// # Errors
     /// Names the step that the kernel refused.
     pub fn raise(&self) -> Result<(), InterfaceError> {
+        self.configure(REPLACE)
+    }
+
+    /// Like [`Gateway::raise`], but leaves an existing route to Services, which may be that of another node on this machine.
+    pub(crate) fn repair(&self) -> Result<(), InterfaceError> {
+        self.configure(CREATE)
+    }
+
+    fn configure(&self, route_flags: u16) -> Result<(), InterfaceError> {
         let mut node = Netlink::open().context("open a netlink socket")?;
         let index = node.index_of(&self.interface).context("find the overlay's interface")?;
         node.set_mtu(index, self.mtu).context("set the overlay's MTU")?;
@@ -46,8 +55,10 @@ impl Gateway {
         }
         node.set_up(index).context("set the overlay's interface up")?;
         for (services, address) in self.services.iter().zip(own) {
-            node.add_route(index, services, address)
-                .context("set the route to Services")?;
+            match node.add_route_with(route_flags, index, services, address) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                result => result.context("set the route to Services")?,
+            }
         }
         // Reject packets to addresses that no pod has. Otherwise they would be routed outside.
         for range in self.range.ranges().iter() {

@@ -246,10 +246,15 @@ impl Netlink {
 
     /// Adds a route to a range through an interface. The node's own packets use `source`.
     pub(crate) fn add_route(&mut self, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
+        self.add_route_with(REPLACE, index, to, source)
+    }
+
+    /// `flags` are [`CREATE`] or [`REPLACE`].
+    pub(crate) fn add_route_with(&mut self, flags: u16, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
         let mut message = route(to.addr(), RouteScope::Link, RouteType::Unicast);
         message.attributes.push(RouteAttribute::Oif(index));
         message.attributes.push(RouteAttribute::PrefSource(source.into()));
-        self.request(RouteNetlinkMessage::NewRoute(toward(message, to)), REPLACE)
+        self.request(RouteNetlinkMessage::NewRoute(toward(message, to)), flags)
     }
 
     /// Makes a range unreachable, except where there are more specific routes.

@@ -50,7 +50,8 @@ pub struct Waking {
     /// The probes of the frontends whose first backend may not listen yet.
     probes: BTreeMap<FrontendKey, AbortOnDropHandle<()>>,
     kernel: Option<(HoldingTable, AbortOnDropHandle<()>)>,
-    has_logged_failure: bool,
+    /// Why the kernel does not hold connections.
+    failure: Option<String>,
 }
 
 impl Waking {
@@ -67,12 +68,16 @@ impl Waking {
             is_stale: false,
             probes: BTreeMap::new(),
             kernel: None,
-            has_logged_failure: false,
+            failure: None,
         }
     }
 
     pub fn services(&self) -> Arc<HeldServices> {
         self.services.clone()
+    }
+
+    pub fn failure(&self) -> Option<&String> {
+        self.failure.as_ref()
     }
 
     /// Follows the marks of Services.
@@ -170,15 +175,13 @@ impl Waking {
             None if held.is_empty() => Ok(()),
             None => self.open().and_then(|kernel| self.kernel.insert(kernel).0.set(held)),
         };
-        if let (Err(error), false) = (&result, self.has_logged_failure) {
-            tracing::error!(
-                %error,
-                "cannot hold connections to workloads without replicas, so only Ingresses wake them: this needs Linux \
-                 5.12 with CONFIG_NETFILTER_NETLINK_QUEUE and CONFIG_NFT_QUEUE"
-            );
-        }
-        self.has_logged_failure = result.is_err();
-        result.is_ok()
+        self.failure = result.err().map(|error| {
+            format!(
+                "cannot hold connections to workloads without replicas, so only Ingresses wake them: {error}: this needs \
+                 Linux 5.12 with CONFIG_NETFILTER_NETLINK_QUEUE and CONFIG_NFT_QUEUE"
+            )
+        });
+        self.failure.is_none()
     }
 
     fn open(&self) -> io::Result<(HoldingTable, AbortOnDropHandle<()>)> {
@@ -205,5 +208,44 @@ async fn until_listens(backend: SocketAddr) {
     {
         // The delay is a twentieth of the time waited so far, so polling prolongs the start by at most that share.
         tokio::time::sleep(started.elapsed() / 20).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{credentials, frontend, in_namespace};
+    use sampan_api::Object;
+    use serde_json::json;
+
+    #[test]
+    fn a_kernel_that_holds_nothing_is_a_failure_while_a_service_sleeps() {
+        in_namespace(|| {
+            // Capabilities belong to the thread.
+            let mut sets = rustix::thread::capabilities(None).unwrap();
+            sets.effective.remove(sets.permitted);
+            rustix::thread::set_capabilities(None, sets).unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap();
+            let _runtime = runtime.enter();
+            let plane = ControlPlane::new("https://127.0.0.1:1", credentials()).unwrap();
+            let mut waking = Waking::new(&plane, |_, _| {});
+            let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "web",
+                "namespace": "default", "labels": {"kubernetes.io/service-name": "web"}, "annotations": {WAKES: "web"}}});
+            let slice = Object::from_value(&slice).unwrap();
+            let key = slice.key().unwrap();
+            for object in [Some(Box::new(slice)), None] {
+                let change = ObjectChange {
+                    key: key.clone(),
+                    object,
+                };
+                waking.update(&change);
+                waking.hold(&[], [frontend(0)].iter());
+                waking.release();
+                assert_eq!(waking.failure().is_some(), change.object.is_some());
+            }
+        });
     }
 }

@@ -1,6 +1,7 @@
 //! Tests which packets pass on the node `here`: compares the resulting rules with a reference implementation that
 //! evaluates the original objects by Kubernetes' documentation.
 mod documented;
+mod limits;
 mod random;
 
 use network_policy::NetworkPolicy;
@@ -329,20 +330,4 @@ fn blocks_and_ports_that_make_no_sense_allow_nothing() {
         };
         assert!(!passes(&entries, "red", "p", &packet), "{protocol} {port}: {entries:?}");
     }
-}
-
-#[test]
-fn many_ports_become_rules_within_the_kernels_limit() {
-    let ports = Vec::from_iter((1..=1001).map(|port| json!({"port": port})));
-    let mut datapath = Datapath::<NetworkPolicy>::new("here", &Value::Null);
-    datapath.apply(&[
-        pod("a", "db", &json!({}), "here", "10.244.1.2", 80),
-        policy("a", "many", &json!({"podSelector": {}, "ingress": [{"ports": ports}]})),
-    ]);
-    let rules = datapath.entries().into_iter().find_map(|entry| match entry {
-        Entry::Rules(rules) => rules.ingress,
-        _ => None,
-    });
-    let counts = rules.unwrap().into_iter().map(|rule| rule.ports.unwrap().len());
-    assert_eq!(Vec::from_iter(counts), [1000, 1]);
 }

@@ -1,0 +1,56 @@
+//! Support for the tests of several modules.
+use sampan_sandbox::network::{
+    Address, Backend, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope,
+};
+use sampan_tls::{Credentials, KeyPair};
+use std::sync::Arc;
+
+/// Returns the frontend of `default/web:http` with so many backends.
+pub fn frontend(backends: usize) -> Entry {
+    let backend = Backend {
+        address: Address::V4(0x0a2a_0002),
+        port: 80,
+        weight: 1,
+        local: true,
+        terminating: false,
+    };
+    Entry::Frontend(Frontend {
+        key: FrontendKey {
+            destination: Destination::Address(Address::V4(0x0a60_0009)),
+            port: 80,
+            protocol: Protocol::Tcp,
+        },
+        scope: Scope::Cluster,
+        service: "default/web:http".to_owned(),
+        affinity_seconds: 0,
+        sources: Vec::new(),
+        inside: Pool {
+            backends: vec![backend; backends],
+            otherwise: Fallback::Reject,
+        },
+        outside: None,
+    })
+}
+
+/// Returns credentials that nobody else trusts.
+pub fn credentials() -> Arc<Credentials> {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let identity = rcgen::generate_simple_self_signed(["here".to_owned()]).unwrap();
+    let own = KeyPair {
+        cert_pem: identity.cert.pem(),
+        key_pem: identity.signing_key.serialize_pem(),
+    };
+    Credentials::new(&own.cert_pem, &own).unwrap()
+}
+
+/// Runs a test on a thread with a network namespace of its own, which is deleted with it.
+pub fn in_namespace(test: impl FnOnce() + Send + 'static) {
+    if !rustix::process::geteuid().is_root() {
+        return skips::skip!("needs root, to make a network namespace");
+    }
+    let thread = std::thread::spawn(|| {
+        crate::interfaces::enter_new_namespace().unwrap();
+        test();
+    });
+    thread.join().unwrap();
+}
