@@ -8,8 +8,8 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use federation_model::TEMPLATE;
+pub use federation_model::{API_VERSION, TEMPLATE};
 pub use hub::{Hub, Prepared, Registration};
 pub use kubeconfig::read_kubeconfig;
 pub use rest::{Client, Endpoint};
-pub use status::status;
+pub use status::{outdated_workers, status};

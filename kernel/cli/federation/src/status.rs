@@ -4,7 +4,7 @@ use crate::{
     rest::Client,
 };
 use anyhow::Result;
-use federation_model::{API_VERSION, NAMESPACE, RETAINS, items, text, worker_name};
+use federation_model::{API_VERSION, CLUSTER, NAMESPACE, RETAINS, items, text, worker_name};
 use sampan_manifests::doc::condition;
 use sampan_output::{Table, terminal};
 use serde_json::Value;
@@ -18,8 +18,7 @@ pub async fn status(hub: &Client) -> Result<Option<String>> {
     if members.is_empty() {
         return Ok(None);
     }
-    let workers = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments");
-    let workers = hub.list(&workers).await?;
+    let workers = workers(hub).await?;
     let mut table = Table::new(["MEMBER", "STATUS", "ENDPOINT", "LABELS", "MESSAGE"]);
     for member in &members {
         table.row(member_row(member, &workers));
@@ -49,6 +48,23 @@ pub async fn status(hub: &Client) -> Result<Option<String>> {
         tables = format!("{tables}\n{}", table.to_text(true));
     }
     Ok(Some(tables))
+}
+
+async fn workers(hub: &Client) -> Result<Vec<Value>> {
+    hub.list(&format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments"))
+        .await
+}
+
+/// Returns the members whose workers have another image.
+///
+/// # Errors
+/// If the hub does not answer, or refuses the list.
+pub async fn outdated_workers(hub: &Client, image: &str) -> Result<Vec<String>> {
+    let outdated = |worker: &Value| {
+        let member = worker["metadata"]["labels"][CLUSTER].as_str()?;
+        (worker["spec"]["template"]["spec"]["containers"][0]["image"] != image).then(|| member.to_owned())
+    };
+    Ok(workers(hub).await?.iter().filter_map(outdated).collect())
 }
 
 fn member_row(member: &Value, workers: &[Value]) -> [String; 5] {

@@ -4,13 +4,14 @@ use crate::print::age;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use sampan_api::{
-    plugin,
+    Key, plugin,
     rpc::{PluginHeader, PluginRequest, RemovePluginRequest, Selection},
 };
 use sampan_container::Digest;
-use sampan_federation::{Client, Endpoint, Hub, Registration, read_kubeconfig, status};
-use sampan_manifests::doc::Doc;
-use sampan_session::{Global, Session};
+use sampan_federation::{Client, Endpoint, Hub, Registration, outdated_workers, read_kubeconfig, status};
+use sampan_manifests::doc::{Doc, list, text};
+use sampan_output::{progress, terminal};
+use sampan_session::{Global, Session, failure::is_not_found};
 use std::{path::PathBuf, time::Duration};
 
 /// The name of the controller, and of its slot.
@@ -22,6 +23,9 @@ const GRANTS: [&str; 3] = [
     "read:policybindings.federation.sampan",
     "write:policybindings.federation.sampan",
 ];
+
+/// Timeout of loading the controller. The server compiles it, which takes minutes on a small and busy machine.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(900);
 
 const JOIN_EXAMPLES: &str = "Examples:
   sampan federation join east --label region=eu
@@ -123,7 +127,10 @@ pub async fn run(args: FederationArgs, global: &Global) -> Result<()> {
             println!("managedcluster.federation.sampan/{name} left");
         }
         Verb::Status => match status(&hub).await? {
-            Some(tables) => print!("{tables}"),
+            Some(tables) => {
+                print!("{tables}");
+                warn_of_versions(&hub, &global.session()?).await;
+            }
             None => eprintln!("This cluster has no members: `sampan federation join CONTEXT` adds one."),
         },
     }
@@ -164,7 +171,9 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let cluster = hub.prepare(&member, settings).await?;
     let is_first = hub.add_kinds().await?;
     let session = global.session()?;
+    let spinner = progress::spinner("loading the controller");
     let loaded = load_controller(&session).await;
+    spinner.finish_and_clear();
     if loaded.is_err() && is_first {
         hub.remove_kinds().await;
     }
@@ -183,11 +192,48 @@ async fn plugins_of_slot(session: &Session) -> Result<Vec<Doc>> {
     Ok(plugins)
 }
 
+fn is_current(plugin: &Doc) -> bool {
+    let digest = Digest::of(sampan_builtin::FEDERATION_CONTROLLER).hex();
+    plugin.name() == PLUGIN && plugin.text("/spec/digest").ends_with(&digest[..])
+}
+
+/// Names the parts that an upgrade of the binary has left at their version. Not every user may read them.
+async fn warn_of_versions(hub: &Client, session: &Session) {
+    let plugins = plugins_of_slot(session).await.unwrap_or_default();
+    let is_outdated = |one: &Doc| one.name() == PLUGIN && one.text("/spec/mode") == "Active" && !is_current(one);
+    let controller = plugins.iter().any(is_outdated).then(|| "the controller".to_owned());
+    let image = sampan_container::builtin_name(sampan_builtin::WORKER_IMAGE);
+    let workers = outdated_workers(hub, &image).await.unwrap_or_default();
+    let workers = workers.iter().map(|member| format!("the worker of {member}"));
+    let parts = Vec::from_iter(controller.into_iter().chain(workers)).join(", ");
+    if !parts.is_empty() {
+        terminal::warn(&format!(
+            "not of this sampan's version: {parts}. After an upgrade, repeat `sampan federation join CONTEXT` for each member"
+        ));
+    }
+}
+
+/// Returns true for a PropagationPolicy whose status is about earlier versions of its objects. The controller writes it again.
+pub async fn is_behind_its_objects(policy: &Doc, session: &Session) -> bool {
+    if policy.text("/apiVersion") != sampan_federation::API_VERSION {
+        return false;
+    }
+    for observed in list(&policy.value, "/status/observedObjects") {
+        let key = Key::new(text(observed, "/resource"), policy.namespace(), text(observed, "/name"));
+        match session.get(&key).await {
+            Ok(object) if *object.at("/metadata/generation") != observed["generation"] => return true,
+            Err(error) if is_not_found(&error) => return true,
+            // The user need not have the right to read them.
+            _ => {}
+        }
+    }
+    false
+}
+
 /// Loads this build's controller, and activates it unless a user has activated another in its slot.
 async fn load_controller(session: &Session) -> Result<()> {
     let (plugins, component) = (plugins_of_slot(session).await?, sampan_builtin::FEDERATION_CONTROLLER);
-    let digest = Digest::of(component).hex();
-    let is_current = |plugin: &Doc| plugin.name() == PLUGIN && plugin.text("/spec/digest").ends_with(&digest[..]);
+    let session = session.with_min_timeout(COMPILE_TIMEOUT);
     let mut client = session.plugins();
     if !plugins.iter().any(is_current) {
         let header = PluginHeader {

@@ -1,4 +1,5 @@
 //! `wait`: waits until objects meet a condition, or are deleted.
+use super::federation;
 use crate::{
     print::age,
     targets::{self, Target, TargetArgs},
@@ -160,10 +161,15 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
     errors.finish()
 }
 
+async fn is_met(goal: &Goal, doc: &Doc, session: &Session) -> bool {
+    let is_condition = matches!(goal, Goal::Condition(..));
+    goal.reached(doc) && !(is_condition && federation::is_behind_its_objects(doc, session).await)
+}
+
 async fn once(goal: &Goal, target: &Target, namespace: &str, session: &Session) -> Result<bool> {
     let key = targets::key(target.kind, namespace, target.name.as_deref().unwrap_or_default());
     match session.get(&key).await {
-        Ok(doc) => Ok(goal.reached(&doc)),
+        Ok(doc) => Ok(is_met(goal, &doc, session).await),
         Err(error) if failure::is_not_found(&error) && *goal == Goal::Delete => Ok(true),
         Err(error) if failure::is_not_found(&error) && *goal == Goal::Create => Ok(false),
         Err(error) => Err(error),
@@ -178,7 +184,7 @@ async fn until(goal: &Goal, target: &Target, namespace: &str, session: &Session)
         match watcher.next().await? {
             WatchEvent::Added(doc) | WatchEvent::Modified(doc) => {
                 there = true;
-                if goal.reached(&doc) {
+                if is_met(goal, &doc, session).await {
                     return Ok(());
                 }
             }
