@@ -1,6 +1,7 @@
-//! The config file with contexts: cluster, user and namespace. It has the format of a kubeconfig, and mode 0600.
+//! The config file with contexts: cluster, user and namespace. It has the format of a kubeconfig.
 //!
 //! Other programs may share the file, so each struct carries the fields that it does not know in `other`.
+mod edit;
 mod entries;
 mod file;
 
@@ -29,9 +30,6 @@ pub struct Contexts {
     pub users: Vec<NamedUser>,
     #[serde(flatten)]
     other: Map<String, Value>,
-    /// The comments of the file, which are written back at its top.
-    #[serde(skip)]
-    comments: String,
 }
 
 impl Default for Contexts {
@@ -45,7 +43,6 @@ impl Default for Contexts {
             contexts,
             users,
             other: Map::new(),
-            comments: String::new(),
         }
     }
 }

@@ -1,12 +1,11 @@
 //! Reads and writes the config file.
-use super::Contexts;
+use super::{Contexts, edit};
 use crate::atomic_file::{AtomicFile, directory_of, follow_links};
 use anyhow::{Context, Result, anyhow, bail};
-use serde_saphyr::granit_parser::{Event, Parser};
 use std::{
-    fs::{DirBuilder, File, TryLockError},
+    fs::{DirBuilder, File, Permissions, TryLockError},
     io::{ErrorKind, Read, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -20,6 +19,11 @@ const MAX_NODES: usize = 250_000;
 /// Longest wait for another writer. A lock that lasts longer is that of some other program, and is ignored.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// Byte order marks.
+const UTF_8: &[u8] = b"\xef\xbb\xbf";
+const UTF_16_LE: &[u8] = b"\xff\xfe";
+const UTF_16_BE: &[u8] = b"\xfe\xff";
 
 impl Contexts {
     /// As [`Contexts::read`], and warns if other users can read the keys in the file.
@@ -39,10 +43,73 @@ impl Contexts {
     /// # Errors
     /// If the file cannot be read or is malformed, with line and column.
     pub fn read(path: &Path) -> Result<Self> {
+        Self::parse(&Source::read(path)?.text).map_err(|why| invalid(path, &why))
+    }
+
+    fn parse(text: &str) -> Result<Self> {
+        let options = sampan_gateway::yaml::options(text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
+        let parsed = serde_saphyr::from_str_with_options::<Option<Self>>(text, options);
+        let contexts = parsed
+            .map_err(|error| anyhow!("{}", error.without_snippet()))?
+            .unwrap_or_default();
+        if !matches!(contexts.kind.as_str(), "" | "Config") {
+            bail!("its kind is {}, not Config", contexts.kind);
+        }
+        Ok(contexts)
+    }
+
+    /// Reads the file, and edits it if `change` succeeds and changes it. Other processes that do so wait meanwhile.
+    pub fn update<T>(path: &Path, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let _lock = lock(&create_directory(path)?);
+        let source = Source::read(path)?;
+        let before = Self::parse(&source.text).map_err(|why| invalid(path, &why))?;
+        let mut after = before.clone();
+        let result = change(&mut after)?;
+        if after == before {
+            return Ok(result);
+        }
+        let (old, new) = (serde_json::to_value(&before)?, serde_json::to_value(&after)?);
+        // An edit may mean something else than intended, as within an anchor that another entry uses.
+        let is_exact = |text: &String| Self::parse(text).is_ok_and(|read| read == after);
+        let text = match edit::edited(&source.text, &old, &new).filter(is_exact) {
+            Some(text) => text,
+            None => edit::with_comments_of(&source.text, &after.to_text()?),
+        };
+        let has_new_key = after
+            .keys()
+            .any(|key| !key.is_empty() && before.keys().all(|known| known != key));
+        write(path, &source.encode(&text), !has_new_key)?;
+        Ok(result)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &str> {
+        self.users.iter().map(|known| known.user.client_key_data.as_str())
+    }
+
+    /// Replaces the file atomically, with mode 0600.
+    pub fn save(&self, path: &Path) -> Result<()> {
+        create_directory(path)?;
+        write(path, self.to_text()?.as_bytes(), false)
+    }
+
+    /// Returns the text of a new file.
+    pub fn to_text(&self) -> Result<String> {
+        Ok(sampan_manifests::yaml::to_text(&serde_json::to_value(self)?)?)
+    }
+}
+
+/// The text of a file, and its byte order mark.
+#[derive(Default)]
+struct Source {
+    text: String,
+    mark: &'static [u8],
+}
+
+impl Source {
+    fn read(path: &Path) -> Result<Self> {
         let what = || format!("cannot read {}", path.display());
-        let invalid = |why: String| anyhow!("{} is not a valid config file: {why}", path.display());
         let file = match File::open(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Contexts::default()),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Source::default()),
             file => file.with_context(what)?,
         };
         let mut bytes = Vec::new();
@@ -53,56 +120,50 @@ impl Contexts {
                 MAX_FILE >> 20
             );
         }
-        let text = sampan_manifests::manifest::decode(bytes).map_err(|error| invalid(error.to_string()))?;
-        let options = sampan_gateway::yaml::options(&text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
-        let parsed = serde_saphyr::from_str_with_options::<Option<Self>>(&text, options);
-        let parsed = parsed.map_err(|error| invalid(error.without_snippet().to_string()))?;
-        let mut contexts = parsed.unwrap_or_default();
-        if !matches!(contexts.kind.as_str(), "" | "Config") {
-            return Err(invalid(format!("its kind is {}, not Config", contexts.kind)));
-        }
-        if text.contains('#') {
-            contexts.comments = comments(&text);
-        }
-        Ok(contexts)
+        let mark = [UTF_8, UTF_16_LE, UTF_16_BE]
+            .into_iter()
+            .find(|mark| bytes.starts_with(mark));
+        let text = sampan_manifests::manifest::decode(bytes).map_err(|error| invalid(path, &error))?;
+        Ok(Source {
+            text: text.trim_start_matches('\u{FEFF}').to_owned(),
+            mark: mark.unwrap_or_default(),
+        })
     }
 
-    /// Reads the file, and writes it if `change` succeeds and changes it. Other processes that do so wait meanwhile.
-    pub fn update<T>(path: &Path, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        let _lock = lock(&create_directory(path)?);
-        let before = Self::read(path)?;
-        let mut contexts = before.clone();
-        let result = change(&mut contexts)?;
-        if contexts != before {
-            contexts.save(path)?;
+    /// Returns another text in the encoding of this one.
+    fn encode(&self, text: &str) -> Vec<u8> {
+        let mut bytes = self.mark.to_vec();
+        match self.mark {
+            UTF_16_LE => bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes)),
+            UTF_16_BE => bytes.extend(text.encode_utf16().flat_map(u16::to_be_bytes)),
+            _ => bytes.extend(text.as_bytes()),
         }
-        Ok(result)
-    }
-
-    /// Writes the file atomically, with mode 0600.
-    pub fn save(&self, path: &Path) -> Result<()> {
-        create_directory(path)?;
-        let mut file = AtomicFile::begin(path, ".config-", true)?;
-        let written = file.file().write_all(self.to_text()?.as_bytes());
-        written.with_context(|| format!("cannot write {}", path.display()))?;
-        file.keep()
-    }
-
-    /// Returns the text of the file.
-    pub fn to_text(&self) -> Result<String> {
-        let fields = sampan_manifests::yaml::to_text(&serde_json::to_value(self)?)?;
-        Ok(format!("{}{fields}", self.comments))
+        bytes
     }
 }
 
-/// Returns the comments in YAML, each as a line.
-fn comments(text: &str) -> String {
-    let events = Parser::new_from_str(text.trim_start_matches('\u{FEFF}')).map_while(Result::ok);
-    let lines = events.filter_map(|(event, _)| match event {
-        Event::Comment(comment, _) => Some(format!("#{comment}\n")),
-        _ => None,
-    });
-    lines.collect()
+fn invalid(path: &Path, why: &dyn std::fmt::Display) -> anyhow::Error {
+    anyhow!("{} is not a valid config file: {why}", path.display())
+}
+
+/// Replaces a file. It gets mode 0600, unless those who could read the old one may read this one.
+fn write(path: &Path, bytes: &[u8], may_share: bool) -> Result<()> {
+    let what = || format!("cannot write {}", path.display());
+    let mut file = AtomicFile::begin(path, ".config-", true)?;
+    file.file().write_all(bytes).with_context(what)?;
+    if let Ok(old) = path.metadata() {
+        let mode = old.mode() & 0o777;
+        if may_share && file.file().metadata().is_ok_and(|new| new.gid() == old.gid()) {
+            // Some file systems have no modes.
+            let _ = file.file().set_permissions(Permissions::from_mode(mode));
+        } else if mode & 0o077 != 0 {
+            let path = path.display();
+            sampan_output::terminal::warn(&format!(
+                "{path} contains keys, so its mode is now 600 and not {mode:o}"
+            ));
+        }
+    }
+    file.keep()
 }
 
 /// Creates the directory of a file, and returns it.

@@ -138,3 +138,127 @@ fn a_file_is_read_whole_or_refused() {
         assert_eq!(read.is_ok(), is_read, "{text:.80}: {read:?}");
     }
 }
+
+const FOREIGN: &str = "\
+# grün
+users:
+  - name: a   # first
+    user: &login
+      token: 'made-up' # expires
+      code: 0123
+  - {name: b, user: *login}
+current-context: \"a\"  # ask Anna
+contexts:
+  # production
+  - name: a
+    context:
+      user: a
+      cluster: a # near
+  - name: b
+    context: {user: b, cluster: 'a' } # far
+clusters:
+note: |
+  text
+";
+
+/// Returns the bytes of a file after a change.
+fn updated(before: &[u8], change: impl Fn(&mut Contexts)) -> Vec<u8> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, before).unwrap();
+    let expected = Contexts::update(file.path(), |contexts| {
+        change(contexts);
+        Ok(contexts.clone())
+    });
+    assert_eq!(Contexts::read(file.path()).unwrap(), expected.unwrap());
+    fs::read(&file).unwrap()
+}
+
+fn updated_text(before: &str, change: impl Fn(&mut Contexts)) -> String {
+    String::from_utf8(updated(before.as_bytes(), change)).unwrap()
+}
+
+#[test]
+fn an_update_changes_no_other_byte() {
+    let encodings: [fn(&str) -> Vec<u8>; 4] = [
+        |text| text.into(),
+        |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
+        |text| {
+            format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect()
+        },
+        |text| {
+            format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_be_bytes)
+                .collect()
+        },
+    ];
+    let check = |change: fn(&mut Contexts), old: &str, new: &str| {
+        let expected = FOREIGN.replace(old, new);
+        assert_eq!(updated_text(FOREIGN, change), expected);
+        for encode in encodings {
+            assert_eq!(updated(&encode(FOREIGN), change), encode(&expected), "{new}");
+        }
+    };
+    check(|all| all.current_context = "b".into(), "\"a\"", "b");
+    check(
+        |all| all.context_mut("a").namespace = "t".into(),
+        "near",
+        "near\n      namespace: t",
+    );
+    check(
+        |all| all.context_mut("b").namespace = "t".into(),
+        "'a'",
+        "'a', \"namespace\":\"t\"",
+    );
+    check(|all| all.context_mut("b").user.clear(), "user: b, ", "");
+    check(
+        |all| all.context_mut("c").user = "a".into(),
+        "far",
+        "far\n  - context:\n      user: a\n    name: c",
+    );
+    check(
+        |all| assert!(all.remove("a")),
+        "  - name: a\n    context:\n      user: a\n      cluster: a # near\n",
+        "",
+    );
+}
+
+#[test]
+fn a_new_context_leaves_the_lines_of_others_and_json_stays_json() {
+    let add = |contexts: &mut Contexts| contexts.put(&access("ours"));
+    let added = updated_text(FOREIGN, add);
+    let mut lines = added.lines();
+    for line in FOREIGN.lines().filter(|line| !line.starts_with("current-context")) {
+        assert!(lines.any(|found| found == line), "{line}\n{added}");
+    }
+    let json = updated_text(r#"{"users": [{"name": "a"}], "contexts": null, "clusters": []}"#, add);
+    assert!(serde_json::from_str::<Value>(&json).is_ok(), "{json}");
+}
+
+#[test]
+fn a_change_within_an_anchor_reaches_no_other_entry() {
+    let text = updated_text(FOREIGN, |all| all.users[0].user.client_key_data = "S0VZ".into());
+    assert!(
+        text.matches("S0VZ").count() == 1 && text.contains("# ask Anna"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_shared_file_keeps_its_mode_until_it_gets_a_key() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+    let mode_after = |change: fn(&mut Contexts)| {
+        let changed = Contexts::update(file.path(), |contexts| {
+            change(contexts);
+            Ok(())
+        });
+        changed.unwrap();
+        fs::metadata(&file).unwrap().permissions().mode() & 0o777
+    };
+    assert_eq!(mode_after(|all| all.current_context = "a".into()), 0o640);
+    assert_eq!(mode_after(|all| all.put(&access("a"))), 0o600);
+}
