@@ -58,6 +58,10 @@ pub enum Detail {
         services: Vec<String>,
         filter: String,
     },
+    /// An object that makes the servers call Services, which are given by namespace and name.
+    Webhooks {
+        services: Vec<(String, String)>,
+    },
     ActivePlugin {
         slot: String,
     },
@@ -151,6 +155,8 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
             services: backends(value),
             filter: metadata("annotations", "ingress.sampan.dev/filter"),
         },
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => webhooks(list(value, "/webhooks")),
+        "CustomResourceDefinition" => webhooks(std::slice::from_ref(doc.at("/spec/conversion/webhook"))),
         "Plugin" if doc.text("/spec/mode") == "Active" => Detail::ActivePlugin {
             slot: field("/spec/slot"),
         },
@@ -166,6 +172,21 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
             message: field("/message"),
         },
         _ => Detail::None,
+    }
+}
+
+fn webhooks(all: &[Value]) -> Detail {
+    let services = all
+        .iter()
+        .filter_map(|webhook| webhook.pointer("/clientConfig/service"));
+    let name = |service| {
+        (
+            text(service, "/namespace").to_owned(),
+            text(service, "/name").to_owned(),
+        )
+    };
+    Detail::Webhooks {
+        services: services.filter(|service| service.is_object()).map(name).collect(),
     }
 }
 

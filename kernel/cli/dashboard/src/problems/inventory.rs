@@ -24,6 +24,8 @@ const RESOURCES: &[&str] = &[
     "persistentvolumeclaims", "persistentvolumes", CLASSES, "volumeattachments.storage.k8s.io",
     "volumesnapshots.snapshot.storage.k8s.io",
     "apiservices.apiregistration.k8s.io", definition::RESOURCE,
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io",
+    "validatingwebhookconfigurations.admissionregistration.k8s.io",
 ];
 
 /// The part of a cluster that is checked.

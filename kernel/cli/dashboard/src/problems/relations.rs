@@ -26,16 +26,19 @@ const WITHOUT_STATUS: [&str; 5] = [
     "FileSystemResizeFailed",
 ];
 
-/// Warnings that are never the cause: the objects say whether the first three are still true, and the last breaks nothing.
-const NO_CAUSES: [&str; 4] = [
+/// Warnings that are never the cause: the objects say whether the first three are still true, and the others break nothing.
+const NO_CAUSES: [&str; 5] = [
     "FailedScheduling",
     "ServiceMissing",
     "FilterMissing",
     "AnnotationIgnored",
+    "SchedulerLimit",
 ];
 
 pub struct Relations<'a> {
     inventory: &'a Inventory,
+    /// The only namespace whose objects are known; empty stands for all.
+    namespace: &'a str,
     now: Moment,
     /// The revision of the latest warning about each UID, and that warning.
     warnings: HashMap<&'a str, (u64, &'a Problem)>,
@@ -48,7 +51,7 @@ pub struct Relations<'a> {
 }
 
 impl<'a> Relations<'a> {
-    pub fn new(inventory: &'a Inventory, now: Moment) -> Self {
+    pub fn new(inventory: &'a Inventory, namespace: &'a str, now: Moment) -> Self {
         let all = |name| {
             inventory
                 .lists
@@ -86,6 +89,7 @@ impl<'a> Relations<'a> {
             .collect();
         Relations {
             inventory,
+            namespace,
             now,
             warnings,
             served,
@@ -119,6 +123,9 @@ impl<'a> Relations<'a> {
                 .missing_service(&facts.object, services)
                 .or_else(|| self.missing_filter(filter))
                 .or(warning.cloned()),
+            Detail::Webhooks { services } => services
+                .iter()
+                .find_map(|(namespace, name)| self.webhook(namespace, name)),
             Detail::CronJob {
                 is_suspended,
                 last_start,
@@ -243,6 +250,28 @@ impl<'a> Relations<'a> {
         let labels = Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(",");
         let message = format!("no ready pod has the labels {labels} and the target port");
         (is_wanted || !is_idle).then(|| Problem::wrong("NoEndpoints", &message))
+    }
+
+    /// Returns why the servers cannot call a webhook's Service. Unlike other Services, it needs pods at all times.
+    fn webhook(&self, namespace: &str, name: &str) -> Option<Problem> {
+        self.inventory.complete(SLICES)?;
+        if !["", namespace].contains(&self.namespace) || self.served.contains_key(&(namespace, name)) {
+            return None;
+        }
+        let mut all = self.inventory.complete("services")?.within(namespace);
+        let Some(service) = all.find(|known| known.object.name == name) else {
+            let message = format!("its webhook's Service {namespace}/{name} does not exist");
+            return Some(Problem::wrong("ServiceMissing", &message));
+        };
+        // An external name has no endpoints.
+        let Detail::Service { selector, ports } = &service.detail else {
+            return None;
+        };
+        let level = self
+            .service(&service.object, selector, ports)
+            .map_or(Level::Wrong, |problem| problem.level);
+        let message = format!("its webhook's Service {namespace}/{name} has no ready endpoint");
+        Some(Problem::new(level, "NoEndpoints", &message, ""))
     }
 
     fn missing_service(&self, ingress: &Reference, services: &[String]) -> Option<Problem> {

@@ -166,7 +166,7 @@ impl Report {
         let time = inventory
             .time_ms
             .and_then(|millis| Moment::parse(&Timestamp::from_millis(millis).to_string()).ok());
-        let relations = Relations::new(inventory, time.unwrap_or_else(Moment::now));
+        let relations = Relations::new(inventory, &scope.namespace, time.unwrap_or_else(Moment::now));
         let mut findings = Findings::default();
         for (name, list) in &inventory.lists {
             if let State::Failed(error) = &list.state {

@@ -5,49 +5,56 @@ use sampan_kinds::event::last_seen;
 use sampan_manifests::doc::{Doc, condition, is_true, list, number, text, texts};
 use serde_json::Value;
 
+/// The condition of a namespace that names the finalizers of its objects.
+const HELD_CONTENT: &str = "NamespaceFinalizersRemaining";
+
 /// Returns an object's most important problem.
 pub fn of(doc: &Doc) -> Option<Problem> {
-    deletion(&doc.value).or_else(|| match doc.built_in_kind() {
-        "Pod" => pod(doc),
-        "Node" => node(doc),
-        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" => workload(doc),
-        "Job" => job(doc),
-        "CronJob" => cron_job(doc),
-        "HorizontalPodAutoscaler" => with_status(doc, &["AbleToScale", "ScalingActive"], "False")
-            .filter(|problem| problem.reason != "ScalingDisabled"),
-        "Service" => service(doc),
-        "PersistentVolumeClaim" => claim(doc),
-        "PersistentVolume" => failed(doc),
-        "VolumeAttachment" => error(doc, "/status/attachError"),
-        "VolumeSnapshot" if doc.at("/status/readyToUse") != true => {
-            // The copy of a large volume may take any time.
-            let waiting = Problem::new(Level::Waiting, "Pending", "the snapshot is not ready to use", "");
-            error(doc, "/status/error").or(Some(waiting))
-        }
-        "APIService" => with_status(doc, &["Available"], "False"),
-        "CustomResourceDefinition" => with_status(doc, &["NamesAccepted", "Established"], "False"),
-        "Plugin" => plugin(doc),
-        "Event" if doc.text("/type") == "Warning" => {
-            let (reason, message) = (doc.text("/reason"), doc.text("/message"));
-            Some(Problem::new(Level::Wrong, reason, message, last_seen(&doc.value)))
-        }
-        "" => of_custom(&doc.value),
-        _ => None,
-    })
+    deletion(&doc.value)
+        .or_else(|| match doc.built_in_kind() {
+            "Pod" => pod(doc),
+            "Node" => node(doc),
+            "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" => workload(doc),
+            "Job" => job(doc),
+            "CronJob" => cron_job(doc),
+            "HorizontalPodAutoscaler" => with_status(doc, &["AbleToScale", "ScalingActive"], "False")
+                .filter(|problem| problem.reason != "ScalingDisabled"),
+            "Service" => service(doc),
+            "PersistentVolumeClaim" => claim(doc),
+            "PersistentVolume" => failed(doc),
+            "VolumeAttachment" => error(doc, "/status/attachError"),
+            "VolumeSnapshot" if doc.at("/status/readyToUse") != true => {
+                // The copy of a large volume may take any time.
+                let waiting = Problem::new(Level::Waiting, "Pending", "the snapshot is not ready to use", "");
+                error(doc, "/status/error").or(Some(waiting))
+            }
+            "APIService" => with_status(doc, &["Available"], "False"),
+            "CustomResourceDefinition" => with_status(doc, &["NamesAccepted", "Established"], "False"),
+            "Plugin" => plugin(doc),
+            "Event" if doc.text("/type") == "Warning" => {
+                let (reason, message) = (doc.text("/reason"), doc.text("/message"));
+                Some(Problem::new(Level::Wrong, reason, message, last_seen(&doc.value)))
+            }
+            "" => of_custom(&doc.value),
+            _ => None,
+        })
+        .or_else(|| super::versions::outdated(doc))
 }
 
 /// Returns the problem of a custom object, by the conditions that are usual among operators.
 pub fn of_custom(object: &Value) -> Option<Problem> {
-    let unmet = ["Ready", "Available"]
-        .map(|name| condition(object, name))
-        .into_iter()
-        .find(|found| found.is_object() && found["status"] != "True");
-    deletion(object).or_else(|| unmet.map(|unmet| Problem::of_condition(unmet).at(Level::Waiting)))
+    let all = |names: &'static [&str]| names.iter().map(|name| condition(object, name));
+    let failure = all(&["Stalled", "Degraded", "Failed"]).find(|found| found["status"] == "True");
+    let unmet = all(&["Ready", "Available"]).find(|found| found.is_object() && found["status"] != "True");
+    let refusal = all(&["Accepted", "Programmed", "Synced", "Healthy"]).find(|found| found["status"] == "False");
+    let found = failure.or(unmet).or(refusal);
+    deletion(object).or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
 }
 
 fn deletion(object: &Value) -> Option<Problem> {
     let deadline = object["metadata"]["deletionTimestamp"].as_str()?;
     let message = match list(object, "/metadata/finalizers") {
+        [] if is_true(object, HELD_CONTENT) => text(condition(object, HELD_CONTENT), "/message").to_owned(),
         [] => "it is being deleted".to_owned(),
         _ => format!("its deletion waits for {}", texts(object, "/metadata/finalizers")),
     };
@@ -194,12 +201,20 @@ fn workload(doc: &Doc) -> Option<Problem> {
         "DaemonSet" if doc.text("/spec/updateStrategy/type") == "OnDelete" => ("numberReady", None),
         "DaemonSet" => ("numberReady", Some("updatedNumberScheduled")),
         "Deployment" if doc.at("/spec/paused") != true => ("readyReplicas", Some("updatedReplicas")),
+        "StatefulSet" if rolls_all_pods(doc) => ("readyReplicas", Some("updatedReplicas")),
         _ => ("readyReplicas", None),
     };
     failure
         .or_else(|| too_few(doc, ready, "ready"))
         .or_else(|| too_few(doc, updated?, "up to date"))
         .or_else(|| unobserved(doc))
+}
+
+/// Returns whether a StatefulSet is amid a rollout that is to reach all its pods.
+fn rolls_all_pods(set: &Doc) -> bool {
+    set.text("/spec/updateStrategy/type") != "OnDelete"
+        && number(&set.value, "/spec/updateStrategy/rollingUpdate/partition") == 0
+        && set.at("/status/currentRevision") != set.at("/status/updateRevision")
 }
 
 /// Returns a problem while the counts in a workload's status are about an earlier spec.

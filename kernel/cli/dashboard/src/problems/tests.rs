@@ -192,3 +192,68 @@ fn a_cron_job_is_judged_by_its_latest_run() {
     refused.1["lastTimestamp"] = "2999-01-01T00:00:00Z".into();
     finds(&[cron(""), refused], "ReconcileFailed");
 }
+
+#[test]
+fn a_webhook_needs_a_service_with_endpoints() {
+    let webhook = json!({"clientConfig": {"service": {"namespace": "", "name": "web"}}});
+    let labels = json!({"app": "web"});
+    let service = ("svc", json!({"spec": {"selector": labels}}));
+    let at_zero = (
+        "deploy",
+        json!({"spec": {"template": {"metadata": {"labels": labels}}}}),
+    );
+    let slice = json!({"metadata": {"labels": {"kubernetes.io/service-name": "web"}}, "endpoints": [{}]});
+    for caller in [
+        ("validatingwebhookconfigurations", json!({"webhooks": [webhook]})),
+        ("mutatingwebhookconfigurations", json!({"webhooks": [webhook]})),
+        ("crd", json!({"spec": {"conversion": {"webhook": webhook}}})),
+    ] {
+        let all = [
+            caller,
+            service.clone(),
+            at_zero.clone(),
+            ("endpointslices", slice.clone()),
+        ];
+        finds(&all[..1], "does not exist");
+        finds(&all[..3], "no ready endpoint");
+        finds(&all, "");
+        let elsewhere = Scope {
+            namespace: "other".into(),
+            only: None,
+        };
+        let report = Report::of(&inventory(&all[..1]), &elsewhere);
+        assert!(!format!("{report:?}").contains("webhook's"), "{report:?}");
+    }
+}
+
+#[test]
+fn the_usual_conditions_of_operators_count() {
+    for (name, bad, good) in [
+        ("Degraded", "True", "False"),
+        ("Stalled", "True", "False"),
+        ("Synced", "False", "True"),
+    ] {
+        let has_problem = |status| super::status::of_custom(&condition(name, status)).is_some();
+        assert!(has_problem(bad) && !has_problem(good), "{name}");
+    }
+}
+
+#[test]
+fn a_stateful_set_amid_a_rollout_is_not_healthy_unless_it_has_a_partition() {
+    for (partition, verdict) in [(0, Verdict::InProgress), (1, Verdict::Healthy)] {
+        let set = json!({"spec": {"replicas": 2, "updateStrategy": {"rollingUpdate": {"partition": partition}}},
+            "status": {"readyReplicas": 2, "updatedReplicas": 1, "currentRevision": "a", "updateRevision": "b"}});
+        assert_eq!(
+            Report::of(&inventory(&[("sts", set)]), &Scope::default()).verdict,
+            verdict
+        );
+    }
+}
+
+#[test]
+fn a_stuck_namespace_names_the_finalizers_of_its_objects() {
+    let mut namespace = condition("NamespaceFinalizersRemaining", "True");
+    namespace["status"]["conditions"][0]["message"] = "a/b in 1 resource".into();
+    namespace["metadata"]["deletionTimestamp"] = LONG_AGO.into();
+    finds(&[("ns", namespace)], "a/b in 1 resource");
+}
