@@ -31,6 +31,9 @@ const MAX_BATCH: usize = 500;
 /// How long a pod without a matching toleration stays on a node that is not ready, in seconds; Kubernetes' default.
 const EVICTION_SECONDS: u64 = 300;
 
+/// Interval at which a node with an operator's `NoExecute` taint is searched for new pods, which do not trigger this controller.
+const NEW_PODS_MS: u64 = 10_000;
+
 #[derive(Default)]
 pub struct NodeLifecycle {
     eviction_seconds: Option<u64>,
@@ -102,7 +105,8 @@ impl Controller for NodeLifecycle {
         }
         let executing: Vec<&Value> = taints.iter().filter(|taint| taint["effect"] == "NoExecute").collect();
         if !executing.is_empty() {
-            let (mut next, mut evicted) = (u64::MAX, 0);
+            let takes_pods = !executing.iter().all(|taint| is_about_readiness(taint));
+            let (mut next, mut evicted) = (if takes_pods { now_ms + NEW_PODS_MS } else { u64::MAX }, 0);
             for pod in pods_on(key, snapshot).iter().filter(|pod| !pod.is_deleting()) {
                 match self.evicted_at(pod, &executing) {
                     // The next plan evicts the rest.
@@ -200,22 +204,25 @@ impl NodeLifecycle {
     /// Returns when a pod must be evicted; `None` if it tolerates all taints forever.
     fn evicted_at(&self, pod: &Object, taints: &[&Value]) -> Option<u64> {
         let tolerations = pod.spec()["tolerations"].as_array().cloned().unwrap_or_default();
+        let bound = pod.condition("PodScheduled");
+        let bound_ms = bound.and_then(|bound| time::parse(bound["lastTransitionTime"].as_str()?));
+        let arrived_ms = bound_ms.unwrap_or_else(|| pod.created_ms());
         let until = |taint: &&Value| {
-            let since = taints::added_ms(taint);
+            let since = taints::added_ms(taint).max(arrived_ms);
             let borne: Vec<_> = tolerations
                 .iter()
                 .filter(|toleration| tolerates(toleration, taint))
                 .collect();
             let seconds = if !borne.is_empty() {
-                let seconds = borne.iter().map(|t| t["tolerationSeconds"].as_u64());
-                seconds.min_by_key(|s| s.unwrap_or(u64::MAX)).flatten()
+                let seconds = borne.iter().filter_map(|t| t["tolerationSeconds"].as_i64());
+                seconds.min().map(|seconds| seconds.max(0).cast_unsigned())
             } else if is_about_readiness(taint) {
                 // The default for unready nodes. Other taints evict the pod immediately.
                 Some(self.eviction_seconds.unwrap_or(EVICTION_SECONDS))
             } else {
                 Some(0)
             };
-            seconds.map(|seconds| since + seconds * 1000)
+            seconds.map(|seconds| since.saturating_add(seconds.saturating_mul(1000)))
         };
         taints.iter().filter_map(until).min()
     }

@@ -200,7 +200,8 @@ fn all_pods_are_evicted() {
     let objects: Vec<Value> = (0..=2 * MAX_BATCH).map(pod).chain([node]).collect();
     let mut state = FakeSnapshot::from_json(&json!(objects));
     let key = Key::new("nodes", "", "n");
-    for (evicted, wake_ups) in [(MAX_BATCH, vec![(key.clone(), 0)]), (1, vec![]), (0, vec![])] {
+    let later = vec![(key.clone(), 10_000)];
+    for (evicted, wake_ups) in [(MAX_BATCH, vec![(key.clone(), 0)]), (1, later.clone()), (0, later)] {
         let plan = NodeLifecycle::default().reconcile(&key, &state, 0).unwrap();
         let deleted = plan.writes.iter().filter(|write| write.operation == Operation::Delete);
         assert_eq!((deleted.count(), plan.wake_ups[1..].to_vec()), (evicted, wake_ups));
@@ -241,4 +242,42 @@ fn one_write_marks_an_evicted_pod_before_its_deletion() {
         assert_eq!(condition("DisruptionTarget")["reason"], "DeletionByTaintManager");
         assert_eq!(condition("Ready")["status"], is_ready);
     }
+}
+
+/// Returns the seconds of the evictions within an hour, if a pod with these `tolerationSeconds` is created at second 1000 on a
+/// node that has had a taint since second 0.
+fn evictions_of_late_pod(seconds: Value) -> Vec<u64> {
+    let taint = json!({"key": "x", "effect": "NoExecute", "timeAdded": time::format(0)});
+    let node = json!({"kind": "Node", "metadata": {"name": "n"}, "spec": {"taints": [taint]},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    let pod = json!({"kind": "Pod",
+        "metadata": {"name": "p", "namespace": "default", "creationTimestamp": time::format(1_000_000)},
+        "spec": {"nodeName": "n", "tolerations": [{"operator": "Exists", "tolerationSeconds": seconds}]}});
+    let mut cluster = Cluster::of(0);
+    cluster.state = FakeSnapshot::from_json(&json!([node]));
+    cluster.queue = [(Key::new("nodes", "", "n"), 0)].into();
+    cluster.until(1000);
+    cluster.state = FakeSnapshot::from_json(&json!([node, pod]));
+    cluster.until(3600)
+}
+
+#[test]
+fn a_toleration_counts_from_the_arrival_of_a_pod_on_a_tainted_node() {
+    assert_eq!(evictions_of_late_pod(json!(65)), [1065]);
+    assert_eq!(evictions_of_late_pod(json!(-1)), [1010]);
+    assert_eq!(evictions_of_late_pod(json!(i64::MAX)), [0; 0]);
+    assert_eq!(evictions_of_late_pod(Value::Null), [0; 0]);
+}
+
+#[test]
+fn the_time_of_the_pods_of_a_node_that_shuts_down_counts_from_its_silence() {
+    let mut cluster = Cluster::of(2);
+    let (mut plan, key) = (Plan::default(), Key::new("nodes", "", "0"));
+    let ready = json!({"type": "Ready", "status": "False", "message": "node is shutting down"});
+    plan.patch_status(&cluster.state.get(&key).unwrap(), json!({"conditions": [ready]}));
+    cluster.commit(plan);
+    cluster.until(40);
+    let no_schedule = json!({"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"});
+    assert_eq!(taints::of(&cluster.state.get(&key).unwrap()), [no_schedule]);
+    assert_eq!(cluster.set([0], "Unknown").until(3600), [341]);
 }

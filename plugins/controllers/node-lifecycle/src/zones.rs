@@ -151,11 +151,18 @@ fn zones(nodes: &[Object]) -> BTreeMap<[&str; 2], Zone<'_>> {
         }
         match taints::evicting(node) {
             Some(taint) => zone.tainted_ms = zone.tainted_ms.max(Some(taints::added_ms(taint))),
-            None if !is_ready => zone.waiting.push(node),
+            None if !is_ready && !is_shutting_down(node) => zone.waiting.push(node),
             None => {}
         }
     }
     zones
+}
+
+/// Such a node gets the taint once it is silent. If the servers shut down right after it, its pods would otherwise be evicted
+/// when they start again.
+fn is_shutting_down(node: &Object) -> bool {
+    let ready = node.condition("Ready");
+    ready.is_some_and(|ready| ready["status"] == "False" && ready["message"] == "node is shutting down")
 }
 
 /// Removes the `NoExecute` taints of unready nodes, so that the pods' tolerations restart when the first node is ready again.
