@@ -42,6 +42,8 @@ use tonic::{
 /// Interval and timeout of pings, by which the sessions of a lost server end.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Limits of the connections without a client certificate. The timeout is above the usual intervals of scrapes.
 const MAX_ANONYMOUS: usize = 256;
 const ANONYMOUS_IDLE_TIMEOUT: Duration = Duration::from_secs(150);
@@ -61,22 +63,34 @@ impl Serving {
     /// Serves for as long as the future is polled, and moves to the machine's new address whenever that changes.
     pub async fn follow(mut self, mut address: watch::Receiver<IpAddr>) {
         loop {
-            let to = tokio::select! {
+            let listener = tokio::select! {
                 () = &mut self.serving => return,
-                Ok(()) = address.changed() => *address.borrow_and_update(),
-            };
-            let at = SocketAddr::new(to, self.port);
-            let listener = match TcpListener::bind(at).await {
-                Ok(listener) => listener,
-                Err(error) => {
-                    tracing::error!(%at, %error, "the node cannot serve logs and images on its new address");
-                    continue;
-                }
+                listener = next_listener(&mut address, self.port) => listener,
             };
             match on(self.node.clone(), vec![listener]) {
                 Ok(serving) => self.serving = serving,
-                Err(error) => tracing::error!(%at, %error, "the node cannot serve logs and images on its new address"),
+                Err(error) => tracing::error!(%error, "the node cannot serve logs and images on its new address"),
             }
+        }
+    }
+}
+
+/// Waits for a change of the address, and until the node can listen there.
+async fn next_listener(address: &mut watch::Receiver<IpAddr>, port: u16) -> TcpListener {
+    let mut has_failed = false;
+    loop {
+        tokio::select! {
+            Ok(()) = address.changed() => has_failed = false,
+            () = tokio::time::sleep(BIND_RETRY_DELAY), if has_failed => {}
+            else => std::future::pending().await,
+        }
+        let at = SocketAddr::new(*address.borrow_and_update(), port);
+        match TcpListener::bind(at).await {
+            Ok(listener) => return listener,
+            Err(error) if !std::mem::replace(&mut has_failed, true) => {
+                tracing::error!(%at, %error, "the node cannot serve logs and images on its new address yet");
+            }
+            Err(_) => {}
         }
     }
 }
@@ -272,5 +286,22 @@ impl rpc::runtime_server::Runtime for Service {
             .await
             .map(Response::new)
             .map_err(Status::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_node_listens_at_its_new_address_once_the_port_is_free() {
+        let taken = TcpListener::bind("127.0.0.77:0").await.unwrap();
+        let at = taken.local_addr().unwrap();
+        let (moved, mut address) = watch::channel(IpAddr::from([127, 0, 0, 1]));
+        moved.send_replace(at.ip());
+        let mut next = std::pin::pin!(next_listener(&mut address, at.port()));
+        assert!(futures::poll!(&mut next).is_pending());
+        drop(taken);
+        assert_eq!(next.await.local_addr().unwrap(), at);
     }
 }

@@ -118,6 +118,20 @@ pub fn report_of(desired: &Desired, event: &Event, to_agent: impl Fn(Millis) -> 
     })
 }
 
+/// Returns the warning for a container that has ended with a loss of output, of which its log could not tell.
+pub fn loss_of(desired: &Desired, event: &runtime::ShimEvent) -> Option<Report> {
+    let runtime::ShimEvent::Event(Event::Exited(state)) = event else {
+        return None;
+    };
+    let lost = state.lost_output;
+    (lost > 0).then(|| Report::Note {
+        container: desired.index_of(&state.name),
+        warning: true,
+        reason: "OutputLost",
+        message: format!("{lost} bytes of output were lost: the log could not be written"),
+    })
+}
+
 async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
     let Some(container) = desired.container(index) else {
         return;

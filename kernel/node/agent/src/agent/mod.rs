@@ -25,7 +25,7 @@ pub use stopped::StoppedNode;
 use crate::{
     apparmor::AppArmor,
     config::AgentConfig,
-    control::{NodeInfo, keep_address_certified, keep_certificate, keep_registered},
+    control::{NodeInfo, keep_address_certified, keep_certificate, keep_registered, monitor_disk, report_shutdown},
     eviction, host,
     images::Images,
     metrics,
@@ -60,7 +60,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
-    task::JoinHandle,
+    task::{JoinHandle, JoinSet},
 };
 
 /// Time after the longest grace period in which the pods of a stopping node are killed and removed.
@@ -68,6 +68,9 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// That time is at least this long for each pod, since Linux removes interfaces and cgroups one at a time.
 const REMOVAL_MILLIS_OF_POD: u64 = 200;
+
+/// Time that a stopping agent waits for its last writes to the control plane.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why an agent could not start.
 #[derive(Debug, thiserror::Error)]
@@ -261,6 +264,10 @@ impl Agent {
         for task in &self.tasks {
             task.abort();
         }
+        let node = &self.node;
+        // After a mere restart of the agent the pods still serve, so their node stays ready.
+        let report = || report_shutdown(node.plane.clone(), node.identity.clone(), node.node_address.clone());
+        let mut reporting: JoinSet<()> = cause.map(|_| report()).into_iter().collect();
         if let Some(cause) = cause {
             let limit = self.stop_timeout().await;
             let (done, wait) = oneshot::channel();
@@ -269,7 +276,8 @@ impl Agent {
                 tracing::warn!("some pods did not stop in time; the next agent will remove them");
             }
         }
-        self.node.writer.flush(Duration::from_millis(500)).await;
+        let reported = tokio::time::timeout(2 * FLUSH_TIMEOUT, reporting.join_next());
+        let _ = tokio::join!(reported, self.node.writer.flush(FLUSH_TIMEOUT));
         self.node.records.barrier().await;
         self.pod_controller.abort();
         let _ = (&mut self.pod_controller).await;
@@ -332,6 +340,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
     let endpoints = endpoints.map(|ready| spawn_loop(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
         spawn_loop(eviction::monitor(node.clone())),
+        spawn_loop(monitor_disk(config.data.clone(), node.identity.readiness.clone())),
         spawn_loop(follow_until_deleted(node.clone(), ready)),
         spawn_loop(node_address.clone().follow(plane.clone())),
         spawn_loop(keep_certificate(

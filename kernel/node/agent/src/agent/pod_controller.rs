@@ -253,6 +253,7 @@ impl PodController {
     fn on_shim_event(&mut self, uid: &str, event: runtime::ShimEvent) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let to_agent = |wall| self.offsets.wall.to_agent(wall, self.node.clock.now());
+        let loss = actions::loss_of(&entry.desired, &event);
         let report = match event {
             runtime::ShimEvent::Closed => {
                 entry.link = None;
@@ -271,7 +272,9 @@ impl PodController {
         } else {
             None
         };
-        self.apply_report(uid, report);
+        for report in loss.into_iter().chain([report]) {
+            self.apply_report(uid, report);
+        }
         if let Some((entry, index)) = self.pods.get(uid).zip(exited)
             && entry.actual.stop.is_none()
             && reconcile::has_finished(&entry.desired, &entry.actual, index)

@@ -95,10 +95,18 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     } else {
         node.claim(desired).await?
     };
-    prepare_dir(node, desired, addresses).map_err(|error| SandboxError::Directory(dir, error))?;
-    if !node.config.rootless {
-        volumes::set_up_memory(&desired.pod, &node.volumes_dir(uid))?;
-    }
+    // A frozen disk must not block the threads that report it and carry the traffic of pods.
+    let prepare = {
+        let (node, desired) = (node.clone(), desired.clone());
+        move || {
+            prepare_dir(&node, &desired, addresses).map_err(|error| SandboxError::Directory(dir, error))?;
+            if !node.config.rootless {
+                volumes::set_up_memory(&desired.pod, &node.volumes_dir(&desired.uid))?;
+            }
+            Ok::<_, SandboxError>(())
+        }
+    };
+    spawn_blocking(prepare).await.map_err(io::Error::from)??;
     mount_volumes(node, desired).await?;
     let started = async {
         let Some(namespace) = namespace else {

@@ -1,11 +1,13 @@
 //! Keeps the node registered and ready at the control plane, and its certificate valid.
 mod heartbeats;
 mod known_servers;
+mod readiness;
 mod register;
 mod renew_certificate;
 mod warnings;
 
 pub use known_servers::known_servers;
-pub use register::{NodeInfo, keep_registered};
+pub use readiness::monitor_disk;
+pub use register::{NodeInfo, keep_registered, report_shutdown};
 pub use renew_certificate::{keep_address_certified, keep_certificate};
 pub use warnings::UNREACHABLE_ADVICE;

@@ -4,6 +4,7 @@
 use super::{
     heartbeats::send_heartbeats,
     known_servers::KnownServers,
+    readiness::Readiness,
     warnings::{Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
 };
 use crate::{clock::Clock, config::AgentConfig, host::proc_value, pressure::Conditions};
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 use std::{
     fs,
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 use tokio::sync::{mpsc, watch};
@@ -46,6 +47,10 @@ pub struct NodeInfo {
     pub pressure: watch::Sender<Conditions>,
     /// The numbers of the devices of device plugins. Clones share them.
     pub devices: watch::Sender<Counts>,
+    /// Clones share it.
+    pub readiness: watch::Sender<Readiness>,
+    /// The uid of the object since the first registration, which alone may create it. Clones share it.
+    uid: Arc<OnceLock<String>>,
     known_servers: KnownServers,
     /// Whether a server runs in the same process.
     has_server: bool,
@@ -123,6 +128,8 @@ impl NodeInfo {
             disk,
             pressure: watch::Sender::new(Conditions::new(clock.now())),
             devices: watch::Sender::default(),
+            readiness: watch::Sender::default(),
+            uid: Arc::default(),
             known_servers: KnownServers::new(&config.data),
             has_server: config.control_plane,
             clock,
@@ -147,8 +154,9 @@ impl NodeInfo {
         moved
     }
 
-    fn has_network(&self) -> bool {
-        self.network.as_ref().is_none_or(|health| health.borrow().is_ready())
+    fn is_ready(&self) -> bool {
+        let has_network = self.network.as_ref().is_none_or(|health| health.borrow().is_ready());
+        has_network && self.readiness.borrow().obstacle().is_none()
     }
 
     fn key(&self) -> Key {
@@ -186,7 +194,9 @@ impl NodeInfo {
                 ),
                 Some((reason, message)) => condition("NetworkDegraded", true, reason, &message),
             },
-            if let Some(lacking) = &lacking {
+            if let Some((reason, message)) = self.readiness.borrow().obstacle() {
+                condition("Ready", false, reason, message)
+            } else if let Some(lacking) = &lacking {
                 condition("Ready", false, "NetworkIsLacking", lacking)
             } else if health.is_none_or(|health| health.is_established) {
                 condition("Ready", true, "KubeletReady", "the agent is ready")
@@ -235,13 +245,8 @@ enum RegisterError {
     Api(#[from] ApiError),
 }
 
-/// Updates the `Node` object. `uid` is that of the object since the first registration; only that one may create it.
-async fn register(
-    plane: &ControlPlane,
-    identity: &NodeInfo,
-    since: u64,
-    uid: &mut Option<String>,
-) -> Result<(), RegisterError> {
+/// Updates the `Node` object.
+async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Result<(), RegisterError> {
     let now = identity.clock.now();
     let status = identity.status_now(since, now);
     let kind = kinds::of_resource("nodes").ok_or_else(|| ApiError::internal("the kind Node is unknown"))?;
@@ -258,7 +263,7 @@ async fn register(
     object.set_field("spec", &identity.spec());
     object.set_field("status", &status);
     let mut is_new = false;
-    if uid.is_none() {
+    if identity.uid.get().is_none() {
         match commit(plane, &[Write::new(identity.key(), Operation::Create(object)).into()]).await {
             Ok(()) => is_new = true,
             Err(error) if error.reason == Reason::AlreadyExists => {}
@@ -270,7 +275,7 @@ async fn register(
     loop {
         // The watch may lag behind, whereas this read returns the current object.
         let found = plane.get(&identity.key()).await?.ok_or(RegisterError::Deleted)?;
-        if *uid.get_or_insert_with(|| found.metadata.uid.clone()) != found.metadata.uid {
+        if *identity.uid.get_or_init(|| found.metadata.uid.clone()) != found.metadata.uid {
             return Err(RegisterError::Deleted);
         }
         if is_new {
@@ -326,26 +331,28 @@ pub async fn keep_registered(
     let mut interval = Duration::MAX;
     let mut pressure = identity.pressure.subscribe();
     let mut devices = identity.devices.subscribe();
-    let (mut uid, mut outage) = (None, Outage::default());
+    let mut readiness = identity.readiness.subscribe();
+    let mut outage = Outage::default();
     identity.known_servers.add_to(plane.servers());
     loop {
         address.mark_unchanged();
         pressure.mark_unchanged();
         devices.mark_unchanged();
+        readiness.mark_unchanged();
         let identity = identity.at(&node_address);
         let mut network = identity.network.clone();
         network.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let line = plane.connection();
         let registering = async {
-            register(&plane, &identity, since, &mut uid).await?;
+            register(&plane, &identity, since).await?;
             if identity.status["allocatable"] != identity.status["capacity"] {
                 // Servers copy a changed capacity to `allocatable`, which then counts unhealthy devices.
-                register(&plane, &identity, since, &mut uid).await?;
+                register(&plane, &identity, since).await?;
             }
             retry.reset();
             outage = Outage::default();
             ready.send_replace(true);
-            stay_ready(&plane, &identity, since, &mut uid, network).await
+            stay_ready(&plane, &identity, since, network).await
         };
         let (servers, clock) = (&identity.known_servers, &identity.clock);
         let beating = send_heartbeats(&plane, &identity.name, servers, clock, &mut interval);
@@ -356,6 +363,7 @@ pub async fn keep_registered(
             Ok(()) = address.changed() => Ok(()),
             Ok(()) = pressure.changed() => Ok(()),
             Ok(()) = devices.changed() => Ok(()),
+            Ok(()) = readiness.changed() => Ok(()),
             () = clock.stepped(clock.offsets().wall) => Ok(()),
             () = node_address.listening.others_than(&identity.status["daemonEndpoints"]["ports"]) => Ok(()),
         };
@@ -371,6 +379,16 @@ pub async fn keep_registered(
         // servers that were unreachable themselves.
         retry.limit(interval);
         retry.wait().await;
+    }
+}
+
+/// Reports that the node shuts down, so that it gets no more pods and connections. [`keep_registered`] must have ended.
+pub async fn report_shutdown(plane: ControlPlane, identity: NodeInfo, node_address: NodeAddress) {
+    identity.readiness.send_modify(|now| now.is_shutting_down = true);
+    if identity.uid.get().is_some()
+        && let Err(error) = register(&plane, &identity.at(&node_address), identity.clock.now()).await
+    {
+        tracing::debug!(%error, "cannot report the shutdown of the node");
     }
 }
 
@@ -395,7 +413,6 @@ async fn stay_ready(
     plane: &ControlPlane,
     identity: &NodeInfo,
     since: u64,
-    uid: &mut Option<String>,
     mut network: Option<watch::Receiver<NetworkHealth>>,
 ) -> Result<(), RegisterError> {
     let (changes, mut seen) = mpsc::channel(8);
@@ -406,8 +423,8 @@ async fn stay_ready(
             let is_current = tokio::select! {
                 change = seen.recv() => match change {
                     Some(WatchEvent::Applied(object)) => {
-                        let is_own = uid.as_ref() == Some(&object.metadata.uid);
-                        is_own && says_ready(&object.field_value("status"), identity.has_network())
+                        let is_own = identity.uid.get() == Some(&object.metadata.uid);
+                        is_own && says_ready(&object.field_value("status"), identity.is_ready())
                     }
                     Some(WatchEvent::Deleted(_)) => false,
                     Some(WatchEvent::Synced(all)) => !all.is_empty(),
@@ -419,7 +436,7 @@ async fn stay_ready(
                 }
             };
             if !is_current {
-                register(plane, identity, since, uid).await?;
+                register(plane, identity, since).await?;
             }
         }
     };

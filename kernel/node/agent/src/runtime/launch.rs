@@ -13,6 +13,7 @@ use std::{
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
     process::Command,
+    task::spawn_blocking,
     time::timeout,
 };
 
@@ -46,10 +47,14 @@ pub async fn launch(
     spec: &PodSpec,
     network: Option<fs::File>,
 ) -> Result<ShimInfo, LaunchError> {
-    write_spec(dir, spec).map_err(|source| LaunchError::Write {
-        path: dir.to_owned(),
-        source,
-    })?;
+    let (place, spec) = (dir.to_owned(), spec.clone());
+    let written = spawn_blocking(move || write_spec(&place, &spec)).await;
+    written
+        .unwrap_or_else(|error| Err(error.into()))
+        .map_err(|source| LaunchError::Write {
+            path: dir.to_owned(),
+            source,
+        })?;
     if let Some(template) = template {
         match template.fork(dir, network.as_ref()).await {
             Ok(shim) => return ready_or_killed(shim).await,

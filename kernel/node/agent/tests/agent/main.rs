@@ -9,6 +9,7 @@ mod ending;
 mod heartbeats;
 mod networking;
 mod pressure;
+mod readiness;
 mod reboots;
 mod renewing;
 mod restarts;
