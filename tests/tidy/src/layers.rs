@@ -61,7 +61,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("manifests",   "api printers gateway output"),
     ("session",     "api tls printers gateway client output manifests"),
     ("describe",    "api printers kinds output manifests"),
-    ("dashboard",   "api printers kinds manifests session"),
+    ("dashboard",   "api printers kinds builtin manifests session"),
     ("federation",  "tls output manifests"),
     ("kustomize",   "api patch container output manifests"),
     ("dockerfile",  "container agent output"),

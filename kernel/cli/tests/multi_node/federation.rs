@@ -307,10 +307,13 @@ fn replace_policy(clusters: &Clusters) {
 
 fn undo_stuck_rollout(clusters: &Clusters) {
     clusters.ok(HUB, "create serviceaccount app");
+    clusters.ok(HUB, "wait pp/greeter --for=condition=Ready --timeout 60s");
     let container = json!({"name": "greeter", "image": "typo:1", "envFrom": null});
     let pod = json!({"serviceAccountName": "app", "containers": [container]});
     let patch = json!({"spec": {"progressDeadlineSeconds": 1, "template": {"spec": pod}}});
     clusters.ok(HUB, &format!("patch deployment greeter -p {patch}"));
+    let done = clusters.run(HUB, "wait pp/greeter --for=condition=Ready --timeout 0");
+    assert!(!done.status.success(), "{done:?}");
     let done = clusters.run(HUB, "rollout status deployment/greeter --timeout 60s");
     assert!(
         String::from_utf8_lossy(&done.stderr).contains("exceeded its progress deadline"),
@@ -371,7 +374,18 @@ fn name_causes(clusters: &Clusters) {
         &format!("patch secret worker-north -n sampan-federation --type merge -p {patch}"),
     );
     clusters.until_status(&["north", "TokenExpired", "expired at 1970-01-01T00:00:02Z"]);
+    let earlier = "worker=localhost/sampan/federation-worker:earlier";
+    clusters.ok(
+        HUB,
+        &format!("set image -n sampan-federation deploy/worker-north {earlier}"),
+    );
+    let warnings = || String::from_utf8(clusters.run(HUB, "federation status").stderr).unwrap();
+    assert!(warnings().contains("version: the worker of north."), "{}", warnings());
+    waits::until!(let status = clusters.ok(HUB, "status"); status.contains("worker-north: Outdated"),
+        within TIMEOUT, every 200 ms, "{status}");
     clusters.ok(HUB, "federation join north");
+    assert_eq!(warnings(), "");
+    assert!(!clusters.ok(HUB, "status").contains("Outdated"));
     clusters.until_status(&["north", "Ready", "region=eu"]);
     clusters.until_status(&["greeter", "east=3/3,north=3/3,west=3/3"]);
 }

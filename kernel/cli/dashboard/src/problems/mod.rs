@@ -10,6 +10,7 @@ mod report;
 mod status;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 pub use read::check;
 pub use report::{Finding, Report};

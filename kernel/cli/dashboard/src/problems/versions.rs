@@ -1,0 +1,56 @@
+//! The parts that a command has installed from its binary, and that an upgrade of the servers leaves at their version.
+use super::Problem;
+use sampan_builtin::{FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
+use sampan_manifests::doc::Doc;
+use sha2::{Digest, Sha256};
+
+const JOIN: &str = "`sampan federation join CONTEXT` for each member";
+const SHIP: &str = "`sampan logs ship` with its flags";
+
+/// Returns a problem for a log shipper, or a federation's controller or worker, of another build than this one.
+pub fn outdated(doc: &Doc) -> Option<Problem> {
+    let (digest, component, command) = match doc.built_in_kind() {
+        "Plugin" if doc.name() == "federation" && doc.text("/spec/mode") == "Active" => (
+            doc.text("/spec/digest").trim_start_matches("sha256:"),
+            FEDERATION_CONTROLLER,
+            JOIN,
+        ),
+        "Deployment" | "DaemonSet" => {
+            // The tag is the beginning of the component's digest.
+            let (repository, tag) = doc.text("/spec/template/spec/containers/0/image").split_once(':')?;
+            let mut images = [(SHIPPER_IMAGE, SHIP), (WORKER_IMAGE, JOIN)].into_iter();
+            let ((_, component), command) = images.find(|((name, _), _)| *name == repository)?;
+            (tag, component, command)
+        }
+        _ => return None,
+    };
+    let message = format!("it is not of this sampan's version: after an upgrade, repeat {command}");
+    (!hex_digest(component).starts_with(digest)).then(|| Problem::wrong("Outdated", &message))
+}
+
+fn hex_digest(component: &[u8]) -> String {
+    let digits = Sha256::digest(component)
+        .into_iter()
+        .flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn parts_of_another_build_are_named_with_their_command() {
+        let advice = |image: String| {
+            let spec = json!({"template": {"spec": {"containers": [{"image": image}]}}});
+            let set = Doc::new(json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "spec": spec})).unwrap();
+            super::super::of(&set).map(|problem| problem.message)
+        };
+        for ((repository, component), command) in [(SHIPPER_IMAGE, SHIP), (WORKER_IMAGE, JOIN)] {
+            assert_eq!(advice(format!("{repository}:{}", &hex_digest(component)[..12])), None);
+            assert!(advice(format!("{repository}:0123456789ab")).unwrap().ends_with(command));
+        }
+        assert_eq!(advice("web:1".to_owned()), None);
+    }
+}
