@@ -70,6 +70,9 @@ pub enum WebhookError {
     Timeout(Duration),
     #[error("it answered with the status {0}")]
     Status(http::StatusCode),
+    /// With the delay of its `Retry-After`.
+    #[error("it answered with the status {0}")]
+    Busy(http::StatusCode, Duration),
     #[error("its answer cannot be read: {0}")]
     Answer(String),
 }

@@ -21,6 +21,9 @@ use tokio_util::task::AbortOnDropHandle;
 const PERIOD: Duration = Duration::from_secs(30);
 const FIRST_RETRY: Duration = Duration::from_millis(250);
 
+/// Limit of the delay that a server asks for with `Retry-After`.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
+
 /// Requests of one check, each to an endpoint chosen at random. One answer suffices.
 const ATTEMPTS: usize = 3;
 
@@ -114,19 +117,23 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
             OUTAGES.add([&*key.name, condition(&spec, &answer).reason], 1);
         }
         let term = *leadership.borrow_and_update();
-        let mut is_done = answer.is_ok();
+        let (mut is_reported, mut emptied) = (true, Ok(()));
         if let Some(term) = term {
-            is_done &= report(api, term, key, &object, &condition(&spec, &answer)).await;
+            is_reported = report(api, term, key, &object, &condition(&spec, &answer)).await;
             if let Ok(resources) = &answer {
-                is_done &= deleted.empty(api, &spec, resources).await;
+                emptied = deleted.empty(api, &spec, resources).await;
             }
         } else {
             deleted.forget_removed(&api.replica.snapshot());
         }
-        if is_done {
-            retry.reset();
-        }
-        let delay = if is_done { PERIOD } else { retry.failed() };
+        let delay = match answer.and(emptied) {
+            Ok(()) if is_reported => {
+                retry.reset();
+                PERIOD
+            }
+            Err(WebhookError::Busy(_, asked)) => retry.failed().max(asked.min(MAX_RETRY_AFTER)),
+            _ => retry.failed(),
+        };
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
             Ok(()) = leadership.changed() => {}

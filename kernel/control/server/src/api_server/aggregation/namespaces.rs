@@ -41,8 +41,8 @@ impl DeletedNamespaces {
             .retain(|name| state.get(&Key::new("namespaces", "", name)).is_some());
     }
 
-    /// Deletes the collections of an APIResourceList in each namespace. Returns false if some are left.
-    pub async fn empty(&mut self, api: &ApiServer, spec: &ApiServiceSpec, list: &[u8]) -> bool {
+    /// Deletes the collections of an APIResourceList in each namespace. It stops at the first error.
+    pub async fn empty(&mut self, api: &ApiServer, spec: &ApiServiceSpec, list: &[u8]) -> Result<(), WebhookError> {
         let collections = collections(list);
         while let Some(name) = self.0.first() {
             // The objects of a new namespace with the same name must stay.
@@ -54,14 +54,14 @@ impl DeletedNamespaces {
                         Ok(_) | Err(WebhookError::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED)) => {}
                         Err(error) => {
                             tracing::warn!(namespace = &**name, plural, %error, "an extension server has not emptied a namespace");
-                            return false;
+                            return Err(error);
                         }
                     }
                 }
             }
             self.0.pop_first();
         }
-        true
+        Ok(())
     }
 }
 

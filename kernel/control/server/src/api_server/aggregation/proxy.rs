@@ -243,6 +243,9 @@ pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: S
     let config = spec.client_config();
     let exchange = async {
         let (response, lease) = api.admission.webhooks.send_to_extension(&config, request).await?;
+        if let Some(delay) = sampan_tls::retry_after(response.status(), response.headers()) {
+            return Err(WebhookError::Busy(response.status(), delay));
+        }
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }

@@ -8,7 +8,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls_pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc, time::Instant};
 use tokio::{net::TcpListener, sync::Notify};
 
 #[derive(Default)]
@@ -17,11 +17,13 @@ pub struct Seen {
     pub connections: Mutex<usize>,
     /// Notified of each request to `/hang`.
     pub hanging: Notify,
+    /// The times of the requests below `/apis`, at which it is a busy extension server.
+    pub discoveries: Mutex<Vec<Instant>>,
 }
 
 pub struct Mock {
     pub port: u16,
-    ca_bundle: String,
+    pub ca_bundle: String,
     pub seen: Arc<Seen>,
 }
 
@@ -83,6 +85,14 @@ pub fn configuration(sort: &str, webhooks: &[Value]) -> Value {
 
 async fn answer(seen: Arc<Seen>, request: http::Request<Incoming>) -> Result<http::Response<Full<Bytes>>, Infallible> {
     let path = request.uri().path().to_owned();
+    let busy = |seconds: &str| {
+        let head = http::Response::builder().status(429).header("retry-after", seconds);
+        Ok(head.body(Full::default()).unwrap())
+    };
+    if path.starts_with("/apis/") {
+        seen.discoveries.lock().push(Instant::now());
+        return busy("1");
+    }
     let review: Value = serde_json::from_slice(&request.collect().await.unwrap().to_bytes()).unwrap();
     let (request, object) = (&review["request"], &review["request"]["object"]);
     seen.requests.lock().push(request.clone());
@@ -101,10 +111,7 @@ async fn answer(seen: Arc<Seen>, request: http::Request<Incoming>) -> Result<htt
         ["invalid"] => adding("/data/no spaces", json!("")),
         ["other-uid"] => json!({"uid": "other"}),
         ["huge"] => json!({"warnings": ["a".repeat(33 << 20)]}),
-        ["busy", seconds] if seen.requests.lock().len() % 2 == 1 => {
-            let busy = http::Response::builder().status(429).header("retry-after", seconds);
-            return Ok(busy.body(Full::default()).unwrap());
-        }
+        ["busy", seconds] if seen.requests.lock().len() % 2 == 1 => return busy(seconds),
         ["hang"] => {
             seen.hanging.notify_one();
             std::future::pending().await

@@ -1,5 +1,6 @@
 //! Tests of the admission chain.
 mod controllers;
+mod extension_servers;
 mod mock;
 mod plugins;
 mod pod_security;
