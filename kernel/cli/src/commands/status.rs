@@ -239,12 +239,11 @@ fn role(member: &rpc::Member) -> String {
 
 /// State of a server; if it does not respond, with the time since its last message to the leader.
 fn state(member: &rpc::Member) -> String {
-    // Servers report the cause only as text.
-    match member.stuck.as_str() {
-        "" => {}
-        why if why.starts_with("the disk is stalled") => return "disk stalled".to_owned(),
-        why if why.contains("Nothing can be written until") => return "log failed".to_owned(),
-        _ => return "no room".to_owned(),
+    match member.stuck_cause() {
+        _ if member.stuck.is_empty() => {}
+        rpc::StuckCause::DiskStalled => return "disk stalled".to_owned(),
+        rpc::StuckCause::LogFailed => return "log failed".to_owned(),
+        rpc::StuckCause::NoRoom | rpc::StuckCause::Unspecified => return "no room".to_owned(),
     }
     if member.away.is_empty() {
         if member.is_cut_off() {
@@ -377,5 +376,7 @@ mod tests {
         assert_eq!(state(&away), "unreachable");
         away.stuck = "full".to_owned();
         assert_eq!(state(&away), "no room");
+        away.set_stuck_cause(rpc::StuckCause::DiskStalled);
+        assert_eq!(state(&away), "disk stalled");
     }
 }

@@ -43,13 +43,15 @@ impl ReplicaHandle {
         ))
     }
 
+    /// Returns whether a write takes too long, or did a moment ago.
+    pub fn is_stalled(&self) -> bool {
+        let disk = self.slow_disk.upgrade();
+        disk.is_some_and(|disk| disk.stalls.was_stalled_lately())
+    }
+
     /// Returns why this member cannot apply entries, whatever the other members do.
     pub fn failure(&self) -> Option<String> {
-        if self
-            .slow_disk
-            .upgrade()
-            .is_some_and(|disk| disk.stalls.was_stalled_lately())
-        {
+        if self.is_stalled() {
             let dir = self.snapshots.parent().unwrap_or(&self.snapshots).display();
             return Some(format!(
                 "the disk is stalled, a write has taken more than {MAX_WRITE_DURATION:?}: check the disk of {dir}"

@@ -163,6 +163,8 @@ pub struct ReplicaStatus {
     pub stuck: Option<String>,
     /// Why no entry at all can be applied, not even a deletion.
     pub blocked: Option<String>,
+    /// A write has failed for another reason than a full disk, and none follows until a restart.
+    pub has_log_failed: bool,
 }
 
 impl ReplicaStatus {

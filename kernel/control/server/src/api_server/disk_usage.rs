@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 /// Measures the log and the checkpoints of a server. A stalled disk is left alone: the calls might hang, too.
 pub fn measure(api: &ApiServer) -> Option<Disk> {
-    if api.replica.failure().is_some() && api.replica.status().stuck.is_none() {
+    if api.replica.is_stalled() {
         return None;
     }
     let dir = &api.data;

@@ -3,7 +3,7 @@ use super::{ApiServer, disk_usage};
 use crate::cluster_object::Build;
 use sampan_api::{
     ApiError, Key, Reason,
-    rpc::{self, StatusRequest, StatusResponse, cluster_client::ClusterClient},
+    rpc::{self, StatusRequest, StatusResponse, StuckCause, cluster_client::ClusterClient},
 };
 use sampan_replica::{
     ReplicaStatus, clock,
@@ -73,7 +73,17 @@ impl ApiServer {
                 quota_bytes: status.quota_bytes,
                 ..disk
             });
+            let is_stalled = self.replica.is_stalled();
             member.stuck = self.replica.failure().or(status.stuck.clone()).unwrap_or_default();
+            member.set_stuck_cause(if member.stuck.is_empty() {
+                StuckCause::Unspecified
+            } else if status.has_log_failed {
+                StuckCause::LogFailed
+            } else if is_stalled {
+                StuckCause::DiskStalled
+            } else {
+                StuckCause::NoRoom
+            });
         }
         member
     }
@@ -127,6 +137,7 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
                     member.clock_ms = reported.clock_ms;
                     member.disk = reported.disk;
                     member.stuck.clone_from(&reported.stuck);
+                    member.stuck_cause = reported.stuck_cause;
                 }
             }
         }

@@ -209,6 +209,7 @@ impl Driver {
             quota_bytes: self.config.quota_bytes,
             stuck: self.stuck(),
             blocked: self.blocked(),
+            has_log_failed: self.write_error.is_some(),
         }
     }
 

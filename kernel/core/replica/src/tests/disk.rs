@@ -145,6 +145,7 @@ fn a_failed_write_stays_the_reason_until_a_restart() {
     assert!(is_reason(&error.message), "{error}");
     let is_shown = |status: &ReplicaStatus| status.stuck.as_deref().is_some_and(is_reason);
     wait_for(&replica, "the reason", is_shown);
+    assert!(replica.status().has_log_failed);
     // A full disk is looked at every second.
     std::thread::sleep(Duration::from_millis(1500));
     assert!(is_shown(&replica.status()), "{:?}", replica.status());
