@@ -20,6 +20,10 @@ pub const SCHEMA_TYPE: &str = "HorizontalPodAutoscalerV1";
 
 const ANNOTATION_PREFIX: &str = "autoscaling.alpha.kubernetes.io/";
 
+/// The annotation with the index of the processor's target among the metrics, unless it is the last. Without it a client that
+/// writes an object back would change their order.
+const CPU_INDEX: &str = "sampan.dev/cpu-metric-index";
+
 /// A field that only the stored version has.
 struct StoredField {
     /// `spec` or `status`.
@@ -125,6 +129,9 @@ impl StoredField {
                 // Kubernetes repeats it among the current metrics.
                 if side == Side::Target {
                     all.remove(at);
+                    if at < all.len() {
+                        put(object, &["metadata", "annotations", CPU_INDEX], at.to_string().into());
+                    }
                 }
             }
             if all.is_empty() {
@@ -160,8 +167,16 @@ impl StoredField {
             _ => return Err(malformed("expected a list".to_owned())),
         };
         let percent = take(object, &format!("/{}", self.part), field).filter(|percent| !percent.is_null());
-        if side == Side::Target || !all.iter().any(|one| side.cpu_of(one).is_some()) {
-            all.extend(percent.map(|percent| side.cpu(percent)));
+        let cpu = percent.map(|percent| side.cpu(percent));
+        if side == Side::Target {
+            let index = take(object, "/metadata/annotations", CPU_INDEX);
+            let at = index
+                .and_then(|text| text.as_str()?.parse().ok())
+                .unwrap_or(usize::MAX)
+                .min(all.len());
+            all.splice(at..at, cpu);
+        } else if !all.iter().any(|one| side.cpu_of(one).is_some()) {
+            all.extend(cpu);
         }
         Ok(if all.is_empty() { Value::Null } else { all.into() })
     }

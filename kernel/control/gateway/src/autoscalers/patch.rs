@@ -1,5 +1,8 @@
 //! Converts patches of `autoscaling/v1`. A change of one metric replaces the whole list, so it is made from the stored object.
-use super::{ANNOTATION_PREFIX, FIELDS, STORED_VERSION, StoredField, from_stored, put, refuse_stored_fields, take};
+use super::{
+    ANNOTATION_PREFIX, CPU_INDEX, FIELDS, STORED_VERSION, Side, StoredField, from_stored, put, refuse_stored_fields,
+    take,
+};
 use crate::{backend::Backend, body, status::Failure};
 use sampan_api::{ApiError, Reason, rpc};
 use serde_json::{Value, json};
@@ -45,11 +48,16 @@ pub async fn send(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::Writ
 
 /// Returns the paths of the places that a field has in version 1.
 fn places(field: &StoredField) -> Vec<Vec<String>> {
-    let annotation = vec!["metadata".to_owned(), "annotations".to_owned(), field.annotation()];
+    let annotation = |name| vec!["metadata".to_owned(), "annotations".to_owned(), name];
+    let index = matches!(field.metrics, Some((Side::Target, _))).then(|| annotation(CPU_INDEX.to_owned()));
     let cpu = field
         .metrics
         .map(|(_, name)| vec![field.part.to_owned(), name.to_owned()]);
-    [annotation].into_iter().chain(cpu).collect()
+    [annotation(field.annotation())]
+        .into_iter()
+        .chain(cpu)
+        .chain(index)
+        .collect()
 }
 
 fn pointer(path: &[String]) -> String {

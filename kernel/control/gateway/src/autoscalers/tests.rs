@@ -49,3 +49,15 @@ fn malformed_annotations_and_fields_of_version_2_are_refused() {
         );
     }
 }
+
+#[test]
+fn metrics_keep_their_order_through_version_1() {
+    let metric = |name| json!({"type": "Resource", "resource": {"name": name, "target": {"type": "Utilization", "averageUtilization": 50}}});
+    for metrics in [["cpu", "memory"], ["memory", "cpu"]].map(|names| json!(names.map(metric))) {
+        let mut object = json!({"metadata": {}, "spec": {"metrics": metrics}});
+        from_stored(&mut object);
+        assert!(to_stored(&mut object).is_ok());
+        assert_eq!(object["spec"]["metrics"], metrics);
+        assert_eq!(object["metadata"]["annotations"], json!({}));
+    }
+}
