@@ -1,11 +1,12 @@
 //! The worker of a federation: applies the hub's Works to one member, and reports their status and the member's health.
 //! `sampan federation join` runs one for each member, so each trusts one member's authority and waits for no other member.
 //!
-//! `worker` is the loop, `informer` keeps the Works, `work` carries out one, `member` reads and writes objects there, `token` reads
-//! the claims of the member's token, and `api` makes the requests.
+//! `worker` is the loop, `informer` keeps the Works, `work` carries out one, `member` reads and writes objects there, `pods` finds
+//! those of deleted workloads, `token` reads the claims of the member's token, and `api` makes the requests.
 mod api;
 mod informer;
 mod member;
+mod pods;
 #[cfg(test)]
 mod tests;
 #[allow(dead_code)] // The rest of the SDK would add its WIT worlds to this component.

@@ -1,4 +1,5 @@
 //! Tests of the worker against a hub and a member that are maps of paths.
+mod removal;
 mod requests;
 
 use crate::{api::Api, member::Member, work, worker::Worker};

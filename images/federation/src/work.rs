@@ -3,7 +3,7 @@
 use crate::{
     api::{Api, Error, MAX_MESSAGE},
     member::{Failure, Member},
-    time,
+    pods, time,
 };
 use federation_model::{API_VERSION, FINALIZER, NAMESPACE, is_listed, items, object_id, text};
 use pod_model::conditions;
@@ -30,12 +30,14 @@ impl Problems {
         match result {
             Ok(value) => return Ok(Some(value)),
             Err(Failure::Member(error)) => return Err(Failed::Member(error)),
-            Err(Failure::Object(reason, message)) => {
-                let [_, kind, _, name] = identity(manifest);
-                self.0.push((reason, format!("{kind} {name}: {message}")));
-            }
+            Err(Failure::Object(reason, message)) => self.add(manifest, reason, &message),
         }
         Ok(None)
+    }
+
+    fn add(&mut self, manifest: &Value, reason: &'static str, message: &str) {
+        let [_, kind, _, name] = identity(manifest);
+        self.0.push((reason, format!("{kind} {name}: {message}")));
     }
 }
 
@@ -97,16 +99,7 @@ pub fn sync<H: Host>(
     }
     entries.retain(|entry| among(&provided, entry).is_none());
     entries.extend(provided);
-    let mut left = Vec::new();
-    // Workloads are last, and go before the objects that they need.
-    for entry in entries.into_iter().rev() {
-        let is_wanted_by = |work: &Value| among(wanted(work), &entry).is_some();
-        let is_shared = || all.iter().copied().any(is_wanted_by);
-        if is_wanted_by(work) || (!is_shared() && problems.note(&entry, member.delete(&entry))?.is_none()) {
-            left.push(entry);
-        }
-    }
-    left.reverse();
+    let left = remove_unwanted(entries, work, all, member, &mut problems)?;
     if is_deleting(work) && left.is_empty() {
         let finalizers = items(&work["metadata"]["finalizers"]).iter();
         let others: Vec<&Value> = finalizers.filter(|other| *other != FINALIZER).collect();
@@ -122,6 +115,52 @@ pub fn sync<H: Host>(
         return Ok(None);
     }
     write(&format!("{path}/status"), json!({"status": status})).map(Some)
+}
+
+/// Deletes the objects that no Work wants, and returns the entries that stay. That of a deleted workload stays until its pods have
+/// ended, and so do the objects that these may use.
+fn remove_unwanted<H: Host>(
+    entries: Vec<Value>,
+    work: &Value,
+    all: &[&Value],
+    member: &mut Member<H>,
+    problems: &mut Problems,
+) -> Result<Vec<Value>, Failed> {
+    let is_unwanted = |entry: &Value| all.iter().all(|work| among(wanted(work), entry).is_none());
+    let is_ending = |entry: &Value| pods::owner_kind(entry).is_some() && is_unwanted(entry);
+    let mut ending = Vec::new();
+    for entry in entries.iter().filter(|entry| is_ending(entry)) {
+        let remain = member
+            .delete(entry)
+            .and_then(|()| Ok(pods::remain(&mut member.api, entry)?));
+        let remain = problems.note(entry, remain)?;
+        if remain == Some(true) && is_deleting(work) {
+            problems.add(entry, "Terminating", "its pods have not ended yet");
+        }
+        ending.extend((remain != Some(false)).then(|| entry.clone()));
+    }
+    let is_used_by_others = |entry: &Value| {
+        let is_beside = |one: &Value| one["metadata"]["namespace"] == entry["metadata"]["namespace"];
+        all.iter().any(|other| {
+            other["metadata"]["name"] != work["metadata"]["name"]
+                && is_listed(&other["spec"], "inUse", &object_id(entry))
+                && items(&other["status"]["manifests"])
+                    .iter()
+                    .any(|one| is_beside(one) && is_ending(one))
+        })
+    };
+    let mut left = Vec::new();
+    for entry in entries {
+        let stays = if !is_unwanted(&entry) {
+            among(wanted(work), &entry).is_some()
+        } else if pods::owner_kind(&entry).is_some() {
+            among(&ending, &entry).is_some()
+        } else {
+            !ending.is_empty() || is_used_by_others(&entry) || problems.note(&entry, member.delete(&entry))?.is_none()
+        };
+        left.extend(stays.then_some(entry));
+    }
+    Ok(left)
 }
 
 pub fn is_deleting(object: &Value) -> bool {

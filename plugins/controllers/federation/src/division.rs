@@ -1,13 +1,14 @@
-//! Divides the replicas of a workload among members, and moves them only as fast as their replacements become ready.
+//! Divides the replicas of a workload among members, and moves them only as fast as their replacements become available.
 use crate::{
     members::{self, Member, RETURN_STEPS, State},
     overrides,
+    status::Problem,
     templates::Template,
     works,
 };
 use federation_model::{items, pod_template, quantities, requests};
 use sampan_sdk::controller::Object;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// One member's part in a workload.
 struct Share {
@@ -15,8 +16,10 @@ struct Share {
     weight: u64,
     /// The replicas in its Work.
     current: u64,
-    /// Those of them that are ready; `None` without a report.
-    ready: Option<u64>,
+    /// Those of them that are ready; none without a report.
+    ready: u64,
+    /// Those that have been ready for `minReadySeconds`.
+    available: u64,
     /// As [`Member::steps`].
     steps: u64,
 }
@@ -24,6 +27,31 @@ struct Share {
 /// Returns whether a policy divides replicas, instead of giving each member all of them.
 pub fn divides(policy: &Object) -> bool {
     policy.spec()["placement"]["replicaScheduling"]["replicaSchedulingType"] == "Divided"
+}
+
+/// Returns the problem of a list of weights that leaves the division to equal ones.
+pub fn without_weight(policy: &Object, members: &[Member]) -> Option<Problem> {
+    let preference = &policy.spec()["placement"]["replicaScheduling"]["weightPreference"];
+    let mut selected = members.iter().filter(|member| member.state != State::Excluded);
+    let has_none = !items(&preference["staticWeightList"]).is_empty()
+        && selected.all(|member| static_weight(preference, &member.cluster) == 0);
+    let message = "staticWeightList gives no selected member a weight, so all have the same";
+    has_none.then(|| Problem::new("NoWeight", message))
+}
+
+/// Returns the policy's `status.placedReplicas`, by which the next call tells scaling down from a move.
+pub fn placed(templates: &[Template]) -> Value {
+    let entry = |template: &Template| Some(json!({"object": template.id, "replicas": template.replicas()?}));
+    templates.iter().filter_map(entry).collect()
+}
+
+/// Returns by how many replicas a workload was scaled down since the Works were written.
+fn scaled_down(policy: &Object, id: &str, wanted: u64) -> u64 {
+    let mut placed = items(&policy.status()["placedReplicas"]).iter();
+    let before = placed
+        .find(|entry| entry["object"] == id)
+        .and_then(|entry| entry["replicas"].as_u64());
+    before.unwrap_or(0).saturating_sub(wanted)
 }
 
 /// Returns the replicas of each member; `None` if each gets the template as it is.
@@ -44,16 +72,16 @@ pub fn replicas(policy: &Object, template: &Template, members: &[Member]) -> Opt
             state: member.state,
             weight,
             current,
-            ready: rollout
-                .report
-                .get("status")
-                .map(|_| rollout.count("readyReplicas").min(current)),
+            ready: rollout.pods().ready.min(current),
+            available: rollout.pods().available.min(current),
             steps: member.steps,
         }
     };
     let shares: Vec<Share> = members.iter().map(share).collect();
+    let unwanted = scaled_down(policy, &template.id, wanted);
     if !divides(policy) {
-        return overridden(policy, template, members).map(|targets| with_cover(targets, &shares));
+        let unwanted = unwanted.saturating_mul(members.len() as u64);
+        return overridden(policy, template, members).map(|targets| with_cover(targets, &shares, unwanted));
     }
     let counted = shares
         .iter()
@@ -72,7 +100,7 @@ pub fn replicas(policy: &Object, template: &Template, members: &[Member]) -> Opt
         // Workloads with one replica should not all go to the first member.
         targets(wanted, &shares, template.object.name().bytes().map(usize::from).sum())
     };
-    Some(with_cover(targets, &shares))
+    Some(with_cover(targets, &shares, unwanted))
 }
 
 /// Returns the replicas of each member if overrides set some: a change of those moves replicas, as one of weights does.
@@ -155,26 +183,28 @@ fn by_weight(total: u64, shares: &[Share], takes_part: impl Fn(&Share) -> bool, 
     parts
 }
 
-/// Lets members keep ready replicas above their targets, as many as are not ready yet in the others, or have not returned
-/// to them yet. Replicas without a report may be ready, so they stay, too, but replace none.
-fn with_cover(mut targets: Vec<u64>, shares: &[Share]) -> Vec<u64> {
+/// Lets members keep replicas above their targets, as many as are not available yet in the others, or have not returned to
+/// them yet. The ready ones come first.
+///
+/// The others replace none, but they stay, too, except for `unwanted` of them. A member chooses which pods go: a Deployment in a
+/// rollout shrinks all its ReplicaSets, and a StatefulSet loses its highest ordinals. And a pod may be ready again in a moment.
+fn with_cover(mut targets: Vec<u64>, shares: &[Share], mut unwanted: u64) -> Vec<u64> {
     let counts = |at: &usize| shares[*at].state != State::Evicted;
     let counted = (0..shares.len()).filter(counts);
     let returned = |at: usize| targets[at].saturating_mul(shares[at].steps).div_ceil(RETURN_STEPS);
-    let lacks = |at: usize| targets[at].saturating_sub(shares[at].ready.unwrap_or(0).min(returned(at)));
+    let lacks = |at: usize| targets[at].saturating_sub(shares[at].available.min(returned(at)));
     let lacks: Vec<u64> = (0..shares.len()).map(lacks).collect();
     let mut missing: u64 = counted.map(|at| lacks[at]).sum();
     for at in (0..shares.len()).filter(counts) {
-        let cover = missing.min(shares[at].ready.unwrap_or(0).saturating_sub(targets[at]));
+        let cover = missing.min(shares[at].ready.saturating_sub(targets[at]));
         targets[at] += cover;
         missing -= cover;
     }
-    for at in (0..shares.len())
-        .filter(counts)
-        .filter(|at| shares[*at].ready.is_none())
-    {
+    for at in (0..shares.len()).filter(counts) {
         let surplus = shares[at].current.saturating_sub(targets[at]);
-        targets[at] += surplus.min(missing.saturating_sub(lacks[at]));
+        let dropped = surplus.min(unwanted);
+        unwanted -= dropped;
+        targets[at] += (surplus - dropped).min(missing.saturating_sub(lacks[at]));
     }
     targets
 }

@@ -3,11 +3,12 @@
 //!
 //! `templates` finds the objects, `members` says which clusters take part, `division` how many replicas each gets,
 //! `overrides` changes objects for a member, `retention` says which former objects stay, and `status` reports. `placement`
-//! calls them in this order. `ping` checks that the workers answer.
+//! calls them in this order. `names` finds members that do not exist, and `ping` checks that the workers answer.
 mod binding;
 mod dependencies;
 mod division;
 mod members;
+mod names;
 mod overrides;
 mod ping;
 mod placement;

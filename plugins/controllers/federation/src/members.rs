@@ -2,6 +2,7 @@
 use crate::{
     CLUSTERS,
     rollout::Rollout,
+    status::Problem,
     templates::has_labels,
     works::{self, work_key},
 };
@@ -122,6 +123,12 @@ pub fn any_ready(members: &[Member]) -> bool {
     members.iter().any(|member| member.state == State::Ready)
 }
 
+/// Returns whether an object is a DaemonSet that matches no node in any of the members that count.
+pub fn have_no_nodes(members: &[Member], id: &str) -> bool {
+    let mut counted = members.iter().filter(|member| member.counts());
+    any_ready(members) && counted.all(|member| member.rollout(id).has_no_nodes())
+}
+
 /// Returns the members that a policy selects, as `Ready`, and the others that it has a Work for. A member whose Work is being
 /// deleted is left out until that is gone.
 pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snapshot) -> Vec<Member> {
@@ -148,6 +155,23 @@ pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snap
         })
     };
     clusters.into_iter().filter_map(member).collect()
+}
+
+/// Returns a problem for each selected member that answers, but is left out until its former Work is gone.
+pub fn awaited(policy: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
+    let is_awaited = |cluster: &&Object| {
+        let key = work_key(cluster.name(), &policy.key);
+        !cluster.is_deleting()
+            && cluster.has_condition("Ready", "True")
+            && matches(&policy.spec()["placement"]["clusterAffinity"], cluster)
+            && snapshot.get(&key).is_some_and(|work| work.is_deleting())
+    };
+    let problem = |cluster: &Object| {
+        let message = format!("{}: its former objects are still being deleted", cluster.name());
+        Problem::new("Terminating", &message)
+    };
+    let clusters = snapshot.list(&Query::all(CLUSTERS));
+    clusters.iter().filter(is_awaited).map(problem).collect()
 }
 
 /// Returns the members of a policy with their states, and requeues it for the next change of one.

@@ -46,8 +46,9 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
         .iter()
         .any(|one| matches!(&*one.reason, "NothingSelected" | "KindMissing"));
     let mut members = members::classify(policy, snapshot, now_ms, plan);
-    if members.iter().all(|member| member.state == State::Excluded) {
-        problems.push(Problem::new("NoClusterFit", "no member matches clusterAffinity"));
+    let mut delays = members::awaited(policy, snapshot);
+    if delays.is_empty() {
+        problems.extend(why_none_fits(policy, &members));
     }
     for member in members.iter_mut().filter(|member| member.state != State::Excluded) {
         find_predecessors(key, member, templates, snapshot);
@@ -60,7 +61,9 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
         };
         !member.counts() || assignment.as_ref().is_ok_and(|own| own.items.iter().all(is_ready))
     };
-    let is_ready = members::any_ready(&members) && members.iter().zip(&assignments).all(has_all);
+    delays.extend(templates.iter().filter_map(|one| lacks_nodes(one, &members)));
+    let is_ready = delays.is_empty() && members::any_ready(&members) && members.iter().zip(&assignments).all(has_all);
+    problems.extend(delays);
     retention.phase = Phase::Active {
         policy,
         templates,
@@ -69,6 +72,23 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
     };
     problems.extend(write(retention, &mut members, assignments, plan));
     status::report(policy, templates, &members, &problems, snapshot, now_ms, plan);
+}
+
+fn why_none_fits(policy: &Object, members: &[Member]) -> Option<Problem> {
+    if members.iter().all(|member| member.state == State::Excluded) {
+        return Some(Problem::new("NoClusterFit", "no member matches clusterAffinity"));
+    }
+    division::without_weight(policy, members)
+}
+
+/// Returns the problem of a DaemonSet that would lose all its pods by a move.
+fn lacks_nodes(template: &Template, members: &[Member]) -> Option<Problem> {
+    let has_pods =
+        |member: &&Member| member.state == State::Excluded && member.rollout(&template.id).may_have_daemons();
+    let former = members.iter().find(has_pods)?.cluster.name();
+    let name = template.object.name();
+    let message = format!("DaemonSet {name} matches no node of the selected members, so it stays in {former}");
+    members::have_no_nodes(members, &template.id).then(|| Problem::new("NoNodeFit", &message))
 }
 
 fn find_predecessors(policy: &Key, member: &mut Member, templates: &[Template], snapshot: &dyn Snapshot) {

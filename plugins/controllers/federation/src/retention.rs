@@ -41,6 +41,8 @@ pub struct Former {
     successor: Option<Key>,
     /// Why it stays if it was selected, apart from its use by pods.
     reason: Option<String>,
+    /// It is a DaemonSet that matches no node in the members of its successor.
+    lacks_nodes: bool,
     /// The members in which it stays.
     members: Vec<String>,
 }
@@ -60,7 +62,7 @@ impl Retention<'_> {
         let cluster = member.cluster.name();
         let mut formers = works::others_than(member.spec(), &wanted);
         for item in &mut formers {
-            item.retained = self.why_awaited(item, cluster);
+            item.retained = self.why_awaited(item, member);
             if let Some(&replicas) = shares.get(&*item.id) {
                 item.manifest["spec"]["replicas"] = json!(replicas);
                 if replicas > 0 {
@@ -122,7 +124,8 @@ impl Retention<'_> {
     }
 
     /// Returns why an object stays in a member for its own sake.
-    fn why_awaited(&mut self, item: &Item, cluster: &str) -> Option<String> {
+    fn why_awaited(&mut self, item: &Item, member: &Member) -> Option<String> {
+        let cluster = member.cluster.name();
         if !self.formers.contains_key(&item.id) {
             self.formers.insert(item.id.clone(), self.examine(item));
         }
@@ -131,7 +134,9 @@ impl Retention<'_> {
             let others = works::of_others(self.policy, Some(cluster), "selected", &item.id, self.snapshot);
             others.iter().any(|(_, other)| other == successor)
         });
-        former.reason.clone().filter(|_| !is_taken_over)
+        let loses_pods = former.lacks_nodes && member.rollout(&item.id).may_have_daemons();
+        let without_nodes = loses_pods.then(|| "it matches no node in the members of its new policy".to_owned());
+        former.reason.clone().or(without_nodes).filter(|_| !is_taken_over)
     }
 
     fn examine(&self, item: &Item) -> Former {
@@ -152,8 +157,12 @@ impl Retention<'_> {
         let mut policies = templates::policies(&self.policy.namespace, self.snapshot).into_iter();
         let successor = policies.find(|other| template.is_none() && templates::is_selected_by(other, &original));
         let successor = successor.map(|other| other.key);
+        let next = successor
+            .as_ref()
+            .map(|other| self.members_of(other))
+            .unwrap_or_default();
         let reason = match &successor {
-            Some(other) if self.is_ready_under(other, &item.id) => None,
+            Some(_) if is_ready_in(&next, &item.id) => None,
             Some(other) => Some(format!("it is not ready in the members of the policy {}", other.name)),
             None => self.why_without_successor(item, template.is_some()).map(str::to_owned),
         };
@@ -161,6 +170,7 @@ impl Retention<'_> {
             original: Some(original),
             successor,
             reason,
+            lacks_nodes: members::have_no_nodes(&next, &item.id),
             members: Vec::new(),
         }
     }
@@ -184,12 +194,9 @@ impl Retention<'_> {
         }
     }
 
-    fn is_ready_under(&self, successor: &Key, id: &str) -> bool {
-        self.snapshot.get(successor).is_some_and(|policy| {
-            let members = members::classify(&policy, self.snapshot, self.now_ms, &mut Plan::default());
-            let is_ready = |member: &Member| member.rollout(id).is_ready() && !is_listed(member.spec(), "retained", id);
-            members::any_ready(&members) && members.iter().filter(|member| member.counts()).all(is_ready)
-        })
+    fn members_of(&self, policy: &Key) -> Vec<Member> {
+        let classify = |policy| members::classify(&policy, self.snapshot, self.now_ms, &mut Plan::default());
+        self.snapshot.get(policy).map(classify).unwrap_or_default()
     }
 
     /// Returns whether a deleted workload has left its ReplicaSets or ControllerRevisions in the hub.
@@ -253,4 +260,9 @@ impl Retention<'_> {
         let users = works::of_others(self.policy, Some(member.cluster.name()), "inUse", id, self.snapshot);
         users.iter().any(|(work, _)| !has_it(work))
     }
+}
+
+fn is_ready_in(members: &[Member], id: &str) -> bool {
+    let is_ready = |member: &Member| member.rollout(id).is_ready() && !is_listed(member.spec(), "retained", id);
+    members::any_ready(members) && members.iter().filter(|member| member.counts()).all(is_ready)
 }

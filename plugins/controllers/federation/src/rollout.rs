@@ -20,7 +20,9 @@ pub struct Rollout<'a> {
 #[derive(Default)]
 pub struct Pods {
     pub wanted: u64,
-    ready: u64,
+    pub ready: u64,
+    /// Those that have been ready for `minReadySeconds`.
+    pub available: u64,
     /// Those of former templates.
     old: u64,
 }
@@ -31,15 +33,18 @@ impl Rollout<'_> {
     }
 
     pub fn pods(&self) -> Pods {
+        let waits = self.manifest["spec"]["minReadySeconds"].as_u64().unwrap_or(0) > 0;
         match (text(&self.manifest["apiVersion"]), text(&self.manifest["kind"])) {
             ("apps/v1", "Deployment" | "StatefulSet") => Pods {
                 wanted: self.manifest["spec"]["replicas"].as_u64().unwrap_or(1),
                 ready: self.count("readyReplicas"),
+                available: self.count(if waits { "availableReplicas" } else { "readyReplicas" }),
                 old: self.count("replicas").saturating_sub(self.count("updatedReplicas")),
             },
             ("apps/v1", "DaemonSet") => Pods {
                 wanted: self.count("desiredNumberScheduled"),
                 ready: self.count("numberReady"),
+                available: self.count(if waits { "numberAvailable" } else { "numberReady" }),
                 old: self
                     .count("currentNumberScheduled")
                     .saturating_sub(self.count("updatedNumberScheduled")),
@@ -51,7 +56,21 @@ impl Rollout<'_> {
     /// Returns whether the object can stand in for a copy in another member.
     pub fn is_ready(&self) -> bool {
         let pods = self.pods();
-        self.is_current && pods.ready >= pods.wanted
+        self.is_current && pods.available >= pods.wanted
+    }
+
+    /// Returns whether this is a DaemonSet that is known to match no node. It is ready, but replaces no pod.
+    pub fn has_no_nodes(&self) -> bool {
+        self.is_daemon_set() && self.is_current && self.pods().wanted == 0
+    }
+
+    /// Returns whether this is a DaemonSet that has pods by its last report, or has no report.
+    pub fn may_have_daemons(&self) -> bool {
+        self.is_daemon_set() && (self.report["status"].is_null() || self.pods().wanted > 0)
+    }
+
+    fn is_daemon_set(&self) -> bool {
+        self.manifest["apiVersion"] == "apps/v1" && self.manifest["kind"] == "DaemonSet"
     }
 
     /// Returns whether pods may run, or be started, from another template than that of `next`. A StatefulSet can start a missing
@@ -70,10 +89,17 @@ impl Rollout<'_> {
         self.cause("Progressing", |condition| condition["reason"] == DEADLINE_EXCEEDED)
     }
 
-    /// Returns `None` if all pods are ready, and as many are updated as the strategy updates by itself.
+    /// Returns `None` if all pods are available, and updated except for those of a partition.
     pub fn why_incomplete(&self) -> Option<Problem> {
-        let (Pods { wanted, ready, old }, spec) = (self.pods(), &self.manifest["spec"]);
-        let is_manual = spec["paused"] == true || spec["updateStrategy"]["type"] == "OnDelete";
+        let (
+            Pods {
+                wanted,
+                ready,
+                available,
+                old,
+            },
+            spec,
+        ) = (self.pods(), &self.manifest["spec"]);
         let partition = spec["updateStrategy"]["rollingUpdate"]["partition"]
             .as_u64()
             .unwrap_or(0);
@@ -81,7 +107,13 @@ impl Rollout<'_> {
             "the member has not acted on the last change yet".to_owned()
         } else if ready < wanted {
             format!("{ready} of {wanted} pods are ready")
-        } else if old > partition && !is_manual {
+        } else if available < wanted {
+            format!("{available} of {wanted} pods have been ready for minReadySeconds")
+        } else if old > 0 && spec["paused"] == true {
+            format!("{old} pods are not updated, because it is paused")
+        } else if old > 0 && spec["updateStrategy"]["type"] == "OnDelete" {
+            format!("{old} pods are not updated until they are deleted, because its strategy is OnDelete")
+        } else if old > partition {
             format!("{old} pods are not updated yet")
         } else {
             return self.missed_deadline();

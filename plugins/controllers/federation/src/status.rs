@@ -2,6 +2,7 @@
 use crate::{
     POLL_MS, division,
     members::{self, Member},
+    names,
     templates::Template,
     workload_status, works,
 };
@@ -48,18 +49,10 @@ pub fn report(
     now_ms: u64,
     plan: &mut Plan,
 ) {
-    let observed = observed_objects(templates);
+    let (observed, placed) = (observed_objects(templates), division::placed(templates));
     // The change of the Works causes the next call.
     if works::are_written(plan) {
-        if policy.has_condition("Ready", "True") && policy.status()["observedObjects"] != observed {
-            let pending = [Problem::new(
-                "NotReady",
-                "the members have not acted on the last change yet",
-            )];
-            let mut all = conditions::all(policy.status()).to_vec();
-            conditions::set(&mut all, condition("Ready", &pending, policy, now_ms));
-            plan.patch_status(policy, json!({"conditions": all}));
-        }
+        plan.patch_status(policy, while_writing(policy, &observed, placed, now_ms));
         return;
     }
     let scaled = || templates.iter().filter(|template| template.replicas().is_some());
@@ -85,9 +78,11 @@ pub fn report(
         let message = format!("{all_ready} of {wanted} replicas are ready");
         not_ready.insert(problems.len(), Problem::new("NotReady", &message));
     }
+    // The rest of the policy does its job, as after a member has left. So such a name leaves it ready.
+    let not_scheduled = [problems, &names::unknown(policy, snapshot)].concat();
     let mut all = items(&policy.status()["conditions"]).to_vec();
     for (kind, problems) in [
-        ("Scheduled", problems),
+        ("Scheduled", &not_scheduled),
         ("Applied", &not_applied),
         ("Ready", &not_ready),
     ] {
@@ -100,10 +95,22 @@ pub fn report(
     let clusters: Vec<Value> = members.iter().map(entry).collect();
     let status = json!({
         "observedGeneration": policy.generation(), "replicas": wanted, "readyReplicas": all_ready,
-        "clusters": clusters, "conditions": all, "observedObjects": observed,
+        "clusters": clusters, "conditions": all, "observedObjects": observed, "placedReplicas": placed,
     });
     plan.patch_status(policy, status);
     report_workloads(policy, templates, members, snapshot, now_ms, plan);
+}
+
+/// Returns the part of the status that must change in the same plan as the Works.
+fn while_writing(policy: &Object, observed: &Value, placed: Value, now_ms: u64) -> Value {
+    let mut status = json!({"placedReplicas": placed});
+    if policy.has_condition("Ready", "True") && policy.status()["observedObjects"] != *observed {
+        let pending = Problem::new("NotReady", "the members have not acted on the last change yet");
+        let mut all = conditions::all(policy.status()).to_vec();
+        conditions::set(&mut all, condition("Ready", &[pending], policy, now_ms));
+        status["conditions"] = all.into();
+    }
+    status
 }
 
 fn report_workloads(

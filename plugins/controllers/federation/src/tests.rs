@@ -1,6 +1,8 @@
 //! Tests of the controller against members whose reports the test writes.
 mod changes;
 mod freshness;
+mod names;
+mod replacements;
 
 use crate::{CLUSTERS, Federation, POLICIES, works::work_key};
 use federation_model::{FINALIZER, TEMPLATE, items, text};

@@ -34,7 +34,7 @@ impl Hub {
         self.commit(plan);
     }
 
-    fn create(&mut self, resource: &str, object: Value) {
+    pub fn create(&mut self, resource: &str, object: Value) {
         let mut plan = Plan::default();
         plan.create(
             resource,
@@ -50,7 +50,7 @@ impl Hub {
         self.commit(plan);
     }
 
-    fn place(&mut self, placement: Value) {
+    pub fn place(&mut self, placement: Value) {
         self.change(&policy_key(), json!({"spec": {"placement": placement}}));
     }
 
@@ -84,11 +84,11 @@ impl Hub {
             .collect()
     }
 
-    fn has(&self, id: &str) -> [bool; 3] {
+    pub fn has(&self, id: &str) -> [bool; 3] {
         NAMES.map(|name| self.objects(name).iter().any(|other| other == id))
     }
 
-    fn replicas(&self) -> [u64; 3] {
+    pub fn replicas(&self) -> [u64; 3] {
         NAMES.map(|name| {
             self.manifests(name)
                 .iter()
@@ -321,7 +321,7 @@ fn a_dependency_that_an_override_names_goes_to_its_member() {
 fn replicas_that_overrides_move_wait_for_their_replacements() {
     let mut hub = Hub::new();
     hub.place(json!({"replicaScheduling": null}));
-    for (emptied, during, after) in [("a", [3, 9, 9], [0, 9, 9]), ("b", [9, 9, 9], [9, 0, 9])] {
+    for (emptied, during, after) in [("a", [9, 9, 9], [0, 9, 9]), ("b", [9, 9, 9], [9, 0, 9])] {
         let rule = json!({
             "targetCluster": {"clusterNames": [emptied]}, "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment"}],
             "overriders": {"plaintext": [{"operator": "replace", "path": "/spec/replicas", "value": 0}]},
