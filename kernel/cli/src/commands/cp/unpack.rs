@@ -2,7 +2,7 @@
 //! kernel resolves each path beneath the destination, without following links.
 use anyhow::{Context, Result, bail, ensure};
 use rustix::{
-    fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2, renameat, statat, unlinkat},
+    fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, fchmod, mkdirat, openat, openat2, renameat, statat, unlinkat},
     io::Errno,
 };
 use sampan_output::terminal;
@@ -172,16 +172,21 @@ fn parent<'a>(root: &File, path: &'a Path) -> Result<(File, &'a Path)> {
 /// Writes a file, which replaces an older one only when it is complete.
 fn write(root: &File, path: &Path, content: impl Read, size: u64, mode: Mode) -> Result<()> {
     let (directory, name) = parent(root, path)?;
-    // A private file stays private.
-    let mode = match statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) {
-        Ok(old) if FileType::from_raw_mode(old.st_mode) == FileType::RegularFile => {
-            Mode::from_raw_mode(old.st_mode & 0o777)
-        }
-        _ => mode,
-    };
+    let old = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW).ok();
+    let old = old.filter(|old| FileType::from_raw_mode(old.st_mode) == FileType::RegularFile);
+    let mode = if old.is_some() { Mode::RUSR | Mode::WUSR } else { mode };
     let temporary = format!(".sampan-cp-{:016x}", rand::random::<u64>());
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let file = openat(&directory, &temporary, flags, mode)?;
+    // A replaced file keeps its owner and mode, as far as this user may set them. Another group gets none of its rights.
+    if let Some(old) = old {
+        let chown = |owner| std::os::unix::fs::fchown(&file, owner, Some(old.st_gid));
+        let has_group = chown(Some(old.st_uid)).or_else(|_| chown(None)).is_ok();
+        let _ = fchmod(
+            &file,
+            Mode::from_raw_mode(old.st_mode & if has_group { 0o777 } else { 0o707 }),
+        );
+    }
     let written =
         copy(content, size, file.into()).and_then(|()| Ok(renameat(&directory, &temporary, &directory, name)?));
     if written.is_err() {
@@ -266,6 +271,25 @@ mod tests {
         unpack(&archive(&[(Regular, "d/file", "new")])[..], Path::new("d"), to.path()).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "new");
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_replaced_file_keeps_its_owner_and_mode() {
+        use std::os::unix::fs::{MetadataExt, chown};
+        let to = tempfile::tempdir().unwrap();
+        let file = to.path().join("file");
+        fs::write(&file, "old").unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+        // Only root may give it away.
+        let _ = chown(&file, Some(1234), Some(1234));
+        let rights = || {
+            file.metadata()
+                .map(|found| (found.uid(), found.gid(), found.mode()))
+                .unwrap()
+        };
+        let before = rights();
+        unpack(&archive(&[(Regular, "d/file", "new")])[..], Path::new("d"), to.path()).unwrap();
+        assert_eq!(rights(), before);
     }
 
     #[test]
