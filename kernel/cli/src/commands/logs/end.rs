@@ -3,12 +3,16 @@ use super::{LogsArgs, containers};
 use crate::remote;
 use anyhow::Result;
 use sampan_api::{LabelSelector, rpc};
-use sampan_manifests::doc::{Doc, is_true, list, number, text_map};
+use sampan_manifests::doc::{Doc, is_true, list, number, text, text_map};
 use sampan_session::{Session, WatchEvent, failure};
 use std::{collections::HashSet, time::Duration};
 
-/// Delay before each look at the workloads. It also bridges a short gap for a user who may not list them.
-const CHECK_DELAY: Duration = Duration::from_secs(2);
+/// Delays between two looks at the workloads. A Job is marked as complete a moment after its last pod.
+const MIN_DELAY: Duration = Duration::from_millis(20);
+const MAX_DELAY: Duration = Duration::from_secs(2);
+
+/// The kinds of owners that [`WORKLOADS`] covers.
+const KNOWN_OWNERS: [&str; 5] = ["ReplicaSet", "StatefulSet", "DaemonSet", "ReplicationController", "Job"];
 
 /// The workloads that replace their pods, each with the field that says how many it wants.
 const WORKLOADS: [(&str, &str); 6] = [
@@ -27,13 +31,18 @@ pub struct Pods {
     unfinished: HashSet<String>,
     /// True if one has had an owner.
     may_be_replaced: bool,
+    /// True if one has had an owner, such as an operator's object, whose wishes are unknown.
+    has_other_owner: bool,
     /// True while a restarted watch repeats the pods.
     is_incomplete: bool,
 }
 
 impl Pods {
     pub fn insert(&mut self, pod: &Doc, args: &LogsArgs) {
-        self.may_be_replaced |= !list(&pod.value, "/metadata/ownerReferences").is_empty();
+        for owner in list(&pod.value, "/metadata/ownerReferences") {
+            self.may_be_replaced = true;
+            self.has_other_owner |= !KNOWN_OWNERS.contains(&text(owner, "/kind"));
+        }
         if has_finished(pod, args) {
             self.unfinished.remove(pod.uid());
         } else {
@@ -57,11 +66,22 @@ impl Pods {
         if self.is_incomplete || !self.unfinished.is_empty() {
             return std::future::pending().await;
         }
+        if !self.may_be_replaced {
+            return Ok(());
+        }
         // A rollout may have no pod for a while: with the strategy `Recreate`, or in a StatefulSet of one.
-        let mut expects_more = self.may_be_replaced;
-        while expects_more {
-            tokio::time::sleep(CHECK_DELAY).await;
-            expects_more = are_wanted(selection, session).await?;
+        let mut delay = MIN_DELAY;
+        loop {
+            match are_wanted(selection, session).await? {
+                Some(true) => tokio::time::sleep(delay).await,
+                Some(false) if !self.has_other_owner => break,
+                // Nothing tells whether a pod will come, so only a short gap is bridged.
+                _ => {
+                    tokio::time::sleep(MAX_DELAY).await;
+                    break;
+                }
+            }
+            delay = MAX_DELAY.min(2 * delay);
         }
         Ok(())
     }
@@ -80,22 +100,20 @@ fn has_finished(pod: &Doc, args: &LogsArgs) -> bool {
         || containers(args, pod, true).is_ok_and(|names| names.iter().all(has_ended))
 }
 
-/// Returns whether a workload wants pods with the selected labels.
-async fn are_wanted(pods: &rpc::Selection, session: &Session) -> Result<bool> {
-    let selector = LabelSelector::parse(&pods.label_selector)?;
+/// Returns whether a workload wants pods with the selected labels; `None` if the user may not list all that could.
+async fn are_wanted(pods: &rpc::Selection, session: &Session) -> Result<Option<bool>> {
+    let (selector, mut wanted) = (LabelSelector::parse(&pods.label_selector)?, Some(false));
     for (resource, replicas) in WORKLOADS {
-        let workloads = match session.list(&rpc::Selection::within(resource, &pods.namespace)).await {
-            Err(error) if failure::is_forbidden(&error) => continue,
-            listed => listed?.objects,
-        };
-        if workloads
-            .iter()
-            .any(|workload| wants_pods(workload, replicas, &selector))
-        {
-            return Ok(true);
+        match session.list(&rpc::Selection::within(resource, &pods.namespace)).await {
+            Err(error) if failure::is_forbidden(&error) => wanted = None,
+            listed => {
+                if listed?.objects.iter().any(|one| wants_pods(one, replicas, &selector)) {
+                    return Ok(Some(true));
+                }
+            }
         }
     }
-    Ok(false)
+    Ok(wanted)
 }
 
 fn wants_pods(workload: &Doc, replicas: &str, selector: &LabelSelector) -> bool {

@@ -2,11 +2,12 @@
 use anyhow::Result;
 use clap::Args;
 use sampan_api::{
+    Reason,
     rpc::{PluginLogLine, PluginLogsRequest},
     time::Timestamp,
 };
 use sampan_output::terminal;
-use sampan_session::Session;
+use sampan_session::{Session, failure};
 use std::time::Duration;
 
 /// Interval between two requests with `--follow`.
@@ -31,27 +32,52 @@ pub struct LogsArgs {
 }
 
 pub async fn run(args: LogsArgs, session: &Session) -> Result<()> {
-    let (mut after, mut most) = (0, args.tail.unwrap_or(usize::MAX));
-    loop {
+    let read = async |after| {
         let (name, node) = (args.name.clone(), args.node.clone().unwrap_or_default());
         let request = PluginLogsRequest { name, after, node };
-        let lines = session
-            .once(async { session.plugins().logs(request).await })
-            .await?
-            .lines;
-        let skipped = lines.len().saturating_sub(most);
+        let call = || async { session.plugins().logs(request.clone()).await };
+        session.retry(call).await.map(|response| response.lines)
+    };
+    let mut lines = read(0).await?;
+    let (mut last, mut is_away) = (lines.last().cloned(), false);
+    lines.drain(..lines.len().saturating_sub(args.tail.unwrap_or(usize::MAX)));
+    loop {
         lines
             .iter()
-            .skip(skipped)
             .for_each(|line| println!("{}", terminal::printable(&text(line))));
         if !args.follow {
             return Ok(());
         }
         terminal::flush();
-        after = lines.last().map_or(after, |line| line.number);
-        most = usize::MAX;
         tokio::time::sleep(INTERVAL).await;
+        // After an outage the log may be a new one, whose numbers begin again.
+        let after = last.as_ref().filter(|_| !is_away).map_or(0, |line| line.number);
+        lines = match read(after).await {
+            Err(error) if matches!(failure::reason(&error), None | Some(Reason::Unavailable)) => {
+                if !std::mem::replace(&mut is_away, true) {
+                    terminal::warn(&format!("{}; trying again", failure::words(&error)));
+                }
+                Vec::new()
+            }
+            found => {
+                is_away = false;
+                found?
+            }
+        };
+        match keep_new(&mut lines, last.as_ref()) {
+            0 => {}
+            missed => terminal::warn(&format!("{missed} lines were dropped before they could be read")),
+        }
+        last = lines.last().cloned().or(last);
     }
+}
+
+/// Removes the lines up to the last printed one, and returns how many are missing after it.
+fn keep_new(lines: &mut Vec<PluginLogLine>, last: Option<&PluginLogLine>) -> u64 {
+    let known = lines.iter().position(|line| Some(line) == last);
+    lines.drain(..known.map_or(0, |at| at + 1));
+    let expected = last.map_or(0, |line| line.number) + 1;
+    lines.first().map_or(0, |line| line.number.saturating_sub(expected))
 }
 
 fn text(line: &PluginLogLine) -> String {
@@ -62,6 +88,19 @@ fn text(line: &PluginLogLine) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_followed_line_is_printed_once_or_counted() {
+        let line = |number, time_ms| PluginLogLine {
+            number,
+            time_ms,
+            ..PluginLogLine::default()
+        };
+        let new = |mut lines: Vec<_>| (keep_new(&mut lines, Some(&line(2, 0))), lines.len());
+        assert_eq!(new(vec![line(1, 0), line(2, 0), line(3, 0)]), (0, 1));
+        assert_eq!(new(vec![line(1, 9), line(2, 9), line(3, 9)]), (0, 3), "a new log");
+        assert_eq!(new(vec![line(10, 0)]), (7, 1));
+    }
 
     #[test]
     fn a_line_has_its_time_and_level() {
