@@ -209,6 +209,19 @@ mod tests {
     }
 
     #[test]
+    fn a_backend_that_is_no_service_is_reported() {
+        let backend = json!({"resource": {"apiGroup": "example.com", "kind": "Bucket", "name": "icons"}});
+        let rule = json!({"http": {"paths": [{"path": "/", "backend": backend}]}});
+        for spec in [json!({"defaultBackend": backend}), json!({"rules": [rule]})] {
+            let found = events(&IngressEvents::default(), &[object(INGRESSES, "shop", spec)], 0).concat();
+            assert!(
+                found.starts_with("BackendUnsupported: ") && found.contains("Bucket \"icons\""),
+                "{found}"
+            );
+        }
+    }
+
+    #[test]
     fn an_endpoint_outside_of_the_cluster_is_reported() {
         let node = json!({"spec": {"podCIDRs": ["10.42.1.0/24"]},
             "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});

@@ -53,6 +53,7 @@ pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certific
             path["path"]
         ),
     }));
+    problems.extend(of_resources(ingress));
     problems.extend(of_secrets(ingress, snapshot, certificates));
     problems.extend(of_services(ingress, snapshot));
     let ignored = Vec::from_iter(keys_with(Meaning::NoEffect, ingress).take(MAX_PROBLEMS));
@@ -86,6 +87,23 @@ pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 fn paths(ingress: &Object) -> impl Iterator<Item = &Value> {
     items(&ingress.spec()["rules"]).flat_map(|rule| items(&rule["http"]["paths"]))
+}
+
+fn backends(ingress: &Object) -> impl Iterator<Item = &Value> {
+    let default = &ingress.spec()["defaultBackend"];
+    [default].into_iter().chain(paths(ingress).map(|path| &path["backend"]))
+}
+
+fn of_resources(ingress: &Object) -> Option<Problem> {
+    let resource = backends(ingress).find_map(|backend| backend.get("resource").filter(|one| one.is_object()))?;
+    Some(Problem {
+        reason: "BackendUnsupported",
+        message: format!(
+            "requests get status 503: the backend {} {} is not a Service: name a Service instead",
+            resource["kind"].as_str().unwrap_or_default(),
+            resource["name"]
+        ),
+    })
 }
 
 fn is_served(class: &Object) -> bool {
@@ -143,11 +161,8 @@ fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Cert
 }
 
 fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
-    let backends = [&ingress.spec()["defaultBackend"]]
-        .into_iter()
-        .chain(paths(ingress).map(|path| &path["backend"]));
     let (mut seen, mut problems) = (BTreeSet::new(), Vec::new());
-    for backend in backends {
+    for backend in backends(ingress) {
         let (name, port) = (&backend["service"]["name"], &backend["service"]["port"]);
         let (field, wanted) = match port["name"].as_str() {
             Some(name) if !name.is_empty() => ("name", Value::from(name)),

@@ -32,8 +32,11 @@ const CONTROLLERS: &[&str] = &[
     "contour.heptio.com", "apisix.apache.org", "ingress.pomerium.io", "ingress.cilium.io", "higress.io",
     "ingress.citrix.com", "ingress.appscode.com", "ingress.bluemix.net", "ingress.gcp.kubernetes.io", "k8s.ngrok.com",
     "bunkerweb.io", "ingress.oraclecloud.com", "oci-native-ingress.oraclecloud.com", "ingress.alb.yc.io",
-    "alb.networking.azure.io", "ako.vmware.com",
+    "alb.networking.azure.io", "ako.vmware.com", "ingress.k8s.io",
 ];
+
+/// The domains that are long enough to be recognised with a typo.
+const LONG_DOMAINS: [&str; 2] = ["nginx.ingress.kubernetes.io", "traefik.ingress.kubernetes.io"];
 
 /// The beginnings of controllers' annotations in domains that other programs use, too.
 #[rustfmt::skip]
@@ -79,19 +82,24 @@ fn name_of(key: &str) -> Option<&str> {
             || (DISTINCT_NAMES.iter().any(|start| name.starts_with(start))
                 && has_any(domain, &["ingress", "nginx", "traefik", "haproxy", "sampan"]))
     };
-    (is_known || is_distinct()).then_some(name)
+    let is_misspelt = || LONG_DOMAINS.iter().any(|known| resembles(domain, known));
+    (is_known || is_distinct() || is_misspelt()).then_some(name)
+}
+
+fn resembles(text: &str, known: &str) -> bool {
+    text.len().abs_diff(known.len()) <= 2 && strsim::osa_distance(text, known) <= 2
 }
 
 /// Returns the meaning of an annotation of an Ingress, or of a Service behind one.
 pub fn meaning(key: &str, value: &str) -> Meaning {
-    if [FILTER, CLASS, NGINX_TIMEOUT].contains(&key) || needs_https(key, value, true) {
+    if [FILTER, CLASS, NGINX_TIMEOUT].contains(&key) || needs_https(key, value) {
         return Meaning::Accepted;
     }
     // A misspelt key must not turn a login off.
     let has_other_domain = key
         .strip_suffix("/filter")
         .is_some_and(|domain| domain.contains("sampan"));
-    if has_other_domain || (key.len().abs_diff(FILTER.len()) <= 2 && strsim::osa_distance(key, FILTER) <= 2) {
+    if has_other_domain || resembles(key, FILTER) {
         return Meaning::Restriction;
     }
     let Some(name) = name_of(key) else {
@@ -115,12 +123,12 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
     }
 }
 
-/// Returns whether an annotation forbids plain HTTP. `has_tls`: the Ingress has `spec.tls`.
-pub fn needs_https(key: &str, value: &str, has_tls: bool) -> bool {
+/// Returns whether an annotation forbids plain HTTP. `spec.tls` does not matter: the certificate may be in another Ingress,
+/// and a host without one has a self-signed one.
+pub fn needs_https(key: &str, value: &str) -> bool {
     let is_secure = |one| ["websecure", "https", "grpcs", "wss"].contains(&one);
     match name_of(key).unwrap_or_default() {
-        "ssl-redirect" => !is_off(value) && (has_tls || !key.starts_with("nginx.")),
-        "force-ssl-redirect" | "redirect-to-https" | "http-to-https" | "router.tls" => !is_off(value),
+        "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "http-to-https" | "router.tls" => !is_off(value),
         // GKE's FrontendConfig holds the redirect and the policy for TLS.
         "v1beta1.FrontendConfig" => !is_off(value),
         "force-https" => value == "enabled" || value == "true",

@@ -54,6 +54,20 @@ pub const OF_INTERFACE: [&str; 3] = [
     "sampan.dev/ip-address",
 ];
 
+/// Kubernetes' annotations that restrict something, so that a typo would remove the restriction. One that ends in a slash is a
+/// prefix.
+pub const RESTRICTING: &[&str] = &[
+    "kubernetes.io/ingress-bandwidth",
+    "kubernetes.io/egress-bandwidth",
+    "kubernetes.io/enforce-mountable-secrets",
+    network_annotations::ingress::CLASS,
+    network_annotations::service::SOURCE_RANGES,
+    APPARMOR,
+];
+
+/// The prefix of the labels of Pod Security.
+pub const POD_SECURITY: &str = "pod-security.kubernetes.io/";
+
 const SECCOMP: &str = "use securityContext.seccompProfile";
 const TOPOLOGY: &str = "use spec.trafficDistribution";
 const LABEL: &str = "set it as a label";
@@ -86,7 +100,7 @@ pub const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
     ("Namespace", "scheduler.alpha.kubernetes.io/defaultTolerations", "give the pods tolerations"),
     ("Namespace", "scheduler.alpha.kubernetes.io/tolerationsWhitelist", "its pods may have any toleration: restrict them with an admission policy"),
     ("Namespace", "net.beta.kubernetes.io/network-policy", "use a NetworkPolicy"),
-    ("Namespace", "pod-security.kubernetes.io/", LABEL),
+    ("Namespace", POD_SECURITY, LABEL),
     ("Namespace", "openshift.io/node-selector", "its pods may run on any node: give them a nodeSelector"),
     ("Namespace", "cni.projectcalico.org/", NO_CNI),
     ("NetworkPolicy", "k8s.v1.cni.cncf.io/policy-for", "a pod has one interface, and the policy applies to it"),

@@ -5,7 +5,7 @@ mod tests;
 mod unenforced;
 
 use crate::{Document, FieldValue};
-use known::{ANY, APPARMOR, OF_INTERFACE, OWN, WITHOUT_EFFECT};
+use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
 use network_annotations::{Meaning, ingress, service};
 use sampan_api::{Selection, ingress_annotations::timeout, kinds::nearest, meta::LAST_APPLIED, wasm_annotations};
 use sampan_state::Snapshot;
@@ -59,6 +59,10 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
             let field = |warning| format!("spec.volumeClaimTemplates[{at}].metadata.annotations[{key}]: {warning}");
             warnings.extend(by_name("PersistentVolumeClaim", key).map(field));
         }
+    }
+    for key in object.metadata.labels.keys().filter(|_| kind == "Namespace") {
+        warnings
+            .extend(misspelt_among(key, &[POD_SECURITY]).map(|warning| format!("metadata.labels[{key}]: {warning}")));
     }
     if warnings.len() > MAX_WARNINGS {
         warnings.sort_by_key(|warning| warning.contains(NO_EFFECT));
@@ -128,7 +132,25 @@ fn by_name(kind: &str, key: &str) -> Option<String> {
             no_effect(&format!("it is for {kinds}"))
         };
     }
-    without_effect(kind, key).or_else(|| misspelt(key))
+    without_effect(kind, key)
+        .or_else(|| misspelt(key))
+        .or_else(|| misspelt_among(key, RESTRICTING))
+}
+
+/// Returns a warning if a key resembles one of Kubernetes' keys or prefixes. The domain and the name must each be similar,
+/// since many unrelated keys share a long domain.
+fn misspelt_among(key: &str, known: &[&str]) -> Option<String> {
+    let (domain, name) = key.split_once('/')?;
+    let domain = domain.replace("k8s.io", "kubernetes.io");
+    let parts = || known.iter().filter_map(|known| known.split_once('/'));
+    let domain = nearest(&domain, parts().map(|(domain, _)| domain))?;
+    let names = parts().filter(|(of, _)| *of == domain);
+    let name = nearest(
+        name,
+        names.map(|(_, known)| if known.is_empty() { name } else { known }),
+    )?;
+    let meant = format!("{domain}/{name}");
+    no_effect(&format!("did you mean \"{meant}\"?")).filter(|_| meant != key)
 }
 
 fn misspelt(key: &str) -> Option<String> {

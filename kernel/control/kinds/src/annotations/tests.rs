@@ -41,6 +41,19 @@ Service cloud.google.com/backend-config {\"default\":\"iap\"} 403
 Service beta.cloud.google.com/backend-config {\"default\":\"armor\"} 403
 Ingress nginx.ingress.kubernets.io/auth-type basic 403
 Ingress example.com/whitelist-source-range 192.0.2.0/24 403
+Ingress nginx.ingress.k8s.io/auth-url http://login 403
+Ingress nginx.ingress.k8s.io/enable-modsecurity true 403
+Ingress nginx.ingress.kubernets.io/limit-rps 5 effect
+Ingress kubernetes.io/ingress-class internal kubernetes.io/ingress.class
+Ingress kubernetes.io/ingress.class sampan -
+Ingress kubernetes.io/ingress.allow-http false -
+Pod kubernetes.io/egress-bandwith 1M kubernetes.io/egress-bandwidth
+Pod k8s.io/ingress-bandwidth 1M kubernetes.io/ingress-bandwidth
+Pod container.apparmor.security.kubernetes.io/a runtime/default beta.kubernetes.io/a
+Pod kubernetes.io/description a -
+ServiceAccount kubernetes.io/enforce-mountable-secret true mountable-secrets
+ServiceAccount kubernetes.io/enforce-mountable-secrets true -
+Service service.beta.kubernets.io/load-balancer-source-ranges 192.0.2.0/24 mean
 Ingress ingress.example.com/author me -
 Ingress vault.hashicorp.com/auth-type kubernetes -
 Ingress traefik.frontend.auth.basic user:hash 403
@@ -114,6 +127,22 @@ fn only_annotations_that_are_not_honoured_get_a_warning() {
     let claim = json!({"metadata": {"annotations": {"volume.beta.kubernetes.io/mount-options": "noexec"}}});
     let set = manifest("StatefulSet", json!({}), json!({"volumeClaimTemplates": [claim]}));
     assert!(warned(set, &cluster()).contains("mountOptions"));
+}
+
+#[test]
+fn a_label_of_pod_security_with_a_misspelt_domain_gets_a_warning() {
+    for (key, is_misspelt) in [
+        ("pod-security.k8s.io/enforce", true),
+        ("podsecurity.kubernetes.io/enforce", true),
+        ("pod-security.kubernetes.io/enforce", false),
+        ("kubernetes.io/metadata.name", false),
+        ("app.kubernetes.io/name", false),
+    ] {
+        let mut namespace = manifest("Namespace", json!({}), json!({}));
+        namespace["metadata"]["labels"] = json!({key: "restricted"});
+        let found = warned(namespace, &cluster());
+        assert_eq!(found.contains("did you mean"), is_misspelt, "{key}: {found}");
+    }
 }
 
 #[test]

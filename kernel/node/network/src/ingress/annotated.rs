@@ -101,10 +101,7 @@ impl Annotated {
             ))
         });
         let restrictions = Vec::from_iter(services.chain([object]).flat_map(restrictions));
-        let has_tls = !spec["tls"].items().is_empty();
-        let needs_https = annotations
-            .iter()
-            .any(|(key, value)| ingress::needs_https(key, value, has_tls));
+        let needs_https = annotations.iter().any(|(key, value)| ingress::needs_https(key, value));
         let class = spec["ingressClassName"]
             .as_str()
             .or(annotations.get(ingress::CLASS).map(String::as_str));

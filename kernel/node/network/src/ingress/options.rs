@@ -261,6 +261,10 @@ impl IngressOptions {
         self.with_route(route).next()?.filter.clone()
     }
 
+    pub(super) fn hosts_with_closed_prefixes(&self) -> impl Iterator<Item = &HostName> {
+        self.closing.keys()
+    }
+
     pub(super) fn closed_prefixes(&self, host: &HostName) -> Vec<ClosedPrefix> {
         let keys = self.closing.get(host).into_iter().flatten();
         let closed = keys

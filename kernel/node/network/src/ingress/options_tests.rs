@@ -115,6 +115,83 @@ fn a_default_backend_has_the_restrictions_and_the_filter_of_its_ingress() {
     }
 }
 
+/// Returns the options of a request. Each of `routed` is a host with a prefix, or with a default backend if that is empty.
+fn requested(ingress: Value, routed: &[(HostName, &str)], host: &str, path: &str) -> RouteOptions {
+    let hosts = routed.iter().map(|(host, prefix)| {
+        let route = Route {
+            path: Path::Prefix((*prefix).to_owned()),
+            pool: "web".into(),
+            rewrite: None,
+            filter: None,
+        };
+        Entry::Host(VirtualHost {
+            host: host.clone(),
+            routes: Vec::from_iter((!prefix.is_empty()).then_some(route)),
+            otherwise: prefix.is_empty().then(|| "web".into()),
+        })
+    });
+    let pool = Entry::Pool(Pool {
+        name: "web".into(),
+        protocol: Protocol::Http1,
+        backends: Vec::new(),
+    });
+    let table = Table::with_options(&Routing::with([pool].into_iter().chain(hosts)), &options(&[ingress]));
+    table.find(host, path).unwrap().options
+}
+
+#[test]
+fn a_rule_for_all_hosts_does_not_bypass_the_restrictions_of_a_default_backend() {
+    let routed = [(HostName::Exact("shop".into()), ""), (HostName::Any, "/")];
+    for (annotation, expected) in [
+        ("none", (Access::Open, false)),
+        (LOGIN, (Access::Closed, false)),
+        ("ingress.sampan.dev/filter", (Access::Closed, false)),
+        ("nginx.ingress.kubernetes.io/ssl-redirect", (Access::Open, true)),
+    ] {
+        let mut ingress = ingress("a", annotation, "Prefix", "/");
+        ingress["spec"]["rules"] = json!([{"host": "shop"}]);
+        let found = requested(ingress.clone(), &routed, "shop", "/x");
+        assert_eq!((found.access, found.redirects), expected, "{annotation}");
+        assert_eq!(requested(ingress, &routed, "other", "/x"), RouteOptions::default());
+    }
+}
+
+#[test]
+fn a_host_without_routes_can_be_closed() {
+    let mut ingress = ingress("a", "nginx.org/server-snippets", "Prefix", "/");
+    ingress["spec"] = json!({"rules": [{"host": "shop"}]});
+    let access = |host| requested(ingress.clone(), &[(HostName::Any, "/")], host, "/").access;
+    assert_eq!(["shop", "other"].map(access), [Access::Closed, Access::Open]);
+}
+
+#[test]
+fn the_rules_of_an_exact_host_go_before_a_closed_wildcard() {
+    let mut ingress = ingress("a", LOGIN, "Prefix", "/secret");
+    ingress["spec"]["rules"][0]["host"] = json!("*.t");
+    let routed = [
+        (HostName::Wildcard("t".into()), "/secret"),
+        (HostName::Exact("own.t".into()), "/"),
+        (HostName::Exact("partial.t".into()), "/public"),
+        (HostName::Any, "/"),
+    ];
+    let is_open = |host| requested(ingress.clone(), &routed, host, "/secret").access == Access::Open;
+    assert_eq!(["own.t", "partial.t", "other.t"].map(is_open), [true, false, false]);
+}
+
+#[test]
+fn a_redirect_needs_no_tls_in_the_same_ingress() {
+    for domain in [
+        "nginx.ingress.kubernetes.io",
+        "nginx.ingress.k8s.io",
+        "ngnix.ingres.kubernetes.io",
+    ] {
+        let login = ingress("a", &format!("{domain}/ssl-redirect"), "Prefix", "/login");
+        let table = table(&options(&[login]), &["/login", "/"]);
+        let redirects = |path| table.find("shop", path).unwrap().options.redirects;
+        assert_eq!(["/login", "/"].map(redirects), [true, false], "{domain}");
+    }
+}
+
 #[test]
 fn a_pattern_that_needs_https_is_redirected_by_any_rule() {
     let login = ingress(

@@ -80,10 +80,10 @@ impl Table {
     /// Like [`Table::of`], with the options of Ingresses.
     pub fn with_options(routing: &Routing, options: &IngressOptions) -> Self {
         let mut table = Table::default();
-        table.change(
-            &routing.entries().map(|entry| (entry.key(), Some(entry))).collect(),
-            options,
-        );
+        let closed = options.hosts_with_closed_prefixes();
+        let mut entries: ChangedEntries<'_> = closed.map(|host| (EntryKey::Host(host.clone()), None)).collect();
+        entries.extend(routing.entries().map(|entry| (entry.key(), Some(entry))));
+        table.change(&entries, options);
         table
     }
 
@@ -108,7 +108,9 @@ impl Table {
                 (_, Some(Entry::Host(host))) => {
                     self.set_host(&host.host, Some(Arc::new(HostRoutes::of(host, &self.numbers, options))));
                 }
-                (EntryKey::Host(host), None) => self.set_host(host, None),
+                (EntryKey::Host(host), None) => {
+                    self.set_host(host, HostRoutes::without_routes(host, options).map(Arc::new))
+                }
                 (_, Some(Entry::Certificate(Certificate { host, secret }))) => {
                     self.certificates.insert(host.clone(), secret.clone());
                 }
@@ -155,13 +157,19 @@ impl Table {
     }
 
     fn find_literal(&self, host: &str, path: &str) -> Option<RouteMatch<'_>> {
-        let sites = || {
-            let exact = self.exact.get(host);
-            let wildcard = host.split_once('.').and_then(|(_, parent)| self.wildcard.get(parent));
-            exact.into_iter().chain(wildcard).chain(&self.any)
-        };
-        let otherwise = || Some(sites().find_map(|site| site.otherwise.as_ref())?.matching(0));
-        sites().find_map(|site| site.find(path)).or_else(otherwise)
+        let wildcard = || host.split_once('.').and_then(|(_, parent)| self.wildcard.get(parent));
+        let wider = std::iter::once_with(wildcard).flatten().chain(&self.any);
+        let mut otherwise: Option<&RouteTarget> = None;
+        for site in self.exact.get(host).into_iter().chain(wider) {
+            if let Some(mut found) = site.find(path) {
+                if let Some(default) = otherwise {
+                    default.restrict(&mut found);
+                }
+                return Some(found);
+            }
+            otherwise = otherwise.or(site.otherwise.as_ref());
+        }
+        otherwise.map(|default| default.matching(0))
     }
 
     /// Returns the Secret with the certificate for a host name (empty if there is none).
@@ -233,6 +241,15 @@ impl HostRoutes {
         site
     }
 
+    /// Returns the closed prefixes of a host that has no entry, so that the rules for wider hosts do not serve them.
+    fn without_routes(host: &HostName, options: &IngressOptions) -> Option<Self> {
+        let closed = options.closed_prefixes(host);
+        (!closed.is_empty()).then(|| HostRoutes {
+            closed,
+            ..Self::default()
+        })
+    }
+
     fn find(&self, path: &str) -> Option<RouteMatch<'_>> {
         let mut found = self.route(path);
         let matched = found.map_or(0, |found| found.matched);
@@ -263,6 +280,17 @@ impl HostRoutes {
 }
 
 impl RouteTarget {
+    /// Applies the restrictions of a host's default backend to the route of a wider host, which goes before it. With
+    /// ingress-nginx the default backend would get the request.
+    fn restrict(&self, route: &mut RouteMatch<'_>) {
+        route.options.redirects |= self.options.redirects;
+        if self.options.access != Access::Open {
+            route.options.access = self.options.access;
+        } else if self.filter.is_some() && self.filter.as_deref() != route.filter {
+            route.options.access = Access::Closed;
+        }
+    }
+
     fn matching(&self, matched: usize) -> RouteMatch<'_> {
         RouteMatch {
             pool: self.pool,
