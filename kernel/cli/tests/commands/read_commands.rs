@@ -290,3 +290,17 @@ fn get_shows_the_scheduler_of_a_pod_as_an_annotation() {
     let shown = stage.ok("get pod p -o jsonpath={.metadata.annotations}");
     assert_eq!(shown, r#"{"sampan.dev/scheduled-by":"sha256:a"}"#);
 }
+
+#[test]
+fn a_pod_beyond_the_limits_of_schedulers_gets_a_warning() {
+    let constraint =
+        |n| serde_json::json!({"maxSkew": 1, "topologyKey": format!("k{n}"), "whenUnsatisfiable": "DoNotSchedule"});
+    let pod = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {
+        "containers": [{"name": "c", "image": "i"}], "topologySpreadConstraints": Vec::from_iter((0..17).map(constraint))}});
+    let done = TestServer::new().feed("create -f -", &pod.to_string());
+    assert!(
+        done.code == 0 && done.err.contains("17 spread constraints, and the limit is 16"),
+        "{}",
+        done.err
+    );
+}

@@ -1,7 +1,7 @@
 //! Pod classes: pods with the same spec are the same to a scheduler. A class has its id while it has pods, and for some
 //! time after.
 use crate::id_allocator::IdAllocator;
-use sampan_sandbox::scheduler::{CLASS_NUMBERS, PodClass};
+use sampan_sandbox::scheduler::{CLASS_NUMBERS, Label, MAX_LABELS, PodClass};
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
@@ -19,6 +19,8 @@ pub struct ClassEntry {
     pub wire: PodClass,
     pub namespace: Arc<str>,
     pub labels: Arc<BTreeMap<String, String>>,
+    /// All labels, if they are more than `wire` may have.
+    pub many_labels: Option<Vec<Label>>,
     /// The uid of the workload that its pods are replicas of, if there is one.
     pub owner: Option<Arc<str>>,
     users: u32,
@@ -120,6 +122,7 @@ impl Classes {
                 let key = PodClass {
                     id: 0,
                     siblings: None,
+                    labels: entry.many_labels.clone().unwrap_or_else(|| entry.wire.labels.clone()),
                     ..entry.wire.clone()
                 };
                 self.known.remove(&key);
@@ -139,6 +142,7 @@ impl ClassEntry {
         owner: Option<Arc<str>>,
     ) -> Self {
         ClassEntry {
+            many_labels: (wire.labels.len() > MAX_LABELS).then(|| wire.labels.clone()),
             wire,
             namespace,
             labels,

@@ -17,5 +17,6 @@ pub mod replay;
 mod scheduling_loop;
 mod symbols;
 
+pub use pod_spec::limit_warning;
 pub use queries::{QueryRouter, Recorded};
 pub use scheduling_loop::SchedulingLoop;

@@ -35,7 +35,11 @@ async fn each_of_many_labels_of_a_node_counts_and_other_limits_are_named() {
         plane.until("the label keeps the pod away", is_refused).await;
     }
 
-    pod(&plane, "bound", labels, json!({"nodeName": "n"})).await;
+    let constraint = |key| json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "DoNotSchedule"});
+    let constraints = Vec::from_iter(keys[..17].iter().map(constraint));
+    let spec = json!({"nodeName": "n", "topologySpreadConstraints": constraints});
+    pod(&plane, "bound", json!({}), spec).await;
+    large_pods_are_placed_by_all_their_labels(&plane, &keys).await;
     let group = json!({"scheduling.x-k8s.io/pod-group": "g", "scheduling.x-k8s.io/min-member": "5000"});
     pod(&plane, "member", group, json!({})).await;
     for (name, reason) in [("bound", "SchedulerLimit"), ("member", "FailedScheduling")] {
@@ -43,4 +47,22 @@ async fn each_of_many_labels_of_a_node_counts_and_other_limits_are_named() {
         plane.until("the limit is named", is_named).await;
     }
     plane.server.shutdown().await;
+}
+
+async fn large_pods_are_placed_by_all_their_labels(plane: &ControlPlane, keys: &[String]) {
+    let each = |item: fn(&String, usize) -> Value| Value::from_iter(keys.iter().zip(1..).map(|(key, n)| item(key, n)));
+    let values = [keys, &["true".to_owned()]].concat();
+    let terms = json!([{"matchExpressions": [{"key": keys[0], "operator": "In", "values": values}]}]);
+    let spec = json!({
+        "tolerations": each(|key, _| json!({"key": key, "operator": "Exists"})),
+        "containers": each(|key, n| json!({"name": key, "image": key, "ports": [{"containerPort": n, "hostPort": n}]})),
+        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}});
+    pod(plane, "large", keys.iter().map(|key| (key, "true")).collect(), spec).await;
+    plane.until_bound("large").await;
+
+    let terms = json!([{"labelSelector": {"matchLabels": {"feature-249": "true"}}, "topologyKey": keys[0]}]);
+    let spec = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}});
+    pod(plane, "apart", json!({}), spec).await;
+    let is_refused = |plane: &ControlPlane| scheduling_message(plane, "apart").contains("anti-affinity");
+    plane.until("the last label keeps the pod away", is_refused).await;
 }

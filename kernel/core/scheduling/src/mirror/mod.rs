@@ -6,6 +6,7 @@ mod cluster_events;
 pub mod delta;
 mod node_labels;
 pub mod nodes;
+mod pod_labels;
 mod pod_updates;
 pub mod pods;
 mod related;
@@ -21,6 +22,7 @@ use crate::{
 };
 use delta::DirtySet;
 use nodes::Nodes;
+use pod_labels::{PodLabels, pod_terms};
 use pods::{Place, Pods};
 use related::{Budgets, DefaultSelectors, Namespaces, PodGroups};
 use sampan_api::{Key, Object};
@@ -55,6 +57,7 @@ pub struct Mirror {
     readings: PodSpecCache,
     /// The topology keys of all pod affinities since the last resync. Those of bound pods apply to every new pod.
     topology_keys: BTreeSet<u32>,
+    pod_labels: PodLabels,
     dirty: DirtySet,
     pub cluster_events: ClusterEvents,
 }
@@ -95,6 +98,7 @@ impl Mirror {
     pub fn sweep(&mut self) {
         for (id, class) in self.classes.sweep() {
             self.readings.forget(&class);
+            self.pod_labels.over_limit.remove(&id);
             self.dirty.classes.insert(id);
         }
     }
@@ -195,6 +199,8 @@ impl Mirror {
             None => self.budgets.remove(key),
         };
         self.dirty.budgets.extend(changed);
+        let selector = changed.and_then(|id| self.budgets.get(id, &self.pods)?.selector);
+        self.note_selector_keys(selector.into_iter().flatten().map(|one| one.key));
     }
 
     /// Processes a Service: classes in its namespace may have other siblings.
@@ -214,12 +220,17 @@ impl Mirror {
 
     fn relate(&mut self, concerns: impl Fn(&ClassEntry) -> bool) {
         let (siblings, symbols) = (&self.siblings, &mut self.symbols);
+        let mut changed = Vec::new();
         for (id, class) in self.classes.entries_mut().filter(|(_, class)| concerns(class)) {
             let found = siblings.of(&class.namespace, &class.labels, class.owner.as_deref(), symbols);
             if class.wire.siblings != found {
                 class.wire.siblings = found;
-                self.dirty.classes.insert(id);
+                changed.push(id);
             }
+        }
+        for id in changed {
+            self.dirty.classes.insert(id);
+            self.note_class(id);
         }
     }
 
@@ -231,12 +242,10 @@ impl Mirror {
             let (siblings, symbols) = (&self.siblings, &mut self.symbols);
             if let Some(class) = self.classes.get_mut(id) {
                 class.wire.siblings = siblings.of(&class.namespace, &class.labels, class.owner.as_deref(), symbols);
-                let class = &class.wire;
-                let preferred = class.preferred_affinity.iter().chain(&class.preferred_anti_affinity);
-                let required = class.affinity.iter().chain(&class.anti_affinity);
-                let terms = required.chain(preferred.map(|one| &one.term));
-                self.topology_keys.extend(terms.map(|term| term.topology_key));
+                self.topology_keys
+                    .extend(pod_terms(&class.wire).map(|term| term.topology_key));
             }
+            self.note_class(id);
         }
         info
     }

@@ -273,3 +273,64 @@ fn a_large_namespace_keeps_its_labels_and_a_large_budget_protects() {
     assert_eq!(changes.namespaces[0].labels.len(), 65);
     assert_eq!(changes.budgets[0].selector, Some(Vec::new()));
 }
+
+#[test]
+fn a_pod_keeps_the_labels_that_any_selector_names() {
+    let (mut mirror, mut large) = (Mirror::default(), pod("p", json!({"containers": []})));
+    large.metadata.labels = serde_json::from_value(features(200)).unwrap();
+    let id = put(&mut mirror, &large, 1).unwrap();
+    assert_eq!(mirror.read(&large).refused, None);
+    let class = mirror.read(&large).class;
+    let last_sent = |mirror: &mut Mirror| {
+        let mut classes = take_changes(mirror, &mut 1).classes.into_iter();
+        let labels = classes.find(|sent| sent.id == class).unwrap().labels;
+        assert_eq!(labels.len(), 64);
+        mirror.symbols.text(labels[63].key).to_owned()
+    };
+    assert_eq!(last_sent(&mut mirror), "feature.example/f063");
+
+    let budget = |labels: Value| Object::default().with_field("spec", &json!({"selector": {"matchLabels": labels}}));
+    let key = Key::new("any", "default", "a");
+    mirror.budget(&key, Some(&budget(json!({"feature.example/f100": "true"}))));
+    assert_eq!(last_sent(&mut mirror), "feature.example/f100");
+    let service = Object::default().with_field("spec", &json!({"selector": {"feature.example/f101": "true"}}));
+    mirror.service(&key, Some(&service));
+    assert_eq!(last_sent(&mut mirror), "feature.example/f101");
+    let constraint = json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": {}, "matchLabelKeys": ["feature.example/f102"]});
+    mirror.read(&pod(
+        "q",
+        json!({"topologySpreadConstraints": [constraint], "containers": []}),
+    ));
+    assert_eq!(last_sent(&mut mirror), "feature.example/f102");
+
+    assert_eq!(mirror.check_pod_labels(id), Ok(()));
+    mirror.budget(&key, Some(&budget(features(62))));
+    assert!(mirror.check_pod_labels(id).is_err());
+}
+
+#[test]
+fn long_lists_of_values_are_split_and_other_excess_gets_a_warning() {
+    let spec = |operator: &str, count: usize| {
+        let values = Vec::from_iter((0..count).map(|n| n.to_string()));
+        let terms = json!([{"matchExpressions": [{"key": "k", "operator": operator, "values": values}]}]);
+        let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
+        json!({"affinity": {"nodeAffinity": required}, "containers": []})
+    };
+    let mut mirror = Mirror::default();
+    for (operator, expected) in [("In", vec![vec![64], vec![36]]), ("NotIn", vec![vec![64, 36]])] {
+        mirror.read(&pod("p", spec(operator, 100)));
+        let terms = take_changes(&mut mirror, &mut 1)
+            .classes
+            .remove(0)
+            .required_nodes
+            .unwrap();
+        let sizes = terms
+            .iter()
+            .map(|term| Vec::from_iter(term.expressions.iter().map(|one| one.values.len())));
+        assert_eq!(Vec::from_iter(sizes), expected);
+    }
+    assert_eq!(crate::limit_warning("Pod", &spec("In", 2048)), None);
+    let warning = crate::limit_warning("Job", &json!({"template": {"spec": spec("In", 2049)}}));
+    assert!(warning.unwrap().ends_with("the limit is 32"));
+}

@@ -1,5 +1,5 @@
 //! Converts a pod's spec to its class.
-use super::{LimitExceeded, check, resources, select};
+use super::{LimitExceeded, MAX_ITEMS, check, resources, select};
 use crate::symbols::Symbols;
 use k8s_openapi::api::core::v1::{
     Affinity, NodeSelectorTerm, PodAffinityTerm, PodSpec, PreferredSchedulingTerm, Toleration,
@@ -27,7 +27,6 @@ pub fn read(
     owner: Option<&str>,
     symbols: &mut Symbols,
 ) -> Result<(wire::PodClass, Option<String>), LimitExceeded> {
-    check("labels", labels.len(), MAX_LABELS)?;
     let (asks, scored_cpu, scored_memory) =
         resources::of_pod(spec).map_err(|error| LimitExceeded(error.to_string()))?;
     let none = Affinity::default();
@@ -56,10 +55,10 @@ pub fn read(
         preferred_affinity: Vec::new(),
         preferred_anti_affinity: Vec::new(),
         spread: Vec::new(),
-        images: images(spec, symbols)?,
+        images: images(spec, symbols),
     };
     check("labels of the node selector", class.node_selector.len(), MAX_LABELS)?;
-    check("extended resources", class.extended.len(), MAX_LABELS)?;
+    check("extended resources", class.extended.len(), MAX_ITEMS)?;
     near(affinity, &mut class, symbols)?;
     check("spread constraints", constraints.len(), MAX_SPREAD)?;
     for constraint in constraints {
@@ -71,9 +70,8 @@ pub fn read(
 /// Returns a class within the limits for a pod beyond them. Such a pod is not scheduled, but it may be bound all the same,
 /// and then takes room on its node.
 pub fn reduced(spec: &PodSpec, pod: &Object, symbols: &mut Symbols) -> Result<wire::PodClass, LimitExceeded> {
-    let labels = (*pod.metadata.labels).clone().into_iter().take(MAX_LABELS).collect();
-    let mut of = |spec: &PodSpec| read(spec, &pod.metadata.namespace, &labels, None, symbols);
-    let (mut class, _) = of(spec).or_else(|_| of(&PodSpec::default()))?;
+    let meta = &pod.metadata;
+    let (mut class, _) = read(&PodSpec::default(), &meta.namespace, &meta.labels, None, symbols)?;
     let (asks, ..) = resources::of_pod(spec).unwrap_or_default();
     (class.requests, class.extended) = (asks.resources, asks.extended(symbols));
     (class.priority, class.ports) = (priority(spec), ports(spec, symbols).unwrap_or_default());
@@ -120,13 +118,16 @@ fn required_nodes(
         };
         let rest = match rest.match_expressions {
             None => None,
-            Some(_) => Some(vec![select::node_term(&rest, symbols)?]),
+            Some(_) => Some(select::node_terms(&rest, symbols)?),
         };
         return Ok((rest, Some(name)));
     }
-    check("terms of node affinity", terms.len(), MAX_TERMS)?;
-    let terms: Result<Vec<_>, _> = terms.iter().map(|term| select::node_term(term, symbols)).collect();
-    Ok((Some(terms?), None))
+    let mut all = Vec::new();
+    for term in terms {
+        all.extend(select::node_terms(term, symbols)?);
+        check("terms of node affinity", all.len(), MAX_TERMS)?;
+    }
+    Ok((Some(all), None))
 }
 
 fn only_name(term: &NodeSelectorTerm) -> Option<String> {
@@ -142,20 +143,18 @@ fn only_name(term: &NodeSelectorTerm) -> Option<String> {
 fn preferred_nodes(affinity: &Affinity, symbols: &mut Symbols) -> Result<Vec<wire::PreferredNode>, LimitExceeded> {
     let node = affinity.node_affinity.as_ref();
     let preferred = node.and_then(|n| n.preferred_during_scheduling_ignored_during_execution.as_deref());
-    let preferred = preferred.unwrap_or_default();
-    check("preferred terms of node affinity", preferred.len(), MAX_TERMS)?;
-    let one = |one: &PreferredSchedulingTerm| {
-        Ok(wire::PreferredNode {
-            weight: one.weight,
-            term: select::node_term(&one.preference, symbols)?,
-        })
-    };
-    preferred.iter().map(one).collect()
+    let mut all = Vec::new();
+    for PreferredSchedulingTerm { weight, preference } in preferred.unwrap_or_default() {
+        let terms = select::node_terms(preference, symbols)?.into_iter();
+        all.extend(terms.map(|term| wire::PreferredNode { weight: *weight, term }));
+        check("preferred terms of node affinity", all.len(), MAX_TERMS)?;
+    }
+    Ok(all)
 }
 
 fn tolerations(spec: &PodSpec, symbols: &mut Symbols) -> Result<Vec<wire::Toleration>, LimitExceeded> {
     let all = spec.tolerations.as_deref().unwrap_or_default();
-    check("tolerations", all.len(), MAX_LABELS)?;
+    check("tolerations", all.len(), MAX_ITEMS)?;
     let one = |one: &Toleration| {
         let fields = [&one.key, &one.operator, &one.value, &one.effect].map(Option::as_deref);
         let one = tolerations::Toleration::parse(fields)?;
@@ -253,18 +252,19 @@ fn ports(spec: &PodSpec, symbols: &mut Symbols) -> Result<Vec<wire::HostPort>, L
             address: address.map_or(0, |address| symbols.number(address)),
         });
     }
-    check("host ports", all.len(), MAX_LABELS)?;
+    check("host ports", all.len(), MAX_ITEMS)?;
     Ok(all)
 }
 
-fn images(spec: &PodSpec, symbols: &mut Symbols) -> Result<Vec<u32>, LimitExceeded> {
+/// Images only change scores, so those of very many containers are left out.
+fn images(spec: &PodSpec, symbols: &mut Symbols) -> Vec<u32> {
     let containers = spec.init_containers.iter().flatten().chain(&spec.containers);
-    let images = containers.filter_map(|container| container.image.as_deref());
-    let images: Vec<u32> = images
+    let images = containers
+        .filter_map(|container| container.image.as_deref())
+        .take(MAX_LABELS);
+    images
         .map(|image| symbols.number(&resources::image_name(image)))
-        .collect();
-    check("containers", images.len(), MAX_LABELS)?;
-    Ok(images)
+        .collect()
 }
 
 /// Reads the effect of a taint or a toleration.

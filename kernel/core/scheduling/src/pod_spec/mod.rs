@@ -14,8 +14,11 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::PodSpec;
 use sampan_api::{Object, plugin::DEFAULT_SCHEDULER};
+use sampan_sandbox::scheduler::MAX_SPREAD;
+use serde::Deserialize;
+use serde_json::Value;
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     hash::{BuildHasher, Hasher, RandomState},
     sync::Arc,
 };
@@ -27,6 +30,9 @@ const LEAST: [&str; 2] = [
     "pod-group.scheduling.sigs.k8s.io/min-available",
 ];
 
+/// Limit of the lists for which the contract has none, so that a call ends in time.
+const MAX_ITEMS: usize = 1024;
+
 /// Why a pod cannot be sent to schedulers: it exceeds a limit of the contract, is invalid, or waits for a claim.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{0}")]
@@ -37,6 +43,32 @@ pub fn check(what: &str, count: usize, most: usize) -> Result<(), LimitExceeded>
         Err(LimitExceeded(format!("{count} {what}, and the limit is {most}")))
     } else {
         Ok(())
+    }
+}
+
+/// Returns a warning if the pods of an object would never be scheduled, because they exceed a limit of the contract. `spec` is
+/// the spec of a pod or of a workload.
+pub fn limit_warning(kind: &str, spec: &Value) -> Option<String> {
+    let spec = match kind {
+        "Pod" => spec,
+        "CronJob" => &spec["jobTemplate"]["spec"]["template"]["spec"],
+        _ => &spec["template"]["spec"],
+    };
+    let is_bound = spec["nodeName"].as_str().is_some_and(|node| !node.is_empty());
+    // Most pods are far below all limits, and are not parsed.
+    if is_bound || !has_long_list(spec) {
+        return None;
+    }
+    let spec = PodSpec::deserialize(spec).ok()?;
+    let why = class::read(&spec, "", &BTreeMap::new(), None, &mut Symbols::default()).err()?;
+    Some(format!("a pod with this spec cannot be scheduled: it has {why}"))
+}
+
+fn has_long_list(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.len() > MAX_SPREAD || items.iter().any(has_long_list),
+        Value::Object(fields) => fields.len() > 2 * MAX_SPREAD || fields.values().any(has_long_list),
+        _ => false,
     }
 }
 

@@ -1,44 +1,38 @@
 //! Converts selectors and affinity terms to the types of the scheduler contract.
-use super::{LimitExceeded, check};
+use super::{LimitExceeded, MAX_ITEMS, check};
 use crate::symbols::Symbols;
 use k8s_openapi::{
     api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm},
     apimachinery::pkg::apis::meta::v1::LabelSelector,
 };
-use sampan_sandbox::scheduler::{MAX_LABELS, NodeTerm, Operator, PodTerm, Requirement};
-use std::collections::BTreeMap;
+use sampan_sandbox::scheduler::{MAX_LABELS, MAX_TERMS, NodeTerm, Operator, PodTerm, Requirement};
+use std::collections::{BTreeMap, HashSet};
 
 pub type Selector = Vec<Requirement>;
 
-/// Converts a requirement. One with an unknown operator becomes `In` without values, which matches nothing.
-fn requirement<'a>(
-    key: &str,
-    operator: &str,
-    values: impl ExactSizeIterator<Item = &'a String>,
-    symbols: &mut Symbols,
-) -> Result<Requirement, LimitExceeded> {
-    check("values of a requirement", values.len(), MAX_LABELS)?;
+const SPLIT_TERMS: &str = "terms of node affinity with 64 values each";
+
+/// Converts a requirement into parts within the contract's limit of values. The parts of `In` are alternatives that exclude each
+/// other; all those of `NotIn` must hold. One with an unknown operator becomes `In` without values, which matches nothing.
+fn parts(key: &str, operator: &str, values: Option<&[String]>, symbols: &mut Symbols) -> Vec<Requirement> {
     let key = symbols.number(key);
-    let operator = match operator {
-        "In" => Operator::IsIn,
-        "NotIn" => Operator::NotIn,
-        "Exists" => Operator::Exists,
-        "DoesNotExist" => Operator::DoesNotExist,
-        "Gt" => Operator::Greater,
-        "Lt" => Operator::Less,
-        _ => {
-            return Ok(Requirement {
-                key,
-                operator: Operator::IsIn,
-                values: Vec::new(),
-            });
-        }
+    let (operator, values) = match operator {
+        "In" => (Operator::IsIn, values),
+        "NotIn" => (Operator::NotIn, values),
+        "Exists" => (Operator::Exists, values),
+        "DoesNotExist" => (Operator::DoesNotExist, values),
+        "Gt" => (Operator::Greater, values),
+        "Lt" => (Operator::Less, values),
+        _ => (Operator::IsIn, None),
     };
-    Ok(Requirement {
-        key,
-        operator,
-        values: values.map(|value| symbols.number(value)).collect(),
-    })
+    let mut values = Vec::from_iter(values.into_iter().flatten().map(|value| symbols.number(value)));
+    if values.len() <= MAX_LABELS {
+        return vec![Requirement { key, operator, values }];
+    }
+    let mut seen = HashSet::new();
+    values.retain(|value| seen.insert(*value));
+    let chunks = values.chunks(MAX_LABELS).map(<[u32]>::to_vec);
+    chunks.map(|values| Requirement { key, operator, values }).collect()
 }
 
 /// Returns a selector that requires these labels.
@@ -54,32 +48,59 @@ pub fn labels(labels: &BTreeMap<String, String>, symbols: &mut Symbols) -> Selec
 pub fn selector(given: &LabelSelector, symbols: &mut Symbols) -> Result<Selector, LimitExceeded> {
     let mut all = labels(given.match_labels.as_ref().unwrap_or(&BTreeMap::new()), symbols);
     for expression in given.match_expressions.iter().flatten() {
-        let values = expression.values.as_deref().unwrap_or_default().iter();
-        all.push(requirement(&expression.key, &expression.operator, values, symbols)?);
+        let values = expression.values.as_deref();
+        let parts = parts(&expression.key, &expression.operator, values, symbols);
+        // A selector has no alternatives.
+        if expression.operator == "In" && parts.len() > 1 {
+            check(
+                "values of a label selector",
+                values.unwrap_or_default().len(),
+                MAX_LABELS,
+            )?;
+        }
+        all.extend(parts);
     }
     check("requirements of a selector", all.len(), MAX_LABELS)?;
     Ok(all)
 }
 
-pub fn node_term(term: &NodeSelectorTerm, symbols: &mut Symbols) -> Result<NodeTerm, LimitExceeded> {
-    let mut read = |all: Option<&Vec<NodeSelectorRequirement>>| {
-        let all = all.map(Vec::as_slice).unwrap_or_default();
-        check("requirements of a node selector term", all.len(), MAX_LABELS)?;
-        let one = |one: &NodeSelectorRequirement| {
-            let values = one.values.as_deref().unwrap_or_default().iter();
-            requirement(&one.key, &one.operator, values, symbols)
-        };
-        all.iter().map(one).collect::<Result<Vec<_>, _>>()
-    };
-    Ok(NodeTerm {
-        expressions: read(term.match_expressions.as_ref())?,
-        fields: read(term.match_fields.as_ref())?,
-    })
+/// Returns terms of which a node matches exactly one if it matches this term, and else none.
+pub fn node_terms(term: &NodeSelectorTerm, symbols: &mut Symbols) -> Result<Vec<NodeTerm>, LimitExceeded> {
+    let expressions = alternatives(term.match_expressions.as_deref(), symbols)?;
+    let fields = alternatives(term.match_fields.as_deref(), symbols)?;
+    check(SPLIT_TERMS, expressions.len() * fields.len(), MAX_TERMS)?;
+    let pairs = expressions
+        .iter()
+        .flat_map(|one| fields.iter().map(move |other| (one.clone(), other.clone())));
+    Ok(pairs
+        .map(|(expressions, fields)| NodeTerm { expressions, fields })
+        .collect())
+}
+
+/// Returns a list of requirements for each choice among the parts of `In`.
+fn alternatives(
+    given: Option<&[NodeSelectorRequirement]>,
+    symbols: &mut Symbols,
+) -> Result<Vec<Selector>, LimitExceeded> {
+    let mut all = vec![Selector::new()];
+    for one in given.unwrap_or_default() {
+        let parts = parts(&one.key, &one.operator, one.values.as_deref(), symbols);
+        if one.operator == "In" && parts.len() > 1 {
+            check(SPLIT_TERMS, all.len() * parts.len(), MAX_TERMS)?;
+            let with = |part: &Requirement, before: &Selector| [&before[..], std::slice::from_ref(part)].concat();
+            all = parts
+                .iter()
+                .flat_map(|part| all.iter().map(move |before| with(part, before)))
+                .collect();
+        } else {
+            all.iter_mut().for_each(|before| before.extend_from_slice(&parts));
+        }
+        check("requirements of a node selector term", all[0].len(), MAX_LABELS)?;
+    }
+    Ok(all)
 }
 
 pub fn pod_term(term: &PodAffinityTerm, symbols: &mut Symbols) -> Result<PodTerm, LimitExceeded> {
-    let namespaces = term.namespaces.as_deref().unwrap_or_default();
-    check("namespaces of a term", namespaces.len(), MAX_LABELS)?;
     let mut read = |given: Option<&LabelSelector>| given.map(|given| selector(given, symbols)).transpose();
     let (namespace_selector, selector) = (
         read(term.namespace_selector.as_ref())?,
@@ -87,7 +108,7 @@ pub fn pod_term(term: &PodAffinityTerm, symbols: &mut Symbols) -> Result<PodTerm
     );
     let mut numbers = |texts: Option<&Vec<String>>| {
         let texts = texts.map(Vec::as_slice).unwrap_or_default();
-        check("label keys of a term", texts.len(), MAX_LABELS)?;
+        check("namespaces or label keys of a term", texts.len(), MAX_ITEMS)?;
         Ok(texts.iter().map(|text| symbols.number(text)).collect())
     };
     Ok(PodTerm {
@@ -108,7 +129,7 @@ mod tests {
     fn an_unknown_operator_matches_nothing() {
         let (web, mut symbols) = ("web".to_owned(), Symbols::default());
         let mut read = |operator: &str| {
-            let read = requirement("app", operator, [&web].into_iter(), &mut symbols).unwrap();
+            let read = parts("app", operator, Some(std::slice::from_ref(&web)), &mut symbols).remove(0);
             (read.operator, read.values.len())
         };
         assert_eq!(read("In"), (Operator::IsIn, 1));

@@ -259,7 +259,10 @@ impl SchedulingLoop {
             self.mirror.read(object)
         };
         if let Some(why) = info.refused.as_ref().filter(|_| !waits) {
-            self.report_limit(key, &format!("plugins receive a part of its labels and rules: {why}"));
+            self.report_limit(key, &format!("plugins receive a part of its rules: {why}"));
+        } else if !waits && object.metadata.labels.len() > MAX_LABELS {
+            let message = format!("plugins receive {MAX_LABELS} of its labels, first those that selectors name");
+            self.report_limit(key, &message);
         }
         if waits && (info.gated || *info.scheduler != *self.slot) {
             if let Some(id) = self.mirror.pods.number(key) {

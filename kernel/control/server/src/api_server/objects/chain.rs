@@ -41,6 +41,7 @@ impl ApiServer {
         pod::require_account(key, next, &state, |_| false)?;
         add_new(warnings, Vec::from_iter(warning(next)));
         add_new(warnings, annotations::warnings(next, &state));
+        add_new(warnings, Vec::from_iter(limit_warning(next)));
         Ok(key.sibling(&next.metadata.name))
     }
 
@@ -54,7 +55,7 @@ impl ApiServer {
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
         let check = |object: &mut Document| {
-            normalize_values(Some(stored), object);
+            normalize_values(state, Some(stored), object);
             signing_requests::admit(&request, object, state)?;
             let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
             let resized = resized.transpose()?;
@@ -85,10 +86,18 @@ impl ApiServer {
         add_new(warnings, more);
         if request.subresource.is_empty() {
             add_new(warnings, annotations::warnings(next, state));
+            add_new(warnings, Vec::from_iter(limit_warning(next)));
         }
         add_new(warnings, Vec::from_iter(warning(next)));
         Ok(())
     }
+}
+
+fn limit_warning(object: &Document) -> Option<String> {
+    if object.is_custom() {
+        return None;
+    }
+    sampan_scheduling::limit_warning(&object.kind, &object["spec"])
 }
 
 /// Adds warnings that an earlier attempt of the write has not added.

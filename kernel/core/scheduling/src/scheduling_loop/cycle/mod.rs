@@ -206,7 +206,10 @@ impl SchedulingLoop {
     /// Returns whether a pod of a unit exceeds the contract's limits or waits for a claim. If so, the pods get an event
     /// and a plan with their condition, and are held until they or their claims change.
     fn is_refused(&mut self, unit: &Unit, reports: &mut Vec<(u32, Plan)>) -> bool {
-        let refused = |id: &u32| self.mirror.pods.get(*id).and_then(|pod| pod.info.refused.clone());
+        let refused = |id: &u32| {
+            let of_spec = self.mirror.pods.get(*id)?.info.refused.clone();
+            of_spec.or_else(|| self.mirror.check_pod_labels(*id).err())
+        };
         let over_limit = || self.mirror.check_label_limit(unit.pods.iter().copied()).err();
         let Some(why) = unit.pods.iter().find_map(refused).or_else(over_limit) else {
             return false;
