@@ -86,6 +86,7 @@ impl ApiServer {
         add_new(warnings, more);
         if request.subresource.is_empty() {
             add_new(warnings, annotations::warnings(next, state));
+            add_new(warnings, annotations::update_warnings(stored, next));
             add_new(warnings, Vec::from_iter(limit_warning(next)));
         }
         add_new(warnings, Vec::from_iter(warning(next)));
