@@ -49,10 +49,15 @@ fn the_file_of_kubectl_loses_nothing() {
     );
     let mut ours = read(&file);
     ours["clusters"][2]["cluster"]["proxy-url"] = "http://127.0.0.1:3".into();
+    let last = ours["contexts"].as_array().unwrap().len() - 1;
+    ours["contexts"][last]["context"]["namespace"] = "team".into();
     server.file("kube", &ours.to_string());
     server.ok("certificate renew");
     server.ok(&write);
     assert_eq!(read(&file)["clusters"], ours["clusters"]);
+    assert_eq!(read(&file)["contexts"], ours["contexts"]);
+    server.ok(&format!("{write} -n default"));
+    assert_eq!(read(&file)["contexts"][last]["context"]["namespace"], "default");
 
     for taken in [
         json!({"clusters": [{"name": "sampan", "cluster": {"certificate-authority": "theirs"}}]}),

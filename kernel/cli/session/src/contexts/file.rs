@@ -73,7 +73,15 @@ impl Contexts {
         let is_exact = |text: &String| Self::parse(text).is_ok_and(|read| read == after);
         let text = match edit::edited(&source.text, &old, &new).filter(is_exact) {
             Some(text) => text,
-            None => edit::with_comments_of(&source.text, &after.to_text()?),
+            None => {
+                if before != Self::default() {
+                    let path = path.display();
+                    sampan_output::terminal::warn(&format!(
+                        "{path} cannot be edited in place, so it is formatted anew: check values that have no quotes"
+                    ));
+                }
+                edit::with_comments_of(&source.text, &after.to_text()?)
+            }
         };
         let has_new_key = after
             .keys()

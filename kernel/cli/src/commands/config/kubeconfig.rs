@@ -2,7 +2,7 @@
 use super::forward;
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_api::SERVERS_HOST;
+use sampan_api::{DEFAULT_NAMESPACE, SERVERS_HOST};
 use sampan_session::{
     Global, Session,
     contexts::{Access, Contexts},
@@ -63,10 +63,13 @@ pub async fn run(args: KubeconfigArgs, global: &Global) -> Result<()> {
 fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
     // The certificates of all servers have this name.
     let tls_server_name = (args.address.is_some() || args.forward.is_some()).then_some(SERVERS_HOST);
+    let session = global.session()?;
+    // A namespace that nobody chose does not replace one that was chosen with kubectl.
+    let is_chosen = session.namespace_given || session.namespace != DEFAULT_NAMESPACE;
     let access = Access {
         server: format!("https://{address}"),
         tls_server_name: tls_server_name.unwrap_or_default().to_owned(),
-        namespace: global.session()?.namespace,
+        namespace: if is_chosen { session.namespace } else { String::new() },
         ..global.access()?
     };
     let paths = args.output.map_or_else(default_paths, |path| vec![path]);
@@ -117,8 +120,14 @@ fn merge(config: &mut Contexts, access: &Access, force: bool) -> Result<()> {
         // Their tokens and proxies are not meant for this cluster.
         config.clusters.retain(|known| known.name != *name);
         config.users.retain(|known| known.name != user);
+        config.context_mut(name).namespace.clear();
     }
     config.put_as(access, &user);
-    config.context_mut(name).namespace.clone_from(&access.namespace);
+    let namespace = &mut config.context_mut(name).namespace;
+    if !access.namespace.is_empty() {
+        namespace.clone_from(&access.namespace);
+    } else if namespace.is_empty() {
+        DEFAULT_NAMESPACE.clone_into(namespace);
+    }
     Ok(())
 }
