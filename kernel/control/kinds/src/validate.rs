@@ -1,8 +1,6 @@
 //! Validates an object of any kind: its types by the schema, its metadata, and the rules of its strategy.
 use crate::{
-    Causes, Document,
-    admission::normalize_values,
-    document, go_types,
+    Causes, Document, document, go_types,
     names::{bad_name, bad_path_name},
     schema, table,
 };
@@ -60,7 +58,10 @@ pub fn call(
             return Err(error);
         }
         let (stored, mut normal) = (replaced.map(Document::from), document.clone());
-        normalize_values(stored.as_ref(), &mut normal);
+        go_types::normalize(stored.as_ref(), &mut normal);
+        if let Some(stored) = &stored {
+            go_types::keep_stored(stored, &mut normal);
+        }
         match (request(&normal, metadata, unknown), stored) {
             (Err(left), Some(stored)) => {
                 unless_known(left, changed(&stored)).and_then(|()| unknown_in(document, unknown))

@@ -141,6 +141,9 @@ pub enum Feature {
     PluginImages,
     /// The import `logging` in plugins other than controllers. A server of level 10 cannot load such a plugin.
     PluginLogging,
+    /// Objects without the zeros that Go leaves out. To a server of level 11 the same manifest changes such an object, which
+    /// replaces its pods or is refused.
+    OmittedZeros,
 }
 
 impl Feature {
@@ -198,6 +201,7 @@ impl Feature {
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,
+            Feature::OmittedZeros => 12,
         }
     }
 }

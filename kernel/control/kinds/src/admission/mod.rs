@@ -161,9 +161,9 @@ fn template(workload: &Document) -> &Value {
     &workload["spec"]["template"]
 }
 
-/// Keeps the form of a template that only lacked its defaults, or has another spelling: the controller of a workload would take the completed one for
-/// another, and replace all pods. `completed` is the stored object with its defaults. A new ReplicaSet keeps the form that
-/// its Deployment has.
+/// Keeps the form of a template that only lacked its defaults, or has another spelling: the controller of a workload would take
+/// the completed one for another, and replace all pods. `completed` is the stored object with its defaults. A new ReplicaSet
+/// keeps the form that its Deployment has.
 fn keep_template(stored: &Document, completed: &Document, next: &mut Document) {
     if !stored.has_same(completed, "spec") && template(next) == template(completed) {
         next.set_in_spec("template", template(stored).clone());

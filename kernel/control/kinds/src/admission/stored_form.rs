@@ -1,14 +1,26 @@
 //! Chooses the form in which the object of a call is stored, so that another spelling of the same object is no change. Plans
 //! are stored as they are written, since controllers compare their own JSON with the stored one.
 use super::{strategy_of, template};
-use crate::{Document, Request, go_types};
+use crate::{Document, Request, go_types, validate};
 use sampan_api::{Key, Object, Selection};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::Value;
 
 /// Removes the zeros that Kubernetes does not store, and gives unchanged fields their stored form. It precedes
 /// [`check`](super::check).
-pub fn normalize_values(stored: Option<&Document>, next: &mut Document) {
-    go_types::normalize(stored, next);
+pub fn normalize_values(state: &Snapshot, stored: Option<&Document>, next: &mut Document) {
+    // Older servers refuse a manifest that is only valid without its zeros, so they cannot bring those back.
+    let is_invalid = || {
+        stored
+            .map_or_else(|| validate::changed(next), |stored| validate::update(stored, next))
+            .is_err()
+    };
+    if features::enabled(state, Feature::OmittedZeros) || is_invalid() {
+        go_types::normalize(stored, next);
+    }
     if let Some(stored) = stored {
         go_types::keep_stored(stored, next);
     }
@@ -29,24 +41,39 @@ pub fn keep_stored_form(request: &Request<'_>, next: &mut Document) {
     }
 }
 
-/// Returns the last written equivalent template among the revisions that a workload has, or may adopt.
+/// Returns the equivalent template of the newest revision that a workload has, or may adopt. Older servers have made revisions
+/// that differ only in their form, and pods may still run from the newest.
 fn known_template(request: &Request<'_>, history: &str, wanted: &Value) -> Option<Value> {
     let Request { key, state, .. } = *request;
     let selection = Selection::within(history, &key.namespace);
     let prefix = Key::new(history, &key.namespace, &format!("{}-", key.name));
     let named = state.list_after(&selection, Some(&prefix));
     let named = named.take_while(|(found, _)| found.name.starts_with(&*prefix.name));
+    let named = named.filter(|(_, revision)| {
+        revision
+            .metadata
+            .controller()
+            .is_none_or(|owner| *owner.name == *key.name)
+    });
+    // An adopted revision has any name.
+    let owned = request
+        .stored
+        .into_iter()
+        .flat_map(|stored| state.owned_by(&stored.metadata.uid));
     named
-        .filter(|(_, revision)| {
-            revision
-                .metadata
-                .controller()
-                .is_none_or(|owner| *owner.name == *key.name)
-        })
-        .filter_map(|(_, revision)| Some((revision.metadata.resource_version, template_of(&revision)?)))
+        .chain(owned.filter(|(found, _)| *found.resource == *history))
+        .filter_map(|(_, revision)| Some((number_of(&revision), template_of(&revision)?)))
         .filter(|(_, known)| go_types::is_same_template(known, wanted))
-        .max_by_key(|(written, _)| *written)
+        .max_by_key(|(number, _)| *number)
         .map(|(_, known)| known)
+}
+
+/// Returns the number of a ReplicaSet or ControllerRevision in its workload's history.
+fn number_of(revision: &Object) -> Option<i64> {
+    match revision.metadata.annotations.get("deployment.kubernetes.io/revision") {
+        Some(text) if revision.kind == "ReplicaSet" => text.parse().ok(),
+        _ => revision.field_value("revision").as_i64(),
+    }
 }
 
 /// Returns the template of a ReplicaSet or ControllerRevision, without the additions of its controller.

@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, HashMap};
 fn is_equivalent(field: Field, stored: &Value, next: &Value) -> bool {
     let field = field.alternative(if next.is_null() { stored } else { next });
     match (stored, next) {
-        _ if field.value == Type::Json && field.shape == Shape::One => stored == next,
+        _ if field.value == Type::Json && field.shape == Shape::One => is_same_json(stored, next),
         (Value::Null, other) | (other, Value::Null) => is_unset(field, other),
         (Value::Array(stored), Value::Array(next)) => {
             let mut pairs = stored.iter().zip(next);
@@ -28,6 +28,23 @@ fn is_equivalent(field: Field, stored: &Value, next: &Value) -> bool {
                 && names.all(|name| is_same_member(field.member(name), &stored[name], &next[name]))
         }
         _ => stored == next || canonical(field.value, stored) == canonical(field.value, next),
+    }
+}
+
+/// Compares untyped JSON. Go reads a number as an `int64`, or else as a `float64`, and writes `1.0` as `1`.
+fn is_same_json(stored: &Value, next: &Value) -> bool {
+    match (stored, next) {
+        (Value::Number(stored), Value::Number(next)) if !(stored.is_i64() && next.is_i64()) => {
+            stored.as_f64() == next.as_f64()
+        }
+        (Value::Array(stored), Value::Array(next)) => {
+            stored.len() == next.len() && stored.iter().zip(next).all(|(stored, next)| is_same_json(stored, next))
+        }
+        (Value::Object(stored), Value::Object(next)) => {
+            let is_kept = |(name, value)| next.get::<String>(name).is_some_and(|next| is_same_json(value, next));
+            stored.len() == next.len() && stored.iter().all(is_kept)
+        }
+        _ => stored == next,
     }
 }
 
@@ -72,6 +89,13 @@ pub fn is_same_template(stored: &Value, next: &Value) -> bool {
 
 /// Gives each field, and each field of the spec, its stored form if that is equivalent. A changed one keeps no stored zeros.
 pub fn keep_stored(stored: &Document, next: &mut Document) {
+    if stored.is_custom() {
+        for (name, before) in stored.iter() {
+            if next.contains(name) && is_same_json(before, &next[name]) {
+                next.take_from(stored, name);
+            }
+        }
+    }
     for (name, field) in fields_of(stored) {
         if name == "status" || stored.has_same(next, name) {
             continue;

@@ -118,7 +118,7 @@ impl ApiServer {
             let mut manifest = self
                 .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                 .await?;
-            manifest.prepare_creation();
+            manifest.prepare_creation(&self.replica.snapshot());
             manifest.document.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
             self.create_object(who, manifest, request.dry_run).await
         };

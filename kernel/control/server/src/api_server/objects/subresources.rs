@@ -83,7 +83,11 @@ impl Subresource {
         next.metadata.resource_version = given.metadata.resource_version;
         match self {
             Subresource::Status | Subresource::Approval => {
-                next.fields.take_from(&given.fields, "status");
+                // Kubernetes' API shows a missing status as an empty one.
+                let is_empty = |object: &Object| object.fields.get("status").is_none_or(|status| status.get() == "{}");
+                if custom.is_some() || !is_empty(stored) || !is_empty(given) {
+                    next.fields.take_from(&given.fields, "status");
+                }
                 next.metadata.annotations.clone_from(&given.metadata.annotations);
             }
             Subresource::Scale => match custom.and_then(KindVersion::scale) {

@@ -1,14 +1,20 @@
 //! Examples of explicit zeros, and of values that typed readers cannot read.
 use super::{
-    generate::{example, through_go},
+    generate::{example, through_go, through_yaml},
     key_of, violation,
 };
-use crate::test_server::{TestServer, config_with, pod, written};
-use sampan_api::{Operation, kinds, rpc::PatchType};
+use crate::{
+    custom_resources::{any, definition, widget},
+    test_server::{TestServer, config_with, pod, written},
+};
+use sampan_api::{
+    Operation, kinds,
+    rpc::{self, PatchType},
+};
 use sampan_manifests::doc::Doc;
 use serde_json::{Value, json};
 
-fn of_kind(kind: &str, number: u64) -> Value {
+pub fn of_kind(kind: &str, number: u64) -> Value {
     example(kinds::of_name(kind).unwrap(), number)
 }
 
@@ -19,7 +25,7 @@ fn add_zeros(spec: &mut Value) {
     spec["containers"][0]["env"] = json!([{"name": "A", "value": ""}, limit]);
 }
 
-fn with_zeros(kind: &str, number: u64) -> Value {
+pub fn with_zeros(kind: &str, number: u64) -> Value {
     let mut workload = of_kind(kind, number);
     add_zeros(&mut workload["spec"]["template"]["spec"]);
     workload
@@ -86,7 +92,7 @@ async fn a_template_with_stored_zeros_stays_while_other_fields_change() {
 
 #[tokio::test]
 async fn a_rollback_returns_to_the_revision_with_stored_zeros() {
-    for plugin in ["deployment", "statefulset"] {
+    for plugin in ["deployment", "statefulset", "daemonset"] {
         let server = TestServer::start_as(|dir| config_with(plugin, dir)).await;
         let (mut client, manifest) = (server.objects(), with_zeros(plugin, 1));
         client.store(&manifest).await.unwrap();
@@ -207,4 +213,40 @@ async fn a_repeated_apply_of_an_empty_address_writes_nothing() {
         violation("apply", &stored, client.apply_as("test", &service).await),
         None
     );
+}
+
+#[tokio::test]
+async fn a_custom_object_keeps_the_numbers_that_go_spells_differently() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    client.create(definition("Widget", any())).await.unwrap();
+    let spec =
+        json!({"floats": [1.0, 1e3, 0.5, 1e30], "large": u64::MAX, "exact": i64::MAX, "empty": [{}, [], null, ""]});
+    let stored = written(&client.create(widget("a", spec)).await.unwrap());
+    let mut by_go = stored.clone();
+    by_go["spec"]["floats"] = json!([1, 1000, 0.5, 1e30]);
+    by_go["spec"]["large"] = 2_f64.powi(64).into();
+    for (how, next) in [("YAML", through_yaml(&stored)), ("Go", by_go.clone())] {
+        assert_eq!(violation(how, &stored, client.replace(next).await), None);
+    }
+    by_go["spec"]["exact"] = (i64::MAX - 1).into();
+    assert_eq!(
+        written(&client.replace(by_go).await.unwrap())["metadata"]["generation"],
+        2
+    );
+}
+
+#[tokio::test]
+async fn a_patch_with_the_empty_status_that_is_shown_writes_nothing() {
+    let server = TestServer::start().await;
+    let (mut client, job) = (server.objects(), of_kind("CronJob", 1));
+    let stored = written(&client.create(job.clone()).await.unwrap());
+    let request = rpc::PatchRequest {
+        key: Some((&key_of(&job)).into()),
+        patch: json!({"status": {}}).to_string().into(),
+        subresource: "status".to_owned(),
+        ..Default::default()
+    };
+    let patched = client.0.patch(request).await.unwrap().into_inner();
+    assert_eq!(violation("patch", &stored, Ok(patched)), None);
 }

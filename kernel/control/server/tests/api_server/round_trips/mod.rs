@@ -2,6 +2,7 @@
 //! `SAMPAN_ROUNDS` is the number of seeds.
 mod cases;
 mod generate;
+mod upgrade;
 
 use crate::test_server::{Client, TestServer, config_with, json_of, selection, written};
 use generate::ENCODINGS;
