@@ -281,6 +281,7 @@ fn a_node_without_the_image_ships_short_jobs_through_a_proxy() {
         }
         waits::until!(index.lock().numbers.len() == 5, within TIMEOUT, every 50 ms, "{}", shipper_log(cluster));
         cluster.until("get pods -o name", str::is_empty);
+        cluster.ok(&format!("wait {SHIPPERS} --for=condition=Ready --timeout 60s"));
         let removed = cluster.dir.path().join("logs/sampan-log-shipper/removed");
         waits::until!(fs::read_dir(&removed).unwrap().count() == 0, within TIMEOUT, every 50 ms, "logs stay");
     });

@@ -12,6 +12,9 @@ const RBAC: &str = "rbac.authorization.k8s.io";
 /// The name of the role and of its binding.
 const ROLE: &str = "sampan:log-shipper";
 
+/// The shipper listens here while the receiver takes its lines.
+const READINESS_PORT: u16 = 24290;
+
 /// Returns the objects without content, in the order of their creation.
 pub fn identities() -> [Value; 5] {
     let (labels, rbac) = (json!({"app": NAME}), format!("{RBAC}/v1"));
@@ -56,6 +59,7 @@ fn pod(receiver: &Receiver, image: &str, log_dir: &str) -> Value {
         json!({"name": "PROTOCOL", "value": receiver.protocol}),
         json!({"name": "NODE_NAME", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}),
         json!({"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}),
+        json!({"name": "READINESS_PORT", "value": READINESS_PORT.to_string()}),
         json!({"name": "SSL_CERT_DIR", "value": "/etc/receiver:/var/run/secrets/kubernetes.io/serviceaccount"}),
     ];
     if let Some(tenant) = &receiver.tenant {
@@ -70,6 +74,7 @@ fn pod(receiver: &Receiver, image: &str, log_dir: &str) -> Value {
     let container = json!({
         "name": NAME, "image": image, "imagePullPolicy": "Never", "env": env, "securityContext": security,
         "resources": {"requests": {"cpu": "10m", "memory": "20Mi"}, "limits": {"memory": "128Mi"}},
+        "readinessProbe": {"tcpSocket": {"port": READINESS_PORT}, "initialDelaySeconds": 3, "periodSeconds": 3},
         "volumeMounts": [
             {"name": "logs", "mountPath": "/var/log/pods", "readOnly": true},
             {"name": "state", "mountPath": "/var/lib/log-shipper"},
