@@ -11,7 +11,7 @@ use hyper::{
     body::{Body, Frame, Incoming, SizeHint},
     client::conn::http1,
 };
-use proxy::{Proxies, Proxy};
+use proxy::{Connected, Proxies, Proxy};
 use std::{
     pin::Pin,
     sync::{Arc, Weak},
@@ -141,10 +141,13 @@ async fn send(
     let connecting = timeout(options.connect_timeout.unwrap_or(DEFAULT_TIMEOUT), async {
         match proxy {
             Some(proxy) => Box::pin(proxy.connect(&mut request, host, secure)).await,
-            None => connect(host, port, secure).await,
+            None => connect(host, port, secure).await.map(Connected::Open),
         }
     });
-    let stream = connecting.await.map_err(|_| Error::ConnectionTimeout)??;
+    let stream = match connecting.await.map_err(|_| Error::ConnectionTimeout)?? {
+        Connected::Open(stream) => stream,
+        Connected::Busy(response) => return Ok((*response, Box::new(async { Ok(()) }))),
+    };
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // Ends with the response's body, or when the workload drops it.
     let driver = wasmtime_wasi::runtime::spawn(connection);

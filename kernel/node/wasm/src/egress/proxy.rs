@@ -2,15 +2,15 @@
 use super::{Stream, connect, tls};
 use bytes::Bytes;
 use http::{
-    HeaderValue, Method, Request, Uri,
-    header::{HOST, PROXY_AUTHORIZATION},
+    HeaderValue, Method, Request, Response, StatusCode, Uri,
+    header::{HOST, PROXY_AUTHORIZATION, RETRY_AFTER},
 };
-use http_body_util::Empty;
+use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use wasmtime_wasi_http::Error;
+use wasmtime_wasi_http::{Error, WasiBody};
 
 /// The container's proxy variables, by their names in upper case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +57,22 @@ fn parse(uri: &str) -> Result<Uri, Error> {
     uri.parse().map_err(|_| Error::HttpRequestUriInvalid)
 }
 
+pub(super) enum Connected {
+    Open(Box<dyn Stream>),
+    /// The proxy asks for a pause. No error of `wasi:http` could say for how long, so the workload gets this response.
+    Busy(Box<Response<WasiBody>>),
+}
+
+/// Returns the status and the `Retry-After` of a refusal that has one. Nothing else of it may pass for the destination's answer.
+fn pause<B>(refusal: &Response<B>) -> Option<Response<WasiBody>> {
+    let is_busy = refusal.status() == StatusCode::TOO_MANY_REQUESTS || refusal.status().is_server_error();
+    let delay = refusal.headers().get(RETRY_AFTER).filter(|_| is_busy)?;
+    let mut response = Response::new(Empty::new().map_err(|never| match never {}).boxed_unsync());
+    *response.status_mut() = refusal.status();
+    response.headers_mut().insert(RETRY_AFTER, delay.clone());
+    Some(response)
+}
+
 /// The proxy of one request.
 pub(super) struct Proxy {
     server: sampan_tls::Proxy,
@@ -66,14 +82,12 @@ pub(super) struct Proxy {
 
 impl Proxy {
     /// Returns the connection for a request whose URI is a path. Without TLS the request is rewritten for the proxy.
-    pub async fn connect<B>(
-        &self,
-        request: &mut Request<B>,
-        host: String,
-        secure: bool,
-    ) -> Result<Box<dyn Stream>, Error> {
+    pub async fn connect<B>(&self, request: &mut Request<B>, host: String, secure: bool) -> Result<Connected, Error> {
         if secure {
-            return Ok(Box::new(tls::handshake(host, self.tunnel().await?).await?));
+            return match self.tunnel().await? {
+                Connected::Open(tunnel) => Ok(Connected::Open(Box::new(tls::handshake(host, tunnel).await?))),
+                busy @ Connected::Busy(_) => Ok(busy),
+            };
         }
         let path = request.uri().to_string();
         if !path.starts_with('/') || request.method() == Method::CONNECT {
@@ -82,7 +96,7 @@ impl Proxy {
         let authority = self.target.strip_suffix(":80").unwrap_or(&self.target);
         *request.uri_mut() = parse(&format!("http://{authority}{path}"))?;
         self.set_headers(request, authority)?;
-        self.open().await
+        self.open().await.map(Connected::Open)
     }
 
     fn set_headers<B>(&self, request: &mut Request<B>, authority: &str) -> Result<(), Error> {
@@ -101,7 +115,7 @@ impl Proxy {
         connected.inspect_err(|error| eprintln!("cannot reach the proxy {uri}: {error:?}"))
     }
 
-    async fn tunnel(&self) -> Result<Box<dyn Stream>, Error> {
+    async fn tunnel(&self) -> Result<Connected, Error> {
         let mut request = Request::new(Empty::<Bytes>::new());
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = parse(&self.target)?;
@@ -112,9 +126,12 @@ impl Proxy {
         if !response.status().is_success() {
             let (proxy, status) = (self.server.uri(), response.status());
             eprintln!("the proxy {proxy} does not connect to {}: {status}", self.target);
-            return Err(Error::DestinationUnavailable);
+            let busy = pause(&response).ok_or(Error::DestinationUnavailable)?;
+            return Ok(Connected::Busy(Box::new(busy)));
         }
-        Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await?)))
+        Ok(Connected::Open(Box::new(TokioIo::new(
+            hyper::upgrade::on(response).await?,
+        ))))
     }
 }
 
@@ -151,6 +168,34 @@ mod tests {
         ] {
             let selected = proxies("proxy.example:3128", exceptions).select(host, 443, true);
             assert_eq!(selected.unwrap().is_none(), is_direct, "{exceptions} {host}");
+        }
+    }
+
+    #[tokio::test]
+    async fn of_a_refused_tunnel_only_a_pause_reaches_the_workload() {
+        use std::io::{BufRead, BufReader, Write};
+        for (status, is_passed) in [(429, true), (503, true), (302, false), (407, false)] {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            let all = proxies(&listener.local_addr().unwrap().to_string(), "");
+            std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream)
+                    .lines()
+                    .map_while(Result::ok)
+                    .find(String::is_empty);
+                write!(
+                    stream,
+                    "HTTP/1.1 {status} No\r\nretry-after: 20\r\nset-cookie: a=b\r\ncontent-length: 0\r\n\r\n"
+                )
+            });
+            let proxy = all.select("a.invalid", 443, true).unwrap().unwrap();
+            match proxy.connect(&mut Request::new(()), "a.invalid".to_owned(), true).await {
+                Ok(Connected::Busy(response)) => {
+                    assert!(is_passed && response.status() == status && response.headers().len() == 1);
+                    assert_eq!(response.headers()[RETRY_AFTER], "20");
+                }
+                other => assert!(!is_passed && other.is_err(), "{status}"),
+            }
         }
     }
 
