@@ -22,9 +22,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// More than a cluster writes on average, so the clock gives a revision that no cluster has reached.
-const REVISIONS_PER_MS: u64 = 10;
-
 /// A restore writes here until it is complete; leftovers of an interrupted one may be deleted.
 const ASIDE: &str = ".restoring";
 
@@ -165,7 +162,7 @@ pub fn restore(path: &Path, data: &Path, names: Names) -> Result<Restored, Backu
     let cluster = new_cluster(&cluster_name);
     let (mut store, mut header) = restore_as_new_cluster(store, &cluster, FIRST_MEMBER, stays);
     // The file knows nothing of later repairs, or of its earlier restores.
-    skip_used_revisions(&mut store, &mut header, clock::now_millis() * REVISIONS_PER_MS);
+    skip_used_revisions(&mut store, &mut header, clock::now_as_revision());
     let names = Names {
         cluster_name: Some(cluster_name.clone()),
         name: names.name,

@@ -1,4 +1,5 @@
 //! Errors of a server's start.
+use crate::PendingRepair;
 use sampan_api::ApiError;
 use sampan_auth::pki::PkiError;
 use sampan_replica::OpenError;
@@ -25,7 +26,7 @@ pub enum StartError {
     Damaged { damage: String, lost_entries: Option<u64> },
     #[error("{damage}, and no earlier state is intact: restore a snapshot (`sampan snapshot restore`)")]
     Destroyed { damage: String },
-    /// A later start may succeed.
+    /// The directory stays locked until this error is dropped.
     #[error(
         "{damage}. This server repairs itself once the others have a majority without it ({failures}). If they cannot have \
          one, go on with the server that is furthest: the records here are intact up to entry {intact}. If `sampan status` \
@@ -36,7 +37,14 @@ pub enum StartError {
         damage: String,
         failures: String,
         intact: u64,
+        repair: Box<PendingRepair>,
     },
+    #[error(
+        "{} is damaged, so this server does not know its id: run `sampan member remove` for it and join again with --rejoin. \
+         On the only server, write its id from members.json into the file",
+        .0.display()
+    )]
+    UnreadableId(PathBuf),
     #[error("{damage}, and this server was removed from its cluster: join again with --rejoin")]
     DamagedAndRemoved { damage: String },
     #[error(

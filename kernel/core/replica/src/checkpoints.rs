@@ -71,7 +71,7 @@ pub fn newest_intact(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenErr
 fn open(path: PathBuf) -> Result<(Store, Header, u64), OpenError> {
     match read(&path) {
         Ok(read) => Ok(read),
-        Err(ReadError::Io(error)) => Err(io_error(&path)(error)),
+        Err(ReadError::Io(error)) => Err(Damage::of_read(&path, error)?.into()),
         Err(ReadError::Checkpoint(CheckpointError::Newer)) => Err(OpenError::Version {
             path,
             what: super::NEWER.to_owned(),

@@ -8,6 +8,7 @@ use crate::{
     peers::{Peer, is_other_member},
     watermark::{self, Watermark},
 };
+use rustix::io::Errno;
 use sampan_api::{Key, Object};
 use sampan_atomic_file::sync_dir;
 use sampan_state::{
@@ -35,6 +36,19 @@ pub enum Damage {
     Checkpoint { path: PathBuf, reason: CheckpointError },
     #[error("the checkpoints in {} are missing", .0.display())]
     NoCheckpoint(PathBuf),
+    #[error("{} is damaged, or its disk is failing ({error})", path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
+}
+
+impl Damage {
+    /// Returns the damage that a failed read shows: a bad sector, or a wrong checksum of the file system.
+    pub(crate) fn of_read(path: &Path, error: io::Error) -> Result<Self, OpenError> {
+        let path = path.to_owned();
+        match Errno::from_io_error(&error) {
+            Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN) => Ok(Damage::Unreadable { path, error }),
+            _ => Err(io_error(&path)(error)),
+        }
+    }
 }
 
 /// The state before the first lost entry, as that of a group of one. Its revision is above all that were used.

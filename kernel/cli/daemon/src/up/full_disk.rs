@@ -20,21 +20,32 @@ pub fn is_cause_of(error: &anyhow::Error) -> bool {
 pub async fn launch(settings: Settings, terminate: &mut Signal, interrupt: &mut Signal) -> Result<Option<Cluster>> {
     let mut is_first = true;
     loop {
-        let status = match Cluster::launch(settings.clone()).await {
-            Err(error) if is_cause_of(&error) => format!("waiting for room on the disk: {error:#}"),
-            Err(error) if matches!(error.downcast_ref(), Some(StartError::RepairWaits { .. })) => {
-                format!("waiting for the other servers: {}", error.root_cause())
-            }
-            launched => return launched.map(Some),
+        let error = match Cluster::launch(settings.clone()).await {
+            Ok(cluster) => return Ok(Some(cluster)),
+            Err(error) => error,
+        };
+        let (status, repair) = match error.downcast_ref() {
+            Some(StartError::RepairWaits { repair, .. }) => (
+                format!("waiting for the other servers: {}", error.root_cause()),
+                Some(repair),
+            ),
+            _ if is_cause_of(&error) => (format!("waiting for room on the disk: {error:#}"), None),
+            _ => return Err(error),
         };
         if std::mem::take(&mut is_first) {
             print_line(&status);
         }
-        notify::still_starting(&status);
-        tokio::select! {
-            () = tokio::time::sleep(RETRY_DELAY) => {}
-            _ = terminate.recv() => return Ok(None),
-            _ = interrupt.recv() => return Ok(None),
+        loop {
+            notify::still_starting(&status);
+            tokio::select! {
+                () = tokio::time::sleep(RETRY_DELAY) => {}
+                _ = terminate.recv() => return Ok(None),
+                _ = interrupt.recv() => return Ok(None),
+            }
+            match repair {
+                Some(repair) if repair.still_waits().await => {}
+                _ => break,
+            }
         }
     }
 }

@@ -86,7 +86,11 @@ fn taken_out(name: &str, how: &str) -> String {
 /// I/O, or a build that is too old.
 pub fn check(data: &Path, build: &Build) -> Result<(), StartError> {
     let path = data.join(FILE);
-    let text = read_small(&path, 64).map_err(|source| PkiError::Io { path, source })?;
+    let text = match read_small(&path, 64) {
+        // The state has the level, too.
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => None,
+        text => text.map_err(|source| PkiError::Io { path, source })?,
+    };
     let noted = text.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
     if noted > build.level {
         Err(StartError::TooOld(build.too_old(noted)))

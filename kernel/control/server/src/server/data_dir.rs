@@ -100,8 +100,9 @@ pub fn require_authority(dir: &Path) -> Result<(), StartError> {
 fn cluster_id(dir: &Path, name: &str) -> Result<String, StartError> {
     let path = dir.join(CLUSTER);
     let failed = |source| StartError::io(&path, source);
-    match read_small(&path, 4096).map_err(failed)? {
-        Some(id) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
+    match read_small(&path, 4096) {
+        Ok(Some(id)) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
+        Err(error) if error.kind() != std::io::ErrorKind::InvalidData => Err(failed(error)),
         _ => {
             let id = backup::new_cluster(name);
             write_private(&path, id.as_bytes()).map_err(failed)?;

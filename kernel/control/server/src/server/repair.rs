@@ -13,18 +13,18 @@ use sampan_api::{
 };
 use sampan_auth::pki::Authority;
 use sampan_replica::{
-    Lock, ReplicaConfig, Salvage,
+    Lock, ReplicaConfig, Salvage, clock,
     peers::{self, MAX_MESSAGE_BYTES, Peer, members},
     replace_state,
 };
-use sampan_state::{Decoder, Header, Store};
+use sampan_state::{Decoder, Header, Store, skip_used_revisions};
 use sampan_tls::{
     Credentials, Tcp,
     files::{read_small, write_private},
 };
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::{fs, io, path::Path, sync::Arc, time::Duration};
+use std::{fmt, fs, io, path::Path, sync::Arc, time::Duration};
 use tonic::transport::{Channel, Endpoint};
 
 /// The file with the members, for a start at which the state cannot tell them.
@@ -40,15 +40,23 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StartError> {
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     let parse = |text: String| serde_json::from_str(&text).map_err(io::Error::from);
-    let found = read_small(path, MAX_FILE).and_then(|text| text.map(parse).transpose());
-    found.map_err(|source| StartError::io(path, source))
+    read_small(path, MAX_FILE)?.map(parse).transpose()
 }
 
 /// Returns the Raft id of a server that has been repaired.
 pub fn member_id(dir: &Path) -> Result<Option<u64>, StartError> {
-    read(&dir.join(ID))
+    read_id(&dir.join(ID))
+}
+
+fn read_id(path: &Path) -> Result<Option<u64>, StartError> {
+    match read(path) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
+            Err(StartError::UnreadableId(path.to_owned()))
+        }
+        found => found.map_err(|source| StartError::io(path, source)),
+    }
 }
 
 /// Returns whether a server has run with a state in this directory.
@@ -102,15 +110,23 @@ pub async fn run(config: &ServerConfig, own: &mut ReplicaConfig, damage: String)
     let lock = Lock::take(&own.dir)?;
     let others = other_servers(config, own, &lock)?;
     if !others.is_empty() && !config.alone {
-        return from_peers(own, &lock, &others, damage).await;
+        let repair = PendingRepair {
+            own: own.clone(),
+            lock,
+            others,
+            damage,
+        };
+        own.member = repair.complete().await?;
+        return Ok(());
     }
-    let Some(salvage) = Salvage::read(own, &lock)? else {
+    let Some(mut salvage) = Salvage::read(own, &lock)? else {
         return Err(StartError::Destroyed { damage });
     };
     let lost_entries = salvage.lost_entries;
     if !config.repair {
         return Err(StartError::Damaged { damage, lost_entries });
     }
+    skip_used_revisions(&mut salvage.store, &mut salvage.header, clock::now_as_revision());
     let kept = replace_state(&own.dir, &lock, &salvage.header, &salvage.store)?;
     let (kept, revision) = (kept.display(), salvage.header.revision);
     tracing::warn!(
@@ -135,46 +151,88 @@ fn other_servers(config: &ServerConfig, own: &ReplicaConfig, lock: &Lock) -> Res
     Ok(known)
 }
 
-async fn from_peers(own: &mut ReplicaConfig, lock: &Lock, others: &[Peer], damage: String) -> Result<(), StartError> {
-    require_authority(&own.dir)?;
-    let authority = Authority::open(&own.dir, "")?;
-    let credentials = Credentials::new(authority.ca_pem(), &authority.issue_admin()?)?;
-    let next = own.dir.join(NEXT_ID);
-    let failed = |source| StartError::io(&next, source);
-    // Joins draw ids of 32 bits, so these never meet one of theirs.
-    let id = read(&next)?.unwrap_or_else(|| (1 << 32) + u64::from(rand::random::<u32>()));
-    let mut failures = Vec::new();
-    for peer in others {
-        let fetched = match find_member(peer, &credentials, [own.member, id]).await {
-            Ok((_, None)) => return Err(StartError::DamagedAndRemoved { damage }),
-            Ok((channel, Some(member))) => {
-                write_private(&next, id.to_string().as_bytes()).map_err(failed)?;
-                take_id_and_state(channel, member, id).await
-            }
-            Err(error) => Err(error),
-        };
-        match fetched {
-            Ok((store, header)) => {
-                let kept = replace_state(&own.dir, lock, &header, &store)?;
-                let renamed = fs::rename(&next, own.dir.join(ID));
-                renamed
-                    .and_then(|()| fs::File::open(&own.dir)?.sync_all())
-                    .map_err(failed)?;
-                let (name, kept) = (&peer.name, kept.display());
-                tracing::warn!("{damage}: repaired from server \"{name}\". The old files are in {kept}");
-                own.member = id;
-                return Ok(());
-            }
-            Err(error) => failures.push(format!("\"{}\" at {}: {}", peer.name, peer.address, error.message)),
+/// A repair from the other servers. It holds the directory's lock, so its attempts need not read the damaged files again.
+pub struct PendingRepair {
+    own: ReplicaConfig,
+    lock: Lock,
+    others: Vec<Peer>,
+    damage: String,
+}
+
+impl fmt::Debug for PendingRepair {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        to.debug_struct("PendingRepair")
+            .field("own", &self.own)
+            .finish_non_exhaustive()
+    }
+}
+
+enum Attempt {
+    /// With the new Raft id.
+    Repaired(u64),
+    /// With the error of each server.
+    Waits(Vec<String>),
+}
+
+impl PendingRepair {
+    /// Tries the repair again, and returns whether it must wait on. Otherwise the next start succeeds, or reports why not.
+    pub async fn still_waits(&self) -> bool {
+        matches!(self.attempt().await, Ok(Attempt::Waits(_)))
+    }
+
+    /// Returns the new Raft id.
+    async fn complete(self) -> Result<u64, StartError> {
+        match self.attempt().await? {
+            Attempt::Repaired(id) => Ok(id),
+            Attempt::Waits(failures) => Err(StartError::RepairWaits {
+                damage: self.damage.clone(),
+                failures: failures.join("; "),
+                intact: Salvage::read(&self.own, &self.lock)?.map_or(0, |salvage| salvage.header.index),
+                repair: Box::new(self),
+            }),
         }
     }
-    let failures = failures.join("; ");
-    let intact = Salvage::read(own, lock)?.map_or(0, |salvage| salvage.header.index);
-    Err(StartError::RepairWaits {
-        damage,
-        failures,
-        intact,
-    })
+
+    async fn attempt(&self) -> Result<Attempt, StartError> {
+        let PendingRepair {
+            own,
+            lock,
+            others,
+            damage,
+        } = self;
+        require_authority(&own.dir)?;
+        let authority = Authority::open(&own.dir, "")?;
+        let credentials = Credentials::new(authority.ca_pem(), &authority.issue_admin()?)?;
+        let next = own.dir.join(NEXT_ID);
+        let failed = |source| StartError::io(&next, source);
+        // Joins draw ids of 32 bits, so these never meet one of theirs.
+        let id = read_id(&next)?.unwrap_or_else(|| (1 << 32) + u64::from(rand::random::<u32>()));
+        let mut failures = Vec::new();
+        for peer in others {
+            let fetched = match find_member(peer, &credentials, [own.member, id]).await {
+                Ok((_, None)) => return Err(StartError::DamagedAndRemoved { damage: damage.clone() }),
+                Ok((channel, Some(member))) => {
+                    write_private(&next, id.to_string().as_bytes()).map_err(failed)?;
+                    take_id_and_state(channel, member, id).await
+                }
+                Err(error) => Err(error),
+            };
+            match fetched {
+                Ok((store, header)) => {
+                    let kept = replace_state(&own.dir, lock, &header, &store)?;
+                    let renamed = fs::rename(&next, own.dir.join(ID));
+                    renamed
+                        .and_then(|()| fs::File::open(&own.dir)?.sync_all())
+                        .map_err(failed)?;
+                    let (name, kept) = (&peer.name, kept.display());
+                    tracing::warn!("{damage}: repaired from server \"{name}\". The old files are in {kept}");
+                    return Ok(Attempt::Repaired(id));
+                }
+                Err(error) => failures.push(format!("\"{}\" at {}: {}", peer.name, peer.address, error.message)),
+            }
+        }
+        Ok(Attempt::Waits(failures))
+    }
 }
 
 /// Connects to a server, and returns the key and the revision of the Member that has one of these ids now.

@@ -74,6 +74,13 @@ async fn the_only_server_replaces_no_damaged_file_unasked() {
     std::fs::remove_file(path("cluster")).unwrap();
     Server::start(config(dir.path())).await.unwrap().shutdown().await;
     assert_eq!(identity(), before);
+    for name in ["cluster", "level", "members.json", "member-id"] {
+        std::fs::write(path(name), [0xff; 4]).unwrap();
+    }
+    assert!(refusal().await.contains("does not know its id"));
+    std::fs::write(path("member-id"), "1").unwrap();
+    Server::start(config(dir.path())).await.unwrap().shutdown().await;
+    assert_eq!(identity(), before);
     std::fs::write(path("snap/0000000000000001.checkpoint"), "rubbish").unwrap();
     assert!(refusal().await.contains("sampan up --repair"));
     let repairing = ServerConfig {
@@ -84,6 +91,25 @@ async fn the_only_server_replaces_no_damaged_file_unasked() {
     let state = server.replica().snapshot();
     assert!(state.len() >= objects && state.revision() > 1_000_000_000);
     server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_repair_that_waits_for_other_servers_reads_the_damaged_files_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join("server").join(name);
+    Server::start(config(dir.path())).await.unwrap().shutdown().await;
+    let refusing = tokio::net::TcpSocket::new_v4().unwrap();
+    refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let members = serde_json::json!([{"id": 2, "name": "other", "address": refusing.local_addr().unwrap()}]);
+    std::fs::write(path("members.json"), members.to_string()).unwrap();
+    std::fs::write(path("snap/0000000000000001.checkpoint"), "rubbish").unwrap();
+    let Err(StartError::RepairWaits { repair, intact, .. }) = Server::start(config(dir.path())).await else {
+        panic!("the server must wait");
+    };
+    assert!(intact > 1);
+    // Each read of the log fails from here on.
+    std::fs::create_dir(path("log/00000000000000ff.log")).unwrap();
+    assert!(repair.still_waits().await);
 }
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! Recovery from the loss of a majority: one member continues alone with its state.
-use crate::{OpenError, ReplicaConfig, checkpoints, io_error, peers};
+use crate::{OpenError, ReplicaConfig, checkpoints, clock, io_error, peers};
 use sampan_api::{Key, Object, Selection};
 use sampan_state::{
     Recovered, Store,
     eraftpb::{ConfState, EntryType},
-    reset_to_single_member,
+    reset_to_single_member, skip_used_revisions,
 };
 use std::path::Path;
 
@@ -31,7 +31,10 @@ pub fn force_new_cluster(
         return Err(OpenError::AloneAlready);
     }
     let hard_state = recovered.hard_state.clone();
-    let (store, header) = reset_to_single_member(store, recovered, config.member, |key, object| !others(key, object))?;
+    let (mut store, mut header) =
+        reset_to_single_member(store, recovered, config.member, |key, object| !others(key, object))?;
+    // Another member may have gone on alone before, from the same revision.
+    skip_used_revisions(&mut store, &mut header, clock::now_as_revision());
     // An older checkpoint and the log would bring back the other members, and revisions that were used.
     checkpoints::replace_all(snapshots, &header, &store).map_err(io_error(snapshots))?;
     tracing::warn!(

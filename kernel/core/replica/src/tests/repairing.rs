@@ -1,10 +1,19 @@
 //! Tests of damaged files: each loss is noticed, and a repair keeps the records before it.
 use super::{close, config, create, open, put};
-use crate::{Lock, OpenError, ReplicaHandle, Salvage, replace_state, write_checkpoint};
-use std::{fs, path::Path};
+use crate::{
+    Lock, OpenError, ReplicaConfig, ReplicaHandle, Salvage, clock::now_millis, peers, replace_state, write_checkpoint,
+};
+use sampan_api::{Key, Object, Operation, Write, kinds};
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 const SEGMENT: &str = "log/0000000000000001.log";
 const CHECKPOINT: &str = "snap/0000000000000006.checkpoint";
+
+fn checkpoint(replica: &ReplicaHandle, dir: &Path) {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let (header, store) = runtime.block_on(replica.state()).unwrap();
+    write_checkpoint(&dir.join("snap"), &header, &store).unwrap();
+}
 
 /// Creates eight objects, with a checkpoint after the fourth.
 fn fill(dir: &Path) {
@@ -12,9 +21,7 @@ fn fill(dir: &Path) {
     for number in 1..=8 {
         put(&replica, create(&format!("object-{number}"), 10));
         if number == 4 {
-            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-            let (header, store) = runtime.block_on(replica.state()).unwrap();
-            write_checkpoint(&dir.join("snap"), &header, &store).unwrap();
+            checkpoint(&replica, dir);
         }
     }
     close(&replica);
@@ -96,4 +103,45 @@ fn a_damaged_watermark_is_ignored() {
     fill(dir.path());
     fs::write(dir.path().join("watermark"), [9; 40]).unwrap();
     close(&open(dir.path()));
+}
+
+#[test]
+fn a_file_with_a_bad_sector_is_damaged() {
+    for (file, objects) in [(CHECKPOINT, 8), (SEGMENT, 4)] {
+        assert_keeps(objects, |dir| {
+            fs::remove_file(dir.join(file)).unwrap();
+            // Nothing is mapped at the address 0, so a read fails with EIO.
+            symlink("/proc/self/mem", dir.join(file)).unwrap();
+        });
+    }
+}
+
+#[test]
+fn two_members_that_go_on_alone_one_after_the_other_share_no_revision() {
+    let go_on_alone = || {
+        let dir = tempfile::tempdir().unwrap();
+        let replica = open(dir.path());
+        let other = Object::new(kinds::of_resource(peers::RESOURCE).unwrap(), "", "other");
+        let other = other.with_field("spec", &serde_json::json!({"id": 2, "address": "other:7443"}));
+        put(
+            &replica,
+            Write::new(Key::new(peers::RESOURCE, "", "other"), Operation::Create(other)).into(),
+        );
+        checkpoint(&replica, dir.path());
+        close(&replica);
+        let alone = ReplicaConfig {
+            alone: true,
+            ..config(dir.path())
+        };
+        let replica = ReplicaHandle::open(&alone).unwrap();
+        let first = replica.snapshot().revision();
+        put(&replica, create("after", 10));
+        close(&replica);
+        (first, replica.snapshot().revision())
+    };
+    let ((_, used), ended) = (go_on_alone(), now_millis());
+    while now_millis() == ended {
+        std::thread::yield_now();
+    }
+    assert!(go_on_alone().0 > used);
 }

@@ -8,7 +8,11 @@ use super::{
 };
 use crate::{Damage, NEWER, OpenError, io_error};
 use sampan_state::Persisted;
-use std::{io, path::Path};
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
 
 /// A log that has been read.
 pub struct Scan {
@@ -63,7 +67,11 @@ impl Scan {
 
     fn read_current(&mut self, each: &mut impl FnMut(Persisted)) -> Result<(), OpenError> {
         let path = self.current.path.clone();
-        let mut bytes = std::fs::read(&path).map_err(io_error(&path))?;
+        let mut bytes = Vec::new();
+        // The bytes before a bad sector are kept.
+        if let Err(error) = File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes)) {
+            self.damage.get_or_insert(Damage::of_read(&path, error)?);
+        }
         match bytes.first_chunk() {
             // It was created, but never written to.
             None => bytes = MAGIC.to_vec(),
