@@ -45,11 +45,7 @@ pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes)
                     "must be \"latest\" or \"v1.x\"",
                 );
             }
-            Some(_) => causes.add(
-                &field(),
-                "unknown label of Pod Security: use enforce, warn or audit, or one of these with -version",
-            ),
-            None => {}
+            _ => {}
         }
     }
     has_rules
@@ -158,28 +154,4 @@ fn warn_of_existing_pods(review: &mut Review<'_>, ask: Ask<'_>) -> Result<(), Ap
         ask(&given)?.warnings.iter().for_each(|warning| review.warn(warning));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn an_unknown_label_is_refused_unless_it_is_stored() {
-        let refusals = |key: &str, is_stored: bool| {
-            let metadata = json!({"name": "shop", "labels": {key: "restricted"}});
-            let next =
-                Object::from_value(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})).unwrap();
-            let mut causes = Causes(Vec::new());
-            check_labels(is_stored.then_some(&next), &next, &mut causes);
-            causes.0.len()
-        };
-        let typo = "pod-security.kubernetes.io/enforced";
-        assert_eq!([refusals(typo, false), refusals(typo, true)], [1, 0]);
-        assert_eq!(
-            [refusals(ENFORCE, false), refusals("example.com/enforced", false)],
-            [0, 0]
-        );
-    }
 }

@@ -35,7 +35,7 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
         .filter(|(key, _)| *key != LAST_APPLIED)
     {
         let specific = match kind {
-            "Ingress" if is_served => of_ingress(key, value),
+            "Ingress" if is_served => of_ingress(key, value).or_else(|| without_tls(&object["spec"], key, value)),
             "Service" => of_service(&object["spec"], key, value, state),
             "Pod" if is_of_pods(key) => of_pod(&object["spec"], key),
             _ => None,
@@ -61,8 +61,7 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
         }
     }
     for key in object.metadata.labels.keys().filter(|_| kind == "Namespace") {
-        warnings
-            .extend(misspelt_among(key, &[POD_SECURITY]).map(|warning| format!("metadata.labels[{key}]: {warning}")));
+        warnings.extend(of_namespace_label(key).map(|warning| format!("metadata.labels[{key}]: {warning}")));
     }
     if warnings.len() > MAX_WARNINGS {
         warnings.sort_by_key(|warning| warning.contains(NO_EFFECT));
@@ -216,6 +215,22 @@ fn of_ingress(key: &str, value: &str) -> Option<String> {
         }
         Meaning::Accepted => None,
     }
+}
+
+/// ingress-nginx ignores its `ssl-redirect` for a host without a certificate, so some manifests have it without meaning it.
+fn without_tls(spec: &Value, key: &str, value: &str) -> Option<String> {
+    let applies = key == "nginx.ingress.kubernetes.io/ssl-redirect" && ingress::needs_https(key, value);
+    let warning = "HTTP is redirected although the Ingress has no spec.tls: add a certificate, name a load balancer \
+                   that ends TLS in --ingress-trusted-proxies, or remove the annotation";
+    (applies && spec["tls"].items().is_empty()).then(|| warning.to_owned())
+}
+
+fn of_namespace_label(key: &str) -> Option<String> {
+    let Some(name) = key.strip_prefix(POD_SECURITY) else {
+        return misspelt_among(key, &[POD_SECURITY]);
+    };
+    let is_known = ["enforce", "warn", "audit"].contains(&name.trim_end_matches("-version"));
+    no_effect("did you mean enforce, warn or audit, or one of these with -version?").filter(|_| !is_known)
 }
 
 fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<String> {

@@ -46,6 +46,8 @@ Ingress nginx.ingress.k8s.io/enable-modsecurity true 403
 Ingress nginx.ingress.kubernets.io/limit-rps 5 effect
 Ingress kubernetes.io/ingress-class internal kubernetes.io/ingress.class
 Ingress kubernetes.io/ingress.class sampan -
+Ingress nginx.ingress.kubernetes.io/ssl-redirect true spec.tls
+Ingress nginx.ingress.kubernetes.io/ssl-redirect false -
 Ingress kubernetes.io/ingress.allow-http false -
 Pod kubernetes.io/egress-bandwith 1M kubernetes.io/egress-bandwidth
 Pod k8s.io/ingress-bandwidth 1M kubernetes.io/ingress-bandwidth
@@ -130,11 +132,13 @@ fn only_annotations_that_are_not_honoured_get_a_warning() {
 }
 
 #[test]
-fn a_label_of_pod_security_with_a_misspelt_domain_gets_a_warning() {
+fn a_misspelt_label_of_pod_security_gets_a_warning() {
     for (key, is_misspelt) in [
         ("pod-security.k8s.io/enforce", true),
         ("podsecurity.kubernetes.io/enforce", true),
+        ("pod-security.kubernetes.io/enforced", true),
         ("pod-security.kubernetes.io/enforce", false),
+        ("pod-security.kubernetes.io/warn-version", false),
         ("kubernetes.io/metadata.name", false),
         ("app.kubernetes.io/name", false),
     ] {
