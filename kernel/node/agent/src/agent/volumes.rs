@@ -64,11 +64,18 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             tokens.add_to(&mut sources, &node);
             let Tokens { pod, is_complete, .. } = tokens;
             let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
+            let (node, uid) = (node.clone(), uid.clone());
+            let note = move |error: ConfigError| Report::Note {
+                container: None,
+                warning: true,
+                reason: error.reason,
+                message: error.message,
+            };
             let work = move || {
                 // Without the directory there is nothing to update: the start of the first container sets up the volumes.
                 !dir.exists()
                     || volumes::update(&pod, &facts, &sources, &dir)
-                        .inspect_err(|error| tracing::warn!(pod = desired.name, %error, "cannot update a volume"))
+                        .map_err(|error| node.report(&uid, note(error)))
                         .is_ok()
             };
             spawn_blocking(work).await.unwrap_or(false) && is_complete

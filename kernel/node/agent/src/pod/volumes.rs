@@ -87,13 +87,14 @@ pub fn set_up(
 /// Brings the files of ConfigMaps, Secrets and the downward API up to date while containers run. Blocks.
 ///
 /// # Errors
-/// Those of [`set_up`].
+/// The first of those of [`set_up`]. The other volumes are updated nevertheless, since one of them may hold a token.
 pub fn update(pod: &Pod, facts: &DownwardApiContext, sources: &Sources, dir: &Path) -> Result<(), ConfigError> {
     let _lock = lock(dir).map_err(|error| cannot_lock(dir, &error))?;
+    let mut updated = Ok(());
     for volume in volumes_of(pod).filter(|volume| is_from_api(volume)) {
-        set_up_one(pod, facts, sources, dir, volume)?;
+        updated = updated.and(write_files(pod, facts, sources, dir, volume));
     }
-    Ok(())
+    updated
 }
 
 /// Takes an exclusive lock on the pod's volumes. Closing the returned file releases it.
@@ -168,8 +169,7 @@ fn set_up_one(
     if let Some(source) = &volume.host_path {
         return host_path(name, source);
     }
-    // Kubernetes' volume names are DNS labels and cannot contain "..", but a pod may not have been validated.
-    let place = dir.join(relative(name).ok_or_else(|| ConfigError::mount(name, "its name is not a DNS label"))?);
+    let place = place_of(dir, name)?;
     if let Some(source) = &volume.empty_dir {
         if !place.exists() || (in_memory(volume) && !is_mounted(&place)) {
             empty_dir(name, source, &place, group)?;
@@ -180,15 +180,30 @@ fn set_up_one(
         // It was mounted with the sandbox.
         return Ok(place);
     }
-    let files = match files::files(pod, facts, sources, volume) {
-        Ok(Some(files)) => files,
-        Ok(None) => return Err(ConfigError::mount(name, format!("{}: use {SUPPORTED}", kind(volume)))),
+    match write_files(pod, facts, sources, dir, volume) {
         // A container can start again after an object was deleted, with its last files.
-        Err(_) if atomic::has_files(&place) => return Ok(place),
-        Err(error) => return Err(ConfigError::mount(name, error.message)),
-    };
-    atomic::write(&place, &files, group).map_err(|error| ConfigError::mount(name, error))?;
-    Ok(place)
+        Err(error) if !atomic::has_files(&place) => Err(error),
+        _ => Ok(place),
+    }
+}
+
+fn place_of(dir: &Path, name: &str) -> Result<PathBuf, ConfigError> {
+    // Kubernetes' volume names are DNS labels and cannot contain "..", but a pod may not have been validated.
+    Ok(dir.join(relative(name).ok_or_else(|| ConfigError::mount(name, "its name is not a DNS label"))?))
+}
+
+/// Replaces the files of a volume whose content comes from the API.
+fn write_files(
+    pod: &Pod,
+    facts: &DownwardApiContext,
+    sources: &Sources,
+    dir: &Path,
+    volume: &core::Volume,
+) -> Result<(), ConfigError> {
+    let name = &volume.name;
+    let files = files::files(pod, facts, sources, volume).map_err(|error| ConfigError::mount(name, error.message))?;
+    let files = files.ok_or_else(|| ConfigError::mount(name, format!("{}: use {SUPPORTED}", kind(volume))))?;
+    atomic::write(&place_of(dir, name)?, &files, group(pod)).map_err(|error| ConfigError::mount(name, error))
 }
 
 const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, csi, nfs or a claim";

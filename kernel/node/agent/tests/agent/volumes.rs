@@ -60,6 +60,13 @@ async fn files_of_running_and_of_restarted_containers_are_current() {
     replace(&bench, "ConfigMap", "configmaps", &json!({"now": "late"}));
     bench.start_agent().await;
     bench.until_log(&stays, "latecalm\ncalm\n").await;
+
+    // A volume that cannot be updated keeps its files, holds up no other, and is named in an event.
+    bench.plane.delete("configmaps", "conf", 0);
+    replace(&bench, "Secret", "secrets", &new);
+    bench.until_log(&stays, "latewild\ncalm\n").await;
+    waits::until_async!(let events = bench.plane.events("stays").concat(); events.contains("\"map\""),
+        within std::time::Duration::from_secs(15), every 25 ms, "{events}");
     bench.finish().await;
 }
 

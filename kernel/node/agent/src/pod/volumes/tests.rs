@@ -144,12 +144,12 @@ fn a_changed_object_changes_the_files_and_a_deleted_one_leaves_them() {
     let place = bench.set_up(volume()).unwrap();
     let update = |sources: &Sources| {
         let facts = DownwardApiContext::default();
-        super::update(&pod(volume()), &facts, sources, bench.dir.path()).unwrap();
-        fs::read_to_string(place.join("app.conf")).unwrap()
+        let updated = super::update(&pod(volume()), &facts, sources, bench.dir.path());
+        (fs::read_to_string(place.join("app.conf")).unwrap(), updated.is_ok())
     };
-    assert_eq!(update(&sources_with(json!({"app.conf": "x=2"}))), "x=2");
+    assert_eq!(update(&sources_with(json!({"app.conf": "x=2"}))), ("x=2".into(), true));
     assert_eq!(visible(&place), 1);
-    assert_eq!(update(&Sources::default()), "x=2");
+    assert_eq!(update(&Sources::default()), ("x=2".into(), false));
     // A container that starts again sees the new files, too.
     bench.set_up(volume()).unwrap();
     assert_eq!(fs::read_to_string(place.join("app.conf")).unwrap(), "x=1");
