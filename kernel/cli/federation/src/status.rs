@@ -98,7 +98,9 @@ fn policy_row(policy: &Value) -> [String; 6] {
     };
     let members: Vec<String> = items(&policy["status"]["clusters"]).iter().map(share).collect();
     let conditions = ["Scheduled", "Applied", "Ready"].map(|name| condition(policy, name));
-    let cause = conditions.into_iter().find(|one| one["status"] != "True");
+    let causes = conditions.into_iter().filter(|one| one["status"] != "True");
+    // An unknown name stops nothing, so it must not hide what does.
+    let cause = causes.min_by_key(|one| one["reason"] == "UnknownMember");
     let is_observed = policy["status"]["observedGeneration"] == policy["metadata"]["generation"];
     let cause = if is_observed {
         cause.unwrap_or(conditions[2])
