@@ -16,6 +16,7 @@ mod image_builds;
 mod kubernetes_manifests;
 mod lifecycle;
 mod long_lists;
+mod lost_files;
 mod node_lifecycle;
 mod plugin_compiler;
 mod problems;

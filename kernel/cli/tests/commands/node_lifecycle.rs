@@ -9,20 +9,20 @@ use std::{
 };
 
 /// A machine with a data directory. Its process ends with the test.
-struct Machine {
-    dir: tempfile::TempDir,
+pub struct Machine {
+    pub dir: tempfile::TempDir,
     process: Option<Child>,
 }
 
 impl Machine {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Machine {
             dir: tempfile::tempdir().unwrap(),
             process: None,
         }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join("data").join(name)
     }
 
@@ -31,7 +31,7 @@ impl Machine {
     }
 
     /// Kills the machine's process, and starts another.
-    fn spawn(&mut self, args: &str) {
+    pub fn spawn(&mut self, args: &str) {
         self.kill();
         let output = File::create(self.dir.path().join("output")).unwrap();
         let mut command = sampan(self.dir.path());
@@ -43,14 +43,14 @@ impl Machine {
 
     /// As [`Machine::spawn`], and waits until the process is ready.
     #[track_caller]
-    fn start(&mut self, args: &str) -> String {
+    pub fn start(&mut self, args: &str) -> String {
         self.spawn(args);
         self.until("is ready on")
     }
 
     /// Waits until the process has printed a text, and returns its output.
     #[track_caller]
-    fn until(&mut self, text: &str) -> String {
+    pub fn until(&mut self, text: &str) -> String {
         waits::until!(self.process.as_mut().unwrap().try_wait().unwrap().is_some() || self.output().contains(text),
             within TIMEOUT, every 20 ms, "no \"{text}\": {}", self.output());
         let output = self.output();
@@ -60,7 +60,7 @@ impl Machine {
 
     /// Runs a command beside the machine's process, and checks that it fails for a reason and keeps the machine's identity.
     #[track_caller]
-    fn refuses(&self, args: &str, reason: &str) {
+    pub fn refuses(&self, args: &str, reason: &str) {
         let identity = || ["enrolled.json", "node.pem", "server/ca.key"].map(|name| fs::read(self.path(name)).ok());
         let before = identity();
         let mut second = Machine::new();
@@ -76,7 +76,7 @@ impl Machine {
         kill_process(Pid::from_child(self.process.as_ref().unwrap()), signal).unwrap();
     }
 
-    fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             // It may have ended already.
             let _ = process.kill();
@@ -102,7 +102,7 @@ fn address(cluster: &TestServer) -> String {
     cluster.ok("status -o jsonpath={.server}").replace("https://", "")
 }
 
-fn join(cluster: &TestServer, role: &str) -> String {
+pub fn join(cluster: &TestServer, role: &str) -> String {
     let token = cluster.ok(&format!("token create --role {role}"));
     format!("join {} --token {} --role {role}", address(cluster), token.trim())
 }

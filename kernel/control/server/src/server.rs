@@ -5,6 +5,7 @@ mod certificate;
 mod config;
 mod data_dir;
 mod health;
+mod own_id;
 mod quorum;
 mod repair;
 mod shutdown;

@@ -3,7 +3,7 @@
 //!
 //! It is written after the log's sync, and has no sync of its own: after a power failure it may be old or invalid, but it is
 //! never ahead. It holds the four numbers of [`Watermark`] and their CRC-32, each as a little-endian u64.
-use crate::write_ahead_log::Position;
+use crate::{ReplicaConfig, write_ahead_log::Position};
 use sampan_api::Revision;
 use std::{
     fs::{File, OpenOptions},
@@ -46,6 +46,13 @@ impl Watermark {
         let mut words = [self.synced.segment, self.synced.offset, self.applied, self.revision, 0].map(u64::to_le_bytes);
         words[4] = u64::from(crc32fast::hash(words[..4].as_flattened())).to_le_bytes();
         words
+    }
+}
+
+impl ReplicaConfig {
+    /// Returns whether the directory has a valid watermark. Without one, a lost end of the log goes unnoticed.
+    pub fn has_watermark(&self) -> bool {
+        Watermark::read(&self.dir) != Watermark::default()
     }
 }
 

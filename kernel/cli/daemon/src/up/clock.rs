@@ -3,6 +3,7 @@
 use super::{Cluster, notify, print_line};
 use anyhow::Result;
 use jiff::{SignedDuration, Timestamp};
+use sampan_auth::pki;
 use sampan_session::contexts::Contexts;
 use sampan_tls::{
     Certificate, KeyPair,
@@ -36,9 +37,10 @@ fn first_start(data: &Path) -> Option<Timestamp> {
 }
 
 /// Returns what is wrong with a clock that shows a time before the cluster of a data directory, and the remedy. The start
-/// reports files that cannot be read.
+/// reports files that are damaged or cannot be read.
 pub fn behind(data: &Path, now: Timestamp) -> Option<(String, String)> {
-    let authority = Certificate::of_pem(&AUTHORITY.iter().find_map(|name| read(data, name))?).ok()?;
+    let authority = AUTHORITY.iter().find_map(|name| read(data, name));
+    let authority = Certificate::of_pem(&authority.filter(|pem| !pki::is_damaged(pem))?).ok()?;
     let found = format!("this machine's clock says {now:.0}, before the cluster was created");
     let remedy = "set the clock (`timedatectl set-ntp true`)";
     if now < authority.not_before {

@@ -1,15 +1,17 @@
-//! Keeps a machine that has lost its data directory from creating a second, empty cluster. Two things outside of that
-//! directory show that it had one: a marker beside its configuration file, and its user's contexts.
-use super::{LISTEN, Settings, data_dir, servers};
+//! Keeps a machine that has lost its data directory from creating a second, empty cluster. Three things show that it had
+//! one: a marker beside its configuration file, its user's contexts, and the rest of the directory.
+use super::{LISTEN, Settings, clock::FIRST_START, data_dir, servers};
 use anyhow::{Result, bail};
-use sampan_api::Key;
 use sampan_client::Servers;
 use sampan_output::terminal;
-use sampan_replica::{holds_state, peers};
+use sampan_replica::{holds_state, peers::Peer};
 use sampan_server::enroll::{enrolled, node_file};
 use sampan_session::contexts::{Access, Contexts};
 use sampan_tls::files::{read_small, write_private};
-use std::path::{Path, PathBuf};
+use std::{
+    net::{SocketAddr, UdpSocket},
+    path::{Path, PathBuf},
+};
 
 const MAX_MARKER_BYTES: u64 = 8 << 10;
 
@@ -52,43 +54,75 @@ pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
              {name}` and join again, with --rejoin if it has run pods"
         );
     }
-    let advice = format!(
-        "If its disk is not mounted, mount it. If the data is lost, remove this machine (`sampan member remove {name}` for a \
-         server, and `sampan delete node {name}`) and join again with a new token"
-    );
-    if let Some(file) = settings.config_file.as_ref().filter(|file| is_marked(file, data)) {
+    let refuse = |evidence: &Path| {
         bail!(
-            "this machine belongs to a cluster, but {shown} has no data of it. {advice}; the only server needs `sampan \
-             snapshot restore`. To create a new cluster, remove {}",
-            marker(file).display()
-        );
+            "this machine belongs to a cluster, but {shown} has no data of it. {}; the only server needs `sampan snapshot \
+             restore`. To create a new cluster, remove {}",
+            advice(name),
+            evidence.display()
+        )
+    };
+    if let Some(file) = settings.config_file.as_ref().filter(|file| is_marked(file, data)) {
+        return refuse(&marker(file));
     }
-    let all = contexts
-        .contexts
-        .iter()
-        .filter_map(|known| contexts.access(Some(&known.name)).ok());
-    for access in all.filter(|access| may_include(access, settings)) {
-        match servers::look_up(&access, &Key::new(peers::RESOURCE, "", name)).await {
-            Ok(found) if found.exists => bail!(
-                "this machine is server \"{name}\" of the cluster that runs at {}, but {shown} has no data of it. {advice}. \
-                 To create a new cluster, give another --name",
-                found.server
-            ),
-            _ => terminal::warn(&format!(
-                "creating a new cluster in {shown}. This machine may have been a server of the context \"{}\", whose \
-                 servers do not answer, or have no member \"{name}\"",
-                access.context
-            )),
-        }
+    let silent = ask_contexts(settings, contexts).await?;
+    if data.join(FIRST_START).exists() {
+        return refuse(&data.join(FIRST_START));
+    }
+    for context in silent {
+        terminal::warn(&format!(
+            "creating a new cluster in {shown}. This machine may have been a server of the context \"{context}\", whose \
+             servers do not answer, or have no member with its name \"{name}\" or its address"
+        ));
     }
     Ok(())
+}
+
+fn advice(name: &str) -> String {
+    format!(
+        "If its disk is not mounted, mount it. If the data is lost, remove this machine (`sampan member remove {name}` for a \
+         server, and `sampan delete node {name}`) and join again with a new token"
+    )
+}
+
+/// Fails if the servers of a context have this machine as a member. Returns the contexts that may have had it.
+async fn ask_contexts(settings: &Settings, contexts: &Contexts) -> Result<Vec<String>> {
+    let all = contexts.contexts.iter();
+    let all = all.filter_map(|known| contexts.access(Some(&known.name)).ok());
+    let mut unsure = Vec::new();
+    for access in all.filter(|access| may_include(access, settings)) {
+        let (server, members) = servers::members(&access).await.unwrap_or_default();
+        let by_address = members.iter().find(|member| has_address(settings, member));
+        let by_name = members.iter().find(|member| member.name == settings.name);
+        if let Some(Peer { name, .. }) = by_address.or(by_name) {
+            bail!(
+                "this machine is server \"{name}\" of the cluster that runs at {server}, but {} has no data of it. {}. To \
+                 create a new cluster, give another --listen and --cluster-name",
+                settings.data.display(),
+                advice(name)
+            );
+        }
+        unsure.push(access.context);
+    }
+    Ok(unsure)
+}
+
+/// Returns whether a member's address is this machine's. Without `--name` its name is the host's, which may be another.
+fn has_address(settings: &Settings, member: &Peer) -> bool {
+    let is_local = |at: SocketAddr| at.port() == settings.listen.port() && UdpSocket::bind((at.ip(), 0)).is_ok();
+    member.address == settings.listen.to_string()
+        || member.address == settings.advertise
+        || has_no_address(settings) && member.address.parse().is_ok_and(is_local)
+}
+
+/// Returns whether `--listen` names no address of the machine. The saved one was lost with the data.
+fn has_no_address(settings: &Settings) -> bool {
+    settings.listen == LISTEN || settings.listen.ip().is_unspecified()
 }
 
 /// Returns whether a context has several servers, of which this machine may be one.
 fn may_include(access: &Access, settings: &Settings) -> bool {
     let servers = Servers::parse(&access.server).all();
     let is_listed = servers.contains(&settings.listen.to_string()) || servers.contains(&settings.advertise);
-    // The saved --listen was lost with the data.
-    let has_no_address = settings.listen == LISTEN || settings.listen.ip().is_unspecified();
-    servers.len() > 1 && (is_listed || has_no_address && access.context == settings.cluster_name)
+    servers.len() > 1 && (is_listed || has_no_address(settings) && access.context == settings.cluster_name)
 }

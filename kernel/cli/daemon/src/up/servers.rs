@@ -9,6 +9,7 @@ use sampan_api::{
 };
 use sampan_client::{Backoff, Servers};
 use sampan_output::terminal;
+use sampan_replica::peers::{self, Peer};
 use sampan_server::{
     enroll::{Enrolled, enrolled, node_identity},
     token::Role,
@@ -20,6 +21,9 @@ use std::{
     path::Path,
     time::{Duration, Instant},
 };
+use tonic::{Status, transport::Channel};
+
+type Client = ObjectsClient<Channel>;
 
 /// Timeout of a request to one server. One without a leader says so after three seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,33 +72,72 @@ pub fn node_access(data: &Path, node: &Enrolled) -> Result<Access> {
 /// # Errors
 /// Each address with the reason why it gave no answer.
 pub async fn look_up(access: &Access, key: &Key) -> Result<Lookup, String> {
-    let servers = Servers::parse(&access.server).all().into_iter();
+    let get = |mut client: Client| async move {
+        match client.get(rpc::GetRequest::of(key)).await {
+            Ok(_) => Ok(true),
+            Err(status) if ApiError::from(status.clone()).reason == Reason::NotFound => Ok(false),
+            Err(status) => Err(status),
+        }
+    };
+    let (server, exists) = first_answer(access, get).await?;
+    Ok(Lookup { server, exists })
+}
+
+/// Returns the first server that answers, with the members in its state. That needs no majority.
+///
+/// # Errors
+/// As [`look_up`].
+pub async fn members(access: &Access) -> Result<(String, Vec<Peer>), String> {
+    let list = |mut client: Client| async move {
+        let request = rpc::ListRequest {
+            selection: Some(rpc::Selection {
+                resource: peers::RESOURCE.to_owned(),
+                ..Default::default()
+            }),
+            stale: true,
+            ..Default::default()
+        };
+        let listed = client.list(request).await?.into_inner().objects;
+        let members = listed.iter().filter_map(|member| Peer::of(&member.object().ok()?));
+        Ok::<_, Status>(members.collect::<Vec<_>>())
+    };
+    first_answer(access, list).await
+}
+
+/// Makes a call on all servers at once, and returns the first answer with its server.
+async fn first_answer<T, F>(access: &Access, call: impl Fn(Client) -> F) -> Result<(String, T), String>
+where
+    F: Future<Output = Result<T, Status>>,
+{
+    let call = &call;
     let ask = |server: String| async move {
-        match exists(access, &server, key).await {
-            Ok(exists) => Ok(Lookup { server, exists }),
+        match answer(access, &server, call).await {
+            Ok(answer) => Ok((server, answer)),
             Err(why) => Err(format!("{server}: {why}")),
         }
     };
-    let mut requests: FuturesUnordered<_> = servers.map(ask).collect();
+    let mut requests: FuturesUnordered<_> = Servers::parse(&access.server).all().into_iter().map(ask).collect();
     let mut failures = Vec::new();
     while let Some(result) = requests.next().await {
         match result {
-            Ok(lookup) => return Ok(lookup),
+            Ok(first) => return Ok(first),
             Err(why) => failures.push(why),
         }
     }
     Err(failures.join("; "))
 }
 
-async fn exists(access: &Access, server: &str, key: &Key) -> Result<bool, String> {
+async fn answer<T, F>(access: &Access, server: &str, call: impl Fn(Client) -> F) -> Result<T, String>
+where
+    F: Future<Output = Result<T, Status>>,
+{
     let access = Access {
         server: server.to_owned(),
         ..access.clone()
     };
-    let mut client = ObjectsClient::new(channel(&access).map_err(|error| format!("{error:#}"))?);
-    let request = rpc::GetRequest::of(key);
-    let status = match tokio::time::timeout(REQUEST_TIMEOUT, client.get(request)).await {
-        Ok(Ok(_)) => return Ok(true),
+    let client = ObjectsClient::new(channel(&access).map_err(|error| format!("{error:#}"))?);
+    let status = match tokio::time::timeout(REQUEST_TIMEOUT, call(client)).await {
+        Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(status)) => status,
         Err(_) => return Err(format!("no answer within {REQUEST_TIMEOUT:?}")),
     };
@@ -103,10 +146,7 @@ async fn exists(access: &Access, server: &str, key: &Key) -> Result<bool, String
     {
         return Err(sampan_tls::refused(source).map_or_else(|| sampan_tls::origin(source), ToString::to_string));
     }
-    match ApiError::from(status) {
-        error if error.reason == Reason::NotFound => Ok(false),
-        error => Err(error.message),
-    }
+    Err(ApiError::from(status).message)
 }
 
 /// Returns the address of a server that serves this node now.

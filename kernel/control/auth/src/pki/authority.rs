@@ -5,6 +5,7 @@
 //!
 //! Keeps the invariant C2 of `docs/security.md`.
 use super::{
+    damage::is_damaged,
     identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX},
     request::{self, RequestError, SigningRequest},
 };
@@ -175,6 +176,10 @@ impl Authority {
         let key = rcgen::KeyPair::from_pem(key).map_err(|error| damaged(key_path, &error))?;
         let (_, pem) = parse_x509_pem(ca_pem.as_bytes()).map_err(|error| damaged(cert_path, &error))?;
         let certificate = pem.parse_x509().map_err(|error| damaged(cert_path, &error))?;
+        // Checked first: a changed public key is no fault of the key's file.
+        if is_damaged(&ca_pem) {
+            return Err(damaged(cert_path, &"it has changed since it was signed"));
+        }
         let (_, own) = x509_parser::x509::SubjectPublicKeyInfo::from_der(&key.subject_public_key_info())
             .map_err(|error| damaged(key_path, &error))
             .map(|(rest, info)| (rest.len(), info.subject_public_key.data.to_vec()))?;

@@ -1,11 +1,13 @@
 //! Certificates and identities: the cluster's authority, the certificates it issues, and the identities in them.
 mod authority;
+mod damage;
 mod front_proxy;
 mod identity;
 mod request;
 mod validity;
 
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
+pub use damage::is_damaged;
 pub use front_proxy::FRONT_PROXY_CLIENT;
 pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX};
 pub use request::{RequestError, SigningRequest};

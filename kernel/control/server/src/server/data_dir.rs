@@ -1,5 +1,5 @@
 //! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
-use super::{ServerConfig, repair};
+use super::{ServerConfig, own_id, repair};
 use crate::{StartError, backup, membership::FIRST_MEMBER};
 use sampan_replica::{Damage, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
 use sampan_tls::files::{read_small, write_private};
@@ -27,7 +27,7 @@ pub async fn open(
             Some(enrolled) => enrolled.cluster.clone(),
             None => cluster_id(&config.data, &config.cluster_name)?,
         },
-        member: repair::member_id(&config.data)?.unwrap_or(first_id),
+        member: own_id::load(&config.data, first_id)?,
         joins: joined.is_some(),
         alone: config.alone,
         quota_bytes: config.quota_bytes,
@@ -48,11 +48,28 @@ pub async fn open(
         // The whole directory may be gone, and a member must not start without the entries that it has confirmed.
         require_authority(&own.dir).map_err(|_| StartError::Emptied(own.dir.clone()))?;
     }
+    // Builds that keep no watermark record no members either.
+    let has_lost_watermark = repair::has_had_state(&own.dir) && !own.has_watermark();
     repair::resume(config, &mut own).await?;
     let replica = match open(&own) {
         Err(OpenError::Damaged(damage)) => {
             repair::run(config, &mut own, damage.to_string()).await?;
             open(&own)?
+        }
+        Ok(replica) if has_lost_watermark => {
+            let damage = format!(
+                "{} is missing or damaged, so the last writes may be lost unnoticed",
+                own.dir.join("watermark").display()
+            );
+            // Other servers have what this one lacks, and --force-new-cluster has raised the revision.
+            if is_alone(&own, &replica) && !own.alone {
+                replica.shutdown().await;
+                repair::raise_revision(&own, &damage)?;
+                open(&own)?
+            } else {
+                tracing::warn!("{damage} on this server");
+                replica
+            }
         }
         opened => opened?,
     };
@@ -63,11 +80,15 @@ pub async fn open(
     checked.map(|cluster| (replica, cluster))
 }
 
+fn is_alone(own: &ReplicaConfig, replica: &ReplicaHandle) -> bool {
+    let status = replica.status();
+    status.voters == [own.member] && status.learners.is_empty()
+}
+
 /// Checks that the authority and the cluster's id are those of the state, and returns the id.
 async fn check_identity(own: &ReplicaConfig, replica: &ReplicaHandle) -> Result<String, StartError> {
     let (header, _) = replica.state().await.map_err(StartError::Bootstrap)?;
-    let status = replica.status();
-    let is_alone = status.voters == [own.member] && status.learners.is_empty();
+    let is_alone = is_alone(own, replica);
     // The only server gets a new authority if both files were moved away. A start that was interrupted between the two has
     // created no Member yet.
     let has_served = !sampan_replica::peers::members(&replica.snapshot()).is_empty();

@@ -5,7 +5,7 @@
 //! removed and a learner added.
 //!
 //! Keeps the invariant S19 of `docs/state.md`.
-use super::{ServerConfig, data_dir::require_authority};
+use super::{ServerConfig, data_dir::require_authority, own_id};
 use crate::{StartError, api_server::ApiServer, membership};
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, SERVERS_HOST, Write,
@@ -28,9 +28,7 @@ use std::{fmt, fs, io, path::Path, sync::Arc, time::Duration};
 use tonic::transport::{Channel, Endpoint};
 
 /// The file with the members, for a start at which the state cannot tell them.
-const MEMBERS: &str = "members.json";
-/// The file with the Raft id from the last repair.
-const ID: &str = "member-id";
+pub const MEMBERS: &str = "members.json";
 /// The file with the Raft id of an unfinished repair. The replica is not opened while it exists.
 const NEXT_ID: &str = "next-member-id";
 const MAX_FILE: u64 = 1 << 20;
@@ -40,17 +38,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     let parse = |text: String| serde_json::from_str(&text).map_err(io::Error::from);
     read_small(path, MAX_FILE)?.map(parse).transpose()
 }
 
-/// Returns the Raft id of a server that has been repaired.
-pub fn member_id(dir: &Path) -> Result<Option<u64>, StartError> {
-    read_id(&dir.join(ID))
-}
-
-fn read_id(path: &Path) -> Result<Option<u64>, StartError> {
+pub fn read_id(path: &Path) -> Result<Option<u64>, StartError> {
     match read(path) {
         Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
             Err(StartError::UnreadableId(path.to_owned()))
@@ -72,7 +65,8 @@ pub async fn record_members(api: Arc<ApiServer>) {
             let state = api.replica.snapshot();
             let current = members(&state);
             if current != recorded {
-                let (path, text) = (api.data.join(MEMBERS), json!(current).to_string());
+                let listed = own_id::list(&current, api.peers.own().member);
+                let (path, text) = (api.data.join(MEMBERS), json!(listed).to_string());
                 let written = tokio::task::spawn_blocking(move || write_private(&path, text.as_bytes())).await;
                 if !matches!(written, Ok(Ok(()))) {
                     tracing::debug!(?written, "cannot record the members");
@@ -119,22 +113,35 @@ pub async fn run(config: &ServerConfig, own: &mut ReplicaConfig, damage: String)
         own.member = repair.complete().await?;
         return Ok(());
     }
-    let Some(mut salvage) = Salvage::read(own, &lock)? else {
+    let Some(salvage) = Salvage::read(own, &lock)? else {
         return Err(StartError::Destroyed { damage });
     };
     let lost_entries = salvage.lost_entries;
     if !config.repair {
         return Err(StartError::Damaged { damage, lost_entries });
     }
+    continue_with(salvage, &own.dir, &lock, &damage)?;
+    own.alone = false;
+    Ok(())
+}
+
+/// Raises the revision of the only server, whose log may have lost its end unnoticed.
+pub fn raise_revision(own: &ReplicaConfig, damage: &str) -> Result<(), StartError> {
+    let lock = Lock::take(&own.dir)?;
+    Salvage::read(own, &lock)?.map_or(Ok(()), |salvage| continue_with(salvage, &own.dir, &lock, damage))
+}
+
+/// Makes the intact records the state, at a revision that was never used.
+fn continue_with(mut salvage: Salvage, dir: &Path, lock: &Lock, damage: &str) -> Result<(), StartError> {
+    let lost_entries = salvage.lost_entries;
     skip_used_revisions(&mut salvage.store, &mut salvage.header, clock::now_as_revision());
-    let kept = replace_state(&own.dir, &lock, &salvage.header, &salvage.store)?;
+    let kept = replace_state(dir, lock, &salvage.header, &salvage.store)?;
     let (kept, revision) = (kept.display(), salvage.header.revision);
     tracing::warn!(
         lost_entries,
         revision,
         "{damage}: continuing with the intact records. The old files are in {kept}"
     );
-    own.alone = false;
     Ok(())
 }
 
@@ -220,7 +227,11 @@ impl PendingRepair {
             match fetched {
                 Ok((store, header)) => {
                     let kept = replace_state(&own.dir, lock, &header, &store)?;
-                    let renamed = fs::rename(&next, own.dir.join(ID));
+                    // The old id must lose its mark before the new one counts, or a start would go back to it.
+                    let listed = own.dir.join(MEMBERS);
+                    write_private(&listed, json!(members(&store.snapshot())).to_string().as_bytes())
+                        .map_err(|source| StartError::io(&listed, source))?;
+                    let renamed = fs::rename(&next, own.dir.join(own_id::FILE));
                     renamed
                         .and_then(|()| fs::File::open(&own.dir)?.sync_all())
                         .map_err(failed)?;

@@ -96,12 +96,29 @@ impl Driver {
             }
         }
         let from = message.from;
+        // A heartbeat's commit index is one that this member has confirmed.
+        let has_lost_entries = message.msg_type() == MessageType::MsgHeartbeat
+            && message.term >= self.replica.term()
+            && message.commit > self.replica.last_index();
+        if has_lost_entries {
+            // This is an older log, whose last entries may have been replaced since.
+            message.commit = 0;
+        }
         if let Err(error) = self.replica.step(message) {
             tracing::debug!(from, %error, "cannot use a member's message");
         }
-        // Without room this member does not follow the state, so its clients and nodes need another server.
-        if from == self.replica.leader() && self.no_room.is_none() {
+        if has_lost_entries {
+            self.ask_for_lost_entries();
+        } else if from == self.replica.leader() && self.no_room.is_none() {
+            // Without room this member does not follow the state, so its clients and nodes need another server.
             self.leader.record_contact();
+        }
+    }
+
+    /// Makes the leader append an empty entry: it notices that a member lacks confirmed entries only when it sends a new one.
+    fn ask_for_lost_entries(&mut self) {
+        if self.group_log.lost_entries(&self.replica) {
+            self.propose(Command::default(), Vec::new());
         }
     }
 

@@ -15,6 +15,9 @@ const SILENT_TICKS: u64 = 40;
 /// is logged 30 ticks after its last message at the earliest, so that line names all unreachable voters.
 const SILENT_TICKS_WITHOUT_LEADER: u64 = 25;
 
+/// Ticks between two requests for lost entries.
+const LOST_ENTRIES_TICKS: u32 = 20;
+
 /// A server's place in the group. The lists are of unreachable voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum GroupRole {
@@ -31,11 +34,27 @@ pub struct GroupLog {
     logged: Option<GroupRole>,
     /// The current role, and for how many ticks it has lasted.
     current: Option<(GroupRole, u32)>,
+    /// Ticks until lost entries are reported again.
+    lost_entries_delay: u32,
 }
 
 impl GroupLog {
+    /// Logs that the log lacks entries that this server has confirmed, unless it just has. Returns whether it did.
+    pub fn lost_entries(&mut self, replica: &Replica) -> bool {
+        if self.lost_entries_delay > 0 {
+            return false;
+        }
+        self.lost_entries_delay = LOST_ENTRIES_TICKS;
+        tracing::warn!(
+            last_entry = replica.last_index(),
+            "the log lacks entries that this server has confirmed, as in an older copy of its directory: asking the leader"
+        );
+        true
+    }
+
     /// Logs what has changed. Called at each tick.
     pub fn tick(&mut self, replica: &Replica) {
+        self.lost_entries_delay = self.lost_entries_delay.saturating_sub(1);
         match self.next_line(replica) {
             Some((GroupRole::Follows(_), line)) => tracing::info!("{line}"),
             Some((GroupRole::Leads(missing), line)) if missing.is_empty() => tracing::info!("{line}"),

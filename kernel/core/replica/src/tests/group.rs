@@ -2,6 +2,7 @@
 use super::{config, create, has, key};
 use crate::{ReplicaConfig, ReplicaHandle, write_ahead_log::faults};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use sampan_api::{Operation, Plan, Write};
 use sampan_state::{
     encode_checkpoint,
@@ -10,6 +11,7 @@ use sampan_state::{
 use std::{
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{sync::mpsc, time::sleep};
@@ -35,8 +37,13 @@ async fn send_state(from: ReplicaHandle, to: ReplicaHandle, message: Message) {
 
 /// Starts a group of three.
 async fn start(dir: &Path) -> Vec<ReplicaHandle> {
+    start_with_restarts(dir).await.0
+}
+
+/// Starts a group of three, and also returns a function that opens a closed member again.
+async fn start_with_restarts(dir: &Path) -> (Vec<ReplicaHandle>, impl Fn(u64) -> ReplicaHandle) {
     let (sender, mut messages) = mpsc::unbounded_channel::<Message>();
-    let open = |member: u64| {
+    let open = move |member: u64| {
         let config = ReplicaConfig {
             dir: dir.join(member.to_string()),
             member,
@@ -47,11 +54,17 @@ async fn start(dir: &Path) -> Vec<ReplicaHandle> {
         let send = move |message| drop(sender.send(message));
         ReplicaHandle::open_in_group(&config, Box::new(send)).unwrap()
     };
-    let replicas: Vec<ReplicaHandle> = MEMBERS.into_iter().map(open).collect();
-    let members = replicas.clone();
+    let replicas: Vec<ReplicaHandle> = MEMBERS.into_iter().map(&open).collect();
+    let members = Arc::new(Mutex::new(replicas.clone()));
+    let running = members.clone();
+    let reopen = move |member: u64| {
+        let replica = open(member);
+        running.lock()[usize::try_from(member).unwrap() - 1] = replica.clone();
+        replica
+    };
     tokio::spawn(async move {
         while let Some(message) = messages.recv().await {
-            let member = |id: u64| members[usize::try_from(id).unwrap() - 1].clone();
+            let member = |id: u64| members.lock()[usize::try_from(id).unwrap() - 1].clone();
             let (from, to) = (member(message.from), member(message.to));
             if message.msg_type() == MessageType::MsgSnapshot {
                 tokio::spawn(send_state(from, to, message));
@@ -72,7 +85,7 @@ async fn start(dir: &Path) -> Vec<ReplicaHandle> {
             sleep(Duration::from_millis(10)).await;
         }
     }
-    replicas
+    (replicas, reopen)
 }
 
 /// Waits until all members follow one leader, and returns it with its term.
@@ -131,9 +144,12 @@ async fn members_whose_disks_stall_send_their_clients_away_until_they_recover() 
     replicas[0].commit_one(create("a", 1)).await.unwrap_err();
     for replica in &replicas {
         let lost = tokio::time::timeout(Duration::from_secs(30), replica.leader_lost()).await;
-        assert!(lost.unwrap().message.contains("the disk is stalled"));
+        lost.unwrap();
         replica.put_blob(Bytes::from("x")).await.unwrap_err();
     }
+    // A follower may lose its leader before it has begun a write itself.
+    let stalled = replicas.iter().find(|replica| replica.is_stalled()).unwrap();
+    assert!(stalled.leader_lost().await.message.contains("the disk is stalled"));
     faults.iter().for_each(|fault| fs::remove_file(fault).unwrap());
     waits::until_async!(replicas.iter().all(|one| one.has_leader() && one.failure().is_none()),
         within Duration::from_secs(60), every 10 ms, "a member does not recover");
@@ -241,6 +257,35 @@ async fn a_majority_with_full_disks_keeps_its_reserve_for_deletions() {
     full.iter().for_each(|member| fs::remove_file(fault(*member)).unwrap());
     of(first).commit_one(create("after", 100_000)).await.unwrap();
     for replica in &replicas {
+        replica.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_follower_on_an_older_copy_of_its_directory_catches_up_without_a_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (replicas, reopen) = start_with_restarts(dir.path()).await;
+    let of = |member: u64| &replicas[usize::try_from(member).unwrap() - 1];
+    let (leads, _) = leader(&replicas).await;
+    let member = leads % 3 + 1;
+    let (own, older) = (dir.path().join(member.to_string()), dir.path().join("older"));
+    of(member).barrier().await.unwrap();
+    of(member).shutdown().await;
+    for part in ["log", "snap"] {
+        fs::create_dir_all(older.join(part)).unwrap();
+        for file in fs::read_dir(own.join(part)).unwrap().flatten() {
+            fs::copy(file.path(), older.join(part).join(file.file_name())).unwrap();
+        }
+    }
+    let follower = reopen(member);
+    of(leads).commit_one(create("a", 1)).await.unwrap();
+    waits::until_async!(has(&follower, "a"), within Duration::from_secs(30), every 10 ms, "the write does not arrive");
+    follower.shutdown().await;
+    fs::remove_dir_all(&own).unwrap();
+    fs::rename(&older, &own).unwrap();
+    let follower = reopen(member);
+    waits::until_async!(has(&follower, "a"), within Duration::from_secs(30), every 10 ms, "it stays behind");
+    for replica in replicas.iter().chain([&follower]) {
         replica.shutdown().await;
     }
 }
