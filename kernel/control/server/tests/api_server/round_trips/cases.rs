@@ -237,6 +237,17 @@ async fn a_custom_object_keeps_the_numbers_that_go_spells_differently() {
 }
 
 #[tokio::test]
+async fn a_custom_object_keeps_each_digit_of_its_floats() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    client.create(definition("Widget", any())).await.unwrap();
+    let spec = json!({"floats": Vec::from_iter((1..300).map(|number| 1000.0 / (f64::from(number) + 0.1)))});
+    let stored = written(&client.create(widget("a", spec.clone())).await.unwrap());
+    assert_eq!(stored["spec"], spec);
+    assert_eq!(violation("JSON", &stored, client.replace(stored.clone()).await), None);
+}
+
+#[tokio::test]
 async fn a_patch_with_the_empty_status_that_is_shown_writes_nothing() {
     let server = TestServer::start().await;
     let (mut client, job) = (server.objects(), of_kind("CronJob", 1));
