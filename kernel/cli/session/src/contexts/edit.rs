@@ -96,6 +96,7 @@ fn parse(text: &str) -> Option<Node> {
                 node.span.end = text.get(..node.span.end)?.trim_end().len();
             }
             Event::Alias(_) => {}
+            Event::DocumentEnd => break,
             _ => continue,
         }
         open.last_mut()?.children.push(node);

@@ -62,12 +62,20 @@ impl Contexts {
         if context.is_some_and(|known| known.context.cluster != *name || known.context.user != user) {
             return Some(format!("context named \"{name}\""));
         }
-        let stored = pem(&self
-            .users
-            .iter()
-            .find(|known| known.name == user)?
-            .user
-            .client_certificate_data);
+        let known_user = self.users.iter().find(|known| known.name == user);
+        // Such a context would send our credentials to its cluster, or its own to ours.
+        let would_complete = |other: &Context| match (other.cluster == *name, other.user == user) {
+            (true, false) => cluster.is_none(),
+            (false, true) => known_user.is_none(),
+            _ => false,
+        };
+        if let Some(other) = self.contexts.iter().find(|known| would_complete(&known.context)) {
+            return Some(format!(
+                "context, \"{}\", that refers to \"{name}\" or \"{user}\"",
+                other.name
+            ));
+        }
+        let stored = pem(&known_user?.user.client_certificate_data);
         let subject = |pem: &str| Certificate::of_pem(pem).ok().map(|certificate| certificate.user);
         let is_renewed =
             cluster.is_some() && subject(&stored).is_some_and(|old| Some(old) == subject(&access.cert_pem));

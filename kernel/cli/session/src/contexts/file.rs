@@ -48,10 +48,12 @@ impl Contexts {
 
     fn parse(text: &str) -> Result<Self> {
         let options = sampan_gateway::yaml::options(text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
-        let parsed = serde_saphyr::from_str_with_options::<Option<Self>>(text, options);
-        let contexts = parsed
-            .map_err(|error| anyhow!("{}", error.without_snippet()))?
-            .unwrap_or_default();
+        let parsed = serde_saphyr::from_multiple_with_options::<Self>(text, options);
+        let mut documents = parsed.map_err(|error| anyhow!("{}", error.without_snippet()))?;
+        if documents.len() > 1 {
+            bail!("it has several documents: merge them, or move the later ones to other files");
+        }
+        let contexts = documents.pop().unwrap_or_default();
         if !matches!(contexts.kind.as_str(), "" | "Config") {
             bail!("its kind is {}, not Config", contexts.kind);
         }

@@ -106,6 +106,24 @@ fn a_context_of_another_cluster_is_kept() {
 }
 
 #[test]
+fn a_context_whose_entry_is_missing_does_not_get_ours() {
+    for (cluster, user) in [("theirs", "c-admin"), ("c", "theirs")] {
+        let mut contexts = Contexts::default();
+        let theirs = contexts.context_mut("theirs");
+        (theirs.cluster, theirs.user) = (cluster.to_owned(), user.to_owned());
+        assert_eq!(contexts.add(&access("c")), "c-2");
+    }
+}
+
+#[test]
+fn an_empty_document_at_the_end_stays() {
+    let updated = updated_text("current-context: a # mine\n---\n", |contexts| {
+        contexts.current_context = "b".into()
+    });
+    assert_eq!(updated, "current-context: b # mine\n---\n");
+}
+
+#[test]
 fn writers_at_the_same_time_lose_no_entry() {
     let dir = tempfile::tempdir().unwrap();
     let path = &dir.path().join("config");
@@ -129,6 +147,7 @@ fn a_file_is_read_whole_or_refused() {
             true,
         ),
         ("current-context:\nusers:\n- name: 1\n  user:\n", true),
+        ("---\nkind: Config\n---\n", true),
         ("kind: Config\n---\nkind: Config\n", false),
         ("kind: Pod\n", false),
         (&large, false),

@@ -188,7 +188,11 @@ fn a_redirect_needs_no_tls_in_the_same_ingress() {
         let login = ingress("a", &format!("{domain}/ssl-redirect"), "Prefix", "/login");
         let table = table(&options(&[login]), &["/login", "/"]);
         let redirects = |path| table.find("shop", path).unwrap().options.redirects;
-        assert_eq!(["/login", "/"].map(redirects), [true, false], "{domain}");
+        assert_eq!(
+            ["/login", "//login", "/%6cogin", "/"].map(redirects),
+            [true, true, true, false],
+            "{domain}"
+        );
     }
 }
 

@@ -147,8 +147,11 @@ impl Table {
     /// Returns the route for a host (in lower case, without port and trailing dot; empty if there is none) and a path.
     pub fn find(&self, host: &str, path: &str) -> Option<RouteMatch<'_>> {
         let mut found = self.find_literal(host, path)?;
-        if let Some(other) = request_target::normalized(path).and_then(|path| self.find_literal(host, &path))
-            && found.options.access == Access::Open
+        let Some(other) = request_target::normalized(path).and_then(|path| self.find_literal(host, &path)) else {
+            return Some(found);
+        };
+        found.options.redirects |= other.options.redirects;
+        if found.options.access == Access::Open
             && (other.options.access != Access::Open || (other.filter.is_some() && other.filter != found.filter))
         {
             found.options.access = Access::Ambiguous;
