@@ -9,7 +9,7 @@ use sampan_manifests::doc::{Doc, list};
 use sampan_session::Session;
 use serde_json::Value;
 
-/// Returns the pods of an object, ready ones first.
+/// Returns the pods of an object, ready ones first and terminating ones last.
 ///
 /// # Errors
 /// If the kind has no pods, or the object has none now.
@@ -53,6 +53,7 @@ pub async fn pods_of(owner: &Doc, session: &Session) -> Result<Vec<Doc>> {
     }
     found.sort_by_key(|pod| {
         (
+            !pod.at("/metadata/deletionTimestamp").is_null(),
             !columns::pod_is_ready(&pod.value),
             pod.text("/status/phase") != "Running",
             pod.name().to_owned(),

@@ -32,6 +32,19 @@ fn a_restarted_cluster_has_its_objects() {
     );
 }
 
+#[test]
+fn a_start_without_a_protection_of_the_last_one_says_so() {
+    let mut stage = TestServer::with(tempfile::tempdir().unwrap(), &["--no-agent", "--snapshot-every=1h"]);
+    let log = stage.dir.path().join("stderr");
+    for (flags, is_warned) in [(2, false), (1, true), (1, false)] {
+        assert_eq!(stage.stop(), 0);
+        stage.args.truncate(flags);
+        stage.again_with(|up| up.stderr(std::fs::File::create(&log).unwrap()));
+        let printed = std::fs::read_to_string(&log).unwrap();
+        assert_eq!(printed.contains("had --snapshot-every"), is_warned, "{printed}");
+    }
+}
+
 /// Starts a cluster with these flags, kills it, and returns the message that it was ready.
 fn ready_message(dir: &Path, flags: &[&str]) -> String {
     let mut command = sampan(dir);

@@ -221,11 +221,21 @@ fn saved_flags(data: &Path) -> Result<SavedFlags> {
 }
 
 impl UpArgs {
+    fn protections(&self) -> Vec<String> {
+        let flags = [
+            ("--plugin-key", !self.plugin_key.is_empty()),
+            ("--audit-log", self.access.audit().is_some()),
+            ("--snapshot-every", self.snapshot_every.is_some()),
+        ];
+        let given = flags.into_iter().filter(|(_, is_given)| *is_given);
+        given.map(|(flag, _)| flag.to_owned()).collect()
+    }
+
     pub(crate) fn settings(self) -> Result<Settings> {
         let data = data_dir::data_dir(self.data_dir.as_deref())?;
         // A restored cluster has the names given to `snapshot restore`.
         let restored = sampan_server::backup::names(&data)?;
-        let is_named = self.name.is_some();
+        let (is_named, protections) = (self.name.is_some(), self.protections());
         let name = self.name.or(restored.name).unwrap_or_else(data_dir::host_name);
         let given = SavedFlags {
             listen: self.listen,
@@ -236,6 +246,7 @@ impl UpArgs {
             kubelet_dir: self.kubelet_dir.map(std::path::absolute).transpose()?,
             advertise: self.advertise,
             cluster_name: self.cluster_name,
+            protections,
         };
         let flags = given.or(saved_flags(&data)?);
         let cluster_name = flags.cluster_name.clone().or(restored.cluster_name);

@@ -1,6 +1,7 @@
 //! Flags that are saved in the data directory: the next start without them uses them again.
 use super::kube_api::KubeApi;
 use anyhow::{Context, Result};
+use sampan_output::terminal;
 use sampan_server::{enroll::Enrolled, token::Role};
 use sampan_tls::files::{read_small, write_private};
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub struct SavedFlags {
     pub kubelet_dir: Option<PathBuf>,
     pub advertise: String,
     pub cluster_name: Option<String>,
+    /// The names of the flags that protect the cluster. They are not used again, since leaving one out is the way to turn it off.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub protections: Vec<String>,
 }
 
 impl SavedFlags {
@@ -83,16 +87,25 @@ impl SavedFlags {
             kubelet_dir: self.kubelet_dir.or(saved.kubelet_dir),
             advertise,
             cluster_name: self.cluster_name.or(saved.cluster_name),
+            protections: self.protections,
         }
     }
 
-    /// Saves the flags, if they have changed.
+    /// Saves the flags, if they have changed, and warns of each protection that only the last start had.
     ///
     /// # Errors
     /// If the file cannot be written. The earlier flags remain then.
     pub fn save(&self, data: &Path) -> Result<()> {
-        if Self::load(data).is_ok_and(|saved| saved.as_ref() == Some(self)) {
+        let saved = Self::load(data).unwrap_or_default();
+        if saved.as_ref() == Some(self) {
             return Ok(());
+        }
+        let earlier = saved.iter().flat_map(|saved| &saved.protections);
+        for flag in earlier.filter(|flag| !self.protections.contains(flag)) {
+            terminal::warn(&format!(
+                "the last start had {flag}, and this one does not: it is off now. To keep it, give it at each start, or in \
+                 the configuration file"
+            ));
         }
         let path = data.join(FILE);
         let text = serde_json::to_vec_pretty(self)?;

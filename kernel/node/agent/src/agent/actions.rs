@@ -189,7 +189,7 @@ fn compilation_note(index: Index, image: &str, step: Compilation) -> Report {
     }
 }
 
-/// Returns the credentials of the pod's `imagePullSecrets`. Missing Secrets are skipped, as in Kubernetes.
+/// Returns the credentials of the pod's `imagePullSecrets`. Missing Secrets are skipped with an event, as in Kubernetes.
 pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     let spec = desired.pod.spec.as_ref();
     let names = spec
@@ -203,7 +203,23 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     if wanted.is_empty() {
         return Vec::new();
     }
-    let sources = node.sources(&desired.namespace, &wanted).await.unwrap_or_default();
+    let Ok(sources) = node.sources(&desired.namespace, &wanted).await else {
+        return Vec::new();
+    };
+    let missing = wanted
+        .secrets
+        .iter()
+        .filter(|name| !sources.secrets.contains_key(*name));
+    let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
+    if !missing.is_empty() {
+        let note = Report::Note {
+            container: None,
+            warning: true,
+            reason: "FailedToRetrieveImagePullSecret",
+            message: format!("the pull secrets {missing} do not exist in this namespace, so a pull may be refused"),
+        };
+        node.report(&desired.uid, note);
+    }
     let configs = sources.secrets.values().filter_map(|secret| {
         let data = secret.data.as_ref()?;
         let config = data.get(".dockerconfigjson").or_else(|| data.get(".dockercfg"))?;

@@ -336,7 +336,7 @@ impl Entry<'_> {
         match grown {
             Err(_) if image.file_system == "ext4" && self.mounted_at()?.is_none() => self.image().grow_unmounted_ext4(),
             Err(error) if image.file_system == "ext4" => Err(io::Error::other(format!(
-                "{error}; restart the volume's pods, and it is expanded while it is unmounted"
+                "{error}; scale the volume's workload to 0, and it is expanded while it is unmounted"
             ))),
             grown => grown,
         }

@@ -211,9 +211,11 @@ async fn a_pod_waits_for_missing_objects() {
 
     bench.create_pod(
         "image",
-        json!({"containers": [
+        json!({"imagePullSecrets": [{"name": "misspelt"}], "containers": [
         {"name": "main", "image": "nothere:1", "imagePullPolicy": "Never"}]}),
     );
+    waits::until_async!(let events = bench.plane.events("image").concat(); events.contains("secrets misspelt"),
+        within std::time::Duration::from_secs(15), every 25 ms, "{events}");
     bench
         .plane
         .until("pods", "image", |pod| reason(pod) == "ErrImageNeverPull")
