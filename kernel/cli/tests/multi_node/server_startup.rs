@@ -62,6 +62,8 @@ fn a_server_waits_for_a_majority_and_names_the_missing_servers() {
         for host in [1, 2] {
             group.kill(host);
             group.move_data_away(host);
+            // With its context the machine would learn that it is a member, and create no cluster.
+            std::fs::remove_file(group.home(host).join("config")).unwrap();
             group.start(host).await;
         }
         let before = group.output(0).len();
