@@ -1,4 +1,4 @@
-//! Names by which servers, nodes and the controller `volume-binder` work together on volumes. `docs/storage.md` has the
+//! Names by which servers, nodes and the controller `volume-binder` work together on volumes. `docs/internals/storage.md` has the
 //! steps.
 use crate::{Key, Object, json::FieldValue, quantity};
 use serde_json::Value;

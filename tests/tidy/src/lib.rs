@@ -3,6 +3,7 @@
 //! Each check returns all violations, so that a test can print them at once.
 mod features;
 mod layers;
+pub mod manual;
 mod pod_fields;
 
 pub use features::{other_features, without_workspace_hack};
@@ -89,27 +90,30 @@ pub fn root() -> PathBuf {
 
 /// Returns all Rust files of the repository with their text.
 pub fn sources(root: &Path) -> Vec<(PathBuf, String)> {
+    let mut files = texts(root);
+    files.retain(|(path, _)| has_extension(path, "rs"));
+    files
+}
+
+/// Returns all files of the repository that are text, with that text.
+pub fn texts(root: &Path) -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    for top in ["kernel", "plugins", "images", "examples", "tests"] {
-        walk(&root.join(top), &mut files);
-    }
+    walk(root, &mut files);
     files.sort();
     files
 }
 
+fn has_extension(path: &Path, wanted: &str) -> bool {
+    path.extension().is_some_and(|extension| extension == wanted)
+}
+
 fn walk(dir: &Path, files: &mut Vec<(PathBuf, String)>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir()
-            && path
-                .file_name()
-                .is_some_and(|name| name != "target" && name != "node_modules")
-        {
+        let (path, name) = (entry.path(), entry.file_name());
+        if !path.is_dir() {
+            files.extend(fs::read_to_string(&path).ok().map(|text| (path, text)));
+        } else if ![".git", "target", "node_modules"].iter().any(|other| name == *other) {
             walk(&path, files);
-        } else if path.extension().is_some_and(|extension| extension == "rs")
-            && let Ok(text) = fs::read_to_string(&path)
-        {
-            files.push((path, text));
         }
     }
 }
@@ -142,13 +146,15 @@ pub fn hidden_skips(files: &[(PathBuf, String)]) -> Vec<String> {
 }
 
 /// Returns the programs that the kernel's test programs start by name, although a machine may lack them.
-pub fn unchecked_programs(files: &[(PathBuf, String)]) -> Vec<String> {
+pub fn unchecked_programs(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
     /// Debian's essential packages have these.
     const ESSENTIAL: [&str; 10] = [
         "bash", "env", "install", "ldd", "mount", "nsenter", "sh", "sleep", "timeout", "unshare",
     ];
-    let is_test =
-        |path: &PathBuf| path.starts_with("kernel") && path.iter().any(|part| part == "tests" || part == "tests.rs");
+    let is_test = |path: &PathBuf| {
+        let inner = path.strip_prefix(root.join("kernel"));
+        inner.is_ok_and(|inner| inner.to_string_lossy().contains("tests"))
+    };
     let mut found = Vec::new();
     for (path, text) in files.iter().filter(|(path, _)| is_test(path)) {
         let calls = text.split("Command::new(\"").skip(1);
@@ -203,31 +209,6 @@ pub fn vague_headers(files: &[(PathBuf, String)]) -> Vec<String> {
     };
     let vague = files.iter().filter(|(_, text)| is_vague(text));
     vague.map(|(path, _)| path.display().to_string()).collect()
-}
-
-/// Returns modules that the table of invariants in a page of `docs/` names, and whose header does not cite the invariant.
-pub fn uncited_invariants(root: &Path) -> Vec<String> {
-    let pages = fs::read_dir(root.join("docs")).into_iter().flatten().flatten();
-    let text: String = pages.filter_map(|page| fs::read_to_string(page.path()).ok()).collect();
-    let mut found = Vec::new();
-    for (number, modules) in text.lines().filter_map(invariant) {
-        for module in modules.split('`').skip(1).step_by(2) {
-            let read = |end: &&str| fs::read_to_string(root.join(format!("{module}{end}"))).ok();
-            let source = ["", ".rs", "/mod.rs"].iter().find_map(read).unwrap_or_default();
-            let header = source.lines().take_while(|line| line.starts_with("//!"));
-            if !header.flat_map(str::split_whitespace).any(|word| word == number) {
-                found.push(format!("{module}: {number}"));
-            }
-        }
-    }
-    found
-}
-
-/// Reads a row such as `| **S1** | … | modules |`, and returns its number and its last cell.
-fn invariant(row: &str) -> Option<(&str, &str)> {
-    let (number, rest) = row.strip_prefix("| **")?.split_once("** |")?;
-    number.get(1..)?.parse::<u8>().ok()?;
-    Some((number, rest.rsplit('|').nth(1)?))
 }
 
 /// Returns lines of the sans-IO crates that use a clock, randomness, I/O or threads. Code below `#[cfg(test)]` may.

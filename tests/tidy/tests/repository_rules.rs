@@ -3,6 +3,7 @@
 #![allow(clippy::expect_used)] // A panic here is the test failing.
 
 use std::process::Command;
+use tidy::manual;
 
 fn none(rule: &str, found: Vec<String>) {
     assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));
@@ -70,7 +71,32 @@ fn every_file_has_a_module_header() {
 
 #[test]
 fn modules_cite_the_invariants_that_they_keep() {
-    none("cite these in the header", tidy::uncited_invariants(&tidy::root()));
+    let root = tidy::root();
+    none(
+        "cite these in the header",
+        manual::uncited_invariants(&root, &tidy::texts(&root)),
+    );
+}
+
+#[test]
+fn links_lead_to_pages_and_the_index_has_them_all() {
+    let root = tidy::root();
+    let files = tidy::texts(&root);
+    none("these links lead nowhere", manual::broken_links(&root, &files));
+    none("these pages do not exist", manual::missing_pages(&root, &files));
+    none("add these to docs/README.md", manual::not_in_index(&root, &files));
+}
+
+#[test]
+fn the_pages_for_tasks_are_short_and_name_no_source() {
+    let root = tidy::root();
+    let files = tidy::texts(&root);
+    let words = manual::task_words(&root, &files);
+    assert!((1..=manual::MAX_TASK_WORDS).contains(&words), "they have {words} words");
+    none(
+        "move these to docs/internals",
+        manual::source_paths_in_tasks(&root, &files),
+    );
 }
 
 #[test]
@@ -109,9 +135,12 @@ fn skips_are_reported() {
 
 #[test]
 fn tests_check_the_programs_that_they_start() {
+    let root = tidy::root();
+    let example = (root.join("kernel/cli/tests/a.rs"), r#"Command::new("helm")"#.to_owned());
+    assert_eq!(tidy::unchecked_programs(&root, &[example]).len(), 1);
     none(
         "use `have` and `command` of `skips::programs`",
-        tidy::unchecked_programs(&tidy::sources(&tidy::root())),
+        tidy::unchecked_programs(&root, &tidy::sources(&root)),
     );
 }
 

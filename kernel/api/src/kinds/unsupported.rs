@@ -1,4 +1,4 @@
-//! Kinds that Kubernetes has and Sampan lacks, with the alternative for each. `docs/limits.md` has the limits behind
+//! Kinds that Kubernetes has and Sampan lacks, with the alternative for each. `docs/reference/limits.md` has the limits behind
 //! them.
 
 /// A kind that is known by name only.

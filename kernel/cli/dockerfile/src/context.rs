@@ -169,7 +169,7 @@ mod tests {
         for (path, is_excluded) in [
             ("x.md", true),
             ("README.md", false),
-            ("docs/x.md", false),
+            ("notes/x.md", false),
             ("target/debug/x", true),
             ("x/target", false),
             ("b/c", true),

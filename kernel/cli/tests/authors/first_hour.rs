@@ -1,5 +1,5 @@
-//! Runs the README's first application, `docs/tutorial.md` and the README of each example as they are written. Each page gets a
-//! new cluster, in a network namespace without a route to other machines.
+//! Runs the README's first application and its swap, the tutorial and the README of each example as they are written. Each page
+//! gets a new cluster, in a network namespace without a route to other machines.
 use crate::{
     bench::root,
     cluster::Cluster,
@@ -48,19 +48,18 @@ static POSTGRES: LazyLock<Vec<u8>> = LazyLock::new(|| {
 });
 
 #[test]
-fn the_first_application_of_the_readme_works_as_written() {
+fn the_first_application_and_the_swap_of_the_readme_work_as_written() {
     let readme = read("README.md");
-    let section = readme
-        .split("\n## ")
-        .find(|text| text.starts_with("A first application\n"));
+    let (_, sections) = readme.split_once("\n## A first application\n").unwrap();
+    let (sections, _) = sections.split_once("\n## Limits\n").unwrap();
     // The README leaves its application running.
     let clean_up = "\n```sh\nsampan delete -f examples/web\n```\n";
-    follow(&format!("{}{clean_up}", section.unwrap()));
+    follow(&format!("{sections}{clean_up}"));
 }
 
 #[test]
 fn the_tutorial_works_as_written() {
-    follow(&read("docs/tutorial.md"));
+    follow(&read("docs/guides/tutorial.md"));
 }
 
 #[test]

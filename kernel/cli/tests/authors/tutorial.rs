@@ -1,4 +1,4 @@
-//! Runs `docs/writing-a-scheduler.md`: its commands are run, its files written, and its shown output is compared.
+//! Runs `docs/guides/writing-a-scheduler.md`: its commands are run, its files written, and its shown output is compared.
 use crate::{
     bench::{Projects, has_crates, root},
     pages::{Block, Shell, blocks, shows},
@@ -11,7 +11,7 @@ fn the_tutorial_works_as_written() {
     if !has_crates() {
         return;
     }
-    let page = fs::read_to_string(root().join("docs/writing-a-scheduler.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/guides/writing-a-scheduler.md")).unwrap();
     let stage = TestServer::new();
     let projects = Projects::take();
     let mut shell = Shell {

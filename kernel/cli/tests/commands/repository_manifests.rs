@@ -10,9 +10,9 @@ use std::{
 /// YAML that is left out: its file, and a part of the text.
 const LEFT_OUT: [(&str, &str); 5] = [
     // A client's file of contexts looks like an object, but no server stores it.
-    ("docs/cli.md", "kind: Config\n"),
+    ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.
-    ("docs/install.md", "\nlisten: "),
+    ("docs/operations/install.md", "\nlisten: "),
     // Its limits would apply to the other manifests, and some of its fields get warnings.
     ("kernel/cli/tests/fixtures/described.yaml", "kind: LimitRange"),
     // Prometheus' own files.

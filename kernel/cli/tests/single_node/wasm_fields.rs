@@ -1,4 +1,4 @@
-//! Tests of the table of fields in `docs/wasm-pods.md` with components. `wasm_pods` has those of the root directory.
+//! Tests of the table of fields in `docs/reference/wasm-pods.md` with components. `wasm_pods` has those of the root directory.
 use crate::{
     cluster::{Cluster, SLEEP, is_root},
     http_applications::{ready, request},

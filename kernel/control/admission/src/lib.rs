@@ -1,5 +1,5 @@
 //! The admission chain: the policies, plugins and webhooks that may change or refuse a write. Calls and plans pass the same
-//! chain; `docs/admission.md` has its order and exemptions.
+//! chain; `docs/reference/admission.md` has its order and exemptions.
 mod actions;
 mod configuration;
 mod error;

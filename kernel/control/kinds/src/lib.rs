@@ -1,7 +1,7 @@
 //! The built-in kinds. Each has a folder with its schema, defaults, validation, admission and columns.
 //!
 //! A kind's folder exports a `Strategy`, and `table.rs` lists them. [`validate`] and [`admission`] call the strategy of a write on
-//! a [`Document`], which is parsed once. `docs/extending.md` shows how to add a kind.
+//! a [`Document`], which is parsed once. `docs/internals/extending.md` shows how to add a kind.
 pub mod admission;
 mod agent_level;
 pub mod annotations;

@@ -3,7 +3,7 @@
 //! A restored cluster has a new id, a new authority, and one member. So servers of the old cluster, should they still run,
 //! and those of the new one refuse each other.
 //!
-//! Keeps the invariant S18 of `docs/backup.md`.
+//! Keeps the invariant S18 of `docs/internals/backup.md`.
 use crate::{cluster_object::Build, membership::FIRST_MEMBER, token};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{

@@ -1,6 +1,6 @@
 //! Writes the Cluster object: creates it, and raises the feature level once the builds of all members have reached it.
 //!
-//! Keeps the invariant S15 of `docs/state.md`.
+//! Keeps the invariant S15 of `docs/internals/state.md`.
 use crate::new_object;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,

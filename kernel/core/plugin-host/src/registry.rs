@@ -5,7 +5,7 @@
 //! failures to the registry, whose circuit breaker decides whether to restart a plugin or to roll back to the last good
 //! one. The leader writes a rollback to the state.
 //!
-//! Keeps the invariant P6 of `docs/plugins.md`.
+//! Keeps the invariant P6 of `docs/internals/plugins.md`.
 pub mod comparison;
 mod defaults;
 mod failures;

@@ -4,7 +4,7 @@
 //! instances are kept while they can be of use: the shadow's when the shadow becomes active, and the previous active
 //! one for as long as its plugin is the last good one.
 //!
-//! Keeps the invariant P7 of `docs/plugins.md`.
+//! Keeps the invariant P7 of `docs/internals/plugins.md`.
 use crate::registry::{FailureAction, LoadedPlugin, PluginRegistry, SlotAssignment};
 use sampan_api::plugin::World;
 use sampan_sandbox::CallError;

@@ -1,6 +1,6 @@
 //! Locks a data directory, so that only one process at a time uses it.
 //!
-//! Keeps the invariant S7 of `docs/state.md`.
+//! Keeps the invariant S7 of `docs/internals/state.md`.
 use crate::{OpenError, io_error, write_ahead_log::is_full};
 use rustix::fs::{FlockOperation, flock};
 use std::{

@@ -1,6 +1,6 @@
 //! The log on disk: segments of records. Each batch is one record, and each record one `fdatasync`.
 //!
-//! Keeps the invariant S4 of `docs/state.md`.
+//! Keeps the invariant S4 of `docs/internals/state.md`.
 #[cfg(test)]
 pub mod faults;
 mod file;

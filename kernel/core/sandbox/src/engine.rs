@@ -1,6 +1,6 @@
 //! The engine of plugins. A loaded plugin is instantiated in microseconds.
 //!
-//! Keeps the invariant P2 of `docs/plugins.md`.
+//! Keeps the invariant P2 of `docs/internals/plugins.md`.
 use crate::{
     CallError, Compiler, Description, Figures, LoadError, Precompiled,
     admission::{AdmissionPlugin, AdmissionWorld, Rule},

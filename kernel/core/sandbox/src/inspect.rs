@@ -1,6 +1,6 @@
 //! Identifies a component's contract by its imports and exports.
 //!
-//! Keeps the invariant P1 of `docs/plugins.md`.
+//! Keeps the invariant P1 of `docs/internals/plugins.md`.
 use crate::{
     LoadError,
     cache::digest_of,

@@ -1,6 +1,6 @@
 //! Applies plans to a draft: each write sees the ones before it, and the state changes only if all of them succeed.
 //!
-//! Keeps the invariant S3 of `docs/state.md`.
+//! Keeps the invariant S3 of `docs/internals/state.md`.
 mod admission;
 mod bind;
 mod definitions;

@@ -1,6 +1,6 @@
 //! The initial state of a Raft group: empty, restored from another cluster, or reset to a single surviving member.
 //!
-//! Keeps the invariant S17 of `docs/backup.md`.
+//! Keeps the invariant S17 of `docs/internals/backup.md`.
 use crate::{
     checkpoint::Header,
     log::{Log, Recovered},

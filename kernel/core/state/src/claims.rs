@@ -1,7 +1,7 @@
 //! Values that only one Service in the cluster may have: cluster IPs and node ports. They are chosen on a snapshot that
 //! may be outdated, so the state machine refuses one that is taken, as it does with bindings.
 //!
-//! Keeps the invariant S8 of `docs/state.md`.
+//! Keeps the invariant S8 of `docs/internals/state.md`.
 use imbl::HashMap;
 use sampan_api::{ApiError, Cause, Key, Object};
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Results of commands with an idempotency key, stored so that a command that is sent twice is applied once. Retries
 //! come within seconds: results that are much older, or too many, are dropped, by all replicas alike.
 //!
-//! Keeps the invariant S12 of `docs/state.md`.
+//! Keeps the invariant S12 of `docs/internals/state.md`.
 use crate::{Committed, Event, Snapshot};
 use imbl::{HashMap, Vector};
 use sampan_api::{ApiError, Cause, Key, Revision};

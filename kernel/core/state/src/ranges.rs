@@ -1,7 +1,7 @@
 //! The cluster's ranges of pod and Service addresses: set when it is created, kept in the Cluster object; absent there if
 //! they are the default ones.
 //!
-//! Keeps the invariant S10 of `docs/state.md`.
+//! Keeps the invariant S10 of `docs/internals/state.md`.
 use crate::{Snapshot, features};
 use sampan_api::dual_stack::ClusterRanges;
 use serde_json::{Value, json};

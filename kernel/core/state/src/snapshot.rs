@@ -1,6 +1,6 @@
 //! The state at one revision, as used by reads, lists, watches and plugins. Taking a snapshot copies nothing.
 //!
-//! Keeps the invariant S5 of `docs/state.md`.
+//! Keeps the invariant S5 of `docs/internals/state.md`.
 use crate::{claims::Claim, index::Index, static_blobs, store::digest_of};
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};

@@ -1,6 +1,6 @@
 //! The state machine: a deterministic function of commands.
 //!
-//! Keeps the invariant S2 of `docs/state.md`.
+//! Keeps the invariant S2 of `docs/internals/state.md`.
 use crate::{
     apply::{Changed, Draft},
     command::Command,

@@ -1,6 +1,6 @@
 //! Private files, which are replaced atomically.
 //!
-//! Keeps the invariant C1 of `docs/security.md`.
+//! Keeps the invariant C1 of `docs/internals/security.md`.
 use crate::credentials::KeyPair;
 use sampan_atomic_file::Fsync;
 use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};

@@ -1,6 +1,6 @@
 //! AppArmor on the node: finds out if it is usable, loads the default profile, and chooses a container's profile.
 //!
-//! Keeps the invariant N5 of `docs/node.md`.
+//! Keeps the invariant N5 of `docs/internals/node.md`.
 use crate::pod::{ConfigError, security::AppArmorRequest};
 use parking_lot::Mutex;
 use std::{

@@ -1,7 +1,7 @@
 //! Unpacks a layer's tar into an overlay lower. Layers are untrusted: the kernel resolves every path beneath the
 //! directory, and sizes, counts and depths are limited.
 //!
-//! Keeps the invariant N4 of `docs/node.md`.
+//! Keeps the invariant N4 of `docs/internals/node.md`.
 
 mod budget;
 mod entry;

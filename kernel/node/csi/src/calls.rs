@@ -1,7 +1,7 @@
 //! Records which calls of a driver have to be undone. Published drivers fail to unmount a volume that they have not mounted, although
 //! the specification forbids that. All functions need the lock of the volume.
 //!
-//! Keeps the invariants X1 and X5 of `docs/csi.md`.
+//! Keeps the invariants X1 and X5 of `docs/internals/storage.md`.
 use crate::{Csi, CsiError, protocol::csi::Empty, publication::Publication};
 use serde::{Deserialize, Serialize};
 use std::{io, sync::Arc};

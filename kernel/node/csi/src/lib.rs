@@ -2,7 +2,7 @@
 //!
 //! `registry` finds drivers by their sockets, and `driver` calls them. `publish` and `release` mount and unmount volumes for pods,
 //! and `publication` records each such use, with its `calls`, before a driver hears of it. `expand` grows volumes, `upkeep` measures
-//! them, and `report` tells the control plane of drivers and volumes. `docs/csi.md` has the steps and the invariants.
+//! them, and `report` tells the control plane of drivers and volumes. `docs/internals/storage.md` has the steps and the invariants.
 mod calls;
 mod driver;
 mod error;

@@ -1,7 +1,7 @@
 //! Looks at the paths of volumes, and removes them. A dead file server blocks every access to its mount, so no function enters
 //! one. All functions block.
 //!
-//! Keeps the invariant X2 of `docs/csi.md`.
+//! Keeps the invariant X2 of `docs/internals/storage.md`.
 use sampan_mount_table::is_mount_point;
 use std::{
     fs, io,

@@ -1,6 +1,6 @@
 //! The state that the parts of the crate share: the registered drivers, and the volumes in use.
 //!
-//! Keeps the invariant X4 of `docs/csi.md`.
+//! Keeps the invariant X4 of `docs/internals/storage.md`.
 use crate::{CsiError, driver::Driver, publication::Publication};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Write};

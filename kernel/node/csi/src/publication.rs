@@ -1,6 +1,6 @@
 //! The record of one volume's use by one pod, and its paths in the kubelet's directory.
 //!
-//! Keeps the invariant X1 of `docs/csi.md`.
+//! Keeps the invariant X1 of `docs/internals/storage.md`.
 use crate::{calls::Calls, mounts};
 use rustix::mount::{UnmountFlags, unmount};
 use sampan_api::json::FieldValue;

@@ -1,7 +1,7 @@
 //! Mounts a volume for a pod: records the use, waits for the attachment, and has the driver stage, publish and expand the volume.
 //! Each agent stages a volume once, and repeats the other steps for each new sandbox. So all are repeated after a reboot.
 //!
-//! Keeps the invariants X1 and X3 of `docs/csi.md`.
+//! Keeps the invariants X1 and X3 of `docs/internals/storage.md`.
 use crate::{
     Csi, CsiError,
     calls::{Calls, Step},

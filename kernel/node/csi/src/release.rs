@@ -1,6 +1,6 @@
 //! Unmounts the volumes of a pod that has ended. It needs the driver, but not the control plane.
 //!
-//! Keeps the invariants X1 and X2 of `docs/csi.md`, and X5 with `calls`.
+//! Keeps the invariants X1 and X2 of `docs/internals/storage.md`, and X5 with `calls`.
 use crate::{
     Csi, CsiError,
     calls::{Effect, Step},

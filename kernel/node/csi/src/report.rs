@@ -1,6 +1,6 @@
 //! Tells the control plane of the node's drivers and volumes: in its CSINode, and in labels, annotations and status of its Node.
 //!
-//! Keeps the invariant X3 of `docs/csi.md`.
+//! Keeps the invariant X3 of `docs/internals/storage.md`.
 use crate::{Csi, CsiError, driver::Driver};
 use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, storage};
 use sampan_client::Backoff;

@@ -1,6 +1,6 @@
 //! The node's network on this machine: the overlay with its device and peers, and the datapath in the kernel.
 //!
-//! Keeps the invariants N6 and N8 of `docs/networking.md`.
+//! Keeps the invariants N6 and N8 of `docs/internals/networking.md`.
 use crate::{
     NetworkConfig,
     datapath::{DatapathError, KernelDatapath, Listener, PodLink, Settings},

@@ -1,6 +1,6 @@
 //! Starts a pod's shim: namespaces, socket, and the announcement of readiness. [`server`](crate::server) does the rest.
 //!
-//! Keeps the invariant N2 of `docs/node.md`.
+//! Keeps the invariant N2 of `docs/internals/node.md`.
 use crate::{
     container::PodContext,
     device,

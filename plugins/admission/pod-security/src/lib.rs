@@ -1,6 +1,6 @@
 //! The admission plugin `pod-security`: labels of a namespace name the levels that its pods must meet, or cause warnings by.
 //!
-//! `docs/admission.md` says how the servers call the plugin of this slot.
+//! `docs/reference/admission.md` says how the servers call the plugin of this slot.
 //!
 //! Source: <https://kubernetes.io/docs/concepts/security/pod-security-admission/>
 mod standards;

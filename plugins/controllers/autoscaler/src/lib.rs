@@ -140,7 +140,7 @@ fn retry_ms(autoscaler: &Object, now_ms: u64) -> u64 {
     late_ms.max(RETRY_MS).min(interval_ms - late_ms + SAMPLING_MS)
 }
 
-/// Returns the leader's sample for this generation of the autoscaler. `docs/autoscaling.md` has its format.
+/// Returns the leader's sample for this generation of the autoscaler. `docs/internals/autoscaling.md` has its format.
 fn latest_sample(autoscaler: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Option<Value> {
     let name = format!("{}/metrics", autoscaler.name());
     let mut found = snapshot.get(&Key::new(AUTOSCALERS, &autoscaler.key.namespace, &name))?;

@@ -64,7 +64,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Returns a custom object, by the server's description of its subresource `scale`. `docs/autoscaling.md` has the format.
+    /// Returns a custom object, by the server's description of its subresource `scale`. `docs/internals/autoscaling.md` has the format.
     fn of_custom(autoscaler: &Object, name: &str, snapshot: &'a dyn Snapshot) -> Result<Self, String> {
         let namespace = &autoscaler.key.namespace;
         let described = snapshot.get(&Key::new(

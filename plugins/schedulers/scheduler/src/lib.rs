@@ -8,7 +8,7 @@
 //!   one.
 //! - `preempt` chooses victims, and `score` computes Kubernetes' scores.
 //!
-//! The rules, and the tests of each, are listed in `docs/scheduling.md`.
+//! The rules, and the tests of each, are listed in `docs/reference/scheduling.md`.
 mod config;
 mod counts;
 mod engine;

@@ -1,6 +1,6 @@
 //! The phases of a volume, and what happens to it and its data after its claim.
 //!
-//! Keeps the invariant V1 of `docs/storage.md`.
+//! Keeps the invariant V1 of `docs/internals/storage.md`.
 use crate::{
     RETRY_MS, Reconciliation, external,
     objects::{

@@ -1,7 +1,7 @@
 //! `join --rejoin`: joins a machine with the data directory of an earlier membership. Volumes and images stay, the pods
 //! end, and the earlier identity and a server's state move to a directory of their own.
 //!
-//! Keeps the invariant J2 of `docs/backup.md`.
+//! Keeps the invariant J2 of `docs/internals/backup.md`.
 use super::{Settings, data_dir, print_line, servers};
 use anyhow::{Context, Result, bail};
 use sampan_agent::{AgentConfig, StoppedNode};

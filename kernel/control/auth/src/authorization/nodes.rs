@@ -1,6 +1,6 @@
 //! The fixed rights of node agents.
 //!
-//! Keeps the invariant I2 of `docs/ingress.md`.
+//! Keeps the invariant I2 of `docs/internals/networking.md`.
 use super::Verb;
 use sampan_api::{Key, Object, json::FieldValue, pod_model::references, storage, wasm_annotations};
 use sampan_state::Snapshot;

@@ -3,7 +3,7 @@
 //! Only the authority's own key is on disk. The server issues itself a new certificate at each start, so there is no second
 //! key to protect, and new names of the host take effect. Clients trust the authority, so they do not notice.
 //!
-//! Keeps the invariant C2 of `docs/security.md`.
+//! Keeps the invariant C2 of `docs/internals/security.md`.
 use super::{
     damage::is_damaged,
     identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX},

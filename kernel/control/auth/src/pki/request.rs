@@ -1,6 +1,6 @@
 //! PKCS #10 requests of users, and the client certificates that are issued for them with the request's own subject.
 //!
-//! Keeps the invariant C3 of `docs/security.md`.
+//! Keeps the invariant C3 of `docs/internals/security.md`.
 use super::identity::{AUTHENTICATED, Identity, IdentityError};
 use x509_parser::{
     asn1_rs::Any, certification_request::X509CertificationRequest, error::X509Error, extensions::ParsedExtension,

@@ -1,6 +1,6 @@
 //! The gRPC services for certificates: listing those in use, renewing the caller's, and this server's own.
 //!
-//! Keeps the invariants C2 and C3 of `docs/security.md`.
+//! Keeps the invariants C2 and C3 of `docs/internals/security.md`.
 use super::{
     ApiServer, caller,
     membership::{addresses, check_csr, member_named},

@@ -1,6 +1,6 @@
 //! The gRPC service for tokens and members; joins are in `join.rs`.
 //!
-//! Keeps the invariant S14 of `docs/state.md`.
+//! Keeps the invariant S14 of `docs/internals/state.md`.
 use super::{ApiServer, caller, join::JoinHandler};
 use crate::{
     membership::leadership,

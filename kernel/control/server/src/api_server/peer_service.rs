@@ -1,6 +1,6 @@
 //! The gRPC service that receives other servers' Raft messages, state and node heartbeats.
 //!
-//! Keeps the invariants S13 and S16 of `docs/state.md`.
+//! Keeps the invariants S13 and S16 of `docs/internals/state.md`.
 use crate::api_server::{NodeLiveness, caller};
 use prost::Message as _;
 use sampan_api::{

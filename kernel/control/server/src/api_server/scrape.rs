@@ -1,4 +1,4 @@
-//! The series that a server reads from its state at each scrape. `docs/monitoring.md` lists all of a server's series.
+//! The series that a server reads from its state at each scrape. `docs/reference/server-metrics.md` lists all of a server's series.
 use super::{ApiServer, aggregation, disk_usage, flow_control};
 use sampan_api::{
     Object, Selection,

@@ -4,7 +4,7 @@
 //! writes a new id into its Member object, which takes a majority without it, and downloads the state. To Raft, one member is
 //! removed and a learner added.
 //!
-//! Keeps the invariant S19 of `docs/state.md`.
+//! Keeps the invariant S19 of `docs/internals/state.md`.
 use super::{ServerConfig, data_dir::require_authority, own_id};
 use crate::{StartError, api_server::ApiServer, membership};
 use sampan_api::{

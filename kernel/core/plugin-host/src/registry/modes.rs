@@ -1,6 +1,6 @@
 //! The writes that change the modes of a slot's plugins: an activation, and the rollback that undoes it.
 //!
-//! Keeps the invariant P4 of `docs/plugins.md`.
+//! Keeps the invariant P4 of `docs/internals/plugins.md`.
 use sampan_api::{
     Key, Object, Operation, Selection, Write,
     plugin::{self, Mode, PluginSpec, World},

@@ -1,6 +1,6 @@
 //! The driver's writes: appends Raft's output to the log, and sends the dependent messages and replies once it is on disk.
 //!
-//! Keeps the invariant S1 of `docs/state.md`.
+//! Keeps the invariant S1 of `docs/internals/state.md`.
 use super::{
     Driver, MAX_REQUEST_BYTES, followers::mark_full, full_disk::may_have_room, reserve::Space, waiters::ReadyReply,
 };

@@ -1,6 +1,6 @@
 //! The reserve of the log: space on disk that only deletions may use, so that they can free a full disk.
 //!
-//! Keeps the invariant S17 of `docs/state.md`.
+//! Keeps the invariant S20 of `docs/internals/state.md`.
 use super::Driver;
 use crate::write_ahead_log::RESERVE_BYTES;
 use sampan_api::{ApiError, Operation, Write};

@@ -3,7 +3,7 @@
 //! A plan is checked as a whole, against the node's own knowledge and its routing table, before any operation is
 //! applied.
 //!
-//! Keeps the invariant I2 of `docs/ingress.md`.
+//! Keeps the invariant I2 of `docs/internals/networking.md`.
 use super::{
     Bounds, Certificate, Entry, EntryKey, HostName, Op, Path, Pool, Route, Routing, Table, VirtualHost,
     bounds::AddressRanges,

@@ -2,7 +2,7 @@
 //!
 //! A plan is checked as a whole, against the node's own knowledge and its datapath, before any operation is applied.
 //!
-//! Keeps the invariant P8 of `docs/plugins.md`.
+//! Keeps the invariant P8 of `docs/internals/plugins.md`.
 use super::{
     Address, Bounds, Datapath, Destination, Entry, EntryKey, Family, Frontend, Op, PeerSet, PodRules, Pool, Range,
     Route, Rule, Scope, Table,

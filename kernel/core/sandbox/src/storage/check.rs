@@ -1,6 +1,6 @@
 //! Checks that a node can carry out the answer of a storage driver, and that the driver's grants allow it.
 //!
-//! Keeps the invariant V3 of `docs/storage.md`.
+//! Keeps the invariant V3 of `docs/internals/storage.md`.
 use super::{AccessMode, Backing, Layout, MountFlag, Node, Request, Share, StagePlan};
 use crate::CallError;
 use sampan_api::plugin::mounts;

@@ -1,7 +1,7 @@
 //! The cluster state as scheduler plugins receive it: objects have ids, strings are symbols, and changes since the last
 //! sync are tracked.
 //!
-//! Keeps the invariant P10 of `docs/plugins.md`.
+//! Keeps the invariant P10 of `docs/internals/plugins.md`.
 mod cluster_events;
 pub mod delta;
 mod node_labels;

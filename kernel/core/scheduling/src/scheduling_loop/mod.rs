@@ -9,7 +9,7 @@
 //! Modules: `cycle` (a call, its answer, and committing it), `instance` (a plugin instance that is kept up to date),
 //! `explain` and `recorder` (the answers to queries), `volumes` (the nodes that a pod's claims allow).
 //!
-//! Keeps the invariant P3 of `docs/plugins.md`.
+//! Keeps the invariant P3 of `docs/internals/plugins.md`.
 mod cycle;
 mod explain;
 mod instance;

@@ -3,7 +3,7 @@
 //! The recorder is kept up to date like a plugin instance: it starts with everything, and then records what changed. It
 //! delays nothing: lines wait in memory until the client takes them, up to the maximum size of a recording.
 //!
-//! Keeps the invariant P9 of `docs/plugins.md`.
+//! Keeps the invariant P9 of `docs/internals/plugins.md`.
 use super::SchedulingLoop;
 use crate::{
     mirror::{

@@ -1,7 +1,7 @@
 //! Admission of new pods: sets the priority, the topology labels, and the condition of gated pods. It is part of
 //! applying a plan, so it uses the classes at that revision, for pods of clients and of controllers alike.
 //!
-//! Keeps the invariant S9 of `docs/state.md`.
+//! Keeps the invariant S9 of `docs/internals/state.md`.
 use super::Draft;
 use crate::{
     features::Feature,

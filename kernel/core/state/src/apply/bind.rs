@@ -1,6 +1,6 @@
 //! Binding of pods to nodes. Every binding is checked here, whatever plugin decided it.
 //!
-//! Keeps the invariants P5 of `docs/plugins.md`, and S6 of `docs/state.md`.
+//! Keeps the invariants P5 of `docs/internals/plugins.md`, and S6 of `docs/internals/state.md`.
 use super::Draft;
 use crate::{
     features::Feature,

@@ -1,6 +1,6 @@
 //! Applies committed entries: commands to the state machine, membership changes to Raft.
 //!
-//! Keeps the invariant S11 of `docs/state.md`.
+//! Keeps the invariant S11 of `docs/internals/state.md`.
 use super::{Outcome, Replica, ReplicaError};
 use crate::{
     command::Command,

@@ -1,6 +1,6 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
-//! Keeps the invariant N1 of `docs/node.md`.
+//! Keeps the invariant N1 of `docs/internals/node.md`.
 use super::{actions, directory, pod_controller::PodEntry, sandbox};
 use crate::{
     node::{Node, ipam_pod, is_uid, record::PodRecord},

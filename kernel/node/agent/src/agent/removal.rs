@@ -1,6 +1,6 @@
 //! Stops the pods of a node whose agent does not run, and removes everything of the node from the machine but its data.
 //!
-//! Keeps the invariant N3 of `docs/node.md`.
+//! Keeps the invariant N3 of `docs/internals/node.md`.
 use super::{StartError, actions, adopt, directory, sandbox};
 use crate::{
     clock::Clock,

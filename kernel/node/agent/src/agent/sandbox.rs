@@ -1,6 +1,6 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 //!
-//! Keeps the invariant N3 of `docs/node.md`.
+//! Keeps the invariant N3 of `docs/internals/node.md`.
 use super::tokens;
 use crate::{
     node::{Node, event::AgentEvent, record::PodRecord},

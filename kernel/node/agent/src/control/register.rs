@@ -1,6 +1,6 @@
 //! Registers the node, and keeps its object current. As a kubelet does, the agent creates the object only at its start.
 //!
-//! Keeps the invariant J1 of `docs/node.md`.
+//! Keeps the invariant J1 of `docs/internals/node.md`.
 use super::{
     heartbeats::send_heartbeats,
     known_servers::KnownServers,

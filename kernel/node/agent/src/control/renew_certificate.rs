@@ -1,6 +1,6 @@
 //! Renews the node's certificate at any server, and stores it with its key in one file.
 //!
-//! Keeps the invariant C1 of `docs/security.md`.
+//! Keeps the invariant C1 of `docs/internals/security.md`.
 use crate::config::AgentConfig;
 use jiff::Timestamp;
 use sampan_api::{ApiError, rpc};

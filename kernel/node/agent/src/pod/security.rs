@@ -1,6 +1,6 @@
 //! Privileges of a container: user, capabilities, and confinement.
 //!
-//! Keeps the invariant N5 of `docs/node.md`.
+//! Keeps the invariant N5 of `docs/internals/node.md`.
 use super::ConfigError;
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use rustix::thread::{CapabilitySet, capability_is_in_bounding_set};

@@ -4,7 +4,7 @@
 //! at the revision that was read, so a volume for one node never has two. The node notes an attachment on its disk before
 //! that write, and removes the note after the opposite one, so a crash leaves none behind.
 //!
-//! Keeps the invariant V7 of `docs/storage.md`.
+//! Keeps the invariant V7 of `docs/internals/storage.md`.
 use super::{Storage, StorageError, drivers::Driver};
 use sampan_api::{Key, Object, Operation, Reason, Write, json::FieldValue, storage};
 use sampan_sandbox::storage::{Backing, Layout};

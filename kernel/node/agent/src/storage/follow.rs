@@ -1,6 +1,6 @@
 //! Watches the volumes and snapshots of this node, with one task for each, and reports on their data in `status.data`.
 //!
-//! Keeps the invariant V2 of `docs/storage.md`.
+//! Keeps the invariant V2 of `docs/internals/storage.md`.
 use super::{Storage, StorageError, attach::remote_layout};
 use futures::future::OptionFuture;
 use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};

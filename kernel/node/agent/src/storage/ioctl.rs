@@ -1,7 +1,7 @@
 //! Loop devices, frozen file systems and project quotas, as `linux/loop.h`, `linux/fs.h`, `linux/quota.h` and
 //! `linux/dqblk_xfs.h` define their calls.
 //!
-//! Keeps the invariant V4 of `docs/storage.md`.
+//! Keeps the invariant V4 of `docs/internals/storage.md`.
 #![allow(unsafe_code)] // rustix has no wrappers of these calls.
 use parking_lot::Mutex;
 use std::{

@@ -4,7 +4,7 @@
 //! Each use has a mount of its own, `nfs/UID.VOLUME` in the node's directory. The pod's directory has only a link to it,
 //! so its removal cannot reach the data. A mount without that link is unused.
 //!
-//! Keeps the invariant V5 of `docs/storage.md`.
+//! Keeps the invariant V5 of `docs/internals/storage.md`.
 use super::{
     Storage, StorageError, share,
     store::{create_private, detach, is_mount_point},

@@ -1,7 +1,7 @@
 //! Determines what a plugin would change on this node if it took over its slot now. A fresh instance receives all
 //! objects that it watches. Its plan is checked like any other, and compared with what is in force. Nothing is changed.
 //!
-//! Keeps the invariant N9 of `docs/networking.md`.
+//! Keeps the invariant N9 of `docs/internals/networking.md`.
 mod describe;
 mod difference;
 

@@ -1,7 +1,7 @@
 //! Sockets that the cluster itself listens on, on this machine and on others. Connections to them are never redirected,
 //! whatever frontends are wanted.
 //!
-//! Keeps the invariant N11 of `docs/networking.md`.
+//! Keeps the invariant N11 of `docs/internals/networking.md`.
 use super::{
     ChangeResult, DatapathError, KernelDatapath,
     changes::Changes,

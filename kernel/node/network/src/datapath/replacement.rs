@@ -5,7 +5,7 @@
 //! checked against policies. So the transaction also adds a copy of each new chain that runs after the old one, and a second
 //! transaction deletes the copies.
 //!
-//! Keeps the invariant N12 of `docs/networking.md`.
+//! Keeps the invariant N12 of `docs/internals/networking.md`.
 use super::{
     changes::Changes,
     nft::{Batch, HookPoint},

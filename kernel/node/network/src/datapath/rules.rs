@@ -1,6 +1,6 @@
 //! The static rules, which do not depend on entries.
 //!
-//! Keeps the invariant N7 of `docs/networking.md`.
+//! Keeps the invariant N7 of `docs/internals/networking.md`.
 use super::{
     nft::{Expression, Register, Verdict, expression::*},
     registers::{FAMILIES, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},

@@ -2,7 +2,7 @@
 //!
 //! The header is checked before anything is parsed, so that a request with false record counts costs nothing.
 //!
-//! Keeps the invariant D3 of `docs/networking.md`.
+//! Keeps the invariant D3 of `docs/internals/networking.md`.
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::{DNSClass, Name, Record, RecordType},

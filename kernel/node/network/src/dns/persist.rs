@@ -1,7 +1,7 @@
 //! Stores the zone in a file, which is replaced atomically. So an agent that starts while no server is reachable
 //! answers like the previous one.
 //!
-//! Keeps the invariant D5 of `docs/networking.md`.
+//! Keeps the invariant D5 of `docs/internals/networking.md`.
 use super::{
     responder::Responder,
     zone::{Zone, ZoneSnapshot},

@@ -1,6 +1,6 @@
 //! Answers packets: from the zone immediately, or with the help of upstream servers later.
 //!
-//! Keeps the invariant D2 of `docs/networking.md`.
+//! Keeps the invariant D2 of `docs/internals/networking.md`.
 use super::{
     forward::Forwarder,
     message::{DnsTransport, InvalidRequest, Question, Reply, Request},

@@ -1,6 +1,6 @@
 //! UDP and TCP sockets of the DNS server, with limits on connections, time and size.
 //!
-//! Keeps the invariant D4 of `docs/networking.md`.
+//! Keeps the invariant D4 of `docs/internals/networking.md`.
 use super::{
     message::{DnsTransport, MAX_REQUEST},
     metrics::DnsCounter,

@@ -1,6 +1,6 @@
 //! TLS certificates, by the Secrets that contain them. Each handshake uses the current certificate.
 //!
-//! Keeps the invariant I3 of `docs/ingress.md`.
+//! Keeps the invariant I3 of `docs/internals/networking.md`.
 use super::proxy::Proxy;
 use rustls::{
     ServerConfig,

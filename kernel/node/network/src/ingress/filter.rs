@@ -1,7 +1,7 @@
 //! Interface of filters: components that receive requests before the backends do, and can send requests to the backends
 //! of a route.
 //!
-//! Keeps the invariant I7 of `docs/ingress.md`.
+//! Keeps the invariant I7 of `docs/internals/networking.md`.
 use super::{
     body::Body,
     headers,

@@ -1,6 +1,6 @@
 //! Rewrites headers: removes those that are only for the next hop, and sets those that name the client.
 //!
-//! Keeps the invariant I4 of `docs/ingress.md`.
+//! Keeps the invariant I4 of `docs/internals/networking.md`.
 use super::request_target::RequestTarget;
 use http::{HeaderMap, HeaderName, HeaderValue, Version, header};
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
 //! Listeners, and the connections that they accept.
 //!
-//! Keeps the invariant I5 of `docs/ingress.md`.
+//! Keeps the invariant I5 of `docs/internals/networking.md`.
 use super::{
     IngressLimits,
     activity::{ActivityTimer, TrackedStream},

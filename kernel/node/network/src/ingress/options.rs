@@ -1,7 +1,7 @@
 //! The options of routes that the proxy itself acts on: restrictions, redirects to HTTPS, and timeouts. The routes of plugins
 //! have no such fields, so a route has the options of the oldest Ingress with its host and path.
 //!
-//! Keeps the invariant I8 of `docs/ingress.md`.
+//! Keeps the invariant I8 of `docs/internals/networking.md`.
 use super::annotated::{Annotated, CLASSES, ClosedPrefix, restrictions};
 use crate::objects::{ObjectChange, ObjectIndex};
 use sampan_api::{Key, Object};

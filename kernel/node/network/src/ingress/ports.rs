@@ -4,7 +4,7 @@
 //! For load balancers the plugin `load-balancer` decides once for all nodes, and records the port in the Service's status.
 //! That record also wins against an ingress that took the port at the same time.
 //!
-//! Keeps the invariant N13 of `docs/networking.md`.
+//! Keeps the invariant N13 of `docs/internals/networking.md`.
 use super::options::IngressOptions;
 use crate::{
     config::IngressAddresses,

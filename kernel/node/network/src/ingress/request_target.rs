@@ -1,6 +1,6 @@
 //! Determines the host of a request. Requests that the proxy and a backend could interpret differently are refused.
 //!
-//! Keeps the invariant I4 of `docs/ingress.md`.
+//! Keeps the invariant I4 of `docs/internals/networking.md`.
 use http::{HeaderMap, Method, Request, Uri, header, uri::Authority};
 use std::str::FromStr;
 

@@ -1,6 +1,6 @@
 //! A routing table with its backends. Backends that the previous table had, too, keep their connections.
 //!
-//! Keeps the invariant I3 of `docs/ingress.md`.
+//! Keeps the invariant I3 of `docs/internals/networking.md`.
 use super::{
     table::{BackendPool, Table},
     upstream::Upstream,

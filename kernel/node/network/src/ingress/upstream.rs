@@ -1,6 +1,6 @@
 //! The connections to one backend, which are reused, and whether it was reachable recently.
 //!
-//! Keeps the invariant I1 of `docs/ingress.md`.
+//! Keeps the invariant I1 of `docs/internals/networking.md`.
 use super::{IngressTimeouts, body::Body, h2c};
 use http::{Request, Response};
 use hyper::{body::Incoming, client::conn::http1};

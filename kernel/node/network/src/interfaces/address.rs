@@ -1,6 +1,6 @@
 //! Addresses of pods. A pod's addresses are stored with the pod, and the pool is filled from there at each start.
 //!
-//! Keeps the invariant N10 of `docs/networking.md`.
+//! Keeps the invariant N10 of `docs/internals/networking.md`.
 use sampan_api::dual_stack::{self, DualStackRange, RangeError};
 use std::{
     collections::HashMap,

@@ -5,7 +5,7 @@
 //! continues. A trap only fails the request that caused it: otherwise any client that can make a filter trap could have
 //! it removed. Failures are reported as events, at a limited rate.
 //!
-//! Keeps the invariant I6 of `docs/ingress.md`.
+//! Keeps the invariant I6 of `docs/internals/networking.md`.
 mod runtime;
 
 use super::registry::{self, PluginKey, plugins_of};

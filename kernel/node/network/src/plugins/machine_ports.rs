@@ -1,7 +1,7 @@
 //! The ports that the cluster uses on other machines: those that Node objects list, and the Kubernetes API of the servers,
 //! which need not be nodes. Without them a Service's `externalIPs` would redirect this node's connections to them.
 //!
-//! Keeps the invariant N11 of `docs/networking.md`.
+//! Keeps the invariant N11 of `docs/internals/networking.md`.
 use crate::{
     datapath::Listener,
     listening::word,

@@ -2,7 +2,7 @@
 //! Services. A change that may restrict access goes to the journal before it takes effect, so the stored plans never allow
 //! more than the applied ones.
 //!
-//! Keeps the invariant N14 of `docs/networking.md`.
+//! Keeps the invariant N14 of `docs/internals/networking.md`.
 use super::{
     isolation::{Isolation, StoredIsolation},
     journal::{self, Journal, Record},

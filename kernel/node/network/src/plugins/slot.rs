@@ -4,7 +4,7 @@
 //! the previous state are applied. Until then the previous plugin continues. After a failure the wanted state remains,
 //! and a fresh instance is started soon; after three failures within a minute, the last good plugin takes over.
 //!
-//! Keeps the invariant N6 of `docs/networking.md`.
+//! Keeps the invariant N6 of `docs/internals/networking.md`.
 use super::{failover::Failover, failures::PluginFailure, informers, planner::Planner, registry::SlotAssignment};
 use crate::objects::{ObjectChange, ObjectIndex};
 use sampan_api::rpc::Activation;

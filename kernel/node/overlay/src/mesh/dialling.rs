@@ -1,6 +1,6 @@
 //! Decides when a peer is dialled, and which of two connections remains.
 //!
-//! Keeps the invariant O1 of `docs/networking.md`.
+//! Keeps the invariant O1 of `docs/internals/networking.md`.
 use super::{CloseReason, Mesh, Timer, identity};
 use quinn_proto::ConnectionError;
 use std::{

@@ -2,7 +2,7 @@
 //! different times, and packets that others still send the old way must not be lost. A range that no peer has any more
 //! is refused at once.
 //!
-//! Keeps the invariant O3 of `docs/networking.md`.
+//! Keeps the invariant O3 of `docs/internals/networking.md`.
 use super::{CloseReason, Mesh, Peer, PeerState, Timer};
 use crate::prefix_table::Table;
 use ipnet::IpNet;

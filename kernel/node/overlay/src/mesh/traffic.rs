@@ -1,6 +1,6 @@
 //! Checks packets between the device and the peers, and selects their destinations.
 //!
-//! Keeps the invariant O2 of `docs/networking.md`.
+//! Keeps the invariant O2 of `docs/internals/networking.md`.
 use super::{Mesh, transit::TransitPacket};
 use crate::{
     packet::{Ip, Offload, SegmentError, Segments, Sink, lower_mss, segment_packet, too_large},

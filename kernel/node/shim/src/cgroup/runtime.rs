@@ -3,7 +3,7 @@
 //! They start in the agent's cgroup, and systemd kills all processes in the cgroup of a unit that it stops. It tracks
 //! processes in the hierarchy of version 2, and in the hierarchy `name=systemd` of version 1.
 //!
-//! Keeps the invariant N1 of `docs/node.md`.
+//! Keeps the invariant N1 of `docs/internals/node.md`.
 use super::detect::is_removed;
 use crate::{error::reason, process, sys};
 use std::{

@@ -1,7 +1,7 @@
 //! The writes that accompany a change of a plugin's spec, in the same plan: a swap in its slot, the plugin that keeps the version
 //! before, and its status.
 //!
-//! Keeps the invariant P13 of `docs/plugins.md`.
+//! Keeps the invariant P13 of `docs/internals/plugins.md`.
 use super::load::invalid;
 use crate::{conditions, new_object};
 use sampan_api::{

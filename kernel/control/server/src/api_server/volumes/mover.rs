@@ -8,7 +8,7 @@
 //!    was sent: any pod since would have needed a change of the object.
 //! 4. The node in `second-copy` deletes its copy. That is the target if the move was cancelled.
 //!
-//! Keeps the invariant V6 of `docs/storage.md`.
+//! Keeps the invariant V6 of `docs/internals/storage.md`.
 use super::{explain, users};
 use crate::{api_server::ApiServer, node_clients::is_ready};
 use futures::{StreamExt, stream};

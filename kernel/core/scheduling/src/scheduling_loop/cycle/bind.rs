@@ -1,6 +1,6 @@
 //! Commits decisions: bindings and preemptions as plans of one Raft entry, and handles the result of each.
 //!
-//! Keeps the invariant P12 of `docs/plugins.md`.
+//! Keeps the invariant P12 of `docs/internals/plugins.md`.
 use super::{PlacementRequest, PlacementResponse, check, failure_bisector::Unit, starvation};
 use crate::{
     mirror::Mirror,

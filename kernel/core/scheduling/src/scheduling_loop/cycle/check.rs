@@ -1,6 +1,6 @@
 //! Checks a placement: its nodes must exist, and its victims must be allowed.
 //!
-//! Keeps the invariant P11 of `docs/plugins.md`.
+//! Keeps the invariant P11 of `docs/internals/plugins.md`.
 use crate::{
     mirror::{Mirror, nodes::NodeEntry, pods::Place},
     placement_error::PlacementError,

@@ -1,7 +1,7 @@
 //! Records of the PersistentVolumes and CSI volumes that a pod uses. The pod's directory has only these, and no mount of such a volume, so
 //! its removal cannot reach the data.
 //!
-//! Keeps the invariant V5 of `docs/storage.md`.
+//! Keeps the invariant V5 of `docs/internals/storage.md`.
 use super::VolumePath;
 use crate::pod::ConfigError;
 use k8s_openapi::api::core::v1 as core;

@@ -7,7 +7,7 @@
 //! Where the specification leaves a choice: a namespace has a name while it contains a Service; an SRV question for a
 //! Service itself returns all its ports; endpoints have names below every Service, and reverse names if it is headless.
 //!
-//! Keeps the invariant D1 of `docs/networking.md`.
+//! Keeps the invariant D1 of `docs/internals/networking.md`.
 mod facts;
 mod reverse;
 mod services;

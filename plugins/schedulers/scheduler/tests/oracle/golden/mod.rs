@@ -1,4 +1,4 @@
-//! One case per rule, with the expected answer. The table in `docs/scheduling.md` refers to them.
+//! One case per rule, with the expected answer. The table in `docs/reference/scheduling.md` refers to them.
 mod nodes;
 mod pods;
 mod preemption;
@@ -238,7 +238,7 @@ fn the_tests_that_the_page_names_are_there() {
             include_str!("../../../../../../kernel/control/server/tests/api_server/evicting.rs"),
         ),
     ];
-    let page = include_str!("../../../../../../docs/scheduling.md");
+    let page = include_str!("../../../../../../docs/reference/scheduling.md");
     let named: Vec<(&str, &str)> = page.split('`').filter_map(|text| text.split_once("::")).collect();
     assert!(named.len() > 60, "the page names tests");
     for (file, name) in named {
