@@ -92,7 +92,8 @@ pub fn update(pod: &Pod, facts: &DownwardApiContext, sources: &Sources, dir: &Pa
     let _lock = lock(dir).map_err(|error| cannot_lock(dir, &error))?;
     let mut updated = Ok(());
     for volume in volumes_of(pod).filter(|volume| is_from_api(volume)) {
-        updated = updated.and(write_files(pod, facts, sources, dir, volume));
+        let files = files_of(pod, facts, sources, volume);
+        updated = updated.and(files.and_then(|files| write_files(pod, dir, &volume.name, &files)));
     }
     updated
 }
@@ -180,11 +181,12 @@ fn set_up_one(
         // It was mounted with the sandbox.
         return Ok(place);
     }
-    match write_files(pod, facts, sources, dir, volume) {
+    match files_of(pod, facts, sources, volume) {
         // A container can start again after an object was deleted, with its last files.
-        Err(error) if !atomic::has_files(&place) => Err(error),
-        _ => Ok(place),
+        Err(_) if atomic::has_files(&place) => {}
+        files => write_files(pod, dir, name, &files?)?,
     }
+    Ok(place)
 }
 
 fn place_of(dir: &Path, name: &str) -> Result<PathBuf, ConfigError> {
@@ -192,18 +194,20 @@ fn place_of(dir: &Path, name: &str) -> Result<PathBuf, ConfigError> {
     Ok(dir.join(relative(name).ok_or_else(|| ConfigError::mount(name, "its name is not a DNS label"))?))
 }
 
-/// Replaces the files of a volume whose content comes from the API.
-fn write_files(
+/// Returns the files of a volume whose content comes from the API.
+fn files_of(
     pod: &Pod,
     facts: &DownwardApiContext,
     sources: &Sources,
-    dir: &Path,
     volume: &core::Volume,
-) -> Result<(), ConfigError> {
+) -> Result<files::Files, ConfigError> {
     let name = &volume.name;
     let files = files::files(pod, facts, sources, volume).map_err(|error| ConfigError::mount(name, error.message))?;
-    let files = files.ok_or_else(|| ConfigError::mount(name, format!("{}: use {SUPPORTED}", kind(volume))))?;
-    atomic::write(&place_of(dir, name)?, &files, group(pod)).map_err(|error| ConfigError::mount(name, error))
+    files.ok_or_else(|| ConfigError::mount(name, format!("{}: use {SUPPORTED}", kind(volume))))
+}
+
+fn write_files(pod: &Pod, dir: &Path, name: &str, files: &files::Files) -> Result<(), ConfigError> {
+    atomic::write(&place_of(dir, name)?, files, group(pod)).map_err(|error| ConfigError::mount(name, error))
 }
 
 const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, csi, nfs or a claim";

@@ -138,6 +138,18 @@ fn a_volume_that_cannot_be_set_up_says_why() {
 }
 
 #[test]
+fn a_failed_write_is_an_error_although_the_volume_has_files() {
+    let bench = Fixture::new();
+    let volume = |path: &str| {
+        let items = json!([{"key": "app.conf", "path": path}]);
+        json!({"name": "v", "configMap": {"name": "conf", "items": items}})
+    };
+    bench.set_up(volume("a")).unwrap();
+    let error = bench.set_up(volume(&"a".repeat(300))).unwrap_err();
+    assert!(error.contains("File name too long"), "{error}");
+}
+
+#[test]
 fn a_changed_object_changes_the_files_and_a_deleted_one_leaves_them() {
     let bench = Fixture::new();
     let volume = || json!({"name": "v", "configMap": {"name": "conf"}});
