@@ -298,9 +298,11 @@ impl Nested {
             .current_dir(&workspace)
             .args(["build", "--release", "--locked", "--quiet", "--target", build.target]);
         cargo.arg("--target-dir").arg(&self.target_dir);
+        let flags = build.rustflags.split_whitespace().map(str::to_owned);
+        let flags: Vec<String> = flags.chain(self.remapped_paths()?).collect();
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
         if !build.rustflags.is_empty() {
             // Small binaries: the root workspace's release profile is for the daemon.
-            cargo.env("RUSTFLAGS", build.rustflags);
             for (name, value) in [
                 ("OPT_LEVEL", "s"),
                 ("LTO", "true"),
@@ -326,10 +328,41 @@ impl Nested {
         Ok(self.target_dir.join(build.target).join("release"))
     }
 
+    /// Returns the flags that replace this machine's paths in the messages of panics, so that the same source gives the
+    /// same digests anywhere. The last prefix that matches counts.
+    fn remapped_paths(&self) -> Result<Vec<String>> {
+        let mut prefixes = vec![
+            (self.root.clone(), String::new()),
+            (self.target_dir.clone(), "target".to_owned()),
+        ];
+        let home = PathBuf::from(env::var_os("CARGO_HOME").context("cargo sets CARGO_HOME")?);
+        // The folder is named after the registry, which may be a mirror. A build from vendored crates has none.
+        for registry in fs::read_dir(home.join("registry/src")).into_iter().flatten() {
+            prefixes.push((registry?.path(), "crates".to_owned()));
+        }
+        // With the component `rust-src`, rustc names its files in place of those that the standard library was built from.
+        let version = self.ask_rustc(&["-vV"])?;
+        if let Some(commit) = version.lines().find_map(|line| line.strip_prefix("commit-hash: ")) {
+            let sources = Path::new(&self.ask_rustc(&["--print", "sysroot"])?).join("lib/rustlib/src/rust");
+            prefixes.push((sources, format!("/rustc/{commit}")));
+        }
+        let flag = |(from, to): &(PathBuf, String)| format!("--remap-path-prefix={}={to}", from.display());
+        Ok(prefixes.iter().map(flag).collect())
+    }
+
+    fn ask_rustc(&self, args: &[&str]) -> Result<String> {
+        let mut rustc = self.clean(Command::new("rustc"));
+        let output = rustc.current_dir(&self.root).args(args).output();
+        let output = output.context("cannot run rustc")?;
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
     /// Removes the variables that cargo sets for this script and its host.
     fn clean(&self, mut command: Command) -> Command {
         let keep = [
             "CARGO_HOME",
+            // The outer build's jobserver, so that both together start no more compilers than there are processors.
+            "CARGO_MAKEFLAGS",
             "CARGO_NET_OFFLINE",
             "CARGO_HTTP_CAINFO",
             "CARGO_TERM_COLOR",
@@ -359,13 +392,7 @@ impl Nested {
     /// while cargo uses it.
     fn need_target(&self, target: &str) -> Result<()> {
         let present = || -> Result<bool> {
-            let mut rustc = self.clean(Command::new("rustc"));
-            let output = rustc
-                .current_dir(&self.root)
-                .args(["--print", "target-libdir", "--target", target])
-                .output();
-            let output = output.context("cannot run rustc")?;
-            let dir = PathBuf::from(String::from_utf8_lossy(&output.stdout).trim());
+            let dir = self.ask_rustc(&["--print", "target-libdir", "--target", target])?;
             Ok(fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()))
         };
         if present()? {
