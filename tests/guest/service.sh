@@ -114,8 +114,9 @@ case_uninstall() {
     start_application
     claim kept image 32Mi
     [ -n "$(remains)" ] || fail "the check finds nothing of a running node"
-    guest 'dpkg -r sampan' >/dev/null
-    expect_none "left after dpkg -r" remains
+    guest 'echo "quota: [" >>/etc/sampan/config.yaml && dpkg -r sampan' >/dev/null
+    expect_none "left after dpkg -r with an invalid configuration" remains
+    guest 'sed -i "/^quota: \[/d" /etc/sampan/config.yaml'
     with_package
     guest 'sampan install' >/dev/null
     await prints '*start' store_log

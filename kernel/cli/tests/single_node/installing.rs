@@ -166,7 +166,11 @@ fn an_installed_cluster_keeps_its_pods_until_it_is_uninstalled() {
             starts_no_cluster_without_its_data(host);
         }
         second.sampan(0, "uninstall --purge");
-        first.sampan(0, "uninstall");
+        let config = fs::read_to_string(first.path("config.yaml")).unwrap();
+        fs::write(first.path("config.yaml"), config.replace("data-dir:", "data-dir: [")).unwrap();
+        assert!(first.sampan(1, "uninstall --purge").contains("config.yaml"));
+        assert!(first.sampan(0, "uninstall").contains("config.yaml"));
+        fs::write(first.path("config.yaml"), config).unwrap();
         assert_eq!([first.network_state(), second.network_state()], before);
         assert_eq!(leftovers::traces(&first.path("data"), &pods), Vec::<String>::new());
         assert_eq!(leftovers::processes(first.dir.path()), Vec::<i32>::new());

@@ -16,6 +16,9 @@ pub const UNIT: &str = "sampan.service";
 /// The key with which a unit of ours names its configuration file. systemd ignores keys that start with `X-`.
 const CONFIG_KEY: &str = "X-ConfigFile=";
 
+/// The key with which it names its data directory.
+const DATA_KEY: &str = "RequiresMountsFor=";
+
 /// The unit file on this machine.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Unit {
@@ -23,6 +26,8 @@ pub enum Unit {
     /// `sampan install` has written it.
     Installed {
         config_file: PathBuf,
+        /// The data directory at that time.
+        data: Option<PathBuf>,
     },
     Foreign,
 }
@@ -41,9 +46,10 @@ impl Unit {
     }
 
     fn parse(text: &str) -> Self {
-        let config_file = text.lines().find_map(|line| line.strip_prefix(CONFIG_KEY));
-        config_file.map_or(Unit::Foreign, |path| Unit::Installed {
+        let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
+        value(CONFIG_KEY).map_or(Unit::Foreign, |path| Unit::Installed {
             config_file: path.into(),
+            data: value(DATA_KEY).map(|path| path.trim_matches('"').into()),
         })
     }
 
@@ -51,7 +57,7 @@ impl Unit {
     pub fn config_file(&self, given: Option<&Path>) -> PathBuf {
         match (given, self) {
             (Some(given), _) => given.to_owned(),
-            (None, Unit::Installed { config_file }) => config_file.clone(),
+            (None, Unit::Installed { config_file, .. }) => config_file.clone(),
             (None, _) => "/etc/sampan/config.yaml".into(),
         }
     }
@@ -86,7 +92,7 @@ Documentation=man:sampan(1)
 Wants=network-online.target
 # At a shutdown, pods stop before the network and remote file systems.
 After=network-online.target remote-fs.target time-sync.target
-RequiresMountsFor=\"{data}\"
+{DATA_KEY}\"{data}\"
 StartLimitIntervalSec=0
 {CONFIG_KEY}{config_file}
 
@@ -194,7 +200,8 @@ mod tests {
     fn a_unit_of_ours_names_its_configuration_file() {
         let config_file = PathBuf::from("/etc/my sampan/config.yaml");
         let text = unit_text(Path::new("/usr/bin/sampan"), &config_file, Path::new("/data")).unwrap();
-        assert_eq!(Unit::parse(&text), Unit::Installed { config_file });
+        let data = Some(PathBuf::from("/data"));
+        assert_eq!(Unit::parse(&text), Unit::Installed { config_file, data });
         assert_eq!(Unit::parse("[Service]\nExecStart=/usr/bin/sampan up\n"), Unit::Foreign);
     }
 

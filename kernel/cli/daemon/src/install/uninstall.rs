@@ -3,11 +3,15 @@ use super::{
     require_root,
     systemd::{self, UNIT, Unit, systemctl},
 };
-use crate::up::{self, Settings, config_file::ConfigFile};
+use crate::up::{
+    self, Settings,
+    config_file::{ConfigFile, Flags},
+};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_agent::AgentConfig;
-use sampan_output::progress;
+use sampan_manifests::manifest;
+use sampan_output::{progress, terminal};
 use sampan_replica::Lock;
 use sampan_session::{
     Global,
@@ -46,14 +50,20 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     require_root("uninstall")?;
     let unit = Unit::read()?;
     let path = unit.config_file(args.config_file.as_deref());
-    let mut flags = ConfigFile::read_or(&path, "")?.flags()?;
-    let mut settings = flags.up.settings()?;
+    let (mut flags, mut settings) = match (ConfigFile::read_or(&path, "").and_then(settings_of), &unit) {
+        // The package must be removable. `--purge` deletes nothing on a guess.
+        (Err(error), Unit::Installed { data: Some(data), .. }) if !args.purge => {
+            terminal::warn(&format!(
+                "{error:#}; the unit and the valid lines say where the pods are"
+            ));
+            settings_of(valid_part(&path, data)?)?
+        }
+        (read, _) => read?,
+    };
     let other = args.data_dir.map(std::path::absolute).transpose()?;
     let other = other.filter(|dir| *dir != settings.data);
     if let Some(dir) = &other {
-        let keys = Map::from_iter([("data-dir".to_owned(), Value::from(dir.to_string_lossy()))]);
-        flags = ConfigFile::parse(&path, String::new())?.with(keys)?.flags()?;
-        settings = flags.up.settings()?;
+        (flags, settings) = settings_of(only_data_dir(&path, dir)?)?;
     } else {
         stop_service(&unit).await?;
     }
@@ -83,6 +93,33 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn settings_of(file: ConfigFile) -> Result<(Flags, Settings)> {
+    let flags = file.flags()?;
+    let settings = flags.up.settings()?;
+    Ok((flags, settings))
+}
+
+fn only_data_dir(path: &Path, data: &Path) -> Result<ConfigFile> {
+    let keys = Map::from_iter([("data-dir".to_owned(), Value::from(data.to_string_lossy()))]);
+    ConfigFile::parse(path, String::new())?.with(keys)
+}
+
+/// Returns the lines of an invalid configuration file that are valid together. `data` applies if none names a data directory.
+fn valid_part(path: &Path, data: &Path) -> Result<ConfigFile> {
+    let text = fs::File::open(path).map_err(Into::into);
+    let text = text.and_then(|file| manifest::read_text(file, "")).unwrap_or_default();
+    let unit = only_data_dir(path, data)?;
+    let mut valid = String::new();
+    // A second `data-dir` is invalid, so the unit's line counts only if the file has none.
+    for line in text.lines().chain(unit.text().lines()) {
+        let longer = format!("{valid}{line}\n");
+        if ConfigFile::parse(path, longer.clone()).and_then(settings_of).is_ok() {
+            valid = longer;
+        }
+    }
+    ConfigFile::parse(path, valid)
 }
 
 async fn stop_service(unit: &Unit) -> Result<()> {
@@ -132,5 +169,30 @@ fn remove_file(path: &Path) -> Result<()> {
             Err(error).with_context(|| format!("cannot remove {}", path.display()))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_file_still_says_where_the_pods_are() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config.yaml");
+        for (text, data) in [
+            ("quota: [\ncgroup: lab\ndata-dir: /new\n", "/new"),
+            ("---\r\ndata-dirr: /new\r\n\tname: a\r\ncgroup: lab\r\n", "/installed"),
+            ("cgroup: lab\n---\ncgroup: other\n", "/installed"),
+        ] {
+            fs::write(&path, text).unwrap();
+            assert!(ConfigFile::read(&path).is_err(), "{text}");
+            let (_, settings) = settings_of(valid_part(&path, Path::new("/installed")).unwrap()).unwrap();
+            assert_eq!(
+                (settings.data.as_path(), &*settings.cgroup),
+                (Path::new(data), "lab"),
+                "{text}"
+            );
+        }
     }
 }
