@@ -35,23 +35,28 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // `MiMalloc` always asks for an aligned block, which is slower and often of the next size. Any block is aligned to a word.
         if layout.align() <= size_of::<usize>() && !is_template() {
+            // SAFETY: `mi_malloc` takes any size, and `MiMalloc` frees and resizes its blocks.
             return unsafe { libmimalloc_sys::mi_malloc(layout.size()) }.cast();
         }
+        // SAFETY: the caller keeps the contract of this method.
         unsafe { chosen!(alloc(layout)) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller keeps the contract of this method.
         unsafe { chosen!(alloc_zeroed(layout)) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller keeps the contract of this method.
         unsafe { chosen!(dealloc(block, layout)) }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller keeps the contract of this method.
         unsafe { chosen!(realloc(block, layout, size)) }
     }
 }

@@ -132,7 +132,9 @@ fn measure(lab: &Lab, to: &str, arguments: &str) -> Measured {
 /// mostly pays for the work of the Linux kernel.
 fn busy() -> f64 {
     let usage = |whose| {
+        // SAFETY: `rusage` has only integers.
         let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: the pointer is to a `rusage` that nothing else uses.
         unsafe { libc::getrusage(whose, &raw mut usage) };
         let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
         seconds(usage.ru_utime) + seconds(usage.ru_stime)
