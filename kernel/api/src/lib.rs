@@ -33,6 +33,7 @@ pub mod service_account;
 mod shared;
 pub mod storage;
 pub mod time;
+pub mod version;
 pub mod wasm_annotations;
 
 pub use error::{ApiError, Cause, Reason};
@@ -63,11 +64,3 @@ pub const MAX_OBJECT_BYTES: usize = 1_572_864;
 
 /// Label of a Job's pods with its uid, by which the Job selects them.
 pub const JOB_UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
-
-/// The minor version of the release of Kubernetes whose API is served.
-pub const KUBERNETES_MINOR: &str = "37";
-
-/// Returns the version that servers and nodes report: that of Kubernetes, with this build's as its metadata.
-pub fn kubernetes_version() -> String {
-    format!("v1.{KUBERNETES_MINOR}.0+sampan-{}", env!("CARGO_PKG_VERSION"))
-}

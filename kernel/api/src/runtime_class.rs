@@ -14,7 +14,7 @@ const LEVEL_INFIX: &str = "+level.";
 /// Returns the `containerRuntimeVersion` of this build's nodes. It has the level, because every agent overwrites this field: an
 /// annotation would outlast a downgrade.
 pub fn runtime_version() -> String {
-    let (version, level) = (env!("CARGO_PKG_VERSION"), crate::FEATURE_LEVEL);
+    let (version, level) = (crate::version::NUMBER, crate::FEATURE_LEVEL);
     format!("{RUNTIME_PREFIX}{version}{LEVEL_INFIX}{level}")
 }
 

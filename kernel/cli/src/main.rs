@@ -5,5 +5,6 @@ use sampan_cli::allocator::Allocator;
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> std::process::ExitCode {
+    sampan_api::version::set_commit(env!("SAMPAN_COMMIT"));
     sampan_cli::main()
 }

@@ -8,9 +8,6 @@ use sampan_output::Table;
 use sampan_session::Global;
 use serde_json::{Value, json};
 
-/// Version of this binary.
-pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
-
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  sampan version --client")]
 pub struct VersionArgs {
@@ -59,8 +56,9 @@ pub fn print(output: Option<&Format>, value: &Value, text: impl FnOnce() -> Stri
 }
 
 pub async fn version(args: &VersionArgs, global: &Global) -> Result<()> {
-    let mut value = json!({"clientVersion": {"version": VERSION}});
-    let mut text = format!("Client Version: {VERSION}\n");
+    let client = format!("v{}", sampan_api::version::full());
+    let mut value = json!({"clientVersion": {"version": client}});
+    let mut text = format!("Client Version: {client}\n");
     let mut failed = None;
     if !args.client {
         match server_version(global).await {

@@ -228,7 +228,13 @@ fn plugin_and_status_commands_work() {
         status.contains("Cluster:") && status.contains("0 of 0 ready"),
         "{status}"
     );
-    assert!(stage.ok("version").contains("Server Version: v"));
+    let version = stage.ok("version");
+    let commit = env!("SAMPAN_COMMIT").get(..8).map(|short| format!("+{short}"));
+    let this = format!("v{}{}", env!("CARGO_PKG_VERSION"), commit.unwrap_or_default());
+    assert!(
+        version.starts_with(&format!("Client Version: {this}\nServer Version: v")),
+        "{version}"
+    );
     assert_eq!(stage.ok("config current-context"), "sampan\n");
 }
 

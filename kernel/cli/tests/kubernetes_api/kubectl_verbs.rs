@@ -7,7 +7,12 @@ fn kubectl_manages_a_deployment() {
         return;
     };
     let web = "deployment.apps/nginx-deployment";
-    assert!(kubectl.ok("version").contains("Server Version: v1.37.0+sampan"));
+    let version = kubectl.ok("version");
+    let commit = env!("SAMPAN_COMMIT").get(..8).unwrap_or_default();
+    assert!(
+        version.contains("Server Version: v1.37.0+sampan") && version.contains(commit),
+        "{version}"
+    );
     assert!(
         kubectl
             .ok("api-resources --categories all -o name")

@@ -9,7 +9,7 @@ use crate::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderMap, StatusCode};
-use sampan_api::{KUBERNETES_MINOR, kubernetes_version, rpc};
+use sampan_api::{rpc, version};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::{cmp::Reverse, collections::HashMap};
@@ -35,8 +35,8 @@ pub fn version() -> Value {
         other => other,
     };
     json!({
-        "major": "1", "minor": KUBERNETES_MINOR, "gitVersion": kubernetes_version(),
-        "gitCommit": "", "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "rustc",
+        "major": "1", "minor": version::KUBERNETES_MINOR, "gitVersion": version::kubernetes(),
+        "gitCommit": version::commit(), "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "rustc",
         "platform": format!("linux/{architecture}"),
     })
 }

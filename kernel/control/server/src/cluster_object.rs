@@ -31,7 +31,7 @@ impl Build {
     /// Returns this build.
     pub fn this() -> Self {
         Build {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: sampan_api::version::full(),
             level: LEVEL,
         }
     }

@@ -47,8 +47,6 @@ use sampan_session::{
 use std::{io::Write, path::Path, time::Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
-
 /// Warning before a server continues alone.
 const FORCE_NEW_CLUSTER_WARNING: &str = "--force-new-cluster: this server continues as the only one of the cluster, \
     with the state that it has. Writes that only the other servers had are lost, even if they were acknowledged. Never \
@@ -144,7 +142,8 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
         }
     }
     print_line(&format!(
-        "sampan v{VERSION}: cluster \"{}\" is ready on {} after {:.0} ms{}",
+        "sampan v{}: cluster \"{}\" is ready on {} after {:.0} ms{}",
+        sampan_api::version::full(),
         access.context,
         cluster.address(),
         started.elapsed().as_secs_f64() * 1000.0,

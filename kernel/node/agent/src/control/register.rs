@@ -96,7 +96,7 @@ impl NodeInfo {
                 "containerRuntimeVersion": sampan_api::runtime_class::runtime_version(),
                 "kernelVersion": rustix::system::uname().release().to_string_lossy(),
                 "kubeProxyVersion": "",
-                "kubeletVersion": sampan_api::kubernetes_version(),
+                "kubeletVersion": sampan_api::version::kubernetes(),
                 "machineID": read("/etc/machine-id"),
                 "operatingSystem": "linux",
                 "osImage": os_image(),

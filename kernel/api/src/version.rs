@@ -1,0 +1,37 @@
+//! The version of this build, in the forms that clients, servers and nodes report.
+use std::sync::OnceLock;
+
+/// The minor version of the release of Kubernetes whose API is served.
+pub const KUBERNETES_MINOR: &str = "37";
+
+/// The number of the release.
+pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Names the commit of this build. The binary calls it first: with a constant here, each commit would recompile all crates.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// Returns the commit of this build. It is empty for a build outside a git repository.
+pub fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or_default()
+}
+
+/// Returns the number with the commit, as in `0.4.0+15662b83`.
+pub fn full() -> String {
+    with_commit('+')
+}
+
+/// Returns the version of Kubernetes with this build's as its metadata, as in `v1.37.0+sampan-0.4.0-15662b83`.
+pub fn kubernetes() -> String {
+    format!("v1.{KUBERNETES_MINOR}.0+sampan-{}", with_commit('-'))
+}
+
+fn with_commit(separator: char) -> String {
+    match commit().get(..8) {
+        Some(short) => format!("{NUMBER}{separator}{short}"),
+        None => NUMBER.to_owned(),
+    }
+}
