@@ -1,7 +1,8 @@
 //! Everything that the binary contains: the built-in plugins, the shim, the log shipper, the federation's controller and
 //! worker, the demo's images, and the SDK's sources.
 //!
-//! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`.
+//! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`. The same source gives the same digests in any
+//! folder, so a server of another build replaces only the plugins that have changed.
 
 /// A component's name and bytes.
 pub type Component = (&'static str, &'static [u8]);
@@ -73,4 +74,21 @@ pub static IMAGES: &[Component] = &[SHIPPER_IMAGE, WORKER_IMAGE];
 /// Returns a component from one of the tables.
 pub fn component(table: &[Component], name: &str) -> Option<&'static [u8]> {
     table.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_component_has_a_path_of_the_machine_that_built_it() {
+        let clone = env!("CARGO_MANIFEST_DIR").trim_end_matches("kernel/builtin");
+        let programs = [("federation", FEDERATION_CONTROLLER), ("hello", HELLO), ("shim", SHIM)];
+        for (name, bytes) in [PLUGINS, IMAGES, &programs].concat() {
+            let text = String::from_utf8_lossy(bytes);
+            for path in [&format!("{clone}plugins/"), "/registry/src/", "/lib/rustlib/"] {
+                assert!(!text.contains(path), "{name} has {path}");
+            }
+        }
+    }
 }

@@ -110,7 +110,7 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
 fn walk(dir: &Path, files: &mut Vec<(PathBuf, String)>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
-        if !path.is_dir() {
+        if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             files.extend(fs::read_to_string(&path).ok().map(|text| (path, text)));
         } else if ![".git", "target", "node_modules"].iter().any(|other| name == *other) {
             walk(&path, files);
