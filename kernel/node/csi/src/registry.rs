@@ -46,8 +46,8 @@ impl Csi {
         let mut known: HashMap<PathBuf, (Version, AbortHandle)> = HashMap::new();
         let mut tasks = JoinSet::new();
         let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
-        // SAFETY: an `OwnedFd` neither closes nor replaces its descriptor before it is dropped.
         #[allow(unsafe_code)] // tokio cannot check who owns a descriptor.
+        // SAFETY: an `OwnedFd` neither closes nor replaces its descriptor before it is dropped.
         let events = events.and_then(|events| unsafe { AsyncFd::register(events) }.ok());
         loop {
             let watched = events.as_ref().filter(|events| watch(events, &dir).is_ok());

@@ -68,10 +68,8 @@ mod tests {
         let file = || fs::read_link(format!("/proc/self/fd/{number}")).unwrap();
         let (own, other) = (file(), File::open("/proc/thread-self/pagemap").unwrap());
         // SAFETY: Wasmtime's descriptor still describes this process.
-        assert_eq!(
-            unsafe { libc::dup3(other.as_raw_fd(), number, libc::O_CLOEXEC) },
-            number
-        );
+        let replaced = unsafe { libc::dup3(other.as_raw_fd(), number, libc::O_CLOEXEC) };
+        assert_eq!(replaced, number);
         assert_ne!(file(), own);
         reopen().unwrap();
         assert_eq!(file(), own);
