@@ -53,7 +53,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
     ("network",     "api tls sandbox wasm overlay client"),
-    ("agent",       "api tls sandbox wasm shim container devices client csi network"),
+    ("storage",     "api sandbox shim container client csi"),
+    ("agent",       "api tls sandbox wasm shim container devices client network storage"),
     // cli
     ("builtin",     ""),
     ("go-template", ""),

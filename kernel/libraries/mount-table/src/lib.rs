@@ -1,8 +1,9 @@
-//! Finds mount points by their paths, or in the table of proc_pid_mountinfo(5). Neither blocks on a dead file server, as `stat`
-//! would.
+//! Finds mount points by their paths, or in the table of proc_pid_mountinfo(5), and detaches them. Nothing here blocks on a dead
+//! file server, as `stat` would.
 use rustix::{
     fs::{Mode, OFlags, ResolveFlags, open, openat2},
     io::Errno,
+    mount::{UnmountFlags, unmount},
 };
 use std::{
     ffi::OsString,
@@ -41,6 +42,27 @@ pub fn below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     match walk(dir, MAX_VISITED) {
         Some(points) => Ok(points),
         None => Ok(MountTable::read()?.below(dir).collect()),
+    }
+}
+
+/// Unmounts all that is mounted below a directory, such as by a container with `Bidirectional`, so that a removal of the
+/// directory cannot reach other data. The unmounts are lazy, since an ending process may still use a mount.
+///
+/// # Errors
+/// If a mount stays.
+pub fn unmount_below(dir: &Path) -> io::Result<()> {
+    let dir = dir.canonicalize()?;
+    loop {
+        let mut points = below(&dir)?;
+        // A mount takes those below it along, so no path leads through a file system that may not answer.
+        points.sort();
+        let Some(first) = points.first() else { return Ok(()) };
+        let unmounted = points
+            .iter()
+            .filter(|at| unmount(*at, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).is_ok());
+        if unmounted.count() == 0 {
+            return Err(io::Error::other(format!("cannot unmount {}", first.display())));
+        }
     }
 }
 

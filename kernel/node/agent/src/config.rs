@@ -8,6 +8,7 @@ use sampan_api::dual_stack::{ClusterRanges, RangeError};
 use sampan_network::{IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
+use sampan_storage::StorageConfig;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -163,6 +164,21 @@ impl AgentConfig {
             overlay: self.overlay,
             ingress: self.ingress.clone(),
             trusted_proxies: self.trusted_proxies.clone(),
+        }
+    }
+
+    /// Returns the configuration of the node's volumes.
+    pub(crate) fn storage(&self) -> StorageConfig {
+        StorageConfig {
+            name: self.name.clone(),
+            boot: crate::host::boot_id(),
+            rootless: self.rootless,
+            data: self.data.clone(),
+            pods_dir: self.pods_dir(),
+            kubelet_dir: self.kubelet_dir.clone(),
+            cache: self.cache.clone(),
+            compiler: self.compiler.clone(),
+            runtime_cgroup: self.runtime_cgroup(),
         }
     }
 

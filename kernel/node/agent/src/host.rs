@@ -1,6 +1,5 @@
-//! Facts about the machine: its boot, its mounts, and the OOM scores that it allows.
-use rustix::mount::{UnmountFlags, unmount};
-use std::{fs, io, path::Path};
+//! Facts about the machine: its boot, its memory, and the OOM scores that it allows.
+use std::fs;
 
 /// Returns the id of the current boot.
 pub fn boot_id() -> String {
@@ -34,27 +33,6 @@ pub fn oom_floor() -> i32 {
         // A score that was raised without privileges can be lowered without them.
         1.. if fs::write(SCORE, "0").is_ok() => 0,
         own => own,
-    }
-}
-
-/// Unmounts all that is mounted below a directory, such as by a container with `Bidirectional`, so that a removal of the
-/// directory cannot reach other data. The unmounts are lazy, since an ending process may still use a mount.
-///
-/// # Errors
-/// If a mount stays.
-pub fn unmount_below(dir: &Path) -> io::Result<()> {
-    let dir = dir.canonicalize()?;
-    loop {
-        let mut below = sampan_mount_table::below(&dir)?;
-        // A mount takes those below it along, so no path leads through a file system that may not answer.
-        below.sort();
-        let Some(first) = below.first() else { return Ok(()) };
-        let unmounted = below
-            .iter()
-            .filter(|at| unmount(*at, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).is_ok());
-        if unmounted.count() == 0 {
-            return Err(io::Error::other(format!("cannot unmount {}", first.display())));
-        }
     }
 }
 

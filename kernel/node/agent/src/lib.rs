@@ -4,7 +4,8 @@
 //! around it do the I/O: `agent` keeps the table of pods and runs the actions, `node` is the state that all parts share,
 //! `runtime` calls the pods' shims, `images` provides images, `pod` evaluates pod specs, `probing` runs probes and
 //! lifecycle hooks, `control` registers the node and sends its heartbeats, `eviction` frees scarce resources, and `serve`
-//! answers requests for logs and images. The network of pods is in the crate `sampan-network`.
+//! answers requests for logs and images. The network of pods is in the crate `sampan-network`, and their
+//! PersistentVolumes are in `sampan-storage`.
 //!
 //! Invariants:
 //! - a pod's directory is created before anything else of the pod and removed last, so that after a crash everything
@@ -29,7 +30,6 @@ mod probing;
 pub mod reconcile;
 mod runtime;
 mod serve;
-mod storage;
 
 pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, remove_node, signal_number};
 pub use config::{AgentConfig, sweep_network};

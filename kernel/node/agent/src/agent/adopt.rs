@@ -3,10 +3,11 @@
 //! Keeps the invariant N1 of `docs/internals/node.md`.
 use super::{actions, directory, pod_controller::PodEntry, sandbox};
 use crate::{
-    node::{Node, ipam_pod, is_uid, record::PodRecord},
+    node::{Node, ipam_pod, record::PodRecord},
     reconcile::{Desired, RestoredContainer, restore},
-    runtime, storage,
+    runtime,
 };
+use sampan_api::key::is_uid;
 use sampan_network::interfaces;
 use sampan_shim::ContainerState;
 use std::{collections::HashMap, fs, sync::Arc};
@@ -46,7 +47,7 @@ async fn move_processes(node: &Arc<Node>) {
         if shims.is_empty() {
             return Ok(());
         }
-        node.runtime_cgroup.adopt(&shims, storage::FUSE_VARIABLE)
+        node.runtime_cgroup.adopt(&shims, sampan_storage::FUSE_VARIABLE)
     };
     if let Ok(Err(error)) = tokio::task::spawn_blocking(work).await {
         tracing::warn!(%error, "pods end with the agent's unit, unless KillMode=process");

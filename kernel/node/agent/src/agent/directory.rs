@@ -1,8 +1,9 @@
 //! The node's data directory: creates it, locks it for one agent, and removes remains after all pods have been stopped.
 use super::StartError;
-use crate::{config::AgentConfig, logs::layout, storage::FUSE_VARIABLE};
+use crate::{config::AgentConfig, logs::layout};
 use sampan_container::{ImageError, Store};
 use sampan_network::interfaces::PodCidr;
+use sampan_storage::FUSE_VARIABLE;
 use std::{
     fs,
     os::unix::fs::DirBuilderExt,
@@ -94,7 +95,7 @@ pub fn pod_dirs(config: &AgentConfig) -> Vec<PathBuf> {
 pub fn clear(config: &AgentConfig) {
     for dir in pod_dirs(config) {
         // It is empty, or about to be emptied by the task that removes the pod.
-        let _ = crate::host::unmount_below(&dir)
+        let _ = sampan_mount_table::unmount_below(&dir)
             .and_then(|()| layout::remove(&dir.join(layout::LINK)))
             .and_then(|()| fs::remove_dir_all(&dir));
     }

@@ -33,7 +33,6 @@ use crate::{
     reconcile::StopCause,
     runtime::Template,
     serve,
-    storage::Storage,
 };
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
@@ -47,6 +46,7 @@ use sampan_network::{
     listening::{ListenerOwner, bind_early},
 };
 use sampan_sandbox::network::Protocol;
+use sampan_storage::Storage;
 use sampan_supervision::spawn_loop;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
@@ -167,7 +167,7 @@ impl Agent {
         let node = Arc::new(Node {
             images: Images::new(store, &config),
             devices: devices::of_node(&config, &identity),
-            storage: Storage::new(&config, &plane, &writer),
+            storage: Storage::new(&config.storage(), &plane, &writer),
             addresses,
             writer,
             records: records(&config)?,

@@ -2,13 +2,13 @@
 use super::{actions, admission, source_watches::SourceWatches};
 use crate::{
     clock::{self, Offsets},
-    node::{Node, event::AgentEvent, is_uid, record::PodRecord, view::PodView},
+    node::{Node, event::AgentEvent, record::PodRecord, view::PodView},
     pod::limits,
     reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State},
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
-use sampan_api::{Key, Object, kinds};
+use sampan_api::{Key, Object, key::is_uid, kinds};
 use sampan_client::{NodeEvent, ObjectReference, WatchEvent};
 use std::{
     collections::{BTreeSet, HashMap, HashSet},

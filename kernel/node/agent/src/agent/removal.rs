@@ -6,11 +6,11 @@ use crate::{
     clock::Clock,
     config::{AgentConfig, sweep_network},
     logs::layout,
-    node::{is_uid, record::PodRecord},
+    node::record::PodRecord,
     reconcile::{self, Action, Desired, Report, Sandbox, StopCause},
     runtime::{self, ShimClient, ShimEvent},
-    storage,
 };
+use sampan_api::key::is_uid;
 use sampan_container::Store;
 use sampan_network::interfaces;
 use sampan_shim::Request;
@@ -120,7 +120,7 @@ fn remove_remains(config: &AgentConfig, pods: &[PathBuf]) -> Vec<String> {
         failures.extend(swept.err().map(|error| format!("the interfaces of pods: {error}")));
     }
     sweep_network(config);
-    let unmounted = storage::unmount_volumes(config);
+    let unmounted = sampan_storage::unmount_volumes(&config.storage());
     failures.extend(unmounted.err().map(|error| format!("the mounts of volumes: {error}")));
     directory::remove_cgroups(config);
     failures

@@ -209,9 +209,11 @@ fn has_only_wasm(node: &Node, desired: &Desired) -> bool {
 async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), ConfigError> {
     let mounted = async {
         super::volumes::mount_images(node, desired).await?;
+        let dir = node.volumes_dir(&desired.uid);
         node.storage
-            .publish(&desired.pod, &node.volumes_dir(&desired.uid))
+            .publish(&desired.pod, &dir)
             .await
+            .map_err(ConfigError::from)
     };
     mounted.await.inspect_err(|error| {
         let note = Report::Note {

@@ -16,13 +16,9 @@ use crate::{
     control::NodeInfo,
     images::Images,
     logs::layout,
-    pod::{
-        DownwardApiContext,
-        storage::{DiskUsage, disk_usage},
-    },
+    pod::DownwardApiContext,
     reconcile::{Actual, Desired, NodeFacts, Report},
     runtime::Template,
-    storage::Storage,
 };
 use parking_lot::Mutex;
 use sampan_client::{BatchWriter, ControlPlane};
@@ -35,6 +31,7 @@ use sampan_network::{
 };
 use sampan_sandbox::ipam;
 use sampan_shim::RuntimeCgroup;
+use sampan_storage::{DiskUsage, Storage, disk_usage};
 use sampan_tls::{Credentials, Renewer};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
@@ -254,11 +251,6 @@ pub fn ipam_pod(desired: &Desired) -> ipam::Pod {
         labels: pairs(&meta.labels),
         annotations: pairs(&meta.annotations),
     }
-}
-
-/// Returns whether a uid, or a container's name, is a valid directory name.
-pub fn is_uid(uid: &str) -> bool {
-    !uid.is_empty() && uid.len() <= 64 && uid.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ pub mod wasm;
 
 pub use sources::Sources;
 
+use sampan_storage::MountError;
+
 /// Why a container cannot be created as specified. The message is for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -40,10 +42,15 @@ impl ConfigError {
 
     /// Returns an error for a volume that cannot be set up.
     pub fn mount(volume: &str, message: impl std::fmt::Display) -> Self {
-        let message = format!("MountVolume.SetUp failed for volume \"{volume}\": {message}");
+        MountError::new(volume, message).into()
+    }
+}
+
+impl From<MountError> for ConfigError {
+    fn from(error: MountError) -> Self {
         ConfigError {
             reason: "FailedMount",
-            message,
+            message: error.to_string(),
         }
     }
 }

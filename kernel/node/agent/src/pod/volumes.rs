@@ -1,6 +1,5 @@
 //! Sets up a pod's volumes, in the pod's directory or at paths of the node.
 mod atomic;
-pub mod claimed;
 mod files;
 pub mod image;
 mod mounts;
@@ -9,6 +8,7 @@ pub use mounts::{mounts, sub_path};
 
 use super::{ConfigError, DownwardApiContext, Sources};
 use k8s_openapi::api::core::v1::{self as core, Pod};
+use sampan_storage::{ClaimedVolume, host_path, is_claim};
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -66,8 +66,8 @@ pub fn set_up(
     let _lock = lock(dir).map_err(|error| cannot_lock(dir, &error))?;
     let mut places = VolumePaths::new();
     for volume in volumes_of(pod) {
-        if claimed::is_claim(volume) || volume.csi.is_some() {
-            places.insert(volume.name.clone(), claimed::path(dir, &volume.name)?);
+        if is_claim(volume) || volume.csi.is_some() {
+            places.insert(volume.name.clone(), claimed(dir, &volume.name)?);
             continue;
         }
         let path = set_up_one(pod, facts, sources, dir, volume)?;
@@ -159,6 +159,16 @@ fn group(pod: &Pod) -> Option<u32> {
     u32::try_from(group).ok()
 }
 
+/// Returns where the volume of a claim or of a CSI driver was published.
+fn claimed(dir: &Path, name: &str) -> Result<VolumePath, ConfigError> {
+    let record = ClaimedVolume::find(dir, name).map_err(|error| ConfigError::mount(name, error))?;
+    Ok(VolumePath {
+        path: record.path,
+        from_api: false,
+        read_only: record.read_only,
+    })
+}
+
 fn set_up_one(
     pod: &Pod,
     facts: &DownwardApiContext,
@@ -168,7 +178,7 @@ fn set_up_one(
 ) -> Result<PathBuf, ConfigError> {
     let (name, group) = (&volume.name, group(pod));
     if let Some(source) = &volume.host_path {
-        return host_path(name, source);
+        return Ok(host_path(name, source)?);
     }
     let place = place_of(dir, name)?;
     if let Some(source) = &volume.empty_dir {
@@ -308,53 +318,8 @@ pub fn remove(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         locked => locked?,
     };
-    crate::host::unmount_below(dir)?;
+    sampan_mount_table::unmount_below(dir)?;
     fs::remove_dir_all(dir)
-}
-
-/// Checks or creates a path of the node, as its type says.
-pub fn host_path(name: &str, source: &core::HostPathVolumeSource) -> Result<PathBuf, ConfigError> {
-    let path = PathBuf::from(&source.path);
-    let failed = |error: io::Error| ConfigError::mount(name, format!("{}: {error}", path.display()));
-    if !path.is_absolute() {
-        return Err(ConfigError::mount(
-            name,
-            format!("hostPath \"{}\" must be absolute", source.path),
-        ));
-    }
-    let kind = source.type_.as_deref().unwrap_or_default();
-    match kind {
-        "DirectoryOrCreate" => fs::create_dir_all(&path).map_err(failed)?,
-        // Kubernetes does not check a path without a type, and its runtimes create a missing one.
-        "" if !path.exists() => fs::create_dir_all(&path).map_err(failed)?,
-        "FileOrCreate" => drop(
-            fs::OpenOptions::new()
-                .append(true)
-                .create(true)
-                .open(&path)
-                .map_err(failed)?,
-        ),
-        _ => {}
-    }
-    let metadata = fs::metadata(&path).map_err(failed)?;
-    use std::os::unix::fs::FileTypeExt;
-    let found = metadata.file_type();
-    let right = match kind {
-        "Directory" | "DirectoryOrCreate" => found.is_dir(),
-        "File" | "FileOrCreate" => found.is_file(),
-        "Socket" => found.is_socket(),
-        "CharDevice" => found.is_char_device(),
-        "BlockDevice" => found.is_block_device(),
-        _ => true,
-    };
-    if right {
-        Ok(path)
-    } else {
-        Err(ConfigError::mount(
-            name,
-            format!("hostPath type check failed: {} is not a {kind}", path.display()),
-        ))
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The node's gRPC services for the data of volumes.
 use super::{ResponseStream, authorization};
-use crate::storage::Storage;
 use sampan_api::rpc;
+use sampan_storage::Storage;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 

@@ -13,10 +13,10 @@ use crate::{
         self,
         details::{Direction, POD_INTERFACE},
     },
-    storage::{ClaimStats, DirectorySizes, Stats, file_system_stats},
 };
 use parking_lot::Mutex;
 use sampan_shim::{CgroupMeter, CgroupUsage};
+use sampan_storage::{ClaimStats, DirectorySizes, Stats, file_system_stats};
 use std::{collections::HashMap, path::PathBuf};
 
 /// The shortest time over which the use of processors is averaged.

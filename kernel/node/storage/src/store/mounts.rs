@@ -1,6 +1,6 @@
 //! Mounts and unmounts the volumes of the store.
 use super::{ATTACHED, Entry, FILES, IMAGE, MOUNT, SHARE, Store, create_private, found, is_directory};
-use crate::storage::ioctl;
+use crate::ioctl;
 use rustix::{
     fs::{AtFlags, CWD, StatxAttributes, StatxFlags},
     io::Errno,

@@ -1,11 +1,9 @@
 //! Gives a pod the volumes of its claims: checks that it may use them here, mounts them, and applies its `fsGroup`.
 use super::{Storage, StorageError, attach::remote_layout, drivers::Driver, ownership::FsGroup, store::Entry};
-use crate::pod::{
-    ConfigError,
-    volumes::{
-        self,
-        claimed::{ClaimedVolume, is_claim},
-    },
+use crate::{
+    MountError,
+    claimed::{ClaimedVolume, is_claim},
+    host_path::host_path,
 };
 use futures::{FutureExt, future::join_all};
 use k8s_openapi::api::core::v1::{self as core, Pod};
@@ -46,7 +44,7 @@ impl Storage {
     ///
     /// # Errors
     /// With the volume that the pod cannot have now.
-    pub async fn publish(self: &Arc<Self>, pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
+    pub async fn publish(self: &Arc<Self>, pod: &Pod, dir: &Path) -> Result<(), MountError> {
         let (claims, mut mounts) = (claims(pod), Vec::new());
         for (name, source) in exports(pod) {
             mounts.push((name, self.publish_nfs(pod, name, source, Vec::new()).boxed()));
@@ -64,7 +62,7 @@ impl Storage {
         let (names, mounts): (Vec<&str>, Vec<_>) = mounts.into_iter().unzip();
         // A failure cancels no other mount, whose driver would go on without the volume's lock.
         let mut results = join_all(mounts).await.into_iter().zip(names);
-        results.try_for_each(|(result, name)| result.map_err(|error| ConfigError::mount(name, error)))
+        results.try_for_each(|(result, name)| result.map_err(|error| MountError::new(name, error)))
     }
 
     /// Unmounts what is unused after a pod's directory of volumes was removed. Waits for the drivers of its CSI volumes.
@@ -187,7 +185,7 @@ impl Storage {
                     type_: Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned()),
                 });
                 let source = local.or(spec.host_path.clone()).unwrap_or_default();
-                volumes::host_path(name, &source).map_err(|error| StorageError::Refused(error.message))?
+                host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?
             }
         };
         let record = ClaimedVolume {

@@ -1,6 +1,6 @@
 //! Measures volumes: a file system by its own figures, and a directory by a walk through its files.
 use super::{Storage, StorageError};
-use crate::pod::storage::{DiskUsage, disk_usage};
+use crate::disk_usage::{DiskUsage, disk_usage};
 use parking_lot::Mutex;
 use rustix::fs::{StatVfs, statvfs};
 use sampan_api::{ApiError, rpc};

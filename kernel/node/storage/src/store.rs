@@ -18,7 +18,7 @@ mod remote;
 pub use mounts::{detach, is_mount_point, mount_flags};
 
 use super::image::ImageFile;
-use crate::pod::volumes::claimed::ClaimedVolume;
+use crate::claimed::ClaimedVolume;
 use parking_lot::{Condvar, Mutex};
 use rustix::{
     fs::{Mode, OFlags, ResolveFlags, openat2},
@@ -360,7 +360,7 @@ impl Entry<'_> {
     pub fn delete(&self) -> io::Result<()> {
         self.release()?;
         self.limit_project(0)?;
-        found(crate::host::unmount_below(&self.dir))?;
+        found(sampan_mount_table::unmount_below(&self.dir))?;
         found(fs::remove_dir_all(&self.dir))?;
         found(File::open(&self.store.root))?.map_or(Ok(()), |root| root.sync_all())
     }

@@ -1,6 +1,6 @@
 //! The answers of drivers as text. Two plugins agree if their texts are equal.
 use super::Staging;
-use crate::storage::StorageError;
+use crate::StorageError;
 use sampan_sandbox::storage::{Backing, Layout, PublishPlan, Removal, Room, Share};
 
 pub trait DriverResponse {

@@ -9,8 +9,9 @@ use super::{
     Storage, StorageError, share,
     store::{create_private, detach, is_mount_point},
 };
-use crate::{AgentConfig, node::is_uid};
+use crate::StorageConfig;
 use k8s_openapi::api::core::v1::{NFSVolumeSource, Pod};
+use sampan_api::key::is_uid;
 use sampan_sandbox::storage::{AccessMode, Backing, Layout, Volume};
 use sampan_shim::RuntimeCgroup;
 use std::{fs, io, os::unix::fs::symlink, path::PathBuf, sync::Arc};
@@ -25,11 +26,11 @@ pub struct NfsMounts {
 }
 
 impl NfsMounts {
-    pub fn new(config: &AgentConfig) -> Self {
+    pub fn new(config: &StorageConfig) -> Self {
         NfsMounts {
             dir: config.data.join("nfs"),
-            pods_dir: config.pods_dir(),
-            daemons: config.runtime_cgroup(),
+            pods_dir: config.pods_dir.clone(),
+            daemons: config.runtime_cgroup.clone(),
         }
     }
 
@@ -121,15 +122,18 @@ mod tests {
     #[test]
     fn a_mount_point_goes_after_its_pod() {
         let data = tempfile::tempdir().unwrap();
-        let config = AgentConfig::new(data.path().to_owned(), "n1", "https://127.0.0.1:1");
-        let mounts = NfsMounts::new(&config);
+        let mounts = NfsMounts {
+            dir: data.path().join("nfs"),
+            pods_dir: data.path().join("pods"),
+            daemons: RuntimeCgroup::default(),
+        };
         assert!(mounts.reserve("uid", "../files").is_err());
         let at = mounts.reserve("uid", "files").unwrap();
         create_private(&at).unwrap();
         assert_eq!(mounts.reserve("uid", "files").unwrap(), at);
         mounts.unmount_unused().unwrap();
         assert!(at.exists());
-        fs::remove_dir_all(config.pods_dir().join("uid")).unwrap();
+        fs::remove_dir_all(mounts.pods_dir.join("uid")).unwrap();
         assert!(at.exists());
         mounts.unmount_unused().unwrap();
         assert!(!at.exists());

@@ -1,19 +1,19 @@
 //! Gives a pod the volumes of CSI drivers, and records them as those of claims.
 use super::{Storage, StorageError, ownership::FsGroup};
-use crate::{AgentConfig, pod::volumes::claimed::ClaimedVolume};
+use crate::{StorageConfig, claimed::ClaimedVolume};
 use k8s_openapi::api::core::v1::Pod;
 use sampan_api::service_account::DEFAULT_ACCOUNT;
 use sampan_csi::{CsiConfig, PodIdentity, Source};
 use std::{path::Path, sync::Arc};
 
-pub fn config(config: &AgentConfig) -> CsiConfig {
+pub fn config(config: &StorageConfig) -> CsiConfig {
     let dir = &config.kubelet_dir;
     CsiConfig {
         node: config.name.clone(),
-        boot: crate::host::boot_id(),
+        boot: config.boot.clone(),
         kubelet_dir: std::path::absolute(dir).unwrap_or_else(|_| dir.clone()),
         records_dir: config.data.join("csi"),
-        pods_dir: config.pods_dir(),
+        pods_dir: config.pods_dir.clone(),
     }
 }
 

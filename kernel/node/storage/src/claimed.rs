@@ -2,9 +2,8 @@
 //! its removal cannot reach the data.
 //!
 //! Keeps the invariant V5 of `docs/internals/storage.md`.
-use super::VolumePath;
-use crate::pod::ConfigError;
 use k8s_openapi::api::core::v1 as core;
+use sampan_api::key::is_uid;
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
@@ -26,9 +25,17 @@ pub struct ClaimedVolume {
 
 impl ClaimedVolume {
     /// Stores the record for the volume `name` in a pod's directory of volumes.
-    pub fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
+    pub(crate) fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
         fs::create_dir_all(dir)?;
         fs::write(file(dir, name)?, serde_json::to_vec(self)?)
+    }
+
+    /// Returns the record for the volume `name` in a pod's directory of volumes.
+    ///
+    /// # Errors
+    /// If the volume was not published for the pod.
+    pub fn find(dir: &Path, name: &str) -> io::Result<Self> {
+        Self::read(&file(dir, name)?)
     }
 
     fn read(file: &Path) -> io::Result<Self> {
@@ -36,7 +43,7 @@ impl ClaimedVolume {
     }
 
     /// Returns the records in a pod's directory of volumes. An incomplete one belongs to a pod that has not started.
-    pub fn all(dir: &Path) -> Vec<Self> {
+    pub(crate) fn all(dir: &Path) -> Vec<Self> {
         let files = fs::read_dir(dir)
             .into_iter()
             .flatten()
@@ -47,22 +54,14 @@ impl ClaimedVolume {
     }
 }
 
+/// Returns whether a volume of a pod is that of a claim.
 pub fn is_claim(volume: &core::Volume) -> bool {
     volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()
 }
 
-pub(super) fn path(dir: &Path, name: &str) -> Result<VolumePath, ConfigError> {
-    let record = file(dir, name)
-        .and_then(|file| ClaimedVolume::read(&file))
-        .map_err(|error| ConfigError::mount(name, error))?;
-    Ok(VolumePath {
-        path: record.path,
-        from_api: false,
-        read_only: record.read_only,
-    })
-}
-
 fn file(dir: &Path, name: &str) -> io::Result<PathBuf> {
-    let name = super::relative(name).ok_or_else(|| io::Error::other("its name is not a DNS label"))?;
+    if !is_uid(name) {
+        return Err(io::Error::other("its name is not a DNS label"));
+    }
     Ok(dir.join(name).with_extension(EXTENSION))
 }

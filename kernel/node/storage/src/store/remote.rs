@@ -1,7 +1,7 @@
 //! Remote volumes: a directory with the volume's name in a share. The whole share is mounted only for a moment, and pods get
 //! a mount of that directory alone. Other users of the server may replace it with a link, so none is followed.
 use super::{ARCHIVED, ATTACHED, Entry, LAYOUT, MOUNT, SHARE, Store, create_private, detach, found, is_mount_point};
-use crate::storage::{drivers::Staging, share};
+use crate::{drivers::Staging, share};
 use rustix::{
     fs::{CWD, Mode, OFlags, ResolveFlags},
     io::Errno,

@@ -7,7 +7,7 @@ pub use answers::DriverResponse;
 pub use calls::{Driver, Staging};
 
 use super::StorageError;
-use crate::AgentConfig;
+use crate::StorageConfig;
 use bytes::Bytes;
 use facts::Machine;
 use parking_lot::Mutex;
@@ -66,7 +66,7 @@ impl Plugin {
 }
 
 impl Drivers {
-    pub fn new(config: &AgentConfig, plane: ControlPlane, writer: BatchWriter) -> Arc<Self> {
+    pub fn new(config: &StorageConfig, plane: ControlPlane, writer: BatchWriter) -> Arc<Self> {
         Arc::new(Drivers {
             plane,
             writer,

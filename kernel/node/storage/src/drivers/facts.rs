@@ -1,8 +1,5 @@
 //! The facts about this node that drivers receive.
-use crate::{
-    AgentConfig,
-    storage::{image, ioctl, store::create_private},
-};
+use crate::{StorageConfig, image, ioctl, store::create_private};
 use sampan_sandbox::storage::Node;
 use std::{
     fs::{self, File},
@@ -17,7 +14,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(config: &AgentConfig) -> Self {
+    pub fn new(config: &StorageConfig) -> Self {
         Machine {
             name: config.name.clone(),
             rootless: config.rootless,

@@ -1,6 +1,6 @@
 //! The calls of one volume's driver: to the active plugin, to the last good one if that fails, and to a shadow. All block.
 use super::{DriverResponse, Drivers, Plugin, with_parameters};
-use crate::storage::StorageError;
+use crate::StorageError;
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_sandbox::{
     CallError, Loaded,

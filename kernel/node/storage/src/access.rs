@@ -7,7 +7,7 @@ use super::{
     fence::Fence,
     stream::{RequestReader, Responder, Responses, respond},
 };
-use crate::pod::volumes::claimed::ClaimedVolume;
+use crate::claimed::ClaimedVolume;
 use k8s_openapi::api::core::v1::Pod;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2, syncfs};
 use sampan_api::{ApiError, rpc};

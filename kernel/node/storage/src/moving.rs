@@ -8,7 +8,7 @@ use super::{
     stream::{RequestReader, Responder, Responses, respond},
     usage,
 };
-use crate::pod::storage::disk_usage;
+use crate::disk_usage::disk_usage;
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use sampan_api::{ApiError, Key, Object, Reason, rpc, storage};
 use sampan_container::volume_archive::{self as archive, Dialect};

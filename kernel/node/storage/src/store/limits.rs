@@ -1,6 +1,6 @@
 //! Limits: the project quota of a directory, and the number of a driver's volumes.
 use super::{DRIVER, Entry, FILES, PROJECT, Store, create_private, found};
-use crate::storage::ioctl;
+use crate::ioctl;
 use parking_lot::Mutex;
 use std::{
     fs::{self, File},

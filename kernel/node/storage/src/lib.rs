@@ -1,18 +1,21 @@
 //! The node's side of PersistentVolumes and snapshots.
 //!
 //! `follow` watches the objects whose data is on this node, and `provision` creates and expands that data. `publish` mounts
-//! it for pods, after `attach` if it is on a file server. They ask `drivers` what to do, and do it in the `store`. `room`
+//! it for pods, after `attach` if it is on a file server. They ask `drivers` what to do, and do it in the `store`. `capacity`
 //! and `health` report what the drivers say about the node and its volumes. Every step can be repeated after a crash.
 //! `csi` passes the volumes of CSI drivers on to the crate `sampan-csi`.
 mod access;
 mod attach;
 mod capacity;
+mod claimed;
 mod compare;
 mod csi;
+mod disk_usage;
 mod drivers;
 mod fence;
 mod follow;
 mod health;
+mod host_path;
 mod image;
 mod ioctl;
 mod metrics;
@@ -28,19 +31,23 @@ mod store;
 mod stream;
 mod usage;
 
+pub use claimed::{ClaimedVolume, is_claim};
+pub use disk_usage::{DiskUsage, disk_usage};
+pub use host_path::host_path;
 pub use metrics::{ClaimStats, Stats, file_system_stats};
 pub use share::FUSE_VARIABLE;
 pub use usage::DirectorySizes;
 
-use crate::AgentConfig;
 use drivers::Drivers;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Write};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_csi::{Csi, CsiError};
+use sampan_sandbox::Compiler;
+use sampan_shim::RuntimeCgroup;
 use std::{
     collections::HashMap,
-    io,
+    fmt, io,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
@@ -52,6 +59,44 @@ use tokio::sync::{Notify, broadcast};
 const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 
 const MAX_QUEUED_BINDINGS: usize = 128;
+
+/// What the volumes of a node need to know about it.
+pub struct StorageConfig {
+    /// The node's name in the cluster.
+    pub name: String,
+    /// The id of the machine's current boot.
+    pub boot: String,
+    /// True if the node runs without root.
+    pub rootless: bool,
+    /// The node's data directory.
+    pub data: PathBuf,
+    /// Directory with one directory for each pod, by its uid.
+    pub pods_dir: PathBuf,
+    /// Directory with the sockets of CSI drivers, and the mounts of their volumes.
+    pub kubelet_dir: PathBuf,
+    /// Directory of compiled Wasm.
+    pub cache: PathBuf,
+    pub compiler: Compiler,
+    /// The cgroup of FUSE daemons.
+    pub runtime_cgroup: RuntimeCgroup,
+}
+
+/// Why a pod cannot have one of its volumes, in the kubelet's words.
+#[derive(Debug, thiserror::Error)]
+#[error("MountVolume.SetUp failed for volume \"{volume}\": {why}")]
+pub struct MountError {
+    volume: String,
+    why: String,
+}
+
+impl MountError {
+    pub fn new(volume: &str, why: impl fmt::Display) -> Self {
+        MountError {
+            volume: volume.to_owned(),
+            why: why.to_string(),
+        }
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 enum StorageError {
@@ -97,19 +142,19 @@ pub struct Storage {
     room_changed: Notify,
 }
 
-fn store_of(config: &AgentConfig) -> Store {
-    Store::new(config.data.join("volumes"), config.pods_dir()).with_daemons_in(config.runtime_cgroup())
+fn store_of(config: &StorageConfig) -> Store {
+    Store::new(config.data.join("volumes"), config.pods_dir.clone()).with_daemons_in(config.runtime_cgroup.clone())
 }
 
 /// Unmounts the volumes of a node that has no agent and no pods. Blocks.
-pub fn unmount_volumes(config: &AgentConfig) -> io::Result<()> {
+pub fn unmount_volumes(config: &StorageConfig) -> io::Result<()> {
     let of_csi = sampan_csi::unmount_all(&csi::config(config).records_dir);
     let exports = nfs::NfsMounts::new(config).unmount_unused();
     store_of(config).unmount_unused(true).and(exports).and(of_csi)
 }
 
 impl Storage {
-    pub fn new(config: &AgentConfig, plane: &ControlPlane, writer: &BatchWriter) -> Arc<Self> {
+    pub fn new(config: &StorageConfig, plane: &ControlPlane, writer: &BatchWriter) -> Arc<Self> {
         Arc::new(Storage {
             node: config.name.clone(),
             rootless: config.rootless,
@@ -121,7 +166,7 @@ impl Storage {
             fences: fence::Fences::default(),
             sizes: usage::DirectorySizes::default(),
             volumes_dir: config.data.join("volumes"),
-            pods_dir: config.pods_dir(),
+            pods_dir: config.pods_dir.clone(),
             writer: writer.clone(),
             attachment_locks: Mutex::default(),
             bindings: broadcast::Sender::new(MAX_QUEUED_BINDINGS),
