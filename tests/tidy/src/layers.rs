@@ -26,6 +26,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("metrics",     ""),
     ("supervision", ""),
     ("tls",         ""),
+    ("yaml",        ""),
     ("api",         ""),
     // core
     ("state",       "api"),
@@ -43,7 +44,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
-    ("gateway",     "api tls printers kinds"),
+    ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
     ("container",   "tls shim"),
@@ -59,13 +60,13 @@ const IMPORTS: &[(&str, &str)] = &[
     ("builtin",     ""),
     ("go-template", ""),
     ("output",      "api printers"),
-    ("manifests",   "api printers gateway output"),
-    ("session",     "api tls printers gateway client output manifests"),
+    ("manifests",   "api yaml printers output"),
+    ("session",     "api tls yaml printers client output manifests"),
     ("describe",    "api printers kinds output manifests"),
     ("dashboard",   "api printers kinds builtin manifests session"),
     ("federation",  "tls output manifests"),
-    ("kustomize",   "api patch container output manifests"),
-    ("dockerfile",  "container agent output"),
+    ("kustomize",   "api patch output manifests"),
+    ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      output manifests session"),
     ("sampan",      "api tls sandbox scheduling printers kinds patch shim container wasm network builtin go-template \

@@ -5,8 +5,7 @@ use super::{
     words,
 };
 use crate::error::{Result, refuse};
-use sampan_agent::signal_number;
-use sampan_container::{BaseImage, BaseLayers, ImageConfig, resolve_owner};
+use sampan_container::{BaseImage, BaseLayers, ImageConfig, resolve_owner, signal_number};
 use std::collections::BTreeMap;
 
 /// Runs the commands that are written as a text.

@@ -3,9 +3,9 @@
 //!
 //! Source: `api/hasher/hasher.go` in kubernetes-sigs/kustomize.
 use super::resource::Resource;
-use sampan_container::Digest;
 use sampan_manifests::doc::{at, text};
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 
 /// The length of a line of base64, as kustomize writes it.
 const LINE: usize = 70;
@@ -53,7 +53,8 @@ pub fn short_hash(hashed: &Value) -> String {
         'e' => 't',
         other => other,
     };
-    Digest::of(text.as_bytes()).hex().chars().take(10).map(letter).collect()
+    let hex = format!("{:x}", Sha256::digest(text));
+    hex.chars().take(10).map(letter).collect()
 }
 
 /// Returns base64 values with line breaks, if they are longer than a line.

@@ -11,7 +11,7 @@ pub struct Unwritable(#[source] Box<dyn std::error::Error + Send + Sync>);
 /// # Errors
 /// If the serializer fails, which should not happen for JSON trees.
 pub fn to_text(value: &Value) -> Result<String, Unwritable> {
-    let mut text = sampan_gateway::yaml::to_text(value).map_err(|error| Unwritable(error.into()))?;
+    let mut text = sampan_yaml::to_text(value).map_err(|error| Unwritable(error.into()))?;
     if !text.ends_with('\n') {
         text.push('\n');
     }

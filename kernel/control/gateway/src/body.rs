@@ -1,5 +1,5 @@
 //! Reads the body of a request within limits, and converts it to JSON.
-use crate::{backend::Backend, offload::offload, status::Failure, yaml};
+use crate::{backend::Backend, offload::offload, status::Failure};
 use bytes::Bytes;
 use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::BoxBody};
@@ -125,8 +125,8 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
         return Ok(body);
     }
     let text = std::str::from_utf8(&body).map_err(|_| Failure::bad_request("the body is not in UTF-8"))?;
-    let options = yaml::options(text, MAX_BYTES, MAX_NODES);
-    let json: yaml::Json = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+    let options = sampan_yaml::options(text, MAX_BYTES, MAX_NODES);
+    let json: sampan_yaml::Json = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let why = match error.without_snippet() {
             serde_saphyr::Error::DuplicateMappingKey {
                 key: Some(key),
@@ -134,7 +134,7 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
             } => {
                 format!("line {}: key {key:?} already set in map", location.line())
             }
-            other if yaml::is_over_budget(other) => yaml::OVER_BUDGET.to_owned(),
+            other if sampan_yaml::is_over_budget(other) => sampan_yaml::OVER_BUDGET.to_owned(),
             other => other.to_string(),
         };
         Failure::bad_request(format!("error decoding YAML: {why}"))

@@ -32,7 +32,6 @@ mod table;
 mod target;
 mod watch;
 mod write;
-pub mod yaml;
 
 pub use backend::Services;
 pub use listener::{Gateway, GatewayConfig};

@@ -9,7 +9,6 @@ use crate::{
     status::Failure,
     table::Columns,
     target::{Target, kind_of_subresource},
-    yaml,
 };
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
@@ -310,7 +309,7 @@ impl Output {
     fn encode(&self, code: StatusCode, json: Bytes) -> Result<Response, Failure> {
         Ok(match self.format {
             Format::Json => response::bytes(code, JSON, json),
-            Format::Yaml => response::bytes(code, YAML, yaml::to_text(&parse(&json)?).map_err(malformed)?),
+            Format::Yaml => response::bytes(code, YAML, sampan_yaml::to_text(&parse(&json)?).map_err(malformed)?),
             Format::Protobuf(of) => response::bytes(code, protobuf::MEDIA_TYPE, protobuf::object(of, &json)?),
         })
     }

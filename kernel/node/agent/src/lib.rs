@@ -31,7 +31,7 @@ pub mod reconcile;
 mod runtime;
 mod serve;
 
-pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, remove_node, signal_number};
+pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, remove_node};
 pub use config::{AgentConfig, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};

@@ -63,7 +63,7 @@ fn is_tab(kind: &ErrorKind) -> bool {
 
 fn words(error: &Error, kind: Option<&ErrorKind>) -> String {
     let message = match (error, kind) {
-        _ if sampan_gateway::yaml::is_over_budget(error) => sampan_gateway::yaml::OVER_BUDGET.to_owned(),
+        _ if sampan_yaml::is_over_budget(error) => sampan_yaml::OVER_BUDGET.to_owned(),
         (Error::DuplicateMappingKey { key: Some(key), .. }, _) => {
             format!("\"{key}\" is set twice: remove one of the two")
         }

@@ -84,7 +84,7 @@ pub fn parse(text: &str) -> Result<Vec<Document>, Malformed> {
     if let Some(comment) = spelling::json_comment(text) {
         return Err(comment);
     }
-    let options = sampan_gateway::yaml::options(text, MAX_BYTES, MAX_NODES);
+    let options = sampan_yaml::options(text, MAX_BYTES, MAX_NODES);
     let trees: Vec<Spanned<Node>> = serde_saphyr::from_multiple_with_options(text, options)
         .map_err(|error| json_error(text).unwrap_or_else(|| spelling::explain(text, &error)))?;
     let documents: Vec<Document> = trees

@@ -47,7 +47,7 @@ impl Contexts {
     }
 
     fn parse(text: &str) -> Result<Self> {
-        let options = sampan_gateway::yaml::options(text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
+        let options = sampan_yaml::options(text, sampan_manifests::manifest::MAX_BYTES, MAX_NODES);
         let parsed = serde_saphyr::from_multiple_with_options::<Self>(text, options);
         let mut documents = parsed.map_err(|error| anyhow!("{}", error.without_snippet()))?;
         if documents.len() > 1 {

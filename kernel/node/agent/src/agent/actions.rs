@@ -15,7 +15,7 @@ use crate::{
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::Container;
-use sampan_container::{Auth, ImageConfig, Prepared, Store};
+use sampan_container::{Auth, ImageConfig, Prepared, Store, signal_number};
 use sampan_shim::{Event, Phase, Reason, Request};
 use sampan_supervision::spawn_loop;
 use std::{fs, io, path::Path, sync::Arc, time::Instant};
@@ -255,33 +255,6 @@ pub fn stop_signal(container: &Container, image: Option<&ImageConfig>) -> Option
     signal_number(of_spec.or_else(|| image?.stop_signal.as_deref())?)
 }
 
-/// Parses a signal: `SIGQUIT`, `QUIT`, `3` or `SIGRTMIN+3`.
-pub fn signal_number(name: &str) -> Option<i32> {
-    let bare = name.strip_prefix("SIG").unwrap_or(name);
-    if let Some(offset) = bare.strip_prefix("RTMIN+") {
-        return offset
-            .parse::<u8>()
-            .ok()
-            .map(|offset| 34 + i32::from(offset))
-            .filter(|number| *number <= 64);
-    }
-    Some(match bare {
-        "HUP" => libc::SIGHUP,
-        "INT" => libc::SIGINT,
-        "QUIT" => libc::SIGQUIT,
-        "ABRT" => libc::SIGABRT,
-        "KILL" => libc::SIGKILL,
-        "USR1" => libc::SIGUSR1,
-        "USR2" => libc::SIGUSR2,
-        "TERM" => libc::SIGTERM,
-        "WINCH" => libc::SIGWINCH,
-        "CONT" => libc::SIGCONT,
-        "STOP" => libc::SIGSTOP,
-        "PWR" => libc::SIGPWR,
-        number => return number.parse().ok().filter(|number| (1..=64).contains(number)),
-    })
-}
-
 pub async fn signal(desired: Desired, link: Option<ShimClient>, index: Index, number: i32) {
     let (Some(link), Some(spec)) = (link, desired.containers.get(index)) else {
         return;
@@ -401,25 +374,4 @@ pub fn remove_pod_dir(dir: &Path, volumes: &Path) -> io::Result<()> {
         }
     }
     remove()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn signals_by_any_name() {
-        for (name, number) in [
-            ("SIGQUIT", 3),
-            ("QUIT", 3),
-            ("15", 15),
-            ("SIGRTMIN+3", 37),
-            ("SIGWINCH", 28),
-        ] {
-            assert_eq!(signal_number(name), Some(number), "{name}");
-        }
-        for name in ["", "SIGNOPE", "0", "65", "-9", "RTMIN+99", "RTMIN+2147483647"] {
-            assert_eq!(signal_number(name), None, "{name}");
-        }
-    }
 }

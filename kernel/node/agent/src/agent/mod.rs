@@ -17,7 +17,6 @@ mod volumes;
 mod wasm;
 mod wasm_root;
 
-pub use actions::signal_number;
 pub use directory::last_pod_range;
 pub use removal::{RemovalError, remove_node};
 pub use stopped::StoppedNode;

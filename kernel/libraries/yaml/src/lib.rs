@@ -1,4 +1,4 @@
-//! The dialect of YAML in manifests. `sampan` reads files in it, too, so that both APIs take the same text.
+//! The dialect of YAML in manifests. The gateway and the command line both read it, so that both APIs take the same text.
 use serde::{
     Serialize, Serializer,
     de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor},
@@ -97,7 +97,7 @@ impl Serialize for Quoting<'_> {
 }
 
 /// A document as JSON text. A tree of values would take a hundred times the memory.
-pub(crate) struct Json(pub Vec<u8>);
+pub struct Json(pub Vec<u8>);
 
 impl<'de> Deserialize<'de> for Json {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
