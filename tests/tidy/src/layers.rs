@@ -43,7 +43,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
+    ("replay",      "api state sandbox replica scheduling"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
@@ -69,7 +70,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      output manifests session"),
-    ("sampan",      "api tls sandbox scheduling printers kinds patch shim container wasm network builtin go-template \
+    ("sampan",      "api tls sandbox replay printers kinds patch shim container wasm network builtin go-template \
                      output manifests session describe dashboard federation kustomize dockerfile daemon"),
 ];
 

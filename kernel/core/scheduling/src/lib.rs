@@ -2,7 +2,9 @@
 //!
 //! `scheduling_loop` calls the plugin and commits its decisions. It reads pods with `pod_spec`, keeps the waiting ones in
 //! `queue`, and the cluster as plugins receive it in `mirror`. `fallback` is the built-in scheduler, and `refusal` words why
-//! a pod waits. [`recording`] is the file of a plugin's input and answers; [`replay`] runs plugins without a cluster.
+//! a pod waits. [`recording`] is the format of a plugin's input and answers.
+//!
+//! The mirror and the refusals are public for `sampan-replay`, whose plugins get the input that they would get here.
 mod classes;
 mod fallback;
 mod id_allocator;
@@ -12,11 +14,16 @@ mod pod_spec;
 mod queries;
 mod queue;
 pub mod recording;
-mod refusal;
-pub mod replay;
+pub mod refusal;
 mod scheduling_loop;
 mod symbols;
 
-pub use pod_spec::limit_warning;
+pub use mirror::{
+    Mirror, WATCHED_RESOURCES, delta,
+    nodes::{CORDON, NOT_READY},
+};
+pub use placement_error::PlacementError;
+pub use pod_spec::{PodState, limit_warning, resources::Demand};
 pub use queries::{QueryRouter, Recorded};
 pub use scheduling_loop::SchedulingLoop;
+pub use symbols::Symbols;

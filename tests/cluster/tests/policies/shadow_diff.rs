@@ -10,7 +10,7 @@ use sampan_api::{
         plugins_client::PluginsClient,
     },
 };
-use sampan_scheduling::recording::Writer;
+use sampan_replay::Writer;
 use sampan_server::{BuiltinPlugin, cluster_object::Build};
 use serde_json::json;
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Instant};

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::RecordRequest};
 use sampan_output::progress::{self, size};
-use sampan_scheduling::recording::Writer;
+use sampan_replay::Writer;
 use sampan_session::{Session, atomic_file::AtomicFile};
 use std::{
     io::{self, Write},

@@ -13,10 +13,7 @@ use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::PlacedAnew};
 use sampan_manifests::json::pretty;
 use sampan_output::Table;
 use sampan_printers::columns::or_none;
-use sampan_scheduling::{
-    recording::Recording,
-    replay::{self, Compared, Difference, Scenario, SimulationResult, Source},
-};
+use sampan_replay::{self as replay, Compared, Difference, Recording, Scenario, SimulationResult, Source};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},

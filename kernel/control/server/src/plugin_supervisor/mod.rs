@@ -12,9 +12,10 @@ use sampan_plugin_host::{
     AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder,
     LoadFailure, PluginRegistry, PolicyHandler, PolicyLoop, pause_between_passes,
 };
+use sampan_replay::{Scenario, SimulationError, SimulationResult, simulate_placement};
 use sampan_replica::{Batch, ReplicaHandle};
 use sampan_sandbox::{PluginEngine, controller::LogLine};
-use sampan_scheduling::{QueryRouter, Recorded, SchedulingLoop, replay};
+use sampan_scheduling::{QueryRouter, Recorded, SchedulingLoop};
 use sampan_state::Snapshot;
 use std::{
     collections::HashSet,
@@ -146,13 +147,9 @@ impl Policies {
     ///
     /// # Errors
     /// If the plugin is not loaded, or fails.
-    pub fn simulate_placement(
-        &self,
-        name: &str,
-        scenario: &replay::Scenario,
-    ) -> Result<replay::SimulationResult, replay::SimulationError> {
-        let member = self.registry.member(name).ok_or(replay::SimulationError::NotLoaded)?;
-        Ok(replay::simulate_placement(scenario, member.loaded.scheduler()?)?)
+    pub fn simulate_placement(&self, name: &str, scenario: &Scenario) -> Result<SimulationResult, SimulationError> {
+        let member = self.registry.member(name).ok_or(SimulationError::NotLoaded)?;
+        Ok(simulate_placement(scenario, member.loaded.scheduler()?)?)
     }
 
     /// Stops all loops and waits for them. Blocks for as long as a call of a plugin may take.

@@ -53,7 +53,7 @@ pub struct ChangeBatches {
 
 impl ChangeBatches {
     /// Returns the call that the next change is added to.
-    pub fn next(&mut self) -> &mut Changes {
+    pub fn next_change(&mut self) -> &mut Changes {
         if self.count == MAX_CHANGES {
             self.full.push(std::mem::take(&mut self.last));
             self.count = 0;
@@ -74,35 +74,35 @@ impl ChangeBatches {
 pub fn changes(mirror: &Mirror, dirty: &DirtySet, symbols: usize) -> Vec<Changes> {
     let mut batches = ChangeBatches::default();
     for named in mirror.symbols.named_from(symbols) {
-        batches.next().symbols.push(named);
+        batches.next_change().symbols.push(named);
     }
     for name in &dirty.namespaces {
         match mirror.namespaces.get(*name) {
-            Some(namespace) => batches.next().namespaces.push(namespace.clone()),
-            None => batches.next().namespaces_gone.push(*name),
+            Some(namespace) => batches.next_change().namespaces.push(namespace.clone()),
+            None => batches.next_change().namespaces_gone.push(*name),
         }
     }
     for id in &dirty.budgets {
         match mirror.budgets.get(*id, &mirror.pods) {
-            Some(budget) => batches.next().budgets.push(budget),
-            None => batches.next().budgets_gone.push(*id),
+            Some(budget) => batches.next_change().budgets.push(budget),
+            None => batches.next_change().budgets_gone.push(*id),
         }
     }
     for id in &dirty.classes {
         if let Some(class) = mirror.classes.get(*id) {
-            batches.next().classes.push(class.wire.clone());
+            batches.next_change().classes.push(class.wire.clone());
         }
     }
     for id in &dirty.nodes {
         match mirror.nodes.get(*id) {
-            Some(node) => batches.next().nodes.push(node.wire.clone()),
-            None => batches.next().nodes_gone.push(*id),
+            Some(node) => batches.next_change().nodes.push(node.wire.clone()),
+            None => batches.next_change().nodes_gone.push(*id),
         }
     }
     pods(mirror, dirty, &mut batches);
     for id in &dirty.classes {
         if mirror.classes.get(*id).is_none() {
-            batches.next().classes_gone.push(*id);
+            batches.next_change().classes_gone.push(*id);
         }
     }
     batches.calls()
@@ -122,18 +122,18 @@ fn pods(mirror: &Mirror, dirty: &DirtySet, batches: &mut ChangeBatches) {
                 Place::Waiting => None,
             });
         let Some((bound, ending)) = counts else {
-            batches.next().released.push(*id);
+            batches.next_change().released.push(*id);
             continue;
         };
-        batches.next().bound.push(bound);
+        batches.next_change().bound.push(bound);
         if ending {
-            batches.next().ending.push(*id);
+            batches.next_change().ending.push(*id);
         }
     }
     for id in &dirty.nominations {
         match nomination(mirror, *id) {
-            Some(nomination) => batches.next().nominated.push(nomination),
-            None => batches.next().nominated_no_more.push(*id),
+            Some(nomination) => batches.next_change().nominated.push(nomination),
+            None => batches.next_change().nominated_no_more.push(*id),
         }
     }
 }

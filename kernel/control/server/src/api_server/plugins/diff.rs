@@ -8,7 +8,7 @@ use sampan_api::{
     rpc::{self, PlacedAnew, PluginDiff, PluginDiffSide},
 };
 use sampan_plugin_host::{DifferingDecision, MAX_DIFFERENCES, Side};
-use sampan_scheduling::replay::{self, Scenario, scenario_of};
+use sampan_replay::{Scenario, scenario_of, to_message};
 use sampan_state::Snapshot;
 
 impl Plugins {
@@ -159,5 +159,5 @@ fn simulate_placement(policies: &Policies, scenario: &Scenario, active: &str, ca
     let placed: Vec<_> = names
         .map(|name| (name, policies.simulate_placement(name, scenario)))
         .collect();
-    replay::to_message(scenario, &placed)
+    to_message(scenario, &placed)
 }

@@ -1,12 +1,9 @@
 //! Creates scenarios from a cluster's state, and reads snapshot and recording files.
 use super::{Candidate, Scenario, cluster::ClusterModel};
-use crate::{
-    mirror::{Mirror, WATCHED_RESOURCES, delta},
-    pod_spec::PodState,
-    recording::{self, Recording, RecordingError},
-};
+use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{SnapshotFileError, read_snapshot_file};
+use sampan_scheduling::{Mirror, PodState, WATCHED_RESOURCES, delta};
 use sampan_state::{CheckpointError, Snapshot};
 use std::{fs::File, io::Read, path::Path};
 

@@ -1,9 +1,9 @@
 //! A model of a cluster in the types of the scheduler contract: changes are applied to it, and created from it.
-use crate::{
-    mirror::delta::{ChangeBatches, DirtySet},
-    pod_spec::resources::Demand,
-};
 use sampan_sandbox::scheduler::{Bound, Budget, Changes, Effect, Namespace, Node, Nomination, PodClass};
+use sampan_scheduling::{
+    Demand,
+    delta::{ChangeBatches, DirtySet},
+};
 use std::collections::BTreeMap;
 
 /// The label with a node's zone.
@@ -173,23 +173,23 @@ impl ClusterModel {
     pub fn everything(&self) -> Vec<Changes> {
         let mut batches = ChangeBatches::default();
         for (symbol, text) in &self.symbols {
-            batches.next().symbols.push(sampan_sandbox::scheduler::Named {
+            batches.next_change().symbols.push(sampan_sandbox::scheduler::Named {
                 symbol: *symbol,
                 text: text.clone(),
             });
         }
         self.namespaces
             .values()
-            .for_each(|one| batches.next().namespaces.push(one.clone()));
+            .for_each(|one| batches.next_change().namespaces.push(one.clone()));
         self.budgets
             .values()
-            .for_each(|one| batches.next().budgets.push(one.clone()));
+            .for_each(|one| batches.next_change().budgets.push(one.clone()));
         self.classes
             .values()
-            .for_each(|one| batches.next().classes.push(one.clone()));
+            .for_each(|one| batches.next_change().classes.push(one.clone()));
         self.nodes
             .values()
-            .for_each(|one| batches.next().nodes.push(one.clone()));
+            .for_each(|one| batches.next_change().nodes.push(one.clone()));
         let dirty = DirtySet {
             pods: self.bound.keys().copied().collect(),
             nominations: self.nominated.keys().copied().collect(),
@@ -204,7 +204,7 @@ impl ClusterModel {
         let mut batches = ChangeBatches::default();
         for id in &dirty.budgets {
             if let Some(budget) = self.budgets.get(id) {
-                batches.next().budgets.push(budget.clone());
+                batches.next_change().budgets.push(budget.clone());
             }
         }
         self.pods(dirty, &mut batches);
@@ -229,23 +229,23 @@ impl ClusterModel {
     fn pods(&self, dirty: &DirtySet, batches: &mut ChangeBatches) {
         for pod in &dirty.pods {
             let Some(counted) = self.bound.get(pod).filter(|pod| self.nodes.contains_key(&pod.node)) else {
-                batches.next().released.push(*pod);
+                batches.next_change().released.push(*pod);
                 continue;
             };
-            batches.next().bound.push(Bound {
+            batches.next_change().bound.push(Bound {
                 pod: *pod,
                 node: counted.node,
                 class: counted.class,
                 start: counted.start,
             });
             if counted.ending {
-                batches.next().ending.push(*pod);
+                batches.next_change().ending.push(*pod);
             }
         }
         for pod in &dirty.nominations {
             match self.nominated.get(pod) {
-                Some(nomination) => batches.next().nominated.push(*nomination),
-                None => batches.next().nominated_no_more.push(*pod),
+                Some(nomination) => batches.next_change().nominated.push(*nomination),
+                None => batches.next_change().nominated_no_more.push(*pod),
             }
         }
     }

@@ -3,9 +3,9 @@
 //!
 //! The recorded decisions are applied, so each decision is compared on the same state of the cluster. Decisions that
 //! differ are taken back before the next call, as for a shadow.
-use super::{Candidate, PlaceError, Scenario, Seconds, cluster::ClusterModel, refusal_text};
-use crate::recording::{Line, Place, Recording};
+use super::{Candidate, PlaceError, Recording, Scenario, Seconds, cluster::ClusterModel, refusal_text};
 use sampan_sandbox::scheduler::{Changes, Placement, Pod, PodGroup, SchedulerPlugin};
+use sampan_scheduling::recording::{Line, Place};
 use std::{
     collections::{BTreeMap, HashMap},
     time::Instant,

@@ -1,8 +1,8 @@
 //! The checks of the state machine on bindings, and those of the scheduling loop on victims, for simulations.
 use super::cluster::ClusterModel;
-use crate::{mirror::nodes, placement_error::PlacementError, pod_spec::resources::Demand};
 use sampan_api::pod_model::tolerations::Toleration;
 use sampan_sandbox::scheduler::{Amount, Effect, Node, Pod, PodClass, Taint, Unplaced};
+use sampan_scheduling::{CORDON, Demand, NOT_READY, PlacementError};
 
 /// Returns whether the state machine would accept a binding: the node exists, the pod tolerates its taints, and there is
 /// room.
@@ -36,7 +36,7 @@ fn taints(world: &ClusterModel, node: &Node) -> impl Iterator<Item = Taint> {
         .taints
         .iter()
         .filter(|taint| taint.effect != Effect::PreferNoSchedule);
-    let implied = [(node.unschedulable, nodes::CORDON), (!node.ready, nodes::NOT_READY)];
+    let implied = [(node.unschedulable, CORDON), (!node.ready, NOT_READY)];
     let implied = implied.into_iter().filter(|(has, _)| *has).map(|(_, key)| Taint {
         key: world.symbol(key).unwrap_or(u32::MAX),
         value: 0,

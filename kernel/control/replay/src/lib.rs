@@ -3,12 +3,13 @@
 //! A [`Scenario`] has nodes, pods that stay, and pods that are placed again ([`simulate_placement`]). It comes from a
 //! state ([`scenario_of`]) or from the end of a recording, which has the input and the answers of a plugin. A
 //! recording can also be replayed step by step ([`compare`]): the same plugin gives the same answers, byte for byte. In
-//! all cases the plugin's input is created by the same code as in a cluster (`mirror`).
+//! all cases the plugin's input is created by the same code as in a cluster ([`sampan_scheduling::Mirror`]).
 mod cluster;
 mod committer;
 mod compare;
 mod figures;
 mod messages;
+mod recording;
 mod refusal_text;
 mod simulation;
 mod state;
@@ -18,6 +19,7 @@ mod tests;
 pub use compare::{Compared, Difference, compare};
 pub use figures::{Figures, LargePod, Spread};
 pub use messages::to_message;
+pub use recording::{Defect, Recording, RecordingError, Writer};
 pub use simulation::{SimulationResult, simulate_placement};
 pub use state::{ScenarioError, Source, read, scenario_of};
 

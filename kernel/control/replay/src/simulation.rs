@@ -8,11 +8,11 @@ use super::{
     cluster::{BoundPod, ClusterModel},
     committer, refusal_text,
 };
-use crate::{mirror::delta::DirtySet, placement_error::PlacementError};
 use sampan_sandbox::{
     CallError,
     scheduler::{Nomination, Placement, Pod, PodGroup, SchedulerPlugin, Unplaced},
 };
+use sampan_scheduling::{PlacementError, delta::DirtySet};
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
     time::Instant,

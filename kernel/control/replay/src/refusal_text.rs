@@ -1,7 +1,7 @@
 //! Messages for pods that were not placed in a simulation, worded as in a cluster.
 use super::cluster::ClusterModel;
-use crate::{refusal, symbols::Symbols};
 use sampan_sandbox::scheduler::{Label, Placement, Refusal, Rule, TurnedDown, Unplaced};
+use sampan_scheduling::{Symbols, refusal};
 
 /// Returns why a pod was not placed, and which pods it would preempt.
 pub fn refusal(placement: &Placement, decision: &Unplaced, world: &ClusterModel) -> String {
