@@ -8,21 +8,14 @@ pub use field_selector::FieldSelector;
 
 use crate::{ApiError, Key, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as LabelSelectorJson;
+use label_selector::Operator;
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-/// A condition on a label.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Requirement {
-    In(String, BTreeSet<String>),
-    /// Also matches if the label is absent.
-    NotIn(String, BTreeSet<String>),
-    Exists(String),
-    Absent(String),
-}
+type Requirement = label_selector::Requirement<BTreeSet<String>>;
 
 /// Conditions on labels, all of which must match. An empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,11 +29,8 @@ impl LabelSelector {
     /// # Errors
     /// `BadRequest` with the invalid part.
     pub fn parse(text: &str) -> Result<Self, ApiError> {
-        let parts = split_outside_parentheses(text);
-        let parts = parts.iter().map(|part| part.trim()).filter(|part| !part.is_empty());
-        Ok(LabelSelector {
-            requirements: parts.map(parse_requirement).collect::<Result<_, _>>()?,
-        })
+        let requirements = label_selector::parse(text).map_err(|error| ApiError::bad_request(error.to_string()))?;
+        Ok(LabelSelector { requirements })
     }
 
     /// Converts the `selector` of a manifest.
@@ -50,20 +40,17 @@ impl LabelSelector {
     pub fn from_json(json: &LabelSelectorJson) -> Result<Self, ApiError> {
         let mut requirements: Vec<_> = json.match_labels.iter().flatten().map(|(k, v)| equals(k, v)).collect();
         for expression in json.match_expressions.iter().flatten() {
+            let name = &expression.operator;
+            let operator = Operator::from_name(name).ok_or_else(|| {
+                let expected = "expected In, NotIn, Exists or DoesNotExist";
+                ApiError::bad_request(format!("\"{name}\" is not an operator of a selector: {expected}"))
+            })?;
+            let values = match operator {
+                Operator::In | Operator::NotIn => expression.values.iter().flatten().cloned().collect(),
+                Operator::Exists | Operator::DoesNotExist => BTreeSet::new(),
+            };
             let key = expression.key.clone();
-            let values = expression.values.iter().flatten().cloned().collect();
-            requirements.push(match expression.operator.as_str() {
-                "In" => Requirement::In(key, values),
-                "NotIn" => Requirement::NotIn(key, values),
-                "Exists" => Requirement::Exists(key),
-                "DoesNotExist" => Requirement::Absent(key),
-                other => {
-                    let expected = "expected In, NotIn, Exists or DoesNotExist";
-                    return Err(ApiError::bad_request(format!(
-                        "\"{other}\" is not an operator of a selector: {expected}"
-                    )));
-                }
-            });
+            requirements.push(Requirement { key, operator, values });
         }
         Ok(LabelSelector { requirements })
     }
@@ -89,29 +76,26 @@ impl LabelSelector {
     /// Returns the selector as manifests have it.
     pub fn to_json(&self) -> serde_json::Value {
         use serde_json::json;
-        let expressions = self.requirements.iter().map(|requirement| match requirement {
-            Requirement::In(key, values) => json!({"key": key, "operator": "In", "values": values}),
-            Requirement::NotIn(key, values) => json!({"key": key, "operator": "NotIn", "values": values}),
-            Requirement::Exists(key) => json!({"key": key, "operator": "Exists"}),
-            Requirement::Absent(key) => json!({"key": key, "operator": "DoesNotExist"}),
+        let all = self.requirements.iter();
+        let expressions = all.map(|Requirement { key, operator, values }| match operator {
+            Operator::In => json!({"key": key, "operator": "In", "values": values}),
+            Operator::NotIn => json!({"key": key, "operator": "NotIn", "values": values}),
+            Operator::Exists => json!({"key": key, "operator": "Exists"}),
+            Operator::DoesNotExist => json!({"key": key, "operator": "DoesNotExist"}),
         });
         json!({"matchExpressions": Vec::from_iter(expressions)})
     }
 
     /// Returns the labels, with their values, that all matching objects have.
     pub fn required_labels(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.requirements.iter().filter_map(|requirement| match requirement {
-            Requirement::In(key, values) if values.len() == 1 => Some((key, values.first()?)),
-            _ => None,
-        })
+        let is_equality = |one: &&Requirement| one.operator == Operator::In && one.values.len() == 1;
+        let equalities = self.requirements.iter().filter(is_equality);
+        equalities.filter_map(|one| Some((&one.key, one.values.first()?)))
     }
 
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.requirements.iter().all(|requirement| match requirement {
-            Requirement::In(key, values) => labels.get(key).is_some_and(|v| values.contains(v)),
-            Requirement::NotIn(key, values) => labels.get(key).is_none_or(|v| !values.contains(v)),
-            Requirement::Exists(key) => labels.contains_key(key),
-            Requirement::Absent(key) => !labels.contains_key(key),
+        self.requirements.iter().all(|Requirement { key, operator, values }| {
+            operator.holds(labels.get(key), |value| values.contains(value))
         })
     }
 }
@@ -120,74 +104,23 @@ impl LabelSelector {
 impl fmt::Display for LabelSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let joined = |values: &BTreeSet<String>| Vec::from_iter(values.iter().map(String::as_str)).join(",");
-        let requirements = self.requirements.iter().map(|requirement| match requirement {
-            Requirement::In(key, values) if values.len() == 1 => format!("{key}={}", joined(values)),
-            Requirement::In(key, values) => format!("{key} in ({})", joined(values)),
-            Requirement::NotIn(key, values) => format!("{key} notin ({})", joined(values)),
-            Requirement::Exists(key) => key.clone(),
-            Requirement::Absent(key) => format!("!{key}"),
+        let all = self.requirements.iter();
+        let requirements = all.map(|Requirement { key, operator, values }| match operator {
+            Operator::In if values.len() == 1 => format!("{key}={}", joined(values)),
+            Operator::In => format!("{key} in ({})", joined(values)),
+            Operator::NotIn => format!("{key} notin ({})", joined(values)),
+            Operator::Exists => key.clone(),
+            Operator::DoesNotExist => format!("!{key}"),
         });
         f.write_str(&requirements.collect::<Vec<_>>().join(","))
     }
 }
 
 fn equals(key: &str, value: &str) -> Requirement {
-    Requirement::In(key.to_owned(), BTreeSet::from([value.to_owned()]))
-}
-
-fn split_outside_parentheses(text: &str) -> Vec<&str> {
-    let (mut depth, mut start, mut parts) = (0_i32, 0, Vec::new());
-    for (at, c) in text.char_indices() {
-        match c {
-            '(' => depth += 1,
-            ')' => depth -= 1,
-            ',' if depth == 0 => {
-                parts.push(&text[start..at]);
-                start = at + 1;
-            }
-            _ => {}
-        }
-    }
-    parts.push(&text[start..]);
-    parts
-}
-
-fn parse_requirement(part: &str) -> Result<Requirement, ApiError> {
-    let wrong = || {
-        let forms = "expected key=value, key!=value, key in (a,b), key notin (a,b), key or !key";
-        ApiError::bad_request(format!("cannot read \"{part}\" as a part of a label selector: {forms}"))
-    };
-    let key = |text: &str| {
-        let text = text.trim();
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-        if text.is_empty() || !text.chars().all(plain) {
-            Err(wrong())
-        } else {
-            Ok(text.to_owned())
-        }
-    };
-    if let Some((left, right)) = part.split_once("!=") {
-        return Ok(Requirement::NotIn(
-            key(left)?,
-            BTreeSet::from([right.trim().to_owned()]),
-        ));
-    }
-    if let Some((left, right)) = part.split_once("==").or_else(|| part.split_once('=')) {
-        return Ok(equals(&key(left)?, right.trim()));
-    }
-    if let Some(list) = part.strip_suffix(')') {
-        let (head, values) = list.split_once('(').ok_or_else(wrong)?;
-        let values = values.split(',').map(|v| v.trim().to_owned()).collect();
-        let head = head.trim();
-        return match (head.strip_suffix(" notin"), head.strip_suffix(" in")) {
-            (Some(name), _) => Ok(Requirement::NotIn(key(name)?, values)),
-            (_, Some(name)) => Ok(Requirement::In(key(name)?, values)),
-            _ => Err(wrong()),
-        };
-    }
-    match part.strip_prefix('!') {
-        Some(name) => Ok(Requirement::Absent(key(name)?)),
-        None => Ok(Requirement::Exists(key(part)?)),
+    Requirement {
+        key: key.to_owned(),
+        operator: Operator::In,
+        values: BTreeSet::from([value.to_owned()]),
     }
 }
 

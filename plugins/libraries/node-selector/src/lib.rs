@@ -1,5 +1,6 @@
 //! Matches nodes against the terms of a node affinity, or the `allowedTopologies` of a StorageClass. The kernel and the
 //! controllers both use it, so they agree on the nodes of a volume.
+use label_selector::Operator;
 use serde_json::Value;
 
 /// Returns whether a node matches one of the terms. `label` returns the value of one of its labels.
@@ -23,17 +24,13 @@ pub fn matches_any<'a>(terms: &[Value], name: &str, label: impl Fn(&str) -> Opti
 /// Returns whether a value meets a requirement. Those of a StorageClass have no operator.
 fn meets(requirement: &Value, value: Option<&str>) -> bool {
     let values = &requirement["values"];
-    let is_listed = value.is_some_and(|value| values.as_array().into_iter().flatten().any(|one| one == value));
+    let is_listed = |value: &str| values.as_array().into_iter().flatten().any(|one| one == value);
     let number = |text: Option<&str>| text?.parse::<i64>().ok();
     let numbers = number(value).zip(number(values[0].as_str()));
     match requirement["operator"].as_str().unwrap_or("In") {
-        "In" => is_listed,
-        "NotIn" => !is_listed,
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
         "Gt" => numbers.is_some_and(|(value, bound)| value > bound),
         "Lt" => numbers.is_some_and(|(value, bound)| value < bound),
-        _ => false,
+        name => Operator::from_name(name).is_some_and(|operator| operator.holds(value, is_listed)),
     }
 }
 

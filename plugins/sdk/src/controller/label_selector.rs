@@ -1,5 +1,6 @@
 //! Label selectors in the form of command lines: `app in (web,api),tier!=test,!canary`.
 use super::LabelRequirement;
+use label_selector::{Operator, Requirement};
 use serde_json::{Map, Value};
 
 /// Parses a selector. An empty one has no requirements.
@@ -7,74 +8,25 @@ use serde_json::{Map, Value};
 /// # Errors
 /// Returns the part that is malformed.
 pub fn parse(selector: &str) -> Result<Vec<LabelRequirement>, String> {
-    let parts = parts(selector).into_iter().map(str::trim);
-    parts.filter(|part| !part.is_empty()).map(requirement).collect()
+    let convert = |Requirement { key, operator, values }: Requirement<Vec<String>>| match operator {
+        Operator::In => LabelRequirement::In((key, values)),
+        Operator::NotIn => LabelRequirement::NotIn((key, values)),
+        Operator::Exists => LabelRequirement::Exists(key),
+        Operator::DoesNotExist => LabelRequirement::DoesNotExist(key),
+    };
+    let parsed = label_selector::parse(selector).map_err(|error| error.to_string())?;
+    Ok(parsed.into_iter().map(convert).collect())
 }
 
-/// Returns whether labels meet all requirements.
-pub fn matches(requirements: &[LabelRequirement], labels: &Map<String, Value>) -> bool {
-    let has_one_of = |name: &String, values: &[String]| {
-        let value = labels.get(name).and_then(Value::as_str);
-        value.is_some_and(|value| values.iter().any(|one| one == value))
+/// Returns whether labels meet a requirement.
+pub fn is_met(requirement: &LabelRequirement, labels: &Map<String, Value>) -> bool {
+    let (name, operator, values): (_, _, &[String]) = match requirement {
+        LabelRequirement::In((name, values)) => (name, Operator::In, values),
+        LabelRequirement::NotIn((name, values)) => (name, Operator::NotIn, values),
+        LabelRequirement::Exists(name) => (name, Operator::Exists, &[]),
+        LabelRequirement::DoesNotExist(name) => (name, Operator::DoesNotExist, &[]),
     };
-    requirements.iter().all(|requirement| match requirement {
-        LabelRequirement::In((name, values)) => has_one_of(name, values),
-        LabelRequirement::NotIn((name, values)) => !has_one_of(name, values),
-        LabelRequirement::Exists(name) => labels.contains_key(name),
-        LabelRequirement::DoesNotExist(name) => !labels.contains_key(name),
-    })
-}
-
-/// Splits a selector at the commas outside of parentheses.
-fn parts(selector: &str) -> Vec<&str> {
-    let (mut is_within, mut start, mut parts) = (false, 0, Vec::new());
-    for (at, c) in selector.char_indices() {
-        match c {
-            '(' => is_within = true,
-            ')' => is_within = false,
-            ',' if !is_within => {
-                parts.push(&selector[start..at]);
-                start = at + 1;
-            }
-            _ => {}
-        }
-    }
-    parts.push(&selector[start..]);
-    parts
-}
-
-fn requirement(part: &str) -> Result<LabelRequirement, String> {
-    let wrong = || {
-        let forms = "expected key=value, key!=value, key in (a,b), key notin (a,b), key or !key";
-        format!("cannot read \"{part}\" as a part of a label selector: {forms}")
-    };
-    let name = |text: &str| {
-        let text = text.trim();
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-        let is_name = !text.is_empty() && text.chars().all(is_plain);
-        is_name.then(|| text.to_owned()).ok_or_else(wrong)
-    };
-    let value = |text: &str| vec![text.trim().to_owned()];
-    if let Some((left, right)) = part.split_once("!=") {
-        return Ok(LabelRequirement::NotIn((name(left)?, value(right))));
-    }
-    if let Some((left, right)) = part.split_once("==").or_else(|| part.split_once('=')) {
-        return Ok(LabelRequirement::In((name(left)?, value(right))));
-    }
-    if let Some(list) = part.strip_suffix(')') {
-        let (head, values) = list.split_once('(').ok_or_else(wrong)?;
-        let values = values.split(',').map(|value| value.trim().to_owned()).collect();
-        let head = head.trim();
-        return match (head.strip_suffix(" notin"), head.strip_suffix(" in")) {
-            (Some(left), _) => Ok(LabelRequirement::NotIn((name(left)?, values))),
-            (_, Some(left)) => Ok(LabelRequirement::In((name(left)?, values))),
-            _ => Err(wrong()),
-        };
-    }
-    match part.strip_prefix('!') {
-        Some(left) => Ok(LabelRequirement::DoesNotExist(name(left)?)),
-        None => Ok(LabelRequirement::Exists(name(part)?)),
-    }
+    operator.holds(labels.get(name), |value| values.iter().any(|one| value == one))
 }
 
 #[cfg(test)]

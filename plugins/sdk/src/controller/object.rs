@@ -1,4 +1,5 @@
 //! Keys and objects as a controller reads them.
+use label_selector::Operator;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
@@ -182,18 +183,9 @@ impl Object {
         equal.iter().all(|(name, value)| labels.get(name) == Some(value))
             && expressions.iter().all(|expression| {
                 let value = expression["key"].as_str().and_then(|key| labels.get(key));
-                let listed = || {
-                    expression["values"]
-                        .as_array()
-                        .is_some_and(|all| value.is_some_and(|v| all.contains(v)))
-                };
-                match expression["operator"].as_str().unwrap_or_default() {
-                    "In" => listed(),
-                    "NotIn" => !listed(),
-                    "Exists" => value.is_some(),
-                    "DoesNotExist" => value.is_none(),
-                    _ => false,
-                }
+                let is_listed = |value| expression["values"].as_array().is_some_and(|all| all.contains(value));
+                let operator = expression["operator"].as_str().and_then(Operator::from_name);
+                operator.is_some_and(|operator| operator.holds(value, is_listed))
             })
     }
 }

@@ -300,7 +300,7 @@ fn meets(object: &Object, query: &Query) -> bool {
         LabelRequirement::Exists(name) if name.starts_with('.') => values_at(&object.json, &name[1..])
             .iter()
             .any(|value| !value.is_empty()),
-        other => label_selector::matches(std::slice::from_ref(other), object.labels()),
+        other => label_selector::is_met(other, object.labels()),
     };
     query.labels.iter().all(has) && query.requirements.iter().all(is_met)
 }

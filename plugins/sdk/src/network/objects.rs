@@ -1,6 +1,7 @@
 //! The fields of Kubernetes' objects that a datapath depends on. Fields that are absent or null have their defaults.
 use super::{Address, Protocol, Range, address, range};
 use crate::Value;
+use label_selector::Operator;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 
@@ -354,14 +355,8 @@ impl Selector {
 
 impl Expression {
     fn matches(&self, labels: &Labels) -> bool {
-        let value = labels.get(&self.key);
-        match self.operator.as_str() {
-            "In" => value.is_some_and(|value| self.values.contains(value)),
-            "NotIn" => value.is_none_or(|value| !self.values.contains(value)),
-            "Exists" => value.is_some(),
-            "DoesNotExist" => value.is_none(),
-            _ => false,
-        }
+        Operator::from_name(&self.operator)
+            .is_some_and(|operator| operator.holds(labels.get(&self.key), |value| self.values.contains(value)))
     }
 }
 

@@ -15,6 +15,7 @@ use crate::scheduler::types::{
     Effect, HostPort, Label, NodeTerm, Operator, PreferredNode, Requirement, Rule, Taint, Toleration,
 };
 use crate::scheduler::{mirror::Node, names::Names};
+use label_selector::Operator as LabelOperator;
 
 /// Returns the value of a label. The labels must be sorted by key.
 pub fn value(labels: &[Label], key: u32) -> Option<u32> {
@@ -37,10 +38,10 @@ fn holds(requirement: &Requirement, value: Option<u32>, names: &Names) -> bool {
         matches!((number, operand), (Some(number), Some(operand)) if wanted(&number, &operand))
     };
     match requirement.operator {
-        Operator::IsIn => value.is_some_and(among),
-        Operator::NotIn => !value.is_some_and(among),
-        Operator::Exists => value.is_some(),
-        Operator::DoesNotExist => value.is_none(),
+        Operator::IsIn => LabelOperator::In.holds(value, among),
+        Operator::NotIn => LabelOperator::NotIn.holds(value, among),
+        Operator::Exists => LabelOperator::Exists.holds(value, among),
+        Operator::DoesNotExist => LabelOperator::DoesNotExist.holds(value, among),
         Operator::Greater => compare(i64::gt),
         Operator::Less => compare(i64::lt),
     }

@@ -4,6 +4,7 @@ use super::{
     bindings::sampan::controller::{reader, types},
     plan,
 };
+use label_selector::Operator;
 use sampan_api::{
     Key, Object, definition, kinds,
     plugin::access::{Access, AccessVerb},
@@ -35,12 +36,13 @@ pub struct Query {
 impl LabelRequirement {
     /// Returns whether an object with these labels meets the condition.
     pub fn is_met_by(&self, labels: &BTreeMap<String, String>) -> bool {
-        match self {
-            LabelRequirement::In((name, values)) => labels.get(name).is_some_and(|value| values.contains(value)),
-            LabelRequirement::NotIn((name, values)) => labels.get(name).is_none_or(|value| !values.contains(value)),
-            LabelRequirement::Exists(name) => labels.contains_key(name),
-            LabelRequirement::DoesNotExist(name) => !labels.contains_key(name),
-        }
+        let (name, operator, values): (_, _, &[String]) = match self {
+            LabelRequirement::In((name, values)) => (name, Operator::In, values),
+            LabelRequirement::NotIn((name, values)) => (name, Operator::NotIn, values),
+            LabelRequirement::Exists(name) => (name, Operator::Exists, &[]),
+            LabelRequirement::DoesNotExist(name) => (name, Operator::DoesNotExist, &[]),
+        };
+        operator.holds(labels.get(name), |value| values.contains(value))
     }
 }
 
