@@ -102,9 +102,10 @@ const X86_64_V3: [&str; 12] = [
 ];
 
 /// The files from which plugins outside of this repository are built.
-const SDK: [&str; 9] = [
+const SDK: [&str; 10] = [
     "plugins/Cargo.lock",
     "plugins/Cargo.toml",
+    "plugins/libraries/cluster-model",
     "plugins/libraries/label-selector",
     "plugins/libraries/pod-model",
     "plugins/sdk/Cargo.toml",

@@ -1,4 +1,5 @@
 //! A model of a cluster in the types of the scheduler contract: changes are applied to it, and created from it.
+use cluster_model::{ClusterModel, Contract, Placed, PodChange};
 use sampan_sandbox::scheduler::{Bound, Budget, Changes, Effect, Namespace, Node, Nomination, PodClass};
 use sampan_scheduling::{
     Demand,
@@ -9,30 +10,36 @@ use std::collections::BTreeMap;
 /// The label with a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// A pod that is bound to a node.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct BoundPod {
-    pub node: u32,
-    pub class: u32,
-    pub start: u32,
-    pub ending: bool,
+/// The kernel's types of the contract.
+#[derive(Clone, Debug)]
+pub struct Types;
+
+impl Contract for Types {
+    type Node = Node;
+    type Class = PodClass;
+    type Nomination = Nomination;
+
+    fn priority(class: &PodClass) -> i32 {
+        class.priority
+    }
+
+    fn node_and_class(nomination: &Nomination) -> (u32, u32) {
+        (nomination.node, nomination.class)
+    }
 }
 
 /// A cluster; its objects have ids, and its strings symbols.
 #[derive(Clone, Debug, Default)]
-pub struct ClusterModel {
+pub struct Cluster {
     symbols: BTreeMap<u32, String>,
     namespaces: BTreeMap<u32, Namespace>,
     budgets: BTreeMap<u32, Budget>,
-    classes: BTreeMap<u32, PodClass>,
-    nodes: BTreeMap<u32, Node>,
-    bound: BTreeMap<u32, BoundPod>,
-    nominated: BTreeMap<u32, Nomination>,
+    model: ClusterModel<Types>,
     /// The requests on each node, updated with the bound pods.
     asked: BTreeMap<u32, Demand>,
 }
 
-impl ClusterModel {
+impl Cluster {
     /// Applies changes in the order of the contract.
     pub fn apply(&mut self, changes: &Changes) {
         let named = changes.symbols.iter();
@@ -46,19 +53,19 @@ impl ClusterModel {
         self.budgets
             .extend(changes.budgets.iter().map(|one| (one.id, one.clone())));
         changes.budgets_gone.iter().for_each(|id| drop(self.budgets.remove(id)));
-        self.classes
+        self.model
+            .classes
             .extend(changes.classes.iter().map(|one| (one.id, one.clone())));
         for id in &changes.nodes_gone {
-            self.nodes.remove(id);
-            let there = self.bound.iter().filter(|(_, pod)| pod.node == *id);
-            let there: Vec<u32> = there.map(|(pod, _)| *pod).collect();
-            there.into_iter().for_each(|pod| self.release(pod));
+            self.model.remove_node(*id);
             self.asked.remove(id);
         }
-        self.nodes.extend(changes.nodes.iter().map(|one| (one.id, one.clone())));
+        self.model
+            .nodes
+            .extend(changes.nodes.iter().map(|one| (one.id, one.clone())));
         changes.released.iter().for_each(|pod| self.release(*pod));
         for one in &changes.bound {
-            let counted = BoundPod {
+            let counted = Placed {
                 node: one.node,
                 class: one.class,
                 start: one.start,
@@ -67,64 +74,68 @@ impl ClusterModel {
             self.bind(one.pod, counted);
         }
         for pod in &changes.ending {
-            if let Some(counted) = self.bound.get_mut(pod) {
-                counted.ending = true;
-            }
+            self.model.end(*pod);
         }
-        self.nominated
+        self.model
+            .nominations
             .extend(changes.nominated.iter().map(|one| (one.pod, *one)));
         changes
             .nominated_no_more
             .iter()
-            .for_each(|pod| self.nominate(*pod, None));
-        changes.classes_gone.iter().for_each(|id| drop(self.classes.remove(id)));
+            .for_each(|pod| self.end_nomination(*pod));
+        changes
+            .classes_gone
+            .iter()
+            .for_each(|id| drop(self.model.classes.remove(id)));
     }
 
     /// Binds a pod to a node.
-    pub fn bind(&mut self, pod: u32, counted: BoundPod) {
+    pub fn bind(&mut self, pod: u32, counted: Placed) {
         self.release(pod);
-        if let Some(class) = self.classes.get(&counted.class) {
+        if let Some(class) = self.model.classes.get(&counted.class) {
             self.asked.entry(counted.node).or_default().count(class, true);
         }
-        self.bound.insert(pod, counted);
+        self.model.bind(pod, counted);
     }
 
     /// Removes a pod from its node.
     pub fn release(&mut self, pod: u32) {
-        let Some(counted) = self.bound.remove(&pod) else { return };
-        if let (Some(class), Some(asked)) = (self.classes.get(&counted.class), self.asked.get_mut(&counted.node)) {
+        let Some(counted) = self.model.release(pod) else { return };
+        if let (Some(class), Some(asked)) = (
+            self.model.classes.get(&counted.class),
+            self.asked.get_mut(&counted.node),
+        ) {
             asked.count(class, false);
         }
     }
 
-    /// Nominates a pod for a node, or ends its nomination.
-    pub fn nominate(&mut self, pod: u32, nomination: Option<Nomination>) {
-        self.nominated.remove(&pod);
-        self.nominated.extend(nomination.map(|nomination| (pod, nomination)));
+    /// Nominates a pod for a node. Returns the pods whose nominations that ends.
+    pub fn preempt(&mut self, nomination: Nomination) -> Vec<u32> {
+        self.model.preempt(nomination.pod, nomination)
     }
 
-    pub fn bound(&self, pod: u32) -> Option<&BoundPod> {
-        self.bound.get(&pod)
+    pub fn end_nomination(&mut self, pod: u32) {
+        self.model.nominations.remove(&pod);
+    }
+
+    pub fn bound(&self, pod: u32) -> Option<&Placed> {
+        self.model.pods.get(&pod)
     }
 
     pub fn count_bound(&self) -> usize {
-        self.bound.len()
-    }
-
-    pub fn nominations(&self) -> impl Iterator<Item = &Nomination> {
-        self.nominated.values()
+        self.model.pods.len()
     }
 
     pub fn class(&self, id: u32) -> Option<&PodClass> {
-        self.classes.get(&id)
+        self.model.classes.get(&id)
     }
 
     pub fn node(&self, id: u32) -> Option<&Node> {
-        self.nodes.get(&id)
+        self.model.nodes.get(&id)
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.values()
+        self.model.nodes.values()
     }
 
     /// Returns the sum of the requests on a node.
@@ -146,12 +157,13 @@ impl ClusterModel {
 
     /// Returns a node's name; empty if the node does not exist.
     pub fn node_name(&self, id: u32) -> &str {
-        self.nodes.get(&id).map_or("", |node| self.text(node.name))
+        self.model.nodes.get(&id).map_or("", |node| self.text(node.name))
     }
 
     /// Returns the ids of the nodes, by name.
     pub fn by_name(&self) -> BTreeMap<&str, u32> {
-        self.nodes
+        self.model
+            .nodes
             .values()
             .map(|node| (self.text(node.name), node.id))
             .collect()
@@ -184,15 +196,17 @@ impl ClusterModel {
         self.budgets
             .values()
             .for_each(|one| batches.next_change().budgets.push(one.clone()));
-        self.classes
+        self.model
+            .classes
             .values()
             .for_each(|one| batches.next_change().classes.push(one.clone()));
-        self.nodes
+        self.model
+            .nodes
             .values()
             .for_each(|one| batches.next_change().nodes.push(one.clone()));
         let dirty = DirtySet {
-            pods: self.bound.keys().copied().collect(),
-            nominations: self.nominated.keys().copied().collect(),
+            pods: self.model.pods.keys().copied().collect(),
+            nominations: self.model.nominations.keys().copied().collect(),
             ..DirtySet::default()
         };
         self.pods(&dirty, &mut batches);
@@ -220,32 +234,27 @@ impl ClusterModel {
         };
         if with_nominations {
             dirty.nominations.clone_from(&dirty.pods);
-            dirty.nominations.extend(self.nominated.keys());
+            dirty.nominations.extend(self.model.nominations.keys());
             dirty.budgets.extend(self.budgets.keys());
         }
         dirty
     }
 
     fn pods(&self, dirty: &DirtySet, batches: &mut ChangeBatches) {
-        for pod in &dirty.pods {
-            let Some(counted) = self.bound.get(pod).filter(|pod| self.nodes.contains_key(&pod.node)) else {
-                batches.next_change().released.push(*pod);
-                continue;
-            };
-            batches.next_change().bound.push(Bound {
-                pod: *pod,
-                node: counted.node,
-                class: counted.class,
-                start: counted.start,
-            });
-            if counted.ending {
-                batches.next_change().ending.push(*pod);
-            }
-        }
-        for pod in &dirty.nominations {
-            match self.nominated.get(pod) {
-                Some(nomination) => batches.next_change().nominated.push(*nomination),
-                None => batches.next_change().nominated_no_more.push(*pod),
+        let (pods, nominees) = (dirty.pods.iter().copied(), dirty.nominations.iter().copied());
+        for change in self.model.pod_changes(pods, nominees) {
+            let changes = batches.next_change();
+            match change {
+                PodChange::Released(pod) => changes.released.push(pod),
+                PodChange::Bound(pod, Placed { node, class, start, .. }) => changes.bound.push(Bound {
+                    pod,
+                    node,
+                    class,
+                    start,
+                }),
+                PodChange::Ending(pod) => changes.ending.push(pod),
+                PodChange::Nominated(nomination) => changes.nominated.push(nomination),
+                PodChange::NominatedNoMore(pod) => changes.nominated_no_more.push(pod),
             }
         }
     }

@@ -1,12 +1,12 @@
 //! The checks of the state machine on bindings, and those of the scheduling loop on victims, for simulations.
-use super::cluster::ClusterModel;
+use super::cluster::Cluster;
 use sampan_api::pod_model::tolerations::Toleration;
 use sampan_sandbox::scheduler::{Amount, Effect, Node, Pod, PodClass, Taint, Unplaced};
 use sampan_scheduling::{CORDON, Demand, NOT_READY, PlacementError};
 
 /// Returns whether the state machine would accept a binding: the node exists, the pod tolerates its taints, and there is
 /// room.
-pub fn may_bind(world: &ClusterModel, class: &PodClass, node: u32, asked: &Demand) -> bool {
+pub fn may_bind(world: &Cluster, class: &PodClass, node: u32, asked: &Demand) -> bool {
     let Some(node) = world.node(node) else {
         return false;
     };
@@ -31,7 +31,7 @@ pub fn may_bind(world: &ClusterModel, class: &PodClass, node: u32, asked: &Deman
 }
 
 /// Returns the taints that exclude pods, including those implied for cordoned nodes and for nodes that are not ready.
-fn taints(world: &ClusterModel, node: &Node) -> impl Iterator<Item = Taint> {
+fn taints(world: &Cluster, node: &Node) -> impl Iterator<Item = Taint> {
     let own = node
         .taints
         .iter()
@@ -53,7 +53,7 @@ fn tolerates(class: &PodClass, taint: &Taint) -> bool {
 }
 
 /// Checks that victims are on the nominated node, and have a lower priority than the pod that preempts them.
-pub fn victims(world: &ClusterModel, pod: &Pod, decision: &Unplaced) -> Result<(), PlacementError> {
+pub fn victims(world: &Cluster, pod: &Pod, decision: &Unplaced) -> Result<(), PlacementError> {
     if decision.nominated != 0 && world.node(decision.nominated).is_none() {
         return Err(PlacementError::UnknownNode(decision.nominated));
     }

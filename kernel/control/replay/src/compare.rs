@@ -3,7 +3,7 @@
 //!
 //! The recorded decisions are applied, so each decision is compared on the same state of the cluster. Decisions that
 //! differ are taken back before the next call, as for a shadow.
-use super::{Candidate, PlaceError, Recording, Scenario, Seconds, cluster::ClusterModel, refusal_text};
+use super::{Candidate, PlaceError, Recording, Scenario, Seconds, cluster::Cluster, refusal_text};
 use sampan_sandbox::scheduler::{Changes, Placement, Pod, PodGroup, SchedulerPlugin};
 use sampan_scheduling::recording::{Line, Place};
 use std::{
@@ -58,7 +58,7 @@ pub fn compare(recording: &Recording, plugin: SchedulerPlugin) -> Result<Compare
     let mut run = ReplayRun {
         plugin,
         synced: 0,
-        world: ClusterModel::default(),
+        world: Cluster::default(),
         asked: Vec::new(),
         last: HashMap::new(),
         compared: Compared::default(),
@@ -81,7 +81,7 @@ pub fn compare(recording: &Recording, plugin: SchedulerPlugin) -> Result<Compare
 struct ReplayRun {
     plugin: SchedulerPlugin,
     synced: u64,
-    world: ClusterModel,
+    world: Cluster,
     /// The pods of all calls, in order, with their names and their recorded nodes.
     asked: Vec<(String, Pod, Option<u32>)>,
     last: HashMap<u32, usize>,

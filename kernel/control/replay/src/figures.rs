@@ -1,5 +1,5 @@
 //! Figures of a placement: utilisation of nodes, fragmentation of free resources, and spread of pods.
-use super::cluster::ClusterModel;
+use super::cluster::Cluster;
 use std::collections::BTreeMap;
 
 /// Figures of a placement. Only nodes that accept pods count: ready, neither cordoned nor tainted. Shares are in
@@ -67,12 +67,12 @@ impl Spread {
 
 impl Figures {
     /// Calculates the figures of a cluster.
-    pub fn of(world: &ClusterModel, large: LargePod) -> Self {
+    pub fn of(world: &Cluster, large: LargePod) -> Self {
         let (mut cpu, mut memory, mut pods) = (Vec::new(), Vec::new(), Vec::new());
         let mut zones: BTreeMap<&str, f64> = BTreeMap::new();
         // All free resources, and those on nodes without room for a large pod.
         let (mut free, mut lost) = ((0, 0), (0, 0));
-        for node in world.nodes().filter(|node| ClusterModel::takes_pods(node)) {
+        for node in world.nodes().filter(|node| Cluster::takes_pods(node)) {
             let asked = world.asked_of(node.id);
             let all = node.allocatable;
             cpu.push(percent(asked.milli_cpu, all.milli_cpu));

@@ -23,7 +23,8 @@ pub use recording::{Defect, Recording, RecordingError, Writer};
 pub use simulation::{SimulationResult, simulate_placement};
 pub use state::{ScenarioError, Source, read, scenario_of};
 
-use cluster::{BoundPod, ClusterModel};
+use cluster::Cluster;
+use cluster_model::Placed;
 use sampan_sandbox::{CallError, scheduler::Pod};
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub struct Candidate {
 pub struct Scenario {
     pub pods: Vec<Candidate>,
     pub revision: u64,
-    world: ClusterModel,
+    world: Cluster,
 }
 
 /// Where a pod was placed, or why it was not.
@@ -129,7 +130,7 @@ impl Scenario {
         let (mut world, nodes) = (self.world.clone(), self.world.by_name());
         for one in &self.pods {
             if let Some(node) = nodes.get(one.on.as_str()) {
-                let counted = BoundPod {
+                let counted = Placed {
                     node: *node,
                     class: one.pod.class,
                     start: one.start,

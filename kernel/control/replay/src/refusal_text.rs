@@ -1,10 +1,10 @@
 //! Messages for pods that were not placed in a simulation, worded as in a cluster.
-use super::cluster::ClusterModel;
+use super::cluster::Cluster;
 use sampan_sandbox::scheduler::{Label, Placement, Refusal, Rule, TurnedDown, Unplaced};
 use sampan_scheduling::{Symbols, refusal};
 
 /// Returns why a pod was not placed, and which pods it would preempt.
-pub fn refusal(placement: &Placement, decision: &Unplaced, world: &ClusterModel) -> String {
+pub fn refusal(placement: &Placement, decision: &Unplaced, world: &Cluster) -> String {
     let Some(why) = placement.refusals.get(decision.refusal as usize) else {
         return "the plugin gives no reason".to_owned();
     };

@@ -3,11 +3,8 @@
 //!
 //! Differences from a cluster: pods arrive in the given order, nothing else happens meanwhile, and victims are deleted
 //! at once and are placed again at the end.
-use super::{
-    Candidate, PlaceError, PodSimulationResult, Scenario, Seconds,
-    cluster::{BoundPod, ClusterModel},
-    committer, refusal_text,
-};
+use super::{Candidate, PlaceError, PodSimulationResult, Scenario, Seconds, cluster::Cluster, committer, refusal_text};
+use cluster_model::Placed;
 use sampan_sandbox::{
     CallError,
     scheduler::{Nomination, Placement, Pod, PodGroup, SchedulerPlugin, Unplaced},
@@ -40,7 +37,7 @@ pub struct SimulationResult {
     pub decisions: u64,
     pub took: Seconds,
     /// The cluster at the end.
-    pub world: ClusterModel,
+    pub world: Cluster,
 }
 
 /// Places the pods of a scenario.
@@ -76,7 +73,7 @@ struct Simulation<'a> {
     plugin: SchedulerPlugin,
     synced: u64,
     dirty: DirtySet,
-    world: ClusterModel,
+    world: Cluster,
     queue: VecDeque<Unit>,
     /// Units that were not placed.
     aside: Vec<Unit>,
@@ -223,7 +220,7 @@ impl<'a> Simulation<'a> {
                 done.into_iter().for_each(|pod| self.world.release(pod));
                 return false;
             }
-            let counted = BoundPod {
+            let counted = Placed {
                 node: *node,
                 class: candidate.pod.class,
                 start: candidate.start,
@@ -237,7 +234,7 @@ impl<'a> Simulation<'a> {
             self.answer(*at, answer);
             self.outcome.placed += 1;
             if let Some(candidate) = self.scenario.pods.get(*at) {
-                self.nominate(candidate.pod.id, None);
+                self.end_nomination(candidate.pod.id);
             }
         }
         true
@@ -260,7 +257,7 @@ impl<'a> Simulation<'a> {
             self.dirty.add(&uncertain);
         }
         if decision.victims.is_empty() || !self.made_room.insert(pod.id) {
-            self.nominate(pod.id, None);
+            self.end_nomination(pod.id);
             self.aside.push(Unit::one(at));
             return Ok(());
         }
@@ -274,34 +271,19 @@ impl<'a> Simulation<'a> {
                 self.queue.push_back(Unit::one(victim));
             }
         }
-        self.end_nominations(&pod, decision.nominated);
-        self.nominate(
-            pod.id,
-            Some(Nomination {
-                pod: pod.id,
-                node: decision.nominated,
-                class: pod.class,
-            }),
-        );
+        let ended = self.world.preempt(Nomination {
+            pod: pod.id,
+            node: decision.nominated,
+            class: pod.class,
+        });
+        self.dirty.nominations.extend(ended.into_iter().chain([pod.id]));
         // Room was made for it, so it is next.
         self.queue.push_front(Unit::one(at));
         Ok(())
     }
 
-    /// Ends the nominations of pods with a lower priority for a node, as an answer that names the node does.
-    fn end_nominations(&mut self, pod: &Pod, node: u32) {
-        let priority = |class: u32| self.world.class(class).map_or(0, |class| class.priority);
-        let mine = priority(pod.class);
-        let less = self
-            .world
-            .nominations()
-            .filter(|one| one.node == node && priority(one.class) < mine);
-        let ended: Vec<u32> = less.map(|one| one.pod).collect();
-        ended.into_iter().for_each(|pod| self.nominate(pod, None));
-    }
-
-    fn nominate(&mut self, pod: u32, nomination: Option<Nomination>) {
-        self.world.nominate(pod, nomination);
+    fn end_nomination(&mut self, pod: u32) {
+        self.world.end_nomination(pod);
         self.dirty.nominations.insert(pod);
     }
 

@@ -1,5 +1,5 @@
 //! Creates scenarios from a cluster's state, and reads snapshot and recording files.
-use super::{Candidate, Scenario, cluster::ClusterModel};
+use super::{Candidate, Scenario, cluster::Cluster};
 use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{SnapshotFileError, read_snapshot_file};
@@ -116,7 +116,7 @@ pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
     let mut scenario = Scenario {
         pods: found.iter().filter_map(candidate).collect(),
         revision: snapshot.revision(),
-        world: ClusterModel::default(),
+        world: Cluster::default(),
     };
     for changes in delta::changes(&mirror, &mirror.everything(), 1) {
         scenario.world.apply(&changes);

@@ -81,6 +81,7 @@ fn check_name(name: &str) -> Result<()> {
     // Crates of the SDK, and names that a library cannot have.
     if [
         "sampan-sdk",
+        "cluster-model",
         "label-selector",
         "pod-model",
         "serde",

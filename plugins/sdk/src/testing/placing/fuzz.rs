@@ -2,12 +2,12 @@
 use super::{
     Kernel, NodeShape, PodShape, Subject,
     generate::{random_node, random_pod},
-    kernel::Placed,
 };
 use crate::{
     scheduler::types::{Pod, PodGroup},
     testing::Rng,
 };
+use cluster_model::Placed;
 
 /// Rounds of changes and pods per seed.
 const ROUNDS: usize = 40;

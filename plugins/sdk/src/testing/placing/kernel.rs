@@ -7,19 +7,32 @@ use crate::scheduler::{
     no_changes,
     types::{Bound, Changes, Namespace, Node, Nomination, Placement, Pod, PodClass},
 };
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use cluster_model::{ClusterModel, Contract, Placed, PodChange};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::{Deref, DerefMut},
+};
 use symbols::SymbolTable;
 
-/// A bound pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placed {
-    pub node: u32,
-    pub class: u32,
-    pub start: u32,
-    pub ending: bool,
+/// The SDK's types of the contract.
+#[derive(Clone, Debug)]
+pub struct Types;
+
+impl Contract for Types {
+    type Node = Node;
+    type Class = PodClass;
+    type Nomination = Nomination;
+
+    fn priority(class: &PodClass) -> i32 {
+        class.priority
+    }
+
+    fn node_and_class(nomination: &Nomination) -> (u32, u32) {
+        (nomination.node, nomination.class)
+    }
 }
 
-/// The state of the simulated kernel.
+/// The state of the simulated kernel. It has the fields `nodes`, `classes`, `pods` and `nominations` of its model.
 ///
 /// ```
 /// use sampan_sdk::{scheduler::*, testing::{node, placing::{Kernel, Native, Subject}, pod}};
@@ -40,16 +53,11 @@ pub struct Placed {
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
     symbols: SymbolTable,
-    pub nodes: BTreeMap<u32, Node>,
+    model: ClusterModel<Types>,
     numbers: HashMap<String, u32>,
     last_node: u32,
     sent_nodes: BTreeSet<u32>,
-    pub classes: BTreeMap<u32, PodClass>,
     class_ids: HashMap<PodClass, u32>,
-    pub pods: BTreeMap<u32, Placed>,
-    /// By node.
-    there: BTreeMap<u32, BTreeSet<u32>>,
-    pub nominations: BTreeMap<u32, Nomination>,
     namespaces: BTreeSet<u32>,
     revision: u64,
     unsent: Unsent,
@@ -71,6 +79,20 @@ struct Unsent {
 
 /// The distance between revisions. It leaves room for syncs that take several calls.
 const STEP: u64 = 1 << 20;
+
+impl Deref for Kernel {
+    type Target = ClusterModel<Types>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.model
+    }
+}
+
+impl DerefMut for Kernel {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.model
+    }
+}
 
 impl Kernel {
     pub fn text(&self, symbol: u32) -> &str {
@@ -105,10 +127,8 @@ impl Kernel {
     /// Removes a node and its pods.
     pub fn remove_node(&mut self, name: &str) {
         let Some(id) = self.numbers.remove(name) else { return };
-        self.nodes.remove(&id);
         // The policy removes the pods of the node itself.
-        for pod in self.there.remove(&id).unwrap_or_default() {
-            self.pods.remove(&pod);
+        for pod in self.model.remove_node(id) {
             self.unsent.pods.remove(&pod);
         }
         self.nominations.retain(|_, nomination| nomination.node != id);
@@ -116,12 +136,6 @@ impl Kernel {
         if self.sent_nodes.remove(&id) {
             self.unsent.nodes_gone.insert(id);
         }
-    }
-
-    /// Returns the pods that are bound to a node.
-    pub fn pods_on(&self, node: u32) -> impl Iterator<Item = (u32, &Placed)> {
-        let there = self.there.get(&node).into_iter().flatten();
-        there.filter_map(|pod| Some((*pod, self.pods.get(pod)?)))
     }
 
     /// Returns the class of a pod, which is created if necessary.
@@ -156,17 +170,13 @@ impl Kernel {
     /// Binds a pod to a node.
     pub fn bind(&mut self, pod: u32, placed: Placed) {
         self.nominations.remove(&pod);
-        if let Some(old) = self.pods.insert(pod, placed) {
-            self.there.entry(old.node).or_default().remove(&pod);
-        }
-        self.there.entry(placed.node).or_default().insert(pod);
+        self.model.bind(pod, placed);
         self.unsent.pods.insert(pod);
     }
 
     /// Removes a pod.
     pub fn release(&mut self, pod: u32) {
-        if let Some(old) = self.pods.remove(&pod) {
-            self.there.entry(old.node).or_default().remove(&pod);
+        if self.model.release(pod).is_some() {
             self.unsent.pods.insert(pod);
         }
     }
@@ -187,8 +197,7 @@ impl Kernel {
 
     /// Marks a pod as ending. It takes up resources until it is released.
     pub fn end(&mut self, pod: u32) {
-        if let Some(placed) = self.pods.get_mut(&pod) {
-            placed.ending = true;
+        if self.model.end(pod) {
             self.unsent.pods.insert(pod);
         }
     }
@@ -270,18 +279,7 @@ impl Kernel {
     }
 
     fn changes(&self, unsent: &Unsent) -> Changes {
-        let there = |pod: &&u32| self.pods.contains_key(pod);
-        let bound = unsent.pods.iter().filter_map(|pod| {
-            let placed = self.pods.get(pod)?;
-            Some(Bound {
-                pod: *pod,
-                node: placed.node,
-                class: placed.class,
-                start: placed.start,
-            })
-        });
-        let ending = |pod: &&u32| self.pods.get(pod).is_some_and(|placed| placed.ending);
-        Changes {
+        let mut changes = Changes {
             // Symbol 0 is always the empty string.
             symbols: self.symbols.from(unsent.symbols.max(1)),
             namespaces: unsent
@@ -295,19 +293,24 @@ impl Kernel {
             classes: all(&unsent.classes, &self.classes),
             nodes_gone: unsent.nodes_gone.iter().copied().collect(),
             nodes: all(&unsent.nodes, &self.nodes),
-            released: unsent.pods.iter().filter(|pod| !there(pod)).copied().collect(),
-            bound: bound.collect(),
-            ending: unsent.pods.iter().filter(ending).copied().collect(),
-            nominated: all(&unsent.nominations, &self.nominations),
-            nominated_no_more: unsent
-                .nominations
-                .iter()
-                .filter(|pod| !self.nominations.contains_key(pod))
-                .copied()
-                .collect(),
             classes_gone: unsent.classes_gone.iter().copied().collect(),
             ..no_changes()
+        };
+        for change in self.pod_changes(unsent.pods.iter().copied(), unsent.nominations.iter().copied()) {
+            match change {
+                PodChange::Released(pod) => changes.released.push(pod),
+                PodChange::Bound(pod, Placed { node, class, start, .. }) => changes.bound.push(Bound {
+                    pod,
+                    node,
+                    class,
+                    start,
+                }),
+                PodChange::Ending(pod) => changes.ending.push(pod),
+                PodChange::Nominated(nomination) => changes.nominated.push(nomination),
+                PodChange::NominatedNoMore(pod) => changes.nominated_no_more.push(pod),
+            }
         }
+        changes
     }
 
     /// Applies an answer, and returns its problems. Invalid parts are not applied, and are reverted by the next sync.
@@ -346,15 +349,8 @@ impl Kernel {
                 continue;
             }
             unplaced.victims.iter().for_each(|victim| self.end(*victim));
-            let (node, class) = (unplaced.nominated, pod.class);
-            let priority = self.classes.get(&class).map_or(0, |class| class.priority);
-            let classes = &self.classes;
-            self.nominations.retain(|_, other| {
-                let its = classes.get(&other.class).map_or(0, |class| class.priority);
-                other.node != node || its >= priority
-            });
-            let pod = pod.id;
-            self.nominations.insert(pod, Nomination { pod, node, class });
+            let (pod, node, class) = (pod.id, unplaced.nominated, pod.class);
+            self.model.preempt(pod, Nomination { pod, node, class });
         }
         problems
     }
