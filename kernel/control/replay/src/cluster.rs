@@ -1,6 +1,6 @@
 //! A model of a cluster in the types of the scheduler contract: changes are applied to it, and created from it.
 use cluster_model::{ClusterModel, Contract, Placed, PodChange};
-use sampan_sandbox::scheduler::{Bound, Budget, Changes, Effect, Namespace, Node, Nomination, PodClass};
+use sampan_sandbox::scheduler::{Bound, Budget, Changes, Effect, Namespace, Node, Nomination, PodClass, PodId};
 use sampan_scheduling::{
     Demand,
     delta::{ChangeBatches, DirtySet},
@@ -205,8 +205,8 @@ impl Cluster {
             .values()
             .for_each(|one| batches.next_change().nodes.push(one.clone()));
         let dirty = DirtySet {
-            pods: self.model.pods.keys().copied().collect(),
-            nominations: self.model.nominations.keys().copied().collect(),
+            pods: self.model.pods.keys().copied().map(PodId).collect(),
+            nominations: self.model.nominations.keys().copied().map(PodId).collect(),
             ..DirtySet::default()
         };
         self.pods(&dirty, &mut batches);
@@ -227,21 +227,26 @@ impl Cluster {
 
     /// Returns what a plugin may have a wrong view of after a call with these pods: the pods and, if `with_nominations` is set,
     /// nominations and budgets.
-    pub fn uncertain(&self, pods: impl IntoIterator<Item = u32>, with_nominations: bool) -> DirtySet {
+    pub fn uncertain(&self, pods: impl IntoIterator<Item = PodId>, with_nominations: bool) -> DirtySet {
         let mut dirty = DirtySet {
             pods: pods.into_iter().collect(),
             ..DirtySet::default()
         };
         if with_nominations {
             dirty.nominations.clone_from(&dirty.pods);
-            dirty.nominations.extend(self.model.nominations.keys());
+            dirty
+                .nominations
+                .extend(self.model.nominations.keys().copied().map(PodId));
             dirty.budgets.extend(self.budgets.keys());
         }
         dirty
     }
 
     fn pods(&self, dirty: &DirtySet, batches: &mut ChangeBatches) {
-        let (pods, nominees) = (dirty.pods.iter().copied(), dirty.nominations.iter().copied());
+        let (pods, nominees) = (
+            dirty.pods.iter().map(|id| id.0),
+            dirty.nominations.iter().map(|id| id.0),
+        );
         for change in self.model.pod_changes(pods, nominees) {
             let changes = batches.next_change();
             match change {

@@ -55,21 +55,21 @@ fn tolerates(class: &PodClass, taint: &Taint) -> bool {
 /// Checks that victims are on the nominated node, and have a lower priority than the pod that preempts them.
 pub fn victims(world: &Cluster, pod: &Pod, decision: &Unplaced) -> Result<(), PlacementError> {
     if decision.nominated != 0 && world.node(decision.nominated).is_none() {
-        return Err(PlacementError::UnknownNode(decision.nominated));
+        return Err(PlacementError::UnknownNode(decision.nominated()));
     }
     let Some(class) = world.class(pod.class) else {
         return Ok(());
     };
     if !class.may_preempt && !decision.victims.is_empty() {
-        return Err(PlacementError::MustNotPreempt(pod.id));
+        return Err(PlacementError::MustNotPreempt(pod.id()));
     }
-    for id in &decision.victims {
-        let Some(victim) = world.bound(*id).filter(|victim| victim.node == decision.nominated) else {
-            return Err(PlacementError::VictimElsewhere(*id));
+    for id in decision.victims() {
+        let Some(victim) = world.bound(id.0).filter(|victim| victim.node == decision.nominated) else {
+            return Err(PlacementError::VictimElsewhere(id));
         };
         let priority = world.class(victim.class).map_or(0, |class| class.priority);
         if priority >= class.priority {
-            return Err(PlacementError::VictimNotLower(*id));
+            return Err(PlacementError::VictimNotLower(id));
         }
     }
     Ok(())

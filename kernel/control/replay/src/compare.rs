@@ -174,11 +174,11 @@ impl ReplayRun {
 
     /// Corrects the plugin's view of the cluster after decisions that differ.
     fn take_back(&mut self, pods: &[Pod], replayed: &Placement, line: usize) -> Result<(), PlaceError> {
-        let victims = replayed.unplaced.iter().flat_map(|one| one.victims.iter().copied());
+        let victims = replayed.unplaced.iter().flat_map(|one| one.victims());
         let with_nominations = replayed.unplaced.iter().any(|one| one.nominated != 0);
         let uncertain = self
             .world
-            .uncertain(pods.iter().map(|pod| pod.id).chain(victims), with_nominations);
+            .uncertain(pods.iter().map(Pod::id).chain(victims), with_nominations);
         let calls = self.world.anew(&uncertain);
         calls.iter().try_for_each(|changes| self.sync(changes, line))
     }

@@ -3,6 +3,7 @@ use sampan_sandbox::digest_of;
 use sampan_scheduling::recording::{End, Header, Line, MAX_RECORDING_BYTES, VERSION, line};
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 use std::{
     fs::File,
     io::{self, Read, Write},
@@ -10,7 +11,7 @@ use std::{
 };
 
 /// The first bytes of every recording.
-pub(crate) const BEGINS: &[u8] = b"{\"recording\":";
+pub const BEGINS: &[u8] = b"{\"recording\":";
 
 /// The content of a recording.
 #[derive(Clone, Debug)]
@@ -135,7 +136,7 @@ fn last_line(text: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Writes a recording from chunks of any size.
 pub struct Writer<W> {
     out: W,
-    digest: Digest,
+    digest: Sha256,
     /// The beginning of a line that is not complete yet.
     partial: Vec<u8>,
     pub lines: u64,
@@ -143,13 +144,11 @@ pub struct Writer<W> {
     pub decisions: u64,
 }
 
-struct Digest(sha2::Sha256);
-
 impl<W: Write> Writer<W> {
     pub fn new(out: W) -> Self {
         Writer {
             out,
-            digest: Digest(<sha2::Sha256 as sha2::Digest>::new()),
+            digest: Sha256::new(),
             partial: Vec::new(),
             lines: 0,
             bytes: 0,
@@ -173,7 +172,7 @@ impl<W: Write> Writer<W> {
 
     fn line(&mut self) -> io::Result<()> {
         let line = std::mem::take(&mut self.partial);
-        sha2::Digest::update(&mut self.digest.0, &line);
+        self.digest.update(&line);
         self.out.write_all(&line)?;
         self.lines += 1;
         self.bytes += line.len() as u64;
@@ -190,7 +189,7 @@ impl<W: Write> Writer<W> {
     /// # Errors
     /// If it cannot be written.
     pub fn finish(mut self, why: &str) -> io::Result<W> {
-        let digest = sha2::Digest::finalize(self.digest.0);
+        let digest = self.digest.finalize();
         let end = Line::End(End {
             lines: self.lines,
             digest: format!("sha256:{digest:x}"),

@@ -7,7 +7,7 @@ use super::{Candidate, PlaceError, PodSimulationResult, Scenario, Seconds, clust
 use cluster_model::Placed;
 use sampan_sandbox::{
     CallError,
-    scheduler::{Nomination, Placement, Pod, PodGroup, SchedulerPlugin, Unplaced},
+    scheduler::{NodeId, Nomination, Placement, Pod, PodGroup, PodId, SchedulerPlugin, Unplaced},
 };
 use sampan_scheduling::{PlacementError, delta::DirtySet};
 use std::{
@@ -155,12 +155,11 @@ impl<'a> Simulation<'a> {
             .iter()
             .find(|node| **node != 0 && self.world.node(**node).is_none())
         {
-            let error = CallError::from(PlacementError::UnknownNode(*node));
+            let error = CallError::from(PlacementError::UnknownNode(NodeId(*node)));
             return Err(PlaceError::new(error, &over(self.scenario, &call)));
         }
         self.outcome.decisions += placement.nodes.len() as u64;
-        self.dirty
-            .add(&self.world.uncertain(pods.iter().map(|pod| pod.id), false));
+        self.dirty.add(&self.world.uncertain(pods.iter().map(Pod::id), false));
         let mut first = 0;
         let mut again = Vec::new();
         for unit in call {
@@ -251,9 +250,7 @@ impl<'a> Simulation<'a> {
         let why = refusal_text::refusal(placement, decision, &self.world);
         self.answer(at, PodSimulationResult::without(&why));
         if decision.nominated != 0 {
-            let uncertain = self
-                .world
-                .uncertain(decision.victims.iter().copied().chain([pod.id]), true);
+            let uncertain = self.world.uncertain(decision.victims().chain([pod.id()]), true);
             self.dirty.add(&uncertain);
         }
         if decision.victims.is_empty() || !self.made_room.insert(pod.id) {
@@ -276,7 +273,9 @@ impl<'a> Simulation<'a> {
             node: decision.nominated,
             class: pod.class,
         });
-        self.dirty.nominations.extend(ended.into_iter().chain([pod.id]));
+        self.dirty
+            .nominations
+            .extend(ended.into_iter().chain([pod.id]).map(PodId));
         // Room was made for it, so it is next.
         self.queue.push_front(Unit::one(at));
         Ok(())
@@ -284,7 +283,7 @@ impl<'a> Simulation<'a> {
 
     fn end_nomination(&mut self, pod: u32) {
         self.world.end_nomination(pod);
-        self.dirty.nominations.insert(pod);
+        self.dirty.nominations.insert(PodId(pod));
     }
 
     fn answer(&mut self, at: usize, answer: PodSimulationResult) {

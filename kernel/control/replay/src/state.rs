@@ -3,6 +3,7 @@ use super::{Candidate, Scenario, cluster::Cluster};
 use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
 use sampan_replica::{SnapshotFileError, read_snapshot_file};
+use sampan_sandbox::scheduler::PodId;
 use sampan_scheduling::{Mirror, PodState, WATCHED_RESOURCES, delta};
 use sampan_state::{CheckpointError, Snapshot};
 use std::{fs::File, io::Read, path::Path};
@@ -86,7 +87,7 @@ fn others(snapshot: &Snapshot) -> String {
 /// left out; terminating pods, and pods of other schedulers, stay where they are.
 pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
     let mut mirror = Mirror::default();
-    let mut found: Vec<(u64, Key, u32, PodState)> = Vec::new();
+    let mut found: Vec<(u64, Key, PodId, PodState)> = Vec::new();
     for resource in WATCHED_RESOURCES {
         for (key, object) in snapshot.list(&Selection::of(resource)) {
             match resource {
@@ -97,7 +98,7 @@ pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
     }
     mirror.choose_labels_for(found.iter().map(|(_, _, id, _)| *id));
     found.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
-    let candidate = |(_, key, id, facts): &(u64, Key, u32, PodState)| {
+    let candidate = |(_, key, id, facts): &(u64, Key, PodId, PodState)| {
         let pod = mirror.pods.get(*id)?;
         let group = pod.info.group.as_ref();
         Some(Candidate {
@@ -126,7 +127,7 @@ pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
 
 /// Adds a pod to the mirror. A pod of this scheduler name is added as waiting, and returned with its creation time and
 /// id.
-fn pod(mirror: &mut Mirror, slot: &str, key: &Key, object: &Object) -> Option<(u64, Key, u32, PodState)> {
+fn pod(mirror: &mut Mirror, slot: &str, key: &Key, object: &Object) -> Option<(u64, Key, PodId, PodState)> {
     let facts = PodState::of(object);
     if facts.finished || (facts.node.is_empty() && facts.deleting) {
         return None;

@@ -1,7 +1,7 @@
 //! Pod classes: pods with the same spec are the same to a scheduler. A class has its id while it has pods, and for some
 //! time after.
 use crate::id_allocator::IdAllocator;
-use sampan_sandbox::scheduler::{CLASS_NUMBERS, Label, MAX_LABELS, PodClass};
+use sampan_sandbox::scheduler::{CLASS_NUMBERS, ClassId, Label, MAX_LABELS, PodClass};
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
@@ -31,10 +31,10 @@ pub struct ClassEntry {
 #[derive(Debug)]
 pub struct Classes {
     numbers: IdAllocator,
-    entries: HashMap<u32, ClassEntry>,
+    entries: HashMap<ClassId, ClassEntry>,
     /// The ids of classes by their content, without id and siblings.
-    known: HashMap<PodClass, u32>,
-    idle: VecDeque<u32>,
+    known: HashMap<PodClass, ClassId>,
+    idle: VecDeque<ClassId>,
 }
 
 impl Default for Classes {
@@ -49,19 +49,19 @@ impl Default for Classes {
 }
 
 impl Classes {
-    pub fn get(&self, id: u32) -> Option<&ClassEntry> {
+    pub fn get(&self, id: ClassId) -> Option<&ClassEntry> {
         self.entries.get(&id)
     }
 
-    pub fn get_mut(&mut self, id: u32) -> Option<&mut ClassEntry> {
+    pub fn get_mut(&mut self, id: ClassId) -> Option<&mut ClassEntry> {
         self.entries.get_mut(&id)
     }
 
-    pub fn numbers(&self) -> impl Iterator<Item = u32> {
+    pub fn numbers(&self) -> impl Iterator<Item = ClassId> {
         self.entries.keys().copied()
     }
 
-    pub fn entries_mut(&mut self) -> impl Iterator<Item = (u32, &mut ClassEntry)> {
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = (ClassId, &mut ClassEntry)> {
         self.entries.iter_mut().map(|(id, entry)| (*id, entry))
     }
 
@@ -71,21 +71,21 @@ impl Classes {
 
     /// Returns the id of a class (which is passed without id and siblings), and whether it is new. `None` if there are
     /// too many.
-    pub fn number(&mut self, class: PodClass, entry: impl FnOnce(PodClass) -> ClassEntry) -> Option<(u32, bool)> {
+    pub fn number(&mut self, class: PodClass, entry: impl FnOnce(PodClass) -> ClassEntry) -> Option<(ClassId, bool)> {
         if let Some(id) = self.known.get(&class) {
             return Some((*id, false));
         }
-        let id = self.numbers.allocate()?;
+        let id = ClassId(self.numbers.allocate()?);
         self.known.insert(class.clone(), id);
         let mut entry = entry(class);
-        entry.wire.id = id;
+        entry.wire.id = id.0;
         self.entries.insert(id, entry);
         self.idle.push_back(id);
         Some((id, true))
     }
 
     /// Remembers the digest of a spec of this class. Returns the digest that was dropped for it, if any.
-    pub fn remember(&mut self, id: u32, reading: u128) -> Option<u128> {
+    pub fn remember(&mut self, id: ClassId, reading: u128) -> Option<u128> {
         let entry = self.entries.get_mut(&id)?;
         entry.readings.push_back(reading);
         (entry.readings.len() > MAX_DIGESTS)
@@ -93,13 +93,13 @@ impl Classes {
             .flatten()
     }
 
-    pub fn take(&mut self, id: u32) {
+    pub fn take(&mut self, id: ClassId) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.users += 1;
         }
     }
 
-    pub fn release_pod(&mut self, id: u32) {
+    pub fn release_pod(&mut self, id: ClassId) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.users = entry.users.saturating_sub(1);
             if entry.users == 0 {
@@ -109,7 +109,7 @@ impl Classes {
     }
 
     /// While there are too many classes without pods, drops those that have been so for longest, and returns them.
-    pub fn sweep(&mut self) -> Vec<(u32, ClassEntry)> {
+    pub fn sweep(&mut self) -> Vec<(ClassId, ClassEntry)> {
         let mut gone = Vec::new();
         while self.idle.len() > MAX_IDLE {
             let Some(id) = self.idle.pop_front() else { break };
@@ -126,7 +126,7 @@ impl Classes {
                     ..entry.wire.clone()
                 };
                 self.known.remove(&key);
-                self.numbers.release(id);
+                self.numbers.release(id.0);
                 gone.push((id, entry));
             }
         }

@@ -16,7 +16,7 @@ use crate::{
     symbols::Symbols,
 };
 use sampan_sandbox::scheduler::{
-    Effect, Label, NodeTerm, Operator, Placement, Pod, PodClass, PodGroup, Refusal, Requirement, Rule, Taint,
+    Effect, Label, NodeId, NodeTerm, Operator, Placement, Pod, PodClass, PodGroup, Refusal, Requirement, Rule, Taint,
     Toleration, TurnedDown, Unplaced,
 };
 use std::{
@@ -30,7 +30,7 @@ pub const BEYOND: &str = "no scheduler plugin is active, and the built-in schedu
 
 /// Places pods in their order, each on the node with the greatest free share of CPU and memory.
 pub fn place(mirror: &Mirror, pods: &[Pod], groups: &[PodGroup]) -> Placement {
-    let mut asked: HashMap<u32, Demand> = HashMap::new();
+    let mut asked: HashMap<NodeId, Demand> = HashMap::new();
     let mut placement = Placement {
         nodes: Vec::with_capacity(pods.len()),
         unplaced: Vec::new(),
@@ -42,7 +42,7 @@ pub fn place(mirror: &Mirror, pods: &[Pod], groups: &[PodGroup]) -> Placement {
             .any(|group| (group.first..group.first + group.count).contains(&at))
     };
     for (at, pod) in pods.iter().enumerate() {
-        let class = mirror.classes.get(pod.class).map(|class| &class.wire);
+        let class = mirror.classes.get(pod.class()).map(|class| &class.wire);
         let all = mirror.nodes.count() as u32;
         let chosen = match class {
             Some(class) if !knows(class) || grouped(at as u32) => Err(turned_down(all, [(Rule::Affinity, all)])),
@@ -53,7 +53,7 @@ pub fn place(mirror: &Mirror, pods: &[Pod], groups: &[PodGroup]) -> Placement {
             (Ok(node), Some(class)) => {
                 let here = asked.entry(node).or_insert_with(|| requested(mirror, node));
                 here.count(class, true);
-                placement.nodes.push(node);
+                placement.nodes.push(node.0);
             }
             (Ok(_), None) => placement.nodes.push(0),
             (Err(refusal), _) => {
@@ -90,14 +90,14 @@ pub fn knows(class: &PodClass) -> bool {
 /// Returns whether the rules between a pod and a node allow the node now, beside the pods that are nominated for it.
 pub fn fits(mirror: &Mirror, pod: &Pod, class: &PodClass, node: &NodeEntry) -> bool {
     let mut used = Cow::Borrowed(&node.requested);
-    let others = mirror.pods.nominated_for(&node.name).filter(|id| *id != pod.id);
+    let others = mirror.pods.nominated_for(&node.name).filter(|id| *id != pod.id());
     for other in others.filter_map(|id| mirror.classes.get(mirror.pods.get(id)?.class)) {
         used.to_mut().count(&other.wire, true);
     }
     against(pod, class, node, &used, &mirror.symbols).is_empty()
 }
 
-fn requested(mirror: &Mirror, node: u32) -> Demand {
+fn requested(mirror: &Mirror, node: NodeId) -> Demand {
     mirror
         .nodes
         .get(node)
@@ -105,17 +105,17 @@ fn requested(mirror: &Mirror, node: u32) -> Demand {
         .unwrap_or_default()
 }
 
-fn choose(mirror: &Mirror, pod: &Pod, class: &PodClass, asked: &HashMap<u32, Demand>) -> Result<u32, Refusal> {
+fn choose(mirror: &Mirror, pod: &Pod, class: &PodClass, asked: &HashMap<NodeId, Demand>) -> Result<NodeId, Refusal> {
     let mut counts: BTreeMap<Rule, u32> = BTreeMap::new();
-    let mut best: Option<(u64, u32)> = None;
+    let mut best: Option<(u64, NodeId)> = None;
     for entry in mirror.nodes.all() {
-        let used = asked.get(&entry.wire.id).unwrap_or(&entry.requested);
+        let used = asked.get(&entry.wire.id()).unwrap_or(&entry.requested);
         let against = against(pod, class, entry, used, &mirror.symbols);
         if against.is_empty() {
             let score = score(class, entry, used);
             // The first of equal nodes: their order is fixed, so the choice is reproducible.
             if best.is_none_or(|(found, _)| score > found) {
-                best = Some((score, entry.wire.id));
+                best = Some((score, entry.wire.id()));
             }
         }
         for rule in against {
@@ -147,7 +147,7 @@ fn turned_down(nodes: u32, counts: impl IntoIterator<Item = (Rule, u32)>) -> Ref
 /// Returns the rules that exclude a node: the first one that fails, or all resources that are insufficient.
 fn against(pod: &Pod, class: &PodClass, entry: &NodeEntry, used: &Demand, symbols: &Symbols) -> Vec<Rule> {
     let node = &entry.wire;
-    if pod.pinned != 0 && pod.pinned != node.id {
+    if pod.pinned() != NodeId::NONE && pod.pinned() != node.id() {
         return vec![Rule::NodeName];
     }
     if let Some(rule) = untolerated_rule(class, entry, symbols) {

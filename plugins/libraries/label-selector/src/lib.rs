@@ -1,7 +1,7 @@
 //! Parses and matches label selectors. The kernel and the plugins both use this library, so they select the same objects.
 //!
 //! Callers hold labels as maps, as JSON or as symbols, so [`Operator::holds`] takes the value of one label and allocates
-//! nothing. The replicated state calls it while it applies the log: a change of a result needs a feature level there.
+//! nothing.
 use std::fmt;
 
 /// How a requirement tests a label.

@@ -1,9 +1,11 @@
 //! Plugins of the world `scheduler`, with the types of contract 0.2. Plugins of 0.1 run through an adapter.
 mod adapter;
 mod check;
+mod ids;
 mod v0_1;
 mod v0_2;
 
+pub use ids::{ClassId, NodeId, PodId};
 pub use v0_2::types::{
     Amount, Bound, Budget, Changes, Effect, Explanation, HostPort, Image, Inclusion, Label, Named, Namespace, Node,
     NodeTerm, Nomination, Operator, Placement, Pod, PodClass, PodGroup, PodTerm, PreferredNode, PreferredPod, Protocol,

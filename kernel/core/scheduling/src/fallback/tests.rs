@@ -3,7 +3,10 @@ use super::*;
 use crate::{mirror::delta, pod_spec::PodState};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sampan_api::{Key, Object, plugin::World};
-use sampan_sandbox::{Limits, PluginEngine, scheduler::SchedulerPlugin};
+use sampan_sandbox::{
+    Limits, PluginEngine,
+    scheduler::{PodId, SchedulerPlugin},
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -77,7 +80,7 @@ fn pod(random: &mut StdRng, name: &str, plain: bool) -> Object {
     Object::from_value(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})).unwrap()
 }
 
-fn add(mirror: &mut Mirror, pod: &Object, node: &str) -> u32 {
+fn add(mirror: &mut Mirror, pod: &Object, node: &str) -> PodId {
     let info: Arc<_> = mirror.read(pod);
     let facts = PodState {
         node: node.to_owned(),
@@ -150,8 +153,8 @@ fn compare(name: &str, plain: bool) {
             (0, _) | (_, 0) => panic!("{name}, seed {seed}: {ours:?} here, {theirs:?} there"),
             (_, chosen) => {
                 bound += 1;
-                let entry = mirror.nodes.get(chosen).unwrap();
-                let class = &mirror.classes.get(pod.class).unwrap().wire;
+                let entry = mirror.nodes.get(NodeId(chosen)).unwrap();
+                let class = &mirror.classes.get(pod.class()).unwrap().wire;
                 let against = against(&pod, class, entry, &entry.requested, &mirror.symbols);
                 assert!(against.is_empty(), "seed {seed}: it chose {entry:?} for {pod:?}");
             }

@@ -3,7 +3,7 @@
 //! Only the ids of changed objects are kept; their content is read from the mirror when it is sent. So each object is
 //! sent once, in its latest state, however often it has changed.
 use super::{Mirror, pods::Place};
-use sampan_sandbox::scheduler::{Bound, Changes, MAX_CHANGES, Nomination};
+use sampan_sandbox::scheduler::{Bound, Changes, ClassId, MAX_CHANGES, NodeId, Nomination, PodId};
 use std::collections::BTreeSet;
 
 /// The ids of changed objects.
@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 pub struct DirtySet {
     pub namespaces: BTreeSet<u32>,
     pub budgets: BTreeSet<u32>,
-    pub classes: BTreeSet<u32>,
-    pub nodes: BTreeSet<u32>,
-    pub pods: BTreeSet<u32>,
-    pub nominations: BTreeSet<u32>,
+    pub classes: BTreeSet<ClassId>,
+    pub nodes: BTreeSet<NodeId>,
+    pub pods: BTreeSet<PodId>,
+    pub nominations: BTreeSet<PodId>,
 }
 
 impl DirtySet {
@@ -27,9 +27,7 @@ impl DirtySet {
             pods,
             nominations,
         } = self;
-        [namespaces, budgets, classes, nodes, pods, nominations]
-            .iter()
-            .all(|set| set.is_empty())
+        namespaces.len() + budgets.len() + classes.len() + nodes.len() + pods.len() + nominations.len() == 0
     }
 
     /// Adds further changes.
@@ -96,13 +94,13 @@ pub fn changes(mirror: &Mirror, dirty: &DirtySet, symbols: usize) -> Vec<Changes
     for id in &dirty.nodes {
         match mirror.nodes.get(*id) {
             Some(node) => batches.next_change().nodes.push(node.wire.clone()),
-            None => batches.next_change().nodes_gone.push(*id),
+            None => batches.next_change().nodes_gone.push(id.0),
         }
     }
     pods(mirror, dirty, &mut batches);
     for id in &dirty.classes {
         if mirror.classes.get(*id).is_none() {
-            batches.next_change().classes_gone.push(*id);
+            batches.next_change().classes_gone.push(id.0);
         }
     }
     batches.calls()
@@ -113,7 +111,7 @@ fn pods(mirror: &Mirror, dirty: &DirtySet, batches: &mut ChangeBatches) {
         let counts = mirror
             .pods
             .get(*id)
-            .filter(|pod| pod.class != 0)
+            .filter(|pod| pod.class != ClassId::NONE)
             .and_then(|pod| match &pod.place {
                 Place::Bound { node, start, ending } => {
                     let node = mirror.nodes.number(node)?;
@@ -122,23 +120,23 @@ fn pods(mirror: &Mirror, dirty: &DirtySet, batches: &mut ChangeBatches) {
                 Place::Waiting => None,
             });
         let Some((bound, ending)) = counts else {
-            batches.next_change().released.push(*id);
+            batches.next_change().released.push(id.0);
             continue;
         };
         batches.next_change().bound.push(bound);
         if ending {
-            batches.next_change().ending.push(*id);
+            batches.next_change().ending.push(id.0);
         }
     }
     for id in &dirty.nominations {
         match nomination(mirror, *id) {
             Some(nomination) => batches.next_change().nominated.push(nomination),
-            None => batches.next_change().nominated_no_more.push(*id),
+            None => batches.next_change().nominated_no_more.push(id.0),
         }
     }
 }
 
-fn bound(pod: u32, node: u32, class: u32, start: u32) -> Bound {
+fn bound(PodId(pod): PodId, NodeId(node): NodeId, ClassId(class): ClassId, start: u32) -> Bound {
     Bound {
         pod,
         node,
@@ -147,12 +145,12 @@ fn bound(pod: u32, node: u32, class: u32, start: u32) -> Bound {
     }
 }
 
-fn nomination(mirror: &Mirror, id: u32) -> Option<Nomination> {
-    let pod = mirror.pods.get(id).filter(|pod| pod.class != 0)?;
+fn nomination(mirror: &Mirror, id: PodId) -> Option<Nomination> {
+    let pod = mirror.pods.get(id).filter(|pod| pod.class != ClassId::NONE)?;
     let name = pod.nominated.as_deref().filter(|_| pod.place == Place::Waiting)?;
     Some(Nomination {
-        pod: id,
-        node: mirror.nodes.number(name)?,
-        class: pod.class,
+        pod: id.0,
+        node: mirror.nodes.number(name)?.0,
+        class: pod.class.0,
     })
 }

@@ -26,6 +26,7 @@ use pod_labels::{PodLabels, pod_terms};
 use pods::{Place, Pods};
 use related::{Budgets, DefaultSelectors, Namespaces, PodGroups};
 use sampan_api::{Key, Object};
+use sampan_sandbox::scheduler::PodId;
 use std::{collections::BTreeSet, sync::Arc};
 
 pub const POD_GROUPS: &str = "podgroups.scheduling.x-k8s.io";
@@ -74,8 +75,8 @@ impl Mirror {
 
     /// Returns everything, for a new instance.
     pub fn everything(&self) -> DirtySet {
-        let nominated = |id: &u32| self.pods.get(*id).is_some_and(|pod| pod.nominated.is_some());
-        let bound = |id: &u32| self.pods.get(*id).is_some_and(|pod| pod.place != Place::Waiting);
+        let nominated = |id: &PodId| self.pods.get(*id).is_some_and(|pod| pod.nominated.is_some());
+        let bound = |id: &PodId| self.pods.get(*id).is_some_and(|pod| pod.place != Place::Waiting);
         DirtySet {
             namespaces: self.namespaces.names().collect(),
             budgets: self.budgets.numbers().collect(),
@@ -105,7 +106,7 @@ impl Mirror {
 
     /// Returns what must be sent again to a plugin that may have a wrong view of these pods, because its decisions may not have
     /// been committed. `with_nominations` adds nominations and budgets, which preemption affects.
-    pub fn uncertain(&self, pods: &BTreeSet<u32>, with_nominations: bool) -> DirtySet {
+    pub fn uncertain(&self, pods: &BTreeSet<PodId>, with_nominations: bool) -> DirtySet {
         let mut uncertain = DirtySet {
             pods: pods.clone(),
             ..DirtySet::default()
@@ -118,13 +119,13 @@ impl Mirror {
     }
 
     /// Marks the result of [`Mirror::uncertain`] as dirty, so that all plugins receive it again.
-    pub fn mark_uncertain(&mut self, pods: &BTreeSet<u32>, with_nominations: bool) {
+    pub fn mark_uncertain(&mut self, pods: &BTreeSet<PodId>, with_nominations: bool) {
         let uncertain = self.uncertain(pods, with_nominations);
         self.dirty.add(&uncertain);
     }
 
     /// Returns whether a pod is nominated for a node.
-    pub fn is_nominated(&self, pod: u32) -> bool {
+    pub fn is_nominated(&self, pod: PodId) -> bool {
         self.pods.get(pod).is_some_and(|pod| pod.nominated.is_some())
     }
 
@@ -144,7 +145,7 @@ impl Mirror {
     /// Processes a created, changed or deleted node.
     pub fn node(&mut self, object: &Object, gone: bool) {
         if gone {
-            let pods: Vec<u32> = self.pods.nominated_for(&object.metadata.name).collect();
+            let pods: Vec<PodId> = self.pods.nominated_for(&object.metadata.name).collect();
             if let Some(id) = self.nodes.remove(&object.metadata.name) {
                 self.dirty.nodes.insert(id);
                 self.dirty.nominations.extend(pods);
@@ -163,7 +164,7 @@ impl Mirror {
         let name = &object.metadata.name;
         if change == nodes::Change::New {
             // Its pods may have been processed before it.
-            let pods: Vec<u32> = self.pods.on(name).collect();
+            let pods: Vec<PodId> = self.pods.on(name).collect();
             for pod in &pods {
                 self.count(*pod, true);
             }

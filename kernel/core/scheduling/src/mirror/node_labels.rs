@@ -5,7 +5,7 @@ use crate::{
     pod_spec::{LimitExceeded, check},
     symbols::Symbols,
 };
-use sampan_sandbox::scheduler::{Label, MAX_LABELS};
+use sampan_sandbox::scheduler::{Label, MAX_LABELS, PodId};
 use std::collections::{BTreeSet, HashMap};
 
 /// The topology keys of Kubernetes' default spread constraints.
@@ -31,7 +31,7 @@ pub fn choose(all: &[Label], keys: &BTreeSet<u32>, symbols: &Symbols) -> Vec<Lab
 
 impl Mirror {
     /// Returns the keys of node labels that the rules for these pods read.
-    fn label_keys(&self, pods: impl Iterator<Item = u32>) -> BTreeSet<u32> {
+    fn label_keys(&self, pods: impl Iterator<Item = PodId>) -> BTreeSet<u32> {
         let mut keys = self.topology_keys.clone();
         for class in pods.filter_map(|id| Some(&self.classes.get(self.pods.get(id)?.class)?.wire)) {
             let preferred = class.preferred_nodes.iter().map(|one| &one.term);
@@ -44,7 +44,7 @@ impl Mirror {
     }
 
     /// Returns an error if the rules for these pods read more labels of one node than a plugin can receive.
-    pub fn check_label_limit(&self, pods: impl Iterator<Item = u32>) -> Result<(), LimitExceeded> {
+    pub fn check_label_limit(&self, pods: impl Iterator<Item = PodId>) -> Result<(), LimitExceeded> {
         let keys = self.nodes.over_label_limit().next().map(|_| self.label_keys(pods));
         let Some(keys) = keys.filter(|keys| keys.len() > MAX_LABELS) else {
             return Ok(());
@@ -56,7 +56,7 @@ impl Mirror {
     }
 
     /// Lets plugins receive the labels that the rules for these pods read.
-    pub fn choose_labels_for(&mut self, pods: impl Iterator<Item = u32>) {
+    pub fn choose_labels_for(&mut self, pods: impl Iterator<Item = PodId>) {
         if self.nodes.over_label_limit().next().is_some() {
             let keys = self.label_keys(pods);
             self.dirty.nodes.extend(self.nodes.choose_labels(keys, &self.symbols));

@@ -10,7 +10,7 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::{NodeSpec, NodeStatus};
 use sampan_api::Object;
-use sampan_sandbox::scheduler::{self as wire, MAX_LABELS, NODE_NUMBERS};
+use sampan_sandbox::scheduler::{self as wire, MAX_LABELS, NODE_NUMBERS, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
@@ -52,11 +52,11 @@ pub enum Change {
 #[derive(Debug)]
 pub struct Nodes {
     numbers: IdAllocator,
-    by_name: HashMap<Arc<str>, u32>,
+    by_name: HashMap<Arc<str>, NodeId>,
     /// Sorted by id, which decides between equal nodes.
-    entries: BTreeMap<u32, NodeEntry>,
+    entries: BTreeMap<NodeId, NodeEntry>,
     /// The nodes with more labels than the contract allows, and the keys of the labels that they keep first.
-    over_label_limit: BTreeSet<u32>,
+    over_label_limit: BTreeSet<NodeId>,
     label_keys: BTreeSet<u32>,
 }
 
@@ -73,11 +73,11 @@ impl Default for Nodes {
 }
 
 impl Nodes {
-    pub fn get(&self, id: u32) -> Option<&NodeEntry> {
+    pub fn get(&self, id: NodeId) -> Option<&NodeEntry> {
         self.entries.get(&id)
     }
 
-    pub fn number(&self, name: &str) -> Option<u32> {
+    pub fn number(&self, name: &str) -> Option<NodeId> {
         self.by_name.get(name).copied()
     }
 
@@ -85,7 +85,7 @@ impl Nodes {
         self.entries.values()
     }
 
-    pub fn numbers(&self) -> impl Iterator<Item = u32> {
+    pub fn numbers(&self) -> impl Iterator<Item = NodeId> {
         self.entries.keys().copied()
     }
 
@@ -102,7 +102,7 @@ impl Nodes {
     }
 
     /// Makes all nodes keep their labels with these keys, and returns the nodes that have changed.
-    pub fn choose_labels(&mut self, mut keys: BTreeSet<u32>, symbols: &Symbols) -> Vec<u32> {
+    pub fn choose_labels(&mut self, mut keys: BTreeSet<u32>, symbols: &Symbols) -> Vec<NodeId> {
         // Earlier keys stay while they fit, so that pods of alternating classes do not change all nodes each time.
         if keys.union(&self.label_keys).count() <= MAX_LABELS {
             keys.extend(&self.label_keys);
@@ -111,7 +111,7 @@ impl Nodes {
             return Vec::new();
         }
         self.label_keys = keys;
-        let update = |id: &u32| {
+        let update = |id: &NodeId| {
             let node = self.entries.get_mut(id)?;
             let chosen = choose(&node.labels, &self.label_keys, symbols);
             (std::mem::replace(&mut node.wire.labels, chosen) != node.wire.labels).then_some(*id)
@@ -119,12 +119,12 @@ impl Nodes {
         self.over_label_limit.iter().filter_map(update).collect()
     }
 
-    /// Adds or updates a node. Returns its id (0 if there are none left) and how it has changed.
-    pub fn put(&mut self, object: &Object, symbols: &mut Symbols) -> (u32, Change) {
+    /// Adds or updates a node. Returns its id ([`NodeId::NONE`] if there are none left) and how it has changed.
+    pub fn put(&mut self, object: &Object, symbols: &mut Symbols) -> (NodeId, Change) {
         let name = object.metadata.name.as_str();
         let known = self.number(name);
-        let Some(id) = known.or_else(|| self.numbers.allocate()) else {
-            return (0, Change::None);
+        let Some(id) = known.or_else(|| self.numbers.allocate().map(NodeId)) else {
+            return (NodeId::NONE, Change::None);
         };
         let labels = named(&object.metadata.labels, symbols);
         let wire = read(id, object, choose(&labels, &self.label_keys, symbols), symbols);
@@ -154,11 +154,11 @@ impl Nodes {
     }
 
     /// Removes a node and returns its id.
-    pub fn remove(&mut self, name: &str) -> Option<u32> {
+    pub fn remove(&mut self, name: &str) -> Option<NodeId> {
         let id = self.by_name.remove(name)?;
         self.entries.remove(&id);
         self.over_label_limit.remove(&id);
-        self.numbers.release(id);
+        self.numbers.release(id.0);
         Some(id)
     }
 
@@ -193,7 +193,7 @@ fn compare(old: &wire::Node, new: &wire::Node) -> Change {
 }
 
 /// Converts a node. Images only change scores, so those beyond the contract's limit are left out.
-fn read(id: u32, object: &Object, labels: Vec<wire::Label>, symbols: &mut Symbols) -> wire::Node {
+fn read(NodeId(id): NodeId, object: &Object, labels: Vec<wire::Label>, symbols: &mut Symbols) -> wire::Node {
     let spec: NodeSpec = object.field("spec").unwrap_or_default();
     let status: NodeStatus = object.field("status").unwrap_or_default();
     let has = Amounts::of(status.allocatable.or(status.capacity).unwrap_or_default()).unwrap_or_default();

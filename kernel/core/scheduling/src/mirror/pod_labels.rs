@@ -2,7 +2,7 @@
 //! names another of its labels, so every rule is decided as on all labels.
 use super::{Mirror, node_labels::choose};
 use crate::pod_spec::{LimitExceeded, check};
-use sampan_sandbox::scheduler::{MAX_LABELS, PodClass, PodTerm};
+use sampan_sandbox::scheduler::{ClassId, MAX_LABELS, PodClass, PodId, PodTerm};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
@@ -10,7 +10,7 @@ pub struct PodLabels {
     /// The keys in all selectors of pods since the last resync.
     keys: BTreeSet<u32>,
     /// The classes with more labels than the contract allows.
-    pub(super) over_limit: BTreeSet<u32>,
+    pub(super) over_limit: BTreeSet<ClassId>,
 }
 
 /// Returns the terms of a class's pod affinity and anti-affinity.
@@ -34,7 +34,7 @@ fn keys_of(class: &PodClass) -> Vec<u32> {
 
 impl Mirror {
     /// Processes a class that is new or has other siblings.
-    pub(super) fn note_class(&mut self, id: u32) {
+    pub(super) fn note_class(&mut self, id: ClassId) {
         let Some(class) = self.classes.get(id) else { return };
         let (keys, is_over_limit) = (keys_of(&class.wire), class.many_labels.is_some());
         self.note_selector_keys(keys);
@@ -55,7 +55,7 @@ impl Mirror {
         }
     }
 
-    fn choose_pod_labels(&mut self, id: u32) {
+    fn choose_pod_labels(&mut self, id: ClassId) {
         let Some(class) = self.classes.get_mut(id) else { return };
         let Some(all) = &class.many_labels else { return };
         let chosen = choose(all, &self.pod_labels.keys, &self.symbols);
@@ -66,7 +66,7 @@ impl Mirror {
     }
 
     /// Returns an error if selectors read more labels of a pod than a plugin can receive.
-    pub fn check_pod_labels(&self, pod: u32) -> Result<(), LimitExceeded> {
+    pub fn check_pod_labels(&self, pod: PodId) -> Result<(), LimitExceeded> {
         let class = self.pods.get(pod).and_then(|pod| self.classes.get(pod.class));
         let all = class.and_then(|class| class.many_labels.as_ref()).into_iter().flatten();
         let read = all.filter(|label| self.pod_labels.keys.contains(&label.key)).count();

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::pod_spec::{PodInfo, PodState};
 use sampan_api::{Key, Object, Revision};
-use sampan_sandbox::scheduler as wire;
+use sampan_sandbox::scheduler::{self as wire, NodeId, PodId};
 use std::sync::Arc;
 
 impl Mirror {
@@ -18,7 +18,7 @@ impl Mirror {
         info: &Arc<PodInfo>,
         facts: &PodState,
         at: Revision,
-    ) -> Option<u32> {
+    ) -> Option<PodId> {
         let nominated = facts
             .nominated
             .as_deref()
@@ -60,7 +60,7 @@ impl Mirror {
         Some(id)
     }
 
-    fn add(&mut self, entry: PodEntry) -> Option<u32> {
+    fn add(&mut self, entry: PodEntry) -> Option<PodId> {
         let (class, waits, awaited) = (entry.class, entry.place == Place::Waiting, entry.nominated.is_some());
         let id = self.pods.add(entry)?;
         self.classes.take(class);
@@ -75,7 +75,7 @@ impl Mirror {
         Some(id)
     }
 
-    fn change(&mut self, id: u32, info: &Arc<PodInfo>, next: Place, nominated: Option<Arc<str>>, at: Revision) {
+    fn change(&mut self, id: PodId, info: &Arc<PodInfo>, next: Place, nominated: Option<Arc<str>>, at: Revision) {
         let Some(known) = self.pods.get(id) else { return };
         let (class, before, was_nominated) = (known.class, known.place.clone(), known.nominated.clone());
         self.count(id, false);
@@ -100,7 +100,7 @@ impl Mirror {
     }
 
     /// Removes a pod.
-    pub fn remove(&mut self, id: u32) {
+    pub fn remove(&mut self, id: PodId) {
         self.count(id, false);
         let Some(pod) = self.pods.remove(id) else { return };
         self.classes.release_pod(pod.class);
@@ -119,7 +119,7 @@ impl Mirror {
     }
 
     /// Updates a pod whose binding was committed.
-    pub fn bound(&mut self, id: u32, node: &str, start: u32, at: Revision) {
+    pub fn bound(&mut self, id: PodId, node: &str, start: u32, at: Revision) {
         let Some(info) = self.pods.get(id).map(|pod| pod.info.clone()) else {
             return;
         };
@@ -132,7 +132,7 @@ impl Mirror {
     }
 
     /// Nominates a pod for a node, or ends its nomination; `at` is the revision of that change, or 0.
-    pub fn nominate(&mut self, id: u32, node: Option<&str>, at: Revision) {
+    pub fn nominate(&mut self, id: PodId, node: Option<&str>, at: Revision) {
         self.pods.change(id, |pod| {
             pod.nominated = node.map(Arc::from);
             pod.revision = pod.revision.max(at);
@@ -141,7 +141,7 @@ impl Mirror {
     }
 
     /// Adds the requests of a pod to its node, or subtracts them.
-    pub(super) fn count(&mut self, id: u32, more: bool) {
+    pub(super) fn count(&mut self, id: PodId, more: bool) {
         let Some(pod) = self.pods.get(id) else { return };
         let Place::Bound { node, .. } = &pod.place else { return };
         if let Some(class) = self.classes.get(pod.class) {
@@ -150,16 +150,13 @@ impl Mirror {
     }
 
     /// Returns a waiting pod as plugins receive it.
-    pub fn waiting(&self, id: u32) -> Option<wire::Pod> {
+    pub fn waiting(&self, id: PodId) -> Option<wire::Pod> {
         let pod = self.pods.get(id)?;
         let pinned = pod.info.pinned.as_deref();
         // The name of a missing node becomes an id that no node has.
-        let pinned = pinned.map_or(0, |name| self.nodes.number(name).unwrap_or(wire::NODE_NUMBERS - 1));
-        Some(wire::Pod {
-            id,
-            class: pod.class,
-            pinned,
-        })
+        let missing = NodeId(wire::NODE_NUMBERS - 1);
+        let pinned = pinned.map_or(NodeId::NONE, |name| self.nodes.number(name).unwrap_or(missing));
+        Some(wire::Pod::new(id, pod.class, pinned))
     }
 }
 

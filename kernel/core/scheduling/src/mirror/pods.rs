@@ -4,14 +4,14 @@ use crate::{
     pod_spec::{Group, PodInfo},
 };
 use sampan_api::{Key, Revision};
-use sampan_sandbox::scheduler::POD_NUMBERS;
+use sampan_sandbox::scheduler::{ClassId, POD_NUMBERS, PodId};
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
 };
 
 /// Id of a pod that does not exist, for calls that only test or query a plugin.
-pub const NO_POD: u32 = 1;
+pub const NO_POD: PodId = PodId(1);
 
 /// The placement of a pod.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +30,7 @@ pub struct PodEntry {
     pub key: Key,
     pub uid: Arc<str>,
     pub info: Arc<PodInfo>,
-    pub class: u32,
+    pub class: ClassId,
     pub place: Place,
     /// The node that it is nominated for.
     pub nominated: Option<Arc<str>>,
@@ -43,12 +43,12 @@ pub struct PodEntry {
 #[derive(Debug)]
 pub struct Pods {
     numbers: IdAllocator,
-    by_key: HashMap<Key, u32>,
-    entries: HashMap<u32, PodEntry>,
-    on_node: HashMap<Arc<str>, BTreeSet<u32>>,
+    by_key: HashMap<Key, PodId>,
+    entries: HashMap<PodId, PodEntry>,
+    on_node: HashMap<Arc<str>, BTreeSet<PodId>>,
     /// Number of bound pods of each group.
     bound: HashMap<Group, u32>,
-    nominated: HashMap<Arc<str>, BTreeSet<u32>>,
+    nominated: HashMap<Arc<str>, BTreeSet<PodId>>,
 }
 
 impl Default for Pods {
@@ -68,15 +68,15 @@ impl Default for Pods {
 }
 
 impl Pods {
-    pub fn get(&self, id: u32) -> Option<&PodEntry> {
+    pub fn get(&self, id: PodId) -> Option<&PodEntry> {
         self.entries.get(&id)
     }
 
-    pub fn number(&self, key: &Key) -> Option<u32> {
+    pub fn number(&self, key: &Key) -> Option<PodId> {
         self.by_key.get(key).copied()
     }
 
-    pub fn numbers(&self) -> impl Iterator<Item = u32> {
+    pub fn numbers(&self) -> impl Iterator<Item = PodId> {
         self.entries.keys().copied()
     }
 
@@ -89,12 +89,12 @@ impl Pods {
     }
 
     /// Returns the pods on a node.
-    pub fn on(&self, node: &str) -> impl Iterator<Item = u32> {
+    pub fn on(&self, node: &str) -> impl Iterator<Item = PodId> {
         self.on_node.get(node).into_iter().flatten().copied()
     }
 
     /// Returns the pods that are nominated for a node.
-    pub fn nominated_for(&self, node: &str) -> impl Iterator<Item = u32> {
+    pub fn nominated_for(&self, node: &str) -> impl Iterator<Item = PodId> {
         self.nominated.get(node).into_iter().flatten().copied()
     }
 
@@ -104,24 +104,24 @@ impl Pods {
     }
 
     /// Adds a new pod and returns its id. `None` if there are too many.
-    pub fn add(&mut self, entry: PodEntry) -> Option<u32> {
-        let id = self.numbers.allocate()?;
+    pub fn add(&mut self, entry: PodEntry) -> Option<PodId> {
+        let id = PodId(self.numbers.allocate()?);
         self.by_key.insert(entry.key.clone(), id);
         self.link(id, &entry, true);
         self.entries.insert(id, entry);
         Some(id)
     }
 
-    pub fn remove(&mut self, id: u32) -> Option<PodEntry> {
+    pub fn remove(&mut self, id: PodId) -> Option<PodEntry> {
         let entry = self.entries.remove(&id)?;
         self.by_key.remove(&entry.key);
         self.link(id, &entry, false);
-        self.numbers.release(id);
+        self.numbers.release(id.0);
         Some(entry)
     }
 
     /// Changes the entry of a pod, and updates the indexes.
-    pub fn change(&mut self, id: u32, change: impl FnOnce(&mut PodEntry)) {
+    pub fn change(&mut self, id: PodId, change: impl FnOnce(&mut PodEntry)) {
         let Some(mut entry) = self.entries.remove(&id) else {
             return;
         };
@@ -133,14 +133,14 @@ impl Pods {
 
     /// Updates a pod whose placement and class have not changed. Its group is part of the class, so the indexes stay as
     /// they are.
-    pub fn note(&mut self, id: u32, info: &Arc<PodInfo>, at: Revision) {
+    pub fn note(&mut self, id: PodId, info: &Arc<PodInfo>, at: Revision) {
         if let Some(entry) = self.entries.get_mut(&id) {
             (entry.info, entry.revision) = (info.clone(), at);
         }
     }
 
     /// Adds a pod to the indexes by node and by group, or removes it.
-    fn link(&mut self, id: u32, entry: &PodEntry, there: bool) {
+    fn link(&mut self, id: PodId, entry: &PodEntry, there: bool) {
         if let Place::Bound { node, .. } = &entry.place {
             keep(&mut self.on_node, node, id, there);
             if let Some(group) = &entry.info.group {
@@ -157,7 +157,7 @@ impl Pods {
     }
 }
 
-fn keep(sets: &mut HashMap<Arc<str>, BTreeSet<u32>>, node: &Arc<str>, id: u32, there: bool) {
+fn keep(sets: &mut HashMap<Arc<str>, BTreeSet<PodId>>, node: &Arc<str>, id: PodId, there: bool) {
     if there {
         sets.entry(node.clone()).or_default().insert(id);
     } else if let Some(set) = sets.get_mut(node) {

@@ -75,7 +75,7 @@ impl Budgets {
         let entry = self.entries.get(&id)?;
         let pod = |name: &String| pods.number(&Key::new("pods", &entry.namespace, name));
         let mut budget = entry.wire.clone();
-        budget.disrupted = entry.disrupted.iter().filter_map(pod).collect();
+        budget.disrupted = entry.disrupted.iter().filter_map(pod).map(|id| id.0).collect();
         Some(budget)
     }
 

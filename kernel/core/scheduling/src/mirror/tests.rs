@@ -1,7 +1,7 @@
 //! Tests of the changes that plugins receive.
 use super::*;
 use crate::pod_spec::PodState;
-use sampan_sandbox::scheduler::{Bound, Changes, MAX_CHANGES};
+use sampan_sandbox::scheduler::{Bound, Changes, ClassId, MAX_CHANGES, NodeId};
 use serde_json::{Value, json};
 
 fn object(value: &Value) -> Object {
@@ -21,7 +21,7 @@ fn pod(name: &str, spec: Value) -> Object {
     object(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
 }
 
-fn put(mirror: &mut Mirror, pod: &Object, at: u64) -> Option<u32> {
+fn put(mirror: &mut Mirror, pod: &Object, at: u64) -> Option<PodId> {
     let info = mirror.read(pod);
     let key = Key::new("pods", "default", &pod.metadata.name);
     mirror.pod(&key, pod, &info, &PodState::of(pod), at)
@@ -52,7 +52,7 @@ fn a_pod_is_sent_when_it_is_bound_ends_and_goes() {
 
     mirror.bound(id, "n", 7, 5);
     let bound = Bound {
-        pod: id,
+        pod: id.0,
         node: 1,
         class,
         start: 7,
@@ -69,14 +69,14 @@ fn a_pod_is_sent_when_it_is_bound_ends_and_goes() {
     ending.metadata.deletion_timestamp = Some(sampan_api::time::Timestamp::from_millis(9));
     put(&mut mirror, &ending, 6);
     let changes = take_changes(&mut mirror, &mut symbols);
-    assert_eq!((changes.bound, changes.ending), (vec![bound], vec![id]));
+    assert_eq!((changes.bound, changes.ending), (vec![bound], vec![id.0]));
     assert_eq!(mirror.take_cluster_events(), ClusterEvents::POD_REMOVED);
     mirror.remove(id);
-    assert_eq!(take_changes(&mut mirror, &mut symbols).released, [id]);
+    assert_eq!(take_changes(&mut mirror, &mut symbols).released, [id.0]);
     assert!(mirror.take_cluster_events().meets(ClusterEvents::CAPACITY_FREED));
     // The class is kept for the next pod.
     let next = put(&mut mirror, &pod("q", json!({"containers": []})), 7).unwrap();
-    assert_eq!(mirror.pods.get(next).unwrap().class, class);
+    assert_eq!(mirror.pods.get(next).unwrap().class, ClassId(class));
 }
 
 #[test]
@@ -90,8 +90,8 @@ fn pods_count_once_their_node_exists_and_a_number_is_reused_after_its_release_wa
     assert_eq!(take_changes(&mut mirror, &mut symbols).bound, []);
     mirror.node(&node("n", "4", json!({})), false);
     let changes = take_changes(&mut mirror, &mut symbols);
-    assert_eq!((changes.bound[0].pod, changes.bound[0].node), (id, 1));
-    assert_eq!(mirror.nodes.get(1).unwrap().requested.milli_cpu, 1000);
+    assert_eq!((changes.bound[0].pod, changes.bound[0].node), (id.0, 1));
+    assert_eq!(mirror.nodes.get(NodeId(1)).unwrap().requested.milli_cpu, 1000);
     mirror.node(&node("n", "4", json!({})), true);
     mirror.node(&node("m", "4", json!({})), false);
     let changes = take_changes(&mut mirror, &mut symbols);
@@ -99,7 +99,7 @@ fn pods_count_once_their_node_exists_and_a_number_is_reused_after_its_release_wa
     mirror.node(&node("n", "4", json!({})), false);
     let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.nodes[0].id, changes.bound[0].node), (1, 1));
-    assert_eq!(mirror.nodes.get(1).unwrap().requested.milli_cpu, 1000);
+    assert_eq!(mirror.nodes.get(NodeId(1)).unwrap().requested.milli_cpu, 1000);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn pods_that_say_the_same_are_of_one_class_and_services_make_siblings() {
     assert_eq!(a.class, b.class);
     assert_eq!(a.pinned, 1);
     assert!(
-        b.pinned != 0 && mirror.nodes.get(b.pinned).is_none(),
+        b.pinned != 0 && mirror.nodes.get(b.pinned()).is_none(),
         "there is no node b"
     );
     assert_eq!(take_changes(&mut mirror, &mut symbols).classes[0].siblings, None);
@@ -161,10 +161,10 @@ fn a_nomination_is_sent_with_its_pod_and_ends_when_it_is_bound() {
     let id = put(&mut mirror, &pod("p", json!({"containers": []})), 1).unwrap();
     mirror.nominate(id, Some("n"), 2);
     let changes = take_changes(&mut mirror, &mut symbols);
-    assert_eq!((changes.nominated[0].pod, changes.nominated[0].node), (id, 1));
+    assert_eq!((changes.nominated[0].pod, changes.nominated[0].node), (id.0, 1));
     mirror.bound(id, "n", 1, 3);
     let changes = take_changes(&mut mirror, &mut symbols);
-    assert_eq!((changes.nominated_no_more, changes.bound.len()), (vec![id], 1));
+    assert_eq!((changes.nominated_no_more, changes.bound.len()), (vec![id.0], 1));
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn a_pod_keeps_the_labels_that_any_selector_names() {
     let class = mirror.read(&large).class;
     let last_sent = |mirror: &mut Mirror| {
         let mut classes = take_changes(mirror, &mut 1).classes.into_iter();
-        let labels = classes.find(|sent| sent.id == class).unwrap().labels;
+        let labels = classes.find(|sent| sent.id == class.0).unwrap().labels;
         assert_eq!(labels.len(), 64);
         mirror.symbols.text(labels[63].key).to_owned()
     };

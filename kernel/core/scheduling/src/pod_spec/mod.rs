@@ -14,7 +14,7 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::PodSpec;
 use sampan_api::{Object, plugin::DEFAULT_SCHEDULER};
-use sampan_sandbox::scheduler::MAX_SPREAD;
+use sampan_sandbox::scheduler::{ClassId, MAX_SPREAD};
 use serde::Deserialize;
 use serde_json::Value;
 use std::{
@@ -76,7 +76,7 @@ fn has_long_list(value: &Value) -> bool {
 #[derive(Clone, Debug, PartialEq)]
 pub struct PodInfo {
     /// 0 if it has none, for the reason in `refused`.
-    pub class: u32,
+    pub class: ClassId,
     pub scheduler: Arc<str>,
     pub gated: bool,
     pub priority: i32,
@@ -110,7 +110,7 @@ impl PodSpecCache {
         object: &Object,
         symbols: &mut Symbols,
         classes: &mut Classes,
-    ) -> (Arc<PodInfo>, Option<u32>) {
+    ) -> (Arc<PodInfo>, Option<ClassId>) {
         let text = object.fields.get("spec").map_or("{}", |raw| raw.get());
         let digest = self.digest(object, pod_state::without_node(text));
         if let Some(info) = self.shapes.get(&digest) {
@@ -118,7 +118,7 @@ impl PodSpecCache {
         }
         let (info, new) = info(object, symbols, classes);
         let info = Arc::new(info);
-        if info.class != 0 {
+        if info.class != ClassId::NONE {
             if let Some(forgotten) = classes.remember(info.class, digest) {
                 self.shapes.remove(&forgotten);
             }
@@ -162,7 +162,7 @@ fn owner(object: &Object) -> Option<&str> {
     counts.then_some(owner.uid.as_str())
 }
 
-fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodInfo, Option<u32>) {
+fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodInfo, Option<ClassId>) {
     let meta = &object.metadata;
     let (spec, unreadable) = match object.field::<PodSpec>("spec") {
         Ok(spec) => (spec, None),
@@ -188,14 +188,14 @@ fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodIn
             match classes.number(class, entry) {
                 Some((id, new)) => (id, pinned, new.then_some(id), exceeded),
                 None => (
-                    0,
+                    ClassId::NONE,
                     None,
                     None,
                     Some(LimitExceeded("too many different pod specs in this cluster".to_owned())),
                 ),
             }
         }
-        Err(error) => (0, None, None, Some(error)),
+        Err(error) => (ClassId::NONE, None, None, Some(error)),
     };
     let info = PodInfo {
         class,

@@ -9,7 +9,7 @@ use crate::{
     pod_spec::{Group, PodInfo},
 };
 use group_timeouts::GroupTimeouts;
-use sampan_sandbox::scheduler::{MAX_PODS, PodGroup};
+use sampan_sandbox::scheduler::{MAX_PODS, PodGroup, PodId};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -66,10 +66,10 @@ pub struct GroupRequirements {
 /// Pods to be placed in one call.
 #[derive(Debug, Default)]
 pub struct SchedulingBatch {
-    pub pods: Vec<u32>,
+    pub pods: Vec<PodId>,
     pub groups: Vec<PodGroup>,
     /// Pods of incomplete groups, with the number of pods that their group has.
-    pub incomplete: Vec<(u32, u32)>,
+    pub incomplete: Vec<(PodId, u32)>,
 }
 
 /// Pods without a node, by id.
@@ -78,18 +78,18 @@ pub struct SchedulingBatch {
 /// `Parked` pod is in `later` and `parked`. `groups` has each queued pod that belongs to a group, and no empty set.
 #[derive(Debug, Default)]
 pub struct Queue {
-    pods: HashMap<u32, QueuedPod>,
-    ready: BTreeMap<Place, u32>,
-    later: BTreeSet<(Instant, u32)>,
-    parked: HashMap<ClusterEvents, BTreeSet<u32>>,
-    groups: HashMap<Group, BTreeSet<u32>>,
+    pods: HashMap<PodId, QueuedPod>,
+    ready: BTreeMap<Place, PodId>,
+    later: BTreeSet<(Instant, PodId)>,
+    parked: HashMap<ClusterEvents, BTreeSet<PodId>>,
+    groups: HashMap<Group, BTreeSet<PodId>>,
     group_timeouts: GroupTimeouts,
     arrivals: u64,
 }
 
 impl Queue {
     /// Adds a pod. If it is queued with another spec, it is tried again at once.
-    pub fn put(&mut self, id: u32, info: &Arc<PodInfo>) {
+    pub fn put(&mut self, id: PodId, info: &Arc<PodInfo>) {
         if self.pods.get(&id).is_some_and(|known| known.info == *info) {
             return;
         }
@@ -112,7 +112,7 @@ impl Queue {
     }
 
     /// Removes a pod.
-    pub fn remove(&mut self, id: u32) {
+    pub fn remove(&mut self, id: PodId) {
         self.leave(id, State::Taken);
         let Some(waiting) = self.pods.remove(&id) else { return };
         if let Some(group) = &waiting.info.group
@@ -127,7 +127,7 @@ impl Queue {
     }
 
     /// Removes a pod that was bound, and ends the timeout of its group.
-    pub fn placed(&mut self, id: u32) {
+    pub fn placed(&mut self, id: PodId) {
         if let Some(group) = self.pods.get(&id).and_then(|waiting| waiting.info.group.as_ref()) {
             self.group_timeouts.end(group);
         }
@@ -135,7 +135,7 @@ impl Queue {
     }
 
     /// Returns the number of a pod's failed attempts, and for how long it has waited.
-    pub fn history(&self, id: u32) -> Option<(u32, Duration)> {
+    pub fn history(&self, id: PodId) -> Option<(u32, Duration)> {
         self.pods.get(&id).map(|pod| (pod.attempts, pod.arrived.elapsed()))
     }
 
@@ -147,11 +147,11 @@ impl Queue {
     }
 
     /// Returns the waiting pods of a group.
-    pub fn members(&self, group: &Group) -> impl Iterator<Item = u32> {
+    pub fn members(&self, group: &Group) -> impl Iterator<Item = PodId> {
         self.groups.get(group).into_iter().flatten().copied()
     }
 
-    pub fn contains(&self, id: u32) -> bool {
+    pub fn contains(&self, id: PodId) -> bool {
         self.pods.contains_key(&id)
     }
 
@@ -188,8 +188,8 @@ impl Queue {
         now: Instant,
         taken: &mut SchedulingBatch,
     ) -> bool {
-        let held = |id: &u32| self.pods.get(id).is_some_and(|pod| pod.state == State::Held);
-        let mut members: Vec<u32> = self.members(group).filter(|id| !held(id)).collect();
+        let held = |id: &PodId| self.pods.get(id).is_some_and(|pod| pod.state == State::Held);
+        let mut members: Vec<PodId> = self.members(group).filter(|id| !held(id)).collect();
         members.truncate(MAX_PODS);
         let there = needs.bound.saturating_add(members.len() as u32);
         if there < needs.least {
@@ -221,13 +221,13 @@ impl Queue {
     }
 
     /// Returns a group whose timeout has passed, and its waiting pods. All of them back off, whatever events occur.
-    pub fn give_up(&mut self, now: Instant) -> Option<(Group, Vec<u32>)> {
+    pub fn give_up(&mut self, now: Instant) -> Option<(Group, Vec<PodId>)> {
         let group = self.group_timeouts.take_over(now)?;
-        let waits = |id: &u32| {
+        let waits = |id: &PodId| {
             let pod = self.pods.get(id);
             pod.is_some_and(|pod| !matches!(pod.state, State::Held | State::Taken))
         };
-        let members: Vec<u32> = self.members(&group).filter(waits).collect();
+        let members: Vec<PodId> = self.members(&group).filter(waits).collect();
         let until = now + MAX_RETRY_DELAY;
         for id in &members {
             self.leave(*id, State::BackOff(until));
@@ -242,7 +242,7 @@ impl Queue {
     }
 
     /// Retries a pod after a back-off, since its binding was refused.
-    pub fn back_off(&mut self, id: u32, now: Instant) {
+    pub fn back_off(&mut self, id: PodId, now: Instant) {
         let until = self.pause(id, now);
         self.leave(id, State::BackOff(until));
         if self.pods.contains_key(&id) {
@@ -251,7 +251,7 @@ impl Queue {
     }
 
     /// Parks a pod that fits on no node. It is retried after one of `wake_events` and the end of its back-off.
-    pub fn park(&mut self, id: u32, wake_events: ClusterEvents, now: Instant) {
+    pub fn park(&mut self, id: PodId, wake_events: ClusterEvents, now: Instant) {
         let until = self.pause(id, now);
         let last = now + UNSCHEDULABLE_TIMEOUT;
         self.leave(id, State::Parked(wake_events, until, last));
@@ -262,7 +262,7 @@ impl Queue {
     }
 
     /// Returns a pod to its position in the queue.
-    pub fn again(&mut self, id: u32) {
+    pub fn again(&mut self, id: PodId) {
         self.leave(id, State::Ready);
         if let Some(waiting) = self.pods.get(&id) {
             self.ready.insert(waiting.place, id);
@@ -270,24 +270,24 @@ impl Queue {
     }
 
     /// Returns whether a pod is parked or backs off.
-    pub fn waits_for_retry(&self, id: u32) -> bool {
+    pub fn waits_for_retry(&self, id: PodId) -> bool {
         let waits = |waiting: &QueuedPod| matches!(waiting.state, State::BackOff(_) | State::Parked(..));
         self.pods.get(&id).is_some_and(waits)
     }
 
     /// Makes a waiting pod ready, without regard to its back-off.
-    pub fn skip_backoff(&mut self, id: u32) {
+    pub fn skip_backoff(&mut self, id: PodId) {
         if self.waits_for_retry(id) {
             self.again(id);
         }
     }
 
     /// Holds a pod until another plugin is active or the pod changes.
-    pub fn hold(&mut self, id: u32) {
+    pub fn hold(&mut self, id: PodId) {
         self.leave(id, State::Held);
     }
 
-    fn pause(&mut self, id: u32, now: Instant) -> Instant {
+    fn pause(&mut self, id: PodId, now: Instant) -> Instant {
         let Some(waiting) = self.pods.get_mut(&id) else {
             return now;
         };
@@ -297,7 +297,7 @@ impl Queue {
     }
 
     /// Removes a pod from the set of its current state, and gives it another state.
-    fn leave(&mut self, id: u32, next: State) {
+    fn leave(&mut self, id: PodId, next: State) {
         let Some(waiting) = self.pods.get_mut(&id) else { return };
         match std::mem::replace(&mut waiting.state, next) {
             State::Ready => drop(self.ready.remove(&waiting.place)),
@@ -363,7 +363,7 @@ impl Queue {
 
     /// Makes the pods of an incomplete group ready to be counted again.
     fn gathered(&mut self, group: &Group) {
-        let waits = |id: &u32| self.pods.get(id).is_some_and(|pod| pod.state == State::Gathering);
+        let waits = |id: &PodId| self.pods.get(id).is_some_and(|pod| pod.state == State::Gathering);
         for id in self.members(group).filter(waits).collect::<Vec<_>>() {
             self.again(id);
         }

@@ -9,7 +9,7 @@ use sampan_api::{ApiError, Key, Reason, rpc};
 use sampan_plugin_host::Role;
 use sampan_sandbox::{
     CallError,
-    scheduler::{Explanation, Pod, Score, Scorer, Verdict},
+    scheduler::{Explanation, NodeId, Pod, Score, Scorer, Verdict},
 };
 
 impl SchedulingLoop {
@@ -71,7 +71,7 @@ impl SchedulingLoop {
         match &pod.place {
             Place::Waiting => Ok((asked, String::new())),
             Place::Bound { node, .. } => {
-                asked.id = NO_POD;
+                asked.id = NO_POD.0;
                 Ok((asked, node.to_string()))
             }
         }
@@ -96,7 +96,7 @@ impl SchedulingLoop {
             digest,
             bound,
             message,
-            node: self.name_of(explained.node),
+            node: self.name_of(NodeId(explained.node)),
             nodes: self.mirror.nodes.count() as u32,
             verdicts: explained.verdicts.iter().map(|verdict| self.verdict(verdict)).collect(),
         }
@@ -105,7 +105,7 @@ impl SchedulingLoop {
     fn verdict(&self, verdict: &Verdict) -> rpc::NodeVerdict {
         let against = verdict.against.iter();
         rpc::NodeVerdict {
-            node: self.name_of(verdict.node),
+            node: self.name_of(NodeId(verdict.node)),
             against: against
                 .map(|rule| refusal::reason(rule, &self.mirror.symbols))
                 .collect(),
@@ -114,7 +114,7 @@ impl SchedulingLoop {
         }
     }
 
-    fn name_of(&self, node: u32) -> String {
+    fn name_of(&self, node: NodeId) -> String {
         let entry = self.mirror.nodes.get(node);
         entry.map(|entry| entry.name.to_string()).unwrap_or_default()
     }

@@ -33,7 +33,7 @@ use sampan_api::{
 };
 use sampan_plugin_host::{EventRecorder, LoadedPlugin, PluginRegistry, PolicyHandler, Role, SlotInstances};
 use sampan_replica::{Batch, ReplicaHandle};
-use sampan_sandbox::scheduler::MAX_LABELS;
+use sampan_sandbox::scheduler::{MAX_LABELS, PodId};
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{sync::Arc, time::Instant};
 use tokio::sync::mpsc;
@@ -238,7 +238,7 @@ impl SchedulingLoop {
     fn pod(&mut self, key: &Key, object: &Object, gone: bool, at: Revision) {
         let facts = PodState::of(object);
         let known = self.mirror.pods.number(key);
-        let another = |id: &u32| {
+        let another = |id: &PodId| {
             let pod = self.mirror.pods.get(*id);
             pod.is_some_and(|pod| *pod.uid != *object.metadata.uid)
         };
@@ -280,7 +280,7 @@ impl SchedulingLoop {
         }
     }
 
-    fn forget(&mut self, id: u32) {
+    fn forget(&mut self, id: PodId) {
         self.queue.remove(id);
         self.unplaced_pods.remove(id);
         let place = self.mirror.pods.get(id).map(|pod| pod.place.clone());

@@ -76,7 +76,7 @@ impl Recorder {
         if self.is_done() {
             return;
         }
-        let name = |pod: &Pod| mirror.pods.get(pod.id).map_or_else(String::new, |pod| pod.key.path());
+        let name = |pod: &Pod| mirror.pods.get(pod.id()).map_or_else(String::new, |pod| pod.key.path());
         self.left = self.left.saturating_sub(answer.nodes.len() as u64);
         self.write(&Line::Place(Place {
             pods: pods.to_vec(),

@@ -1,5 +1,5 @@
 //! The pods for which the active plugin found no node, and the time of their next check for starvation.
-use sampan_sandbox::scheduler::{Rule, TurnedDown};
+use sampan_sandbox::scheduler::{PodId, Rule, TurnedDown};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -15,16 +15,16 @@ const PAUSE_FACTOR: u32 = 20;
 #[derive(Debug, Default)]
 pub struct UnplacedPods {
     /// True if the last refusal named the anti-affinity of other pods.
-    pods: BTreeMap<u32, bool>,
+    pods: BTreeMap<PodId, bool>,
     /// The pods that the last good plugin placed in the last check, each with the note for its message.
-    pub starved: BTreeMap<u32, String>,
+    pub starved: BTreeMap<PodId, String>,
     /// The pod that was checked last.
-    cursor: u32,
+    cursor: PodId,
     due: Option<Instant>,
 }
 
 impl UnplacedPods {
-    pub fn insert(&mut self, id: u32, turned_down: &[TurnedDown], now: Instant) {
+    pub fn insert(&mut self, id: PodId, turned_down: &[TurnedDown], now: Instant) {
         if self.pods.is_empty() {
             self.due = self.due.max(Some(now + INTERVAL));
         }
@@ -33,27 +33,27 @@ impl UnplacedPods {
             .insert(id, rules.any(|one| one.rule == Rule::ExistingAntiAffinity));
     }
 
-    pub fn remove(&mut self, id: u32) {
+    pub fn remove(&mut self, id: PodId) {
         self.pods.remove(&id);
         self.starved.remove(&id);
     }
 
-    pub fn contains(&self, id: u32) -> bool {
+    pub fn contains(&self, id: PodId) -> bool {
         self.pods.contains_key(&id)
     }
 
-    pub fn ids(&self) -> impl ExactSizeIterator<Item = u32> {
+    pub fn ids(&self) -> impl ExactSizeIterator<Item = PodId> {
         self.pods.keys().copied()
     }
 
     /// Returns whether the anti-affinity of other pods has excluded a node for this one.
-    pub fn meets_anti_affinity(&self, id: u32) -> bool {
+    pub fn meets_anti_affinity(&self, id: PodId) -> bool {
         self.pods.get(&id) == Some(&true)
     }
 
     /// Returns the pods in turn, so that checks of a few each reach all.
-    pub fn advance(&mut self) -> Option<u32> {
-        let later = self.pods.range(self.cursor + 1..).next();
+    pub fn advance(&mut self) -> Option<PodId> {
+        let later = self.pods.range(PodId(self.cursor.0 + 1)..).next();
         self.cursor = *later.or_else(|| self.pods.first_key_value())?.0;
         Some(self.cursor)
     }
@@ -77,13 +77,13 @@ mod tests {
     fn a_check_is_due_only_while_a_pod_waits_and_later_after_a_slow_one() {
         let (mut unplaced, now, second) = (UnplacedPods::default(), Instant::now(), Duration::from_secs(1));
         assert_eq!(unplaced.due(), None);
-        unplaced.insert(7, &[], now);
-        unplaced.insert(7, &[], now + second);
+        unplaced.insert(PodId(7), &[], now);
+        unplaced.insert(PodId(7), &[], now + second);
         assert_eq!(unplaced.due(), Some(now + INTERVAL), "a retry does not delay it");
         unplaced.checked(now, now + second);
-        unplaced.remove(7);
+        unplaced.remove(PodId(7));
         assert_eq!(unplaced.due(), None);
-        unplaced.insert(8, &[], now + second);
+        unplaced.insert(PodId(8), &[], now + second);
         assert_eq!(unplaced.due(), Some(now + second * 21));
     }
 
@@ -91,10 +91,10 @@ mod tests {
     fn pods_are_checked_in_turn() {
         let mut unplaced = UnplacedPods::default();
         assert_eq!(unplaced.advance(), None);
-        for id in [9, 2, 5] {
+        for id in [9, 2, 5].map(PodId) {
             unplaced.insert(id, &[], Instant::now());
         }
-        let order: Vec<u32> = (0..4).filter_map(|_| unplaced.advance()).collect();
-        assert_eq!(order, [2, 5, 9, 2]);
+        let order: Vec<_> = (0..4).filter_map(|_| unplaced.advance()).collect();
+        assert_eq!(order, [2, 5, 9, 2].map(PodId));
     }
 }

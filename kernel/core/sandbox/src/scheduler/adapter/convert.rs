@@ -1,7 +1,7 @@
 //! Converts types of contract 0.2 to contract 0.1.
-use super::super::{Label, Resources, v0_1::types as former, v0_2::types as wire};
+use super::super::{Label, NodeId, Resources, v0_1::types as former, v0_2::types as wire};
 
-pub fn usage(node: u32, asked: Resources) -> former::Usage {
+pub fn usage(NodeId(node): NodeId, asked: Resources) -> former::Usage {
     former::Usage {
         node,
         resources: amounts(asked, 1),

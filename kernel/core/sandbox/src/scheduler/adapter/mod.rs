@@ -7,7 +7,7 @@ mod convert;
 mod response;
 
 use super::{
-    FormerWorld, Named, Node, Placement, Pod, PodClass, PodGroup, Resources,
+    ClassId, FormerWorld, Named, Node, NodeId, Placement, Pod, PodClass, PodGroup, PodId, Resources,
     v0_1::types as former,
     v0_2::types::{self as wire, Changes},
 };
@@ -27,10 +27,10 @@ pub struct Adapter {
 /// Known pods, classes and nodes.
 #[derive(Default)]
 struct Mirror {
-    classes: HashMap<u32, PodClass>,
-    nodes: HashMap<u32, KeptNode>,
+    classes: HashMap<ClassId, PodClass>,
+    nodes: HashMap<NodeId, KeptNode>,
     /// Node and class of each pod.
-    pods: HashMap<u32, (u32, u32)>,
+    pods: HashMap<PodId, (NodeId, ClassId)>,
     not_ready: u32,
     /// Changes for the next `sync`.
     pending: Vec<former::Delta>,
@@ -40,7 +40,7 @@ struct Mirror {
 struct KeptNode {
     name: u32,
     requested: (u64, u64, u64),
-    pods: HashSet<u32>,
+    pods: HashSet<PodId>,
 }
 
 impl Adapter {
@@ -110,45 +110,46 @@ impl Mirror {
             self.put_class(class);
         }
         for id in &changes.nodes_gone {
-            self.remove_node(*id);
+            self.remove_node(NodeId(*id));
         }
         for node in &changes.nodes {
             self.put_node(node);
         }
         for pod in &changes.released {
-            self.release(*pod);
+            self.release(PodId(*pod));
         }
         for bound in &changes.bound {
-            let place = (bound.node, bound.class);
-            if self.pods.get(&bound.pod) != Some(&place) {
-                self.release(bound.pod);
-                self.bind(bound.pod, place, true);
+            let (pod, place) = (PodId(bound.pod), (NodeId(bound.node), ClassId(bound.class)));
+            if self.pods.get(&pod) != Some(&place) {
+                self.release(pod);
+                self.bind(pod, place, true);
             }
         }
         for id in &changes.classes_gone {
-            self.classes.remove(id);
+            self.classes.remove(&ClassId(*id));
         }
     }
 
     /// Updates a class. Pods of a class with other requests are counted anew.
     fn put_class(&mut self, class: &PodClass) {
-        let before = self.classes.get(&class.id).map(|known| known.requests);
-        let pods: Vec<(u32, (u32, u32))> = if before.is_some_and(|before| before != class.requests) {
+        let id = ClassId(class.id);
+        let before = self.classes.get(&id).map(|known| known.requests);
+        let pods: Vec<_> = if before.is_some_and(|before| before != class.requests) {
             self.pods
                 .iter()
-                .filter(|(_, place)| place.1 == class.id)
+                .filter(|(_, place)| place.1 == id)
                 .map(|(pod, place)| (*pod, *place))
                 .collect()
         } else {
             Vec::new()
         };
         pods.iter().for_each(|(pod, _)| self.release(*pod));
-        self.classes.insert(class.id, class.clone());
+        self.classes.insert(id, class.clone());
         pods.into_iter().for_each(|(pod, place)| self.bind(pod, place, true));
     }
 
     fn put_node(&mut self, node: &Node) {
-        let kept = self.nodes.entry(node.id).or_default();
+        let kept = self.nodes.entry(node.id()).or_default();
         kept.name = node.name;
         let (milli_cpu, memory, ephemeral_storage) = kept.requested;
         let pods = kept.pods.len() as u32;
@@ -174,16 +175,16 @@ impl Mirror {
         self.pending.push(former::Delta::Node(converted));
     }
 
-    fn remove_node(&mut self, id: u32) {
+    fn remove_node(&mut self, id: NodeId) {
         let Some(node) = self.nodes.remove(&id) else { return };
         for pod in node.pods {
             self.pods.remove(&pod);
         }
-        self.pending.push(former::Delta::NodeGone(id));
+        self.pending.push(former::Delta::NodeGone(id.0));
     }
 
     /// Counts a pod on a node. With `notify_plugin`, the plugin is informed as well.
-    fn bind(&mut self, pod: u32, (node, class): (u32, u32), notify_plugin: bool) {
+    fn bind(&mut self, pod: PodId, (node, class): (NodeId, ClassId), notify_plugin: bool) {
         let asked = self.asked(class);
         let Some(kept) = self.nodes.get_mut(&node) else { return };
         kept.pods.insert(pod);
@@ -198,7 +199,7 @@ impl Mirror {
         }
     }
 
-    fn release(&mut self, pod: u32) {
+    fn release(&mut self, pod: PodId) {
         let Some((node, class)) = self.pods.remove(&pod) else {
             return;
         };
@@ -212,7 +213,7 @@ impl Mirror {
         self.pending.push(former::Delta::Released(usage(node, asked)));
     }
 
-    fn asked(&self, class: u32) -> Resources {
+    fn asked(&self, class: ClassId) -> Resources {
         const NOTHING: Resources = Resources {
             milli_cpu: 0,
             memory: 0,
@@ -224,15 +225,15 @@ impl Mirror {
     /// Returns the pods and their distinct classes. A pinned pod has a class of its own.
     fn question(&self, pods: &[Pod]) -> (Vec<former::PodClass>, Vec<former::Pod>) {
         let mut classes: Vec<former::PodClass> = Vec::new();
-        let mut places: HashMap<(u32, u32), u32> = HashMap::new();
+        let mut places: HashMap<(ClassId, NodeId), u32> = HashMap::new();
         let waiting = pods.iter().map(|pod| {
-            let class = *places.entry((pod.class, pod.pinned)).or_insert_with(|| {
+            let class = *places.entry((pod.class(), pod.pinned())).or_insert_with(|| {
                 classes.push(self.class(pod));
                 classes.len() as u32 - 1
             });
             former::Pod {
                 class,
-                priority: self.classes.get(&pod.class).map_or(0, |class| class.priority),
+                priority: self.classes.get(&pod.class()).map_or(0, |class| class.priority),
             }
         });
         let waiting = waiting.collect();
@@ -240,15 +241,15 @@ impl Mirror {
     }
 
     fn class(&self, pod: &Pod) -> former::PodClass {
-        let known = self.classes.get(&pod.class);
-        let name = match pod.pinned {
-            0 => None,
+        let known = self.classes.get(&pod.class());
+        let name = match pod.pinned() {
+            NodeId::NONE => None,
             node => Some(self.nodes.get(&node).map_or(0, |node| node.name)),
         };
         let pinned = name.map(|value| former::Label { key: 0, value });
         former::PodClass {
             id: pod.class,
-            requests: amounts(self.asked(pod.class), 1),
+            requests: amounts(self.asked(pod.class()), 1),
             node_selector: known
                 .into_iter()
                 .flat_map(|class| &class.node_selector)

@@ -1,5 +1,5 @@
 //! Converts a placement of contract 0.1 to contract 0.2.
-use super::{Mirror, former, wire};
+use super::{Mirror, NodeId, former, wire};
 use std::collections::{HashMap, HashSet};
 use wire::{Label, Placement, Pod, PodGroup, Rule, TurnedDown, Unplaced};
 
@@ -9,9 +9,9 @@ impl Mirror {
         let mut nodes = placed.nodes;
         for (pod, node) in pods.iter().zip(&nodes) {
             // A waiting pod counts on no node, wherever it was placed before.
-            self.release(pod.id);
+            self.release(pod.id());
             if *node != 0 {
-                self.bind(pod.id, (*node, pod.class), false);
+                self.bind(pod.id(), (NodeId(*node), pod.class()), false);
             }
         }
         let mut apart: HashSet<usize> = HashSet::new();
@@ -25,7 +25,7 @@ impl Mirror {
             let places = members.clone().filter(|at| nodes[*at] != 0).count();
             if places < group.least as usize {
                 for at in members.filter(|at| nodes[*at] != 0).collect::<Vec<_>>() {
-                    self.release(pods[at].id);
+                    self.release(pods[at].id());
                     nodes[at] = 0;
                     apart.insert(at);
                 }

@@ -11,7 +11,7 @@ use crate::{
 use sampan_api::{
     ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding, pod_model::conditions, time::Timestamp,
 };
-use sampan_sandbox::scheduler::Unplaced;
+use sampan_sandbox::scheduler::{NodeId, PodId, Unplaced};
 use sampan_state::Committed;
 use serde_json::{Value, json};
 use std::{collections::HashSet, time::Instant};
@@ -20,11 +20,11 @@ use std::{collections::HashSet, time::Instant};
 #[derive(Debug)]
 enum Step {
     /// Binds pods, each to its node. The pods of a group are one plan: all of them are bound, or none.
-    Bind(Vec<(u32, String)>),
+    Bind(Vec<(PodId, String)>),
     /// Makes room for a pod on a node by deleting other pods.
-    Preempt(u32, String, Vec<u32>),
+    Preempt(PodId, String, Vec<PodId>),
     /// Writes why a pod waits.
-    Wait(u32),
+    Wait(PodId),
     /// Writes a status; the result does not matter.
     Report,
 }
@@ -70,7 +70,7 @@ impl SchedulingLoop {
                 let Some(pod) = question.pods.get(one.pod as usize) else {
                     continue;
                 };
-                for (plan, step) in self.unplaced(pod.id, one, &answer, now) {
+                for (plan, step) in self.unplaced(pod.id(), one, &answer, now) {
                     plans.push(plan);
                     steps.push(step);
                 }
@@ -94,8 +94,8 @@ impl SchedulingLoop {
         self.queue.wake(cluster_events);
     }
 
-    fn binding(&self, places: &[(u32, String)], policy: &str) -> Plan {
-        let write = |(id, node): &(u32, String)| {
+    fn binding(&self, places: &[(PodId, String)], policy: &str) -> Plan {
+        let write = |(id, node): &(PodId, String)| {
             let binding = Binding {
                 node: node.clone(),
                 policy: policy.to_owned(),
@@ -112,7 +112,7 @@ impl SchedulingLoop {
     /// plugin decided so.
     fn unplaced(
         &mut self,
-        id: u32,
+        id: PodId,
         decision: &Unplaced,
         answer: &PlacementResponse,
         now: Instant,
@@ -123,7 +123,7 @@ impl SchedulingLoop {
         let node = self
             .mirror
             .nodes
-            .get(decision.nominated)
+            .get(decision.nominated())
             .filter(|node| check::gets_room(&self.mirror, node, &answer.placement))
             .map(|node| node.name.to_string());
         let preemption = refusal::Preemption {
@@ -138,10 +138,11 @@ impl SchedulingLoop {
         };
         self.queue.park(id, self.wake_events(why, &answer.policy), now);
         let mut steps = self.end_nominations(id, node.as_deref());
-        let plan = match (node, decision.victims.is_empty()) {
+        let victims = Vec::from_iter(decision.victims());
+        let plan = match (node, victims.is_empty()) {
             (Some(node), false) => self
-                .preemption(id, &node, &decision.victims, &message)
-                .map(|plan| (plan, Step::Preempt(id, node, decision.victims.clone()))),
+                .preemption(id, &node, &victims, &message)
+                .map(|plan| (plan, Step::Preempt(id, node, victims))),
             (node, _) => {
                 let changed = self
                     .mirror
@@ -160,7 +161,7 @@ impl SchedulingLoop {
     }
 
     /// Emits the event of why a pod waits, and returns the plan that writes it; `None` if the pod's status says so already.
-    pub(super) fn unschedulable(&self, id: u32, node: Option<&str>, message: &str) -> Option<Plan> {
+    pub(super) fn unschedulable(&self, id: PodId, node: Option<&str>, message: &str) -> Option<Plan> {
         let key = &self.mirror.pods.get(id)?.key;
         self.events.warning_once(key, "FailedScheduling", message);
         let pod = self.replica.snapshot().get(key)?;
@@ -179,7 +180,7 @@ impl SchedulingLoop {
 
     /// Returns the write that sets the condition `PodScheduled` to `False`, and the fields of `patch`. It fails if the pod changes
     /// before it. `None` if the pod is gone or bound.
-    pub(super) fn waiting(&self, id: u32, message: &str, mut patch: Value) -> Option<Write> {
+    pub(super) fn waiting(&self, id: PodId, message: &str, mut patch: Value) -> Option<Write> {
         let key = &self.mirror.pods.get(id)?.key;
         let pod = self.replica.snapshot().get(key);
         let pod = pod.filter(|pod| pod_state::PodState::of(pod).node.is_empty())?;
@@ -234,7 +235,7 @@ impl SchedulingLoop {
     }
 
     /// Handles a decision that the state machine refused.
-    fn refused(&mut self, id: u32, node: &str, error: &ApiError) {
+    fn refused(&mut self, id: PodId, node: &str, error: &ApiError) {
         let Some(pod) = self.mirror.pods.get(id) else { return };
         tracing::debug!(pod = %pod.key, node, %error, "the state machine refused a decision");
         // A deleted pod leaves the queue with its deletion event.
@@ -245,7 +246,7 @@ impl SchedulingLoop {
     }
 
     /// Retries a pod that did not get its node. A plugin that insists on a node without room starves the pod.
-    fn retry_later(&mut self, id: u32, node: &str) {
+    fn retry_later(&mut self, id: PodId, node: &str) {
         let (mirror, now) = (&self.mirror, Instant::now());
         let node = mirror.nodes.number(node).and_then(|node| mirror.nodes.get(node));
         let chosen = mirror.waiting(id).zip(node);
@@ -272,12 +273,12 @@ impl SchedulingLoop {
     }
 
     /// Ends the nominations that the plugin's answer ends: those of pods with a lower priority on that node.
-    fn end_nominations(&mut self, id: u32, node: Option<&str>) -> Vec<(Plan, Step)> {
+    fn end_nominations(&mut self, id: PodId, node: Option<&str>) -> Vec<(Plan, Step)> {
         let Some(node) = node else { return Vec::new() };
         let Some(priority) = self.mirror.pods.get(id).map(|pod| pod.info.priority) else {
             return Vec::new();
         };
-        let awaited: Vec<u32> = self.mirror.pods.nominated_for(node).collect();
+        let awaited: Vec<PodId> = self.mirror.pods.nominated_for(node).collect();
         let mut steps = Vec::new();
         for other in awaited.into_iter().filter(|other| *other != id) {
             let Some(pod) = self.mirror.pods.get(other).filter(|pod| pod.info.priority < priority) else {
@@ -311,8 +312,8 @@ fn count_results(
 }
 
 /// Returns the pods of a unit that were placed, with the names of their nodes.
-fn places(mirror: &Mirror, unit: &Unit, nodes: &[u32]) -> Vec<(u32, String)> {
+fn places(mirror: &Mirror, unit: &Unit, nodes: &[u32]) -> Vec<(PodId, String)> {
     let placed = unit.pods.iter().zip(nodes);
-    let named = placed.filter_map(|(id, node)| Some((*id, mirror.nodes.get(*node)?.name.to_string())));
+    let named = placed.filter_map(|(id, node)| Some((*id, mirror.nodes.get(NodeId(*node))?.name.to_string())));
     named.collect()
 }

@@ -3,7 +3,7 @@
 //! The pods of a failed call are tried again in two halves, and so on with the half that fails. If both halves fail, or
 //! several pods make the plugin fail, the plugin is to blame. An instance can fail because of its earlier calls, so a
 //! single pod is blamed only if it also fails as the first call of a fresh instance.
-use sampan_sandbox::scheduler::PodGroup;
+use sampan_sandbox::scheduler::{PodGroup, PodId};
 use std::collections::{HashMap, VecDeque};
 
 /// Once this many pods have each made a plugin fail, the plugin is at fault.
@@ -12,7 +12,7 @@ const MAX_POISONED: usize = 3;
 /// Pods that are placed together: one pod, or a group with its minimum size.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unit {
-    pub pods: Vec<u32>,
+    pub pods: Vec<PodId>,
     pub least: Option<u32>,
 }
 
@@ -49,7 +49,7 @@ pub struct FailureBisector {
 
 impl Call {
     /// Creates a call from pods in their order, and the groups among them.
-    pub fn new(pods: &[u32], groups: &[PodGroup]) -> Self {
+    pub fn new(pods: &[PodId], groups: &[PodGroup]) -> Self {
         let (mut units, mut groups, mut at) = (Vec::new(), groups.iter(), 0);
         let mut group = groups.next();
         while at < pods.len() {
@@ -73,7 +73,7 @@ impl Call {
         }
     }
 
-    pub fn pods(&self) -> impl Iterator<Item = u32> {
+    pub fn pods(&self) -> impl Iterator<Item = PodId> {
         self.units.iter().flat_map(|unit| &unit.pods).copied()
     }
 
@@ -138,7 +138,7 @@ impl FailureBisector {
     }
 
     /// Forgets everything, since another plugin is active, and returns the pods that are to be tried again.
-    pub fn clear(&mut self) -> Vec<u32> {
+    pub fn clear(&mut self) -> Vec<PodId> {
         let calls = std::mem::take(self).calls;
         calls.iter().flat_map(Call::pods).collect()
     }
@@ -151,9 +151,9 @@ mod tests {
     /// Runs until no call is left. Returns the causes, the number of failed calls, and the placed pods.
     fn bisect(pods: &[u32], poisons: impl Fn(&[u32]) -> bool) -> (Vec<BisectResult>, usize, Vec<u32>) {
         let (mut bisector, mut blamed, mut fails, mut placed) = (FailureBisector::default(), Vec::new(), 0, Vec::new());
-        let mut next = Some(Call::new(pods, &[]));
+        let mut next = Some(Call::new(&Vec::from_iter(pods.iter().copied().map(PodId)), &[]));
         while let Some(call) = next {
-            let asked: Vec<u32> = call.pods().collect();
+            let asked: Vec<u32> = call.pods().map(|id| id.0).collect();
             if poisons(&asked) {
                 fails += 1;
                 match bisector.failed(call) {
@@ -175,7 +175,7 @@ mod tests {
         for culprit in [1, 77, 256] {
             let (blamed, fails, placed) = bisect(&pods, |asked| asked.contains(&culprit));
             let unit = Unit {
-                pods: vec![culprit],
+                pods: vec![PodId(culprit)],
                 least: None,
             };
             assert_eq!((blamed, fails, placed.len()), (vec![BisectResult::Unit(unit)], 10, 255));
@@ -218,10 +218,10 @@ mod tests {
             count: 2,
             least: 2,
         };
-        let call = Call::new(&[7, 8, 9, 10], &[group]);
+        let call = Call::new(&[7, 8, 9, 10].map(PodId), &[group]);
         assert_eq!(call.units.len(), 3);
         assert_eq!(
-            (call.groups(), call.pods().collect::<Vec<_>>()),
+            (call.groups(), call.pods().map(|id| id.0).collect::<Vec<_>>()),
             (vec![group], vec![7, 8, 9, 10])
         );
     }

@@ -19,7 +19,7 @@ use sampan_api::{Key, Plan, Reason, plugin};
 use sampan_plugin_host::{LoadedPlugin, Role};
 use sampan_sandbox::{
     CallError,
-    scheduler::{MAX_PODS, Placement, Pod, PodGroup},
+    scheduler::{ClassId, MAX_PODS, NodeId, Placement, Pod, PodGroup, PodId},
 };
 use std::{
     collections::BTreeSet,
@@ -42,7 +42,7 @@ struct PlacementResponse {
     policy: String,
     /// How long the call took.
     took: Duration,
-    uncertain_pods: BTreeSet<u32>,
+    uncertain_pods: BTreeSet<PodId>,
     /// Whether a pod was nominated, which affects budgets and nominations.
     with_nominations: bool,
 }
@@ -96,8 +96,8 @@ impl SchedulingLoop {
             placement,
             policy,
             took,
-            uncertain_pods: pods.iter().map(|pod| pod.id).collect(),
-            with_nominations: pods.iter().any(|pod| self.mirror.is_nominated(pod.id)),
+            uncertain_pods: pods.iter().map(Pod::id).collect(),
+            with_nominations: pods.iter().any(|pod| self.mirror.is_nominated(pod.id())),
         };
         answer.with_nominations |= note_victims(&mut answer.uncertain_pods, &answer.placement);
         Some(answer)
@@ -106,7 +106,7 @@ impl SchedulingLoop {
     /// Handles a call in which the active plugin failed.
     fn failed(&mut self, call: Call, member: LoadedPlugin, error: &CallError) {
         tracing::warn!(plugin = member.name, %error, pods = call.pods().count(), "a policy failed");
-        let all: Vec<u32> = call.pods().collect();
+        let all: Vec<PodId> = call.pods().collect();
         if call.half_of == 0 && !call.is_repetition {
             // Without this event, a failure that does not recur would show only in the log.
             let plugin = Key::new(plugin::RESOURCE, "", &member.name);
@@ -147,21 +147,14 @@ impl SchedulingLoop {
     /// class.
     fn fails_over_another(&mut self, unit: &Unit) -> bool {
         let mirror = &self.mirror;
-        let class = |id: &u32| mirror.pods.get(*id).map(|pod| pod.class);
-        let suspected: BTreeSet<u32> = unit.pods.iter().filter_map(class).collect();
+        let class = |id: &PodId| mirror.pods.get(*id).map(|pod| pod.class);
+        let suspected: BTreeSet<ClassId> = unit.pods.iter().filter_map(class).collect();
         let other = mirror
             .classes
             .numbers()
             .filter(|class| !suspected.contains(class))
             .min();
-        let pods: Vec<Pod> = other
-            .map(|class| Pod {
-                id: NO_POD,
-                class,
-                pinned: 0,
-            })
-            .into_iter()
-            .collect();
+        let pods = Vec::from_iter(other.map(|class| Pod::new(NO_POD, class, NodeId::NONE)));
         let asked = self.instances.ask_once(Role::Active, |running| {
             let placed = running.instance.place(mirror, &pods, &[])?;
             check::names(mirror, &pods, &placed)?;
@@ -177,7 +170,7 @@ impl SchedulingLoop {
     }
 
     /// Replaces the active plugin by the last good one, and retries the pods that it failed on.
-    fn exclude_plugin(&mut self, member: &LoadedPlugin, error: &CallError, pods: &[u32]) {
+    fn exclude_plugin(&mut self, member: &LoadedPlugin, error: &CallError, pods: &[PodId]) {
         self.instances
             .exclude_plugin(Role::Active, member.clone(), error, make(&self.mirror));
         pods.iter().for_each(|id| self.queue.again(*id));
@@ -185,7 +178,7 @@ impl SchedulingLoop {
     }
 
     /// Records events for the pods of incomplete groups.
-    pub(super) fn report_incomplete(&mut self, incomplete: &[(u32, u32)]) {
+    pub(super) fn report_incomplete(&mut self, incomplete: &[(PodId, u32)]) {
         for (id, there) in incomplete {
             let Some(pod) = self.mirror.pods.get(*id) else { continue };
             let Some(group) = &pod.info.group else { continue };
@@ -205,8 +198,8 @@ impl SchedulingLoop {
 
     /// Returns whether a pod of a unit exceeds the contract's limits or waits for a claim. If so, the pods get an event
     /// and a plan with their condition, and are held until they or their claims change.
-    fn is_refused(&mut self, unit: &Unit, reports: &mut Vec<(u32, Plan)>) -> bool {
-        let refused = |id: &u32| {
+    fn is_refused(&mut self, unit: &Unit, reports: &mut Vec<(PodId, Plan)>) -> bool {
+        let refused = |id: &PodId| {
             let of_spec = self.mirror.pods.get(*id)?.info.refused.clone();
             of_spec.or_else(|| self.mirror.check_pod_labels(*id).err())
         };
@@ -258,7 +251,7 @@ impl SchedulingLoop {
             later.flat_map(|unit| unit.pods).for_each(|id| self.queue.again(id));
         }
         if let Some(term) = self.term.filter(|_| !reports.is_empty()) {
-            let (ids, plans): (Vec<u32>, Vec<Plan>) = reports.into_iter().unzip();
+            let (ids, plans): (Vec<PodId>, Vec<Plan>) = reports.into_iter().unzip();
             // If this fails, the events still have the reason.
             let results = self.replica.commit_blocking_in(term, plans).unwrap_or_default();
             for (id, result) in ids.into_iter().zip(results) {
@@ -278,8 +271,8 @@ pub(super) fn make(mirror: &Mirror) -> impl FnMut(&LoadedPlugin) -> Result<Insta
 }
 
 /// Adds the victims of a placement. Returns whether any pod was nominated.
-fn note_victims(uncertain_pods: &mut BTreeSet<u32>, placement: &Placement) -> bool {
-    let victims = placement.unplaced.iter().flat_map(|unplaced| &unplaced.victims);
+fn note_victims(uncertain_pods: &mut BTreeSet<PodId>, placement: &Placement) -> bool {
+    let victims = placement.unplaced.iter().flat_map(|unplaced| unplaced.victims());
     uncertain_pods.extend(victims);
     placement.unplaced.iter().any(|unplaced| unplaced.nominated != 0)
 }

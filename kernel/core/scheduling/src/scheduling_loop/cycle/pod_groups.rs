@@ -2,6 +2,7 @@
 use super::failure_bisector::Unit;
 use crate::{mirror::POD_GROUPS, pod_spec::Group, scheduling_loop::SchedulingLoop};
 use sampan_api::{Key, Operation, Plan, Write, pod_model::conditions, time::Timestamp};
+use sampan_sandbox::scheduler::PodId;
 use serde_json::{Value, json};
 use std::time::Instant;
 
@@ -65,7 +66,7 @@ impl SchedulingLoop {
     }
 
     /// The condition's reason stays `Unschedulable`, since that is what cluster autoscalers look for.
-    fn timed_out(&self, id: u32, message: &str) -> Option<Plan> {
+    fn timed_out(&self, id: PodId, message: &str) -> Option<Plan> {
         let pod = self.mirror.pods.get(id)?;
         let previous = self.previous_message(&pod.key);
         let message = match previous.filter(|previous| !previous.starts_with("pod group ")) {

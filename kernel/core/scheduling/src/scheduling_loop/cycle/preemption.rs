@@ -7,12 +7,12 @@ use crate::{
     scheduling_loop::SchedulingLoop,
 };
 use sampan_api::{Object, Operation, Plan, Revision, Write, plan::Deletion, pod_model::conditions, time::Timestamp};
-use sampan_sandbox::scheduler::Refusal;
+use sampan_sandbox::scheduler::{PodId, Refusal};
 use serde_json::json;
 
 impl SchedulingLoop {
     /// Returns the plan that deletes the victims and nominates the pod.
-    pub(super) fn preemption(&self, id: u32, node: &str, victims: &[u32], message: &str) -> Option<Plan> {
+    pub(super) fn preemption(&self, id: PodId, node: &str, victims: &[PodId], message: &str) -> Option<Plan> {
         let mut writes = vec![self.waiting(id, message, json!({ "nominatedNodeName": node }))?];
         let state = self.replica.snapshot();
         for victim in victims.iter().filter_map(|id| self.mirror.pods.get(*id)) {
@@ -26,7 +26,7 @@ impl SchedulingLoop {
     }
 
     /// Records a preemption that was committed.
-    pub(super) fn preempted(&mut self, id: u32, node: &str, victims: &[u32], at: Revision) {
+    pub(super) fn preempted(&mut self, id: PodId, node: &str, victims: &[PodId], at: Revision) {
         let Some(pod) = self.mirror.pods.get(id) else { return };
         let message = format!("Preempted by pod {} on node {node}", pod.uid);
         for victim in victims.iter().filter_map(|id| self.mirror.pods.get(*id)) {

@@ -10,12 +10,15 @@ use crate::{
     scheduling_loop::SchedulingLoop,
 };
 use sampan_api::{ApiError, Reason};
-use sampan_sandbox::{CallError, scheduler::Rule};
+use sampan_sandbox::{
+    CallError,
+    scheduler::{PodId, Rule},
+};
 use std::collections::HashMap;
 
 impl SchedulingLoop {
     /// Returns the plugin's mistake in a refused plan, which binds a pod or a group. `None` if it made none.
-    pub(super) fn mistake(&self, places: &[(u32, String)], error: &ApiError) -> Option<String> {
+    pub(super) fn mistake(&self, places: &[(PodId, String)], error: &ApiError) -> Option<String> {
         let running = self.instances.active.as_ref()?;
         if error.reason != Reason::Conflict {
             return None;

@@ -6,7 +6,7 @@ use crate::{
     scheduling_loop::SchedulingLoop,
 };
 use sampan_plugin_host::{DifferingDecision, Role, Side};
-use sampan_sandbox::scheduler::{Placement, Pod};
+use sampan_sandbox::scheduler::{NodeId, Placement, Pod};
 use std::time::{Duration, Instant};
 
 impl SchedulingLoop {
@@ -38,7 +38,7 @@ impl SchedulingLoop {
                 if comparison.count(*theirs, *mine) {
                     let without = if *mine == 0 { &placed } else { decided };
                     let why = why(mirror, pod, at, without);
-                    let nodes = [*theirs, *mine];
+                    let nodes = [*theirs, *mine].map(NodeId);
                     comparison.remember(differing(mirror, pod, nodes, why, now));
                 }
             }
@@ -55,15 +55,15 @@ fn side(placed: &Placement, took: Duration) -> Side {
     }
 }
 
-fn differing(mirror: &Mirror, pod: &Pod, nodes: [u32; 2], why: String, at_ms: u64) -> DifferingDecision {
-    let name = |node: u32| {
+fn differing(mirror: &Mirror, pod: &Pod, nodes: [NodeId; 2], why: String, at_ms: u64) -> DifferingDecision {
+    let name = |node: NodeId| {
         mirror
             .nodes
             .get(node)
             .map(|node| node.name.to_string())
             .unwrap_or_default()
     };
-    let key = mirror.pods.get(pod.id).map(|pod| pod.key.clone());
+    let key = mirror.pods.get(pod.id()).map(|pod| pod.key.clone());
     DifferingDecision {
         resource: "pods".to_owned(),
         namespace: key.as_ref().map(|key| key.namespace.to_string()).unwrap_or_default(),
@@ -80,11 +80,11 @@ fn why(mirror: &Mirror, pod: &Pod, at: usize, placed: &Placement) -> String {
     let Some(decision) = placed.unplaced.iter().find(|one| one.pod as usize == at) else {
         return String::new();
     };
-    let node = mirror.nodes.get(decision.nominated).map(|node| node.name.to_string());
+    let node = mirror.nodes.get(decision.nominated()).map(|node| node.name.to_string());
     let preemption = Preemption {
         node,
         victims: decision.victims.len(),
-        never: mirror.pods.get(pod.id).is_some_and(|pod| !pod.info.may_preempt),
+        never: mirror.pods.get(pod.id()).is_some_and(|pod| !pod.info.may_preempt),
     };
     let why = placed.refusals.get(decision.refusal as usize);
     why.map_or_else(String::new, |why| refusal::text(why, &preemption, &mirror.symbols))

@@ -16,7 +16,7 @@ use sampan_api::{
 use sampan_plugin_host::{BUILTIN, LoadedPlugin};
 use sampan_sandbox::{
     CallError,
-    scheduler::{MAX_PODS, Pod, PodGroup},
+    scheduler::{ClassId, MAX_PODS, Pod, PodGroup, PodId},
 };
 use sampan_state::{
     Snapshot,
@@ -61,7 +61,7 @@ impl SchedulingLoop {
             return;
         }
         let started = Instant::now();
-        let before: Vec<u32> = std::mem::take(&mut self.unplaced_pods.starved).into_keys().collect();
+        let before: Vec<PodId> = std::mem::take(&mut self.unplaced_pods.starved).into_keys().collect();
         if let Some(plugins) = self.plugins_to_compare() {
             let again = before
                 .iter()
@@ -101,7 +101,7 @@ impl SchedulingLoop {
             let Some(pod) = self.candidate(id, plugins) else {
                 continue;
             };
-            if !seen.insert((pod.class, pod.pinned)) {
+            if !seen.insert((pod.class(), pod.pinned())) {
                 continue;
             }
             // In a full cluster no plugin is called.
@@ -116,7 +116,7 @@ impl SchedulingLoop {
     }
 
     /// Returns a pod as plugins receive it, if the answer of the last good plugin about it can be relied on.
-    fn candidate(&self, id: u32, plugins: &Plugins) -> Option<Pod> {
+    fn candidate(&self, id: PodId, plugins: &Plugins) -> Option<Pod> {
         let entry = self.mirror.pods.get(id)?;
         let class = &self.mirror.classes.get(entry.class)?.wire;
         let waits = self.unplaced_pods.contains(id) && self.queue.waits_for_retry(id);
@@ -127,7 +127,7 @@ impl SchedulingLoop {
 
     /// Returns the node that the last good plugin finds for a pod, if the active one then still finds none. The pod is
     /// marked as starved in that case.
-    fn starves(&mut self, id: u32, plugins: &Plugins, term: u64) -> Option<String> {
+    fn starves(&mut self, id: PodId, plugins: &Plugins, term: u64) -> Option<String> {
         let decides = self.instances.active.as_ref().map(|running| &running.member);
         // An earlier call of this check may have failed.
         if decides != Some(&plugins.active) || !self.bisector.is_empty() {
@@ -158,15 +158,21 @@ impl SchedulingLoop {
     /// between pods: a correct plugin may miss the one arrangement in which they fit.
     fn call_for(&self, pod: Pod) -> Option<Call> {
         let (mirror, first) = (&self.mirror, 0);
-        let Some(group) = &mirror.pods.get(pod.id)?.info.group else {
-            return Some(Call::new(&[pod.id], &[]));
+        let Some(group) = &mirror.pods.get(pod.id())?.info.group else {
+            return Some(Call::new(&[pod.id()], &[]));
         };
-        let mut pods = vec![pod.id];
-        pods.extend(self.queue.members(group).filter(|id| *id != pod.id).take(MAX_PODS - 1));
+        let mut pods = vec![pod.id()];
+        pods.extend(
+            self.queue
+                .members(group)
+                .filter(|id| *id != pod.id())
+                .take(MAX_PODS - 1),
+        );
         let missing = mirror.groups.least(group).saturating_sub(mirror.pods.bound_of(group));
         let (count, least) = (pods.len() as u32, missing.max(1));
-        let is_equal = |&id: &u32| self.queue.waits_for_retry(id) && mirror.waiting(id) == Some(Pod { id, ..pod });
-        let is_plain = fallback::knows(&mirror.classes.get(pod.class)?.wire) && pods.iter().all(is_equal);
+        let is_equal =
+            |&id: &PodId| self.queue.waits_for_retry(id) && mirror.waiting(id) == Some(Pod { id: id.0, ..pod });
+        let is_plain = fallback::knows(&mirror.classes.get(pod.class())?.wire) && pods.iter().all(is_equal);
         (is_plain && least <= count).then(|| Call::new(&pods, &[PodGroup { first, count, least }]))
     }
 
@@ -184,16 +190,16 @@ impl SchedulingLoop {
             let with_nominations =
                 note_victims(&mut uncertain_pods, &placed) || call.pods().any(|id| mirror.is_nominated(id));
             instance.add_pending(&mirror.uncertain(&uncertain_pods, with_nominations));
-            Ok(placed.nodes.first().copied())
+            Ok(placed.nodes().next())
         });
         let node = mirror.nodes.get(chosen.flatten()?)?;
         has_room(mirror, &pod, node).then(|| node.name.to_string())
     }
 
     /// Rolls back the active plugin because of one pod, and tells the waiting pods of the starved classes.
-    fn roll_back_starving(&mut self, plugins: &Plugins, id: u32, node: &str, starved: &[u32]) {
+    fn roll_back_starving(&mut self, plugins: &Plugins, id: PodId, node: &str, starved: &[PodId]) {
         let (pods, active, last_good) = (&self.mirror.pods, &plugins.active.name, &plugins.last_good);
-        let classes: BTreeSet<u32> = starved.iter().filter_map(|id| Some(pods.get(*id)?.class)).collect();
+        let classes: BTreeSet<ClassId> = starved.iter().filter_map(|id| Some(pods.get(*id)?.class)).collect();
         let path = pods.get(id).map(|pod| pod.key.path()).unwrap_or_default();
         let why = format!(
             "it left {path} waiting, which {last_good} would place on {node}. {}",
@@ -211,7 +217,7 @@ impl SchedulingLoop {
 /// Returns whether the kernel's rules allow a node for a pod. A node that is cordoned or not ready does not count,
 /// since contract 0.1 knows no tolerations of these states.
 pub fn has_room(mirror: &Mirror, pod: &Pod, node: &NodeEntry) -> bool {
-    let class = mirror.classes.get(pod.class);
+    let class = mirror.classes.get(pod.class());
     node.wire.ready
         && !node.wire.unschedulable
         && class.is_some_and(|class| fallback::fits(mirror, pod, &class.wire, node))

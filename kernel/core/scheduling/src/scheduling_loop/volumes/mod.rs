@@ -15,7 +15,7 @@ use sampan_api::{
     Key, Object, Write,
     storage::{self, PodClaim},
 };
-use sampan_sandbox::scheduler::MAX_LABELS;
+use sampan_sandbox::scheduler::{MAX_LABELS, PodId};
 use sampan_state::{Snapshot, merge_patch};
 use serde_json::{Value, json};
 use std::{
@@ -126,13 +126,13 @@ fn restricted(pod: &Object, nodes: &[String]) -> Object {
 }
 
 impl SchedulingLoop {
-    fn claimant(&self, id: u32) -> Option<&Object> {
+    fn claimant(&self, id: PodId) -> Option<&Object> {
         let (pod, _) = self.claimants.pods.get(&self.mirror.pods.get(id)?.key)?;
         Some(pod)
     }
 
     /// Returns the writes that reserve the volumes of pods on their nodes, and whether the pods can be bound now.
-    pub(super) fn reserve_volumes(&self, places: &[(u32, String)]) -> (Vec<Write>, bool) {
+    pub(super) fn reserve_volumes(&self, places: &[(PodId, String)]) -> (Vec<Write>, bool) {
         let (mut writes, mut waits) = (Vec::new(), false);
         let mut pods = places.iter().filter_map(|(id, node)| Some((self.claimant(*id)?, node)));
         let is_reserved = pods.all(|(pod, node)| {
@@ -148,7 +148,7 @@ impl SchedulingLoop {
     }
 
     /// Returns what a pod's volumes add to the reasons why it waits.
-    pub(super) fn volume_note(&self, id: u32) -> String {
+    pub(super) fn volume_note(&self, id: PodId) -> String {
         const SHOWN: usize = 5;
         let Some(Ok(Some(nodes))) = self
             .claimant(id)
