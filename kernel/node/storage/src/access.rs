@@ -102,7 +102,7 @@ impl Storage {
         let records = dir.join("volumes");
         let result = match self.publish(&pod, &records).await {
             Ok(()) => self.blocking(move |storage| work(storage, open(&records)?)).await,
-            Err(error) => Err(StorageError::Refused(error.message)),
+            Err(error) => Err(StorageError::Refused(error.to_string())),
         };
         // The directory does not exist if the volume was refused.
         let _ = tokio::fs::remove_dir_all(dir).await;
