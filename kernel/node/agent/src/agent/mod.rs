@@ -17,7 +17,6 @@ mod volumes;
 mod wasm;
 mod wasm_root;
 
-pub use actions::signal_number;
 pub use directory::last_pod_range;
 pub use removal::{RemovalError, remove_node};
 pub use stopped::StoppedNode;
@@ -33,7 +32,6 @@ use crate::{
     reconcile::StopCause,
     runtime::Template,
     serve,
-    storage::Storage,
 };
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
@@ -47,6 +45,7 @@ use sampan_network::{
     listening::{ListenerOwner, bind_early},
 };
 use sampan_sandbox::network::Protocol;
+use sampan_storage::Storage;
 use sampan_supervision::spawn_loop;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
@@ -167,7 +166,7 @@ impl Agent {
         let node = Arc::new(Node {
             images: Images::new(store, &config),
             devices: devices::of_node(&config, &identity),
-            storage: Storage::new(&config, &plane, &writer),
+            storage: Storage::new(&config.storage(), &plane, &writer),
             addresses,
             writer,
             records: records(&config)?,

@@ -1,0 +1,67 @@
+//! Records of the PersistentVolumes and CSI volumes that a pod uses. The pod's directory has only these, and no mount of such a volume, so
+//! its removal cannot reach the data.
+//!
+//! Keeps the invariant V5 of `docs/internals/storage.md`.
+use k8s_openapi::api::core::v1 as core;
+use sampan_api::key::is_uid;
+use serde::{Deserialize, Serialize};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// File extension of the records. Names of volumes have no dots.
+const EXTENSION: &str = "claim";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ClaimedVolume {
+    /// The name of the PersistentVolume; empty, as the claim, for an inline volume.
+    pub volume: String,
+    pub namespace: String,
+    pub claim: String,
+    pub path: PathBuf,
+    pub read_only: bool,
+}
+
+impl ClaimedVolume {
+    /// Stores the record for the volume `name` in a pod's directory of volumes.
+    pub(crate) fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
+        fs::write(file(dir, name)?, serde_json::to_vec(self)?)
+    }
+
+    /// Returns the record for the volume `name` in a pod's directory of volumes.
+    ///
+    /// # Errors
+    /// If the volume was not published for the pod.
+    pub fn find(dir: &Path, name: &str) -> io::Result<Self> {
+        Self::read(&file(dir, name)?)
+    }
+
+    fn read(file: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(file)?)?)
+    }
+
+    /// Returns the records in a pod's directory of volumes. An incomplete one belongs to a pod that has not started.
+    pub(crate) fn all(dir: &Path) -> Vec<Self> {
+        let files = fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        let records = files.filter(|file| file.extension().is_some_and(|extension| extension == EXTENSION));
+        records.filter_map(|file| Self::read(&file).ok()).collect()
+    }
+}
+
+/// Returns whether a volume of a pod is that of a claim.
+pub fn is_claim(volume: &core::Volume) -> bool {
+    volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()
+}
+
+fn file(dir: &Path, name: &str) -> io::Result<PathBuf> {
+    if !is_uid(name) {
+        return Err(io::Error::other("its name is not a DNS label"));
+    }
+    Ok(dir.join(name).with_extension(EXTENSION))
+}

@@ -1,0 +1,236 @@
+//! The node's side of PersistentVolumes and snapshots.
+//!
+//! `follow` watches the objects whose data is on this node, and `provision` creates and expands that data. `publish` mounts
+//! it for pods, after `attach` if it is on a file server. They ask `drivers` what to do, and do it in the `store`. `capacity`
+//! and `health` report what the drivers say about the node and its volumes. Every step can be repeated after a crash.
+//! `csi` passes the volumes of CSI drivers on to the crate `sampan-csi`.
+mod access;
+mod attach;
+mod capacity;
+mod claimed;
+mod compare;
+mod csi;
+mod disk_usage;
+mod drivers;
+mod fence;
+mod follow;
+mod health;
+mod host_path;
+mod image;
+mod ioctl;
+mod metrics;
+mod modify;
+mod moving;
+mod nfs;
+mod nfs_options;
+mod ownership;
+mod provision;
+mod publish;
+mod share;
+mod store;
+mod stream;
+mod usage;
+
+pub use claimed::{ClaimedVolume, is_claim};
+pub use disk_usage::{DiskUsage, disk_usage};
+pub use host_path::host_path;
+pub use metrics::{ClaimStats, Stats, file_system_stats};
+pub use share::FUSE_VARIABLE;
+pub use usage::DirectorySizes;
+
+use drivers::Drivers;
+use parking_lot::Mutex;
+use sampan_api::{ApiError, Key, Object, Write};
+use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
+use sampan_csi::{Csi, CsiError};
+use sampan_sandbox::Compiler;
+use sampan_shim::RuntimeCgroup;
+use std::{
+    collections::HashMap,
+    fmt, io,
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use store::Store;
+use tokio::sync::{Notify, broadcast};
+
+/// A node that stops waits this long for the control plane to note that it has detached its volumes.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
+
+const MAX_QUEUED_BINDINGS: usize = 128;
+
+/// What the volumes of a node need to know about it.
+pub struct StorageConfig {
+    /// The node's name in the cluster.
+    pub name: String,
+    /// The id of the machine's current boot.
+    pub boot: String,
+    /// True if the node runs without root.
+    pub rootless: bool,
+    /// The node's data directory.
+    pub data: PathBuf,
+    /// Directory with one directory for each pod, by its uid.
+    pub pods_dir: PathBuf,
+    /// Directory with the sockets of CSI drivers, and the mounts of their volumes.
+    pub kubelet_dir: PathBuf,
+    /// Directory of compiled Wasm.
+    pub cache: PathBuf,
+    pub compiler: Compiler,
+    /// The cgroup of FUSE daemons.
+    pub runtime_cgroup: RuntimeCgroup,
+}
+
+/// Why a pod cannot have one of its volumes, in the kubelet's words.
+#[derive(Debug, thiserror::Error)]
+#[error("MountVolume.SetUp failed for volume \"{volume}\": {why}")]
+pub struct MountError {
+    volume: String,
+    why: String,
+}
+
+impl MountError {
+    pub fn new(volume: &str, why: impl fmt::Display) -> Self {
+        MountError {
+            volume: volume.to_owned(),
+            why: why.to_string(),
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum StorageError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error(transparent)]
+    Csi(#[from] CsiError),
+    /// A driver or a rule forbids the step, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// The driver is missing, or all its plugins fail.
+    #[error("{0}")]
+    Driver(String),
+    #[error("the claim {0} is not bound: see `sampan describe pvc {0}`")]
+    Unbound(String),
+    #[error("the node has no data of {0}: restore it to node/volumes in the data directory, or delete the object")]
+    Missing(String),
+}
+
+/// The volumes of a node. Without any, it has only its watches.
+pub struct Storage {
+    node: String,
+    rootless: bool,
+    plane: ControlPlane,
+    writer: BatchWriter,
+    drivers: Arc<Drivers>,
+    csi: Arc<Csi>,
+    store: Store,
+    nfs: nfs::NfsMounts,
+    fences: fence::Fences,
+    sizes: usage::DirectorySizes,
+    /// The directories of all volumes, and of all pods.
+    volumes_dir: PathBuf,
+    pods_dir: PathBuf,
+    /// By the name of a remote volume.
+    attachment_locks: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    /// The claims of this node's volumes, as they are bound.
+    bindings: broadcast::Sender<Key>,
+    published: Notify,
+    unpublished: Notify,
+    room_changed: Notify,
+}
+
+fn store_of(config: &StorageConfig) -> Store {
+    Store::new(config.data.join("volumes"), config.pods_dir.clone()).with_daemons_in(config.runtime_cgroup.clone())
+}
+
+/// Unmounts the volumes of a node that has no agent and no pods. Blocks.
+pub fn unmount_volumes(config: &StorageConfig) -> io::Result<()> {
+    let of_csi = sampan_csi::unmount_all(&csi::config(config).records_dir);
+    let exports = nfs::NfsMounts::new(config).unmount_unused();
+    store_of(config).unmount_unused(true).and(exports).and(of_csi)
+}
+
+impl Storage {
+    pub fn new(config: &StorageConfig, plane: &ControlPlane, writer: &BatchWriter) -> Arc<Self> {
+        Arc::new(Storage {
+            node: config.name.clone(),
+            rootless: config.rootless,
+            plane: plane.clone(),
+            drivers: Drivers::new(config, plane.clone(), writer.clone()),
+            csi: Csi::new(csi::config(config), plane.clone(), writer.clone()),
+            store: store_of(config),
+            nfs: nfs::NfsMounts::new(config),
+            fences: fence::Fences::default(),
+            sizes: usage::DirectorySizes::default(),
+            volumes_dir: config.data.join("volumes"),
+            pods_dir: config.pods_dir.clone(),
+            writer: writer.clone(),
+            attachment_locks: Mutex::default(),
+            bindings: broadcast::Sender::new(MAX_QUEUED_BINDINGS),
+            published: Notify::new(),
+            unpublished: Notify::new(),
+            room_changed: Notify::new(),
+        })
+    }
+
+    /// Unmounts the volumes of a node whose pods have been stopped. Those in memory lose their files.
+    pub async fn unmount_all(self: &Arc<Self>) {
+        self.unmount_unused(true).await;
+        if let Err(error) = self.blocking(|storage| Ok(storage.csi.unmount_all()?)).await {
+            tracing::warn!(%error, "cannot unmount a CSI volume");
+        }
+        let _ = tokio::time::timeout(DETACH_TIMEOUT, self.detach_unused()).await;
+    }
+
+    async fn unmount_unused(self: &Arc<Self>, memory_too: bool) {
+        if let Err(error) = self
+            .blocking(move |storage| {
+                Ok(storage
+                    .nfs
+                    .unmount_unused()
+                    .and(storage.store.unmount_unused(memory_too))?)
+            })
+            .await
+        {
+            tracing::warn!(%error, "cannot unmount a volume");
+        }
+    }
+
+    async fn commit(&self, write: Write) -> Result<(), StorageError> {
+        let results = self.plane.commit(&[write.into()]).await?;
+        Ok(results.into_iter().collect::<Result<(), _>>()?)
+    }
+
+    /// Records an event of a volume's claim.
+    fn record_claim_event(&self, volume: &Object, warning: bool, reason: &'static str, message: String) {
+        let claim = volume.field_value("spec")["claimRef"].take();
+        let [namespace, name, uid] =
+            ["namespace", "name", "uid"].map(|key| claim[key].as_str().unwrap_or_default().to_owned());
+        if name.is_empty() {
+            return;
+        }
+        let about = ObjectReference {
+            api_version: "v1",
+            kind: "PersistentVolumeClaim",
+            namespace,
+            name,
+            uid,
+        };
+        let event = NodeEvent::warning(about, reason, message);
+        self.writer.event(NodeEvent { warning, ..event });
+    }
+
+    /// Runs work on a thread that may block.
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let storage = self.clone();
+        tokio::task::spawn_blocking(move || work(&storage))
+            .await
+            .map_err(io::Error::other)?
+    }
+}

@@ -1,0 +1,275 @@
+//! Gives a pod the volumes of its claims: checks that it may use them here, mounts them, and applies its `fsGroup`.
+use super::{Storage, StorageError, attach::remote_layout, drivers::Driver, ownership::FsGroup, store::Entry};
+use crate::{
+    MountError,
+    claimed::{ClaimedVolume, is_claim},
+    host_path::host_path,
+};
+use futures::{FutureExt, future::join_all};
+use k8s_openapi::api::core::v1::{self as core, Pod};
+use sampan_api::{
+    Key, Object,
+    json::FieldValue,
+    storage::{self, PodClaim, Topology},
+};
+use sampan_csi::Source;
+use sampan_sandbox::storage::{Backing, PublishPlan};
+use serde_json::json;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+/// A pod reaches its node before its new volume is bound. The node watches only its own volumes; for others it polls with
+/// delays that grow by half, for about 4 s.
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(40);
+const LAST_POLL_DELAY: Duration = Duration::from_millis(1500);
+
+/// One use of a volume by a pod.
+struct Use {
+    claim: PodClaim,
+    volume: Object,
+    /// The pod's directory of volumes.
+    dir: PathBuf,
+    pod_uid: String,
+    /// The epoch of a remote volume's attachment; 0 for other volumes.
+    epoch: u64,
+    access_modes: Vec<String>,
+    group: Option<FsGroup>,
+}
+
+impl Storage {
+    /// Makes the volumes of a pod's claims available side by side, and records them in its directory of volumes.
+    ///
+    /// # Errors
+    /// With the volume that the pod cannot have now.
+    pub async fn publish(self: &Arc<Self>, pod: &Pod, dir: &Path) -> Result<(), MountError> {
+        let (claims, mut mounts) = (claims(pod), Vec::new());
+        for (name, source) in exports(pod) {
+            mounts.push((name, self.publish_nfs(pod, name, source, Vec::new()).boxed()));
+        }
+        for claim in &claims {
+            mounts.push((&claim.volume, self.publish_one(pod, claim, dir).boxed()));
+        }
+        let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
+        for volume in volumes.unwrap_or_default() {
+            let Some(csi) = &volume.csi else { continue };
+            let name = volume.name.as_str();
+            let source = Source::Inline { name, csi: json!(csi) };
+            mounts.push((name, self.publish_csi(pod, name, source, false, dir).boxed()));
+        }
+        let (names, mounts): (Vec<&str>, Vec<_>) = mounts.into_iter().unzip();
+        // A failure cancels no other mount, whose driver would go on without the volume's lock.
+        let mut results = join_all(mounts).await.into_iter().zip(names);
+        results.try_for_each(|(result, name)| result.map_err(|error| MountError::new(name, error)))
+    }
+
+    /// Unmounts what is unused after a pod's directory of volumes was removed. Waits for the drivers of its CSI volumes.
+    pub async fn unpublish(self: &Arc<Self>, pod: &Pod) {
+        if !claims(pod).is_empty() || !exports(pod).is_empty() {
+            self.unmount_unused(false).await;
+            self.unpublished.notify_one();
+        }
+        self.csi.release(pod.metadata.uid.as_deref().unwrap_or_default()).await;
+    }
+
+    async fn publish_one(self: &Arc<Self>, pod: &Pod, named: &PodClaim, dir: &Path) -> Result<(), StorageError> {
+        let claim = self.bound(&named.key).await?;
+        if !named.admits(&claim, pod.metadata.uid.as_deref().unwrap_or_default()) {
+            return Err(StorageError::Refused(format!(
+                "the claim {} was not created for this pod",
+                named.key.name
+            )));
+        }
+        let spec: core::PersistentVolumeClaimSpec = claim.field("spec")?;
+        let name = spec.volume_name.unwrap_or_default();
+        let keys = [Key::new(storage::VOLUMES, "", &name), Key::new("nodes", "", &self.node)];
+        let (volume, node) = futures::try_join!(self.plane.get(&keys[0]), self.plane.get(&keys[1]))?;
+        let volume = volume.filter(|volume| volume.field_value("spec")["claimRef"]["uid"] == claim.metadata.uid);
+        let volume = volume.ok_or(StorageError::Unbound(claim.metadata.name))?;
+        if !node.is_some_and(|node| Topology::of_volume(&volume).contains(&node)) {
+            return Err(StorageError::Refused(format!(
+                "the volume {name} is on another node: leave the pod's nodeName out"
+            )));
+        }
+        let volume_spec = volume.field_value("spec");
+        check_mode(pod, &named.volume, volume_spec["volumeMode"] == "Block")?;
+        let of_volume: core::PersistentVolumeSpec = volume.field("spec")?;
+        if let Some(source) = &of_volume.nfs {
+            let options = of_volume.mount_options.clone().unwrap_or_default();
+            self.publish_nfs(pod, &named.volume, source, options).await?;
+        }
+        let access_modes = spec.access_modes.unwrap_or_default();
+        let has_driver = storage::has_driver(&volume);
+        if !has_driver && volume_spec["csi"].is_object() {
+            // The driver mounts a claim once for a pod, however many of its volumes name it.
+            let is_written = claims(pod)
+                .iter()
+                .any(|other| other.key == named.key && !other.read_only);
+            let source = Source::Persistent {
+                volume: &volume,
+                claim: &named.key.name,
+                read_only: !is_written || access_modes == ["ReadOnlyMany"],
+            };
+            return self.publish_csi(pod, &named.volume, source, named.read_only, dir).await;
+        }
+        let driver = if has_driver {
+            Some(self.drivers.of(&volume).await?)
+        } else {
+            None
+        };
+        let allows = |mode: &str| access_modes.iter().any(|known| known == mode);
+        let is_reader = allows("ReadOnlyMany") && (named.read_only || access_modes.len() == 1);
+        let is_exclusive = !allows("ReadWriteMany") && !is_reader;
+        let attachment = match driver.as_ref().zip(remote_layout(&volume)) {
+            Some((driver, layout)) => Some(self.attach(driver, layout, is_exclusive).await?),
+            None => None,
+        };
+        let usage = Use {
+            pod_uid: pod.metadata.uid.clone().unwrap_or_default(),
+            epoch: attachment.as_ref().map_or(0, |attachment| attachment.epoch),
+            claim: named.clone(),
+            volume,
+            dir: dir.to_owned(),
+            access_modes,
+            // Without root, all workloads run as the owner of the files.
+            group: FsGroup::of(pod).filter(|_| !self.rootless),
+        };
+        self.blocking(move |storage| {
+            let _attachment = attachment;
+            storage.mount(&usage, driver.as_ref())
+        })
+        .await?;
+        self.published.notify_one();
+        Ok(())
+    }
+
+    async fn bound(&self, key: &Key) -> Result<Object, StorageError> {
+        let mut delay = FIRST_POLL_DELAY;
+        let mut bindings = self.bindings.subscribe();
+        loop {
+            match self.plane.get(key).await? {
+                Some(claim) if claim.field_value("status")["phase"] == "Bound" => return Ok(claim),
+                _ if delay > LAST_POLL_DELAY => return Err(StorageError::Unbound(key.name.to_string())),
+                _ => {}
+            }
+            // A receiver that lags may have missed the binding, so an error also ends the wait.
+            let binding = async { while bindings.recv().await.is_ok_and(|claim| claim != *key) {} };
+            let _ = tokio::time::timeout(delay, binding).await;
+            delay += delay / 2;
+        }
+    }
+
+    fn mount(&self, usage: &Use, driver: Option<&Driver>) -> Result<(), StorageError> {
+        let name = &usage.volume.metadata.name;
+        let spec: core::PersistentVolumeSpec = usage.volume.field("spec")?;
+        let is_block = spec.volume_mode.as_deref() == Some("Block");
+        let entry = self.store.lock(name)?;
+        self.fences.check(&usage.volume)?;
+        if usage.access_modes == ["ReadWriteOncePod"] && entry.users()?.iter().any(|dir| *dir != usage.dir) {
+            return Err(StorageError::Refused(
+                "the claim is ReadWriteOncePod, and another pod uses it".to_owned(),
+            ));
+        }
+        let mut read_only = usage.claim.read_only
+            || usage.access_modes == ["ReadOnlyMany"]
+            || spec.nfs.as_ref().is_some_and(|nfs| nfs.read_only == Some(true))
+            || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
+        let path = match driver {
+            Some(driver) => self.stage(&entry, driver, usage, &mut read_only)?,
+            None if spec.nfs.is_some() => std::fs::read_link(usage.dir.join(&usage.claim.volume))?,
+            None => {
+                let local = spec.local.map(|local| core::HostPathVolumeSource {
+                    path: local.path,
+                    type_: Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned()),
+                });
+                let source = local.or(spec.host_path.clone()).unwrap_or_default();
+                host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?
+            }
+        };
+        let record = ClaimedVolume {
+            volume: name.clone(),
+            namespace: usage.claim.key.namespace.to_string(),
+            claim: usage.claim.key.name.to_string(),
+            path,
+            read_only,
+        };
+        record.write(&usage.dir, &usage.claim.volume)?;
+        drop(entry);
+        // As in Kubernetes, a hostPath and an export keep their owners, and so does a volume that several nodes write to.
+        let is_shared = usage.epoch > 0 && usage.access_modes.iter().any(|mode| mode == "ReadWriteMany");
+        if let Some(group) = usage
+            .group
+            .filter(|_| !read_only && !is_shared && !is_block && spec.host_path.is_none() && spec.nfs.is_none())
+        {
+            group.apply(&record.path)?;
+        }
+        Ok(())
+    }
+
+    /// Carries out the driver's plans. Returns the directory that the pod gets, and sets `read_only` if the plan says so.
+    fn stage(
+        &self,
+        entry: &Entry<'_>,
+        driver: &Driver,
+        usage: &Use,
+        read_only: &mut bool,
+    ) -> Result<PathBuf, StorageError> {
+        let name = &driver.volume.name;
+        let layout = self.store.layout(name)?;
+        let mut layout = layout.ok_or_else(|| StorageError::Missing(name.clone()))?;
+        // Some expansions succeed only between two pods. The volume's own task reports the result.
+        layout.bytes = self.expand(entry, driver, &layout).unwrap_or(layout.bytes);
+        let (staging, plan) = (
+            driver.stage(&layout, usage.epoch)?,
+            driver.publish(&layout, &usage.pod_uid)?,
+        );
+        let files = match layout.backing {
+            Backing::Remote => entry.mount_remote(&staging)?,
+            _ => entry.mount(&layout, &staging.plan.mount_flags)?,
+        };
+        *read_only |= plan == PublishPlan::BindReadOnly;
+        if plan == PublishPlan::Overlay && !*read_only {
+            return Ok(entry.overlay(&files, &usage.pod_uid, &staging.plan.mount_flags)?);
+        }
+        Ok(files)
+    }
+}
+
+/// Checks that containers use a block volume only as a device, and a file system only as a mount.
+fn check_mode(pod: &Pod, name: &str, is_block: bool) -> Result<(), StorageError> {
+    let (mode, right, wrong) = if is_block {
+        ("Block", "volumeDevices", "volumeMounts")
+    } else {
+        ("Filesystem", "volumeMounts", "volumeDevices")
+    };
+    let spec = json!(pod.spec);
+    let containers = ["containers", "initContainers", "ephemeralContainers"].map(|list| spec[list].items());
+    let mut uses = containers
+        .into_iter()
+        .flatten()
+        .flat_map(|container| container[wrong].items());
+    if uses.any(|one| one["name"] == name) {
+        return Err(StorageError::Refused(format!(
+            "it has the volumeMode {mode}: name it in {right}, not in {wrong}"
+        )));
+    }
+    Ok(())
+}
+
+fn claims(pod: &Pod) -> Vec<PodClaim> {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let volumes: Vec<_> = volumes.filter(|volume| is_claim(volume)).collect();
+    let [namespace, name] =
+        [&pod.metadata.namespace, &pod.metadata.name].map(|text| text.as_deref().unwrap_or_default());
+    PodClaim::among(&json!(volumes), namespace, name)
+}
+
+/// Returns the `nfs` volumes in a pod's spec, with their names.
+fn exports(pod: &Pod) -> Vec<(&str, &core::NFSVolumeSource)> {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    volumes
+        .filter_map(|volume| Some((volume.name.as_str(), volume.nfs.as_ref()?)))
+        .collect()
+}
