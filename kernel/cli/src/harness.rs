@@ -22,7 +22,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Returns an engine, the parsed config, and the limits, in which worlds differ only by their timeout.
 fn setting(config: &str) -> Result<(Arc<PluginEngine>, Value, Limits)> {
     let config = serde_json::from_str(config).context("the plugin's config is not JSON")?;
-    let engine = PluginEngine::new(None).map_err(|error| anyhow!("this machine cannot run Wasm: {error:#}"))?;
+    let engine = PluginEngine::compiled_by(Default::default(), None, sampan_node_plugins::WORLDS)
+        .map_err(|error| anyhow!("this machine cannot run Wasm: {error:#}"))?;
     let limits = Limits {
         deadline: CALL_TIMEOUT,
         ..Limits::default()

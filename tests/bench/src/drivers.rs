@@ -3,10 +3,8 @@
 use crate::figure::{Figure, percentile};
 use anyhow::{Context, Result};
 use sampan_api::plugin::{World, mounts};
-use sampan_sandbox::{
-    CallError, Limits, PluginEngine,
-    storage::{AccessMode, Node, Request, Volume},
-};
+use sampan_node_plugins::storage::{AccessMode, Node, Request, StoragePlugin, Volume};
+use sampan_sandbox::{CallError, PluginEngine};
 use std::time::Instant;
 
 const CALLS: usize = 2000;
@@ -18,16 +16,17 @@ const DRIVERS: [(&str, &[(&str, &str)]); 3] = [
 ];
 
 pub fn run() -> Result<Vec<Figure>> {
-    let engine = PluginEngine::new(None).map_err(|error| anyhow::anyhow!("{error:#}"))?;
+    let engine = PluginEngine::compiled_by(Default::default(), None, sampan_node_plugins::WORLDS)
+        .map_err(|error| anyhow::anyhow!("{error:#}"))?;
     let (grants, mut figures) = ([mounts::NFS.to_owned()], Vec::new());
     for (driver, parameters) in DRIVERS {
         let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, &format!("volume-{driver}"));
-        let (bytes, limits) = (bytes.context("no such driver")?, Limits::for_world(World::Storage));
+        let (bytes, limits) = (bytes.context("no such driver")?, engine.limits(World::Storage));
         let loaded = engine.load(World::Storage, bytes, &serde_json::Value::Null, limits)?;
         let request = request(parameters);
-        let layout = loaded.storage()?.create(&request, None)?;
-        let create = measure(|| loaded.storage()?.create(&request, None))?;
-        let stage = measure(|| loaded.storage()?.stage(&request, &layout, 0, &grants))?;
+        let layout = StoragePlugin::new(&loaded)?.create(&request, None)?;
+        let create = measure(|| StoragePlugin::new(&loaded)?.create(&request, None))?;
+        let stage = measure(|| StoragePlugin::new(&loaded)?.stage(&request, &layout, 0, &grants))?;
         for (call, mut samples) in [("create", create), ("stage", stage)] {
             for (share, name) in [(0.5, "median"), (0.99, "p99")] {
                 let what = format!("{driver}: {call} with a fresh instance, {name}");

@@ -117,6 +117,7 @@ impl Group {
         config.ranges = self.ranges.filter(|_| enrolled.is_none());
         config.enrolled = enrolled;
         config.compiler = crate::compiler();
+        config.node_worlds = sampan_node_plugins::WORLDS;
         config.alone = alone;
         config.build = machine.build.clone();
         config.builtin_plugins = machine.builtins.clone();

@@ -42,6 +42,7 @@ impl ControlPlane {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let mut config = ServerConfig::new(home.path().join("server"), cache.to_owned(), listen);
         config.compiler = compiler();
+        config.node_worlds = sampan_node_plugins::WORLDS;
         let builtins = sampan_builtin::PLUGINS.iter();
         config.builtin_plugins = builtins
             .filter_map(|(name, bytes)| BuiltinPlugin::named(name, bytes))

@@ -52,8 +52,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client",      "api tls"),
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
-    ("network",     "api tls sandbox wasm overlay client"),
-    ("agent",       "api tls sandbox wasm shim container devices client csi network"),
+    ("node-plugins", "api sandbox client"),
+    ("network",     "api tls sandbox wasm overlay client node-plugins"),
+    ("agent",       "api tls sandbox wasm shim container devices client csi node-plugins network"),
     // cli
     ("builtin",     ""),
     ("go-template", ""),
@@ -66,9 +67,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kustomize",   "api patch container output manifests"),
     ("dockerfile",  "container agent output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
-                     output manifests session"),
+                     node-plugins output manifests session"),
     ("sampan",      "api tls sandbox scheduling printers kinds patch shim container wasm network builtin go-template \
-                     output manifests session describe dashboard federation kustomize dockerfile daemon"),
+                     node-plugins output manifests session describe dashboard federation kustomize dockerfile daemon"),
 ];
 
 /// Returns the row of a package.

@@ -97,6 +97,10 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
             group.ok(0, &format!("{line} --plugin-config {config}"));
         };
         load("gate", "{}");
+        for verb in ["shadow", "diff", "logs"] {
+            let done = group.run(0, &format!("plugin {verb} gate"));
+            assert!(done.err.contains("is a filter"), "{verb}: {done:?}");
+        }
         for host in NODES {
             assert_eq!(
                 status(host, "gated.example", "/", TOKEN),

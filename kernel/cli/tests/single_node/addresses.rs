@@ -178,10 +178,6 @@ fn pods_wait_while_a_plugin_refuses_and_start_after_its_rollback() {
         .refused(&format!("{} --slot other", play.loading("other", "refuse")));
     assert!(elsewhere.contains("use \"ipam\""), "{elsewhere}");
     play.load("refuses", "refuse");
-    for verb in ["shadow", "diff"] {
-        let error = play.cluster.refused(&format!("plugin {verb} ipam"));
-        assert!(error.contains("assigns pod addresses"), "{verb}: {error}");
-    }
     // The previous plugin is called until the new one has started.
     let refused = (0..30).find(|number| {
         let name = format!("pod-{number}");
@@ -210,5 +206,31 @@ fn pods_wait_while_a_plugin_refuses_and_start_after_its_rollback() {
     play.create("same", Some(&before));
     play.waits("same", &format!("{before} is taken by the pod default/before"));
     assert!(play.events("ipam", "PluginFailed").is_empty());
+    play.cluster.finish();
+}
+
+#[test]
+fn an_ipam_plugin_is_compared_and_shadows_without_effect() {
+    let Some(play) = Play::start() else { return };
+    play.create("first", None);
+    let first = play.running("first");
+    play.cluster.ok(&play.loading("refuses", "refuse"));
+    let diff = play.cluster.ok("plugin diff refuses");
+    let is_row = |row: &str| {
+        ["pod default/first", &first, "refused: first is not liked"]
+            .iter()
+            .all(|word| row.contains(word))
+    };
+    assert!(diff.lines().any(is_row), "{diff}");
+    play.cluster.ok("plugin shadow refuses");
+    // The command does not wait until the node has started the shadow.
+    let compared = (0..30).find(|number| {
+        let name = format!("pod-{number}");
+        play.create(&name, None);
+        play.running(&name);
+        !play.events("refuses", "PluginDiffers").is_empty()
+    });
+    assert!(compared.is_some(), "no event of the shadow");
+    assert!(play.cluster.ok("plugin logs refuses").contains("no address for pod-"));
     play.cluster.finish();
 }

@@ -442,8 +442,12 @@ fn check_build(config: &ServerConfig, replica: &ReplicaHandle) -> Result<(), Sta
 }
 
 fn plugin_engine(config: &ServerConfig) -> Result<Arc<PluginEngine>, StartError> {
-    PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.join("wasm")))
-        .map_err(|error| StartError::Engine(format!("{error:#}")))
+    PluginEngine::compiled_by(
+        config.compiler.clone(),
+        Some(config.cache.join("wasm")),
+        config.node_worlds,
+    )
+    .map_err(|error| StartError::Engine(format!("{error:#}")))
 }
 
 fn open_audit_log(config: AuditConfig) -> Result<AuditLog, StartError> {

@@ -25,7 +25,7 @@ use sampan_api::{
     rpc::PluginFigures,
 };
 use sampan_replica::ReplicaHandle;
-use sampan_sandbox::{CircuitBreaker, Limits, Loaded, PluginEngine};
+use sampan_sandbox::{CircuitBreaker, Loaded, PluginEngine};
 use sampan_state::Snapshot;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -301,7 +301,7 @@ impl PluginRegistry {
         let started = Instant::now();
         let loaded = self
             .engine
-            .load(spec.world, &bytes, &spec.config, Limits::for_world(spec.world));
+            .load(spec.world, &bytes, &spec.config, self.engine.limits(spec.world));
         let loaded = match loaded {
             Err(_) if self.engine.is_closed() => return Ok(()),
             loaded => loaded.map_err(|error| failure(error.to_string(), error.passes()))?,

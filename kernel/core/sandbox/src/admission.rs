@@ -1,9 +1,5 @@
 //! Plugins of the world `admission`, which change, accept or refuse writes.
-use crate::{
-    CallError, Figures,
-    error::bounded,
-    instance::{Instance, world},
-};
+use crate::{CallError, Figures, error::bounded, instance::Instance, world};
 use serde_json::Value;
 
 pub(crate) mod bindings {
@@ -19,7 +15,13 @@ pub use bindings::sampan::admission::types::{Operation, Request, Rule};
 
 pub(crate) use bindings::Admission as AdmissionWorld;
 
-world!(Admission, AdmissionPre, (), |_| Ok(()));
+world!(
+    Admission,
+    AdmissionPre,
+    policy: "sampan:admission/policy@0.1.0",
+    imports: ["sampan:admission/types@0.1.0"],
+    deadline_ms: 200
+);
 
 /// Limit of the operations and resources in the rules of a plugin, which each write is compared with.
 const MAX_RULE_ITEMS: usize = 1024;

@@ -8,7 +8,8 @@ pub use plan::{ControllerPlan, PolicyEvent};
 
 use crate::{
     CallError, Description, Figures,
-    instance::{Data, Instance, World, world},
+    instance::{Data, Instance, World},
+    world,
 };
 use additions::{Additions, AdditionsPre, sampan::controller0_2_0::label_reader};
 use bindings::{
@@ -63,9 +64,21 @@ pub use types::Mapping;
 /// Resources whose changes trigger a controller.
 pub use types::Watch;
 
-world!(Controller, ControllerPre, Imports, |linker| {
-    bindings::Controller::add_to_linker::<_, HasSelf<Imports>>(linker, |data: &mut Data<Imports>| &mut data.imports)
-});
+world!(
+    Controller,
+    ControllerPre,
+    policy: "sampan:controller/policy@0.1.0",
+    imports: [
+        "sampan:controller/types@0.1.0",
+        "sampan:controller/reader@0.1.0",
+        "sampan:controller/label-reader@0.2.0",
+    ],
+    deadline_ms: 1000,
+    Imports,
+    |linker| {
+        bindings::Controller::add_to_linker::<_, HasSelf<Imports>>(linker, |data: &mut Data<Imports>| &mut data.imports)
+    }
+);
 
 /// The world with its optional exports.
 pub(crate) struct ControllerWorld {
@@ -85,6 +98,8 @@ const SELECTION: &str = "sampan:controller/selection@0.1.0";
 const DECLARATION: &str = "sampan:controller/declaration@0.2.0";
 
 impl World for ControllerWorld {
+    const CONTRACT: crate::Contract = bindings::Controller::CONTRACT.called_as::<Self>();
+
     type Imports = Imports;
     type Pre = ControllerPre;
 

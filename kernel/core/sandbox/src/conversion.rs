@@ -1,9 +1,5 @@
 //! Plugins of the world `conversion`, which convert custom objects between versions.
-use crate::{
-    CallError, Figures,
-    error::bounded,
-    instance::{Instance, world},
-};
+use crate::{CallError, Figures, error::bounded, instance::Instance, world};
 use serde_json::Value;
 
 pub(crate) mod bindings {
@@ -17,7 +13,13 @@ pub(crate) mod bindings {
 
 pub(crate) use bindings::Conversion as ConversionWorld;
 
-world!(Conversion, ConversionPre, (), |_| Ok(()));
+world!(
+    Conversion,
+    ConversionPre,
+    policy: "sampan:conversion/policy@0.1.0",
+    imports: [],
+    deadline_ms: 200
+);
 
 /// An instance of a conversion plugin.
 pub struct ConversionPlugin {

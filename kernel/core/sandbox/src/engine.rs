@@ -2,23 +2,20 @@
 //!
 //! Keeps the invariant P2 of `docs/internals/plugins.md`.
 use crate::{
-    CallError, Compiler, Description, Figures, LoadError, Precompiled,
+    CallError, Compiler, Contract, Description, Figures, LoadError, Precompiled,
     admission::{AdmissionPlugin, AdmissionWorld, Rule},
     cache::Cache,
     compiler::{CompileError, Purpose},
+    contract::Linked,
     controller::{ControllerPlugin, ControllerWorld},
     conversion::{ConversionPlugin, ConversionWorld},
     figures::{Counters, InstanceCounters},
-    ingress::{IngressPlugin, IngressWorld},
-    inspect::{self, Contract},
-    instance::{self, Instance},
-    ipam::{IpamPlugin, IpamWorld},
+    inspect,
+    instance::{self, Instance, World as _},
     log::{LOGGING, PluginLog},
-    network::{NetworkPlugin, NetworkWorld},
     plugin_config::plugin_config,
     precompiled::InPlace,
     scheduler::{FormerWorld, SchedulerPlugin, SchedulerWorld},
-    storage::{StoragePlugin, StorageWorld},
     ticker::Ticker,
 };
 use parking_lot::Mutex;
@@ -51,19 +48,14 @@ impl Default for Limits {
     }
 }
 
-impl Limits {
-    /// Returns the limits of a world. Schedulers, IPAM, admission and conversion plugins have less time: pods and clients
-    /// wait for them. Other plugins may receive many changes at once.
-    pub fn for_world(world: World) -> Self {
-        match world {
-            World::Scheduler | World::Ipam | World::Admission | World::Conversion => Limits::default(),
-            World::Controller | World::Network | World::Ingress | World::Filter | World::Storage => Limits {
-                deadline: Duration::from_secs(1),
-                ..Limits::default()
-            },
-        }
-    }
-}
+/// The contracts of the servers' worlds; of a world, the newest version first.
+const CONTRACTS: [Contract; 5] = [
+    SchedulerWorld::CONTRACT,
+    FormerWorld::CONTRACT,
+    ControllerWorld::CONTRACT,
+    AdmissionWorld::CONTRACT,
+    ConversionWorld::CONTRACT,
+];
 
 /// Compiles and runs plugins. Provides no WASI, clock or other import.
 pub struct PluginEngine {
@@ -71,6 +63,7 @@ pub struct PluginEngine {
     ticker: Ticker,
     precompiled: Precompiled,
     cache: Cache,
+    contracts: Vec<Contract>,
 }
 
 impl PluginEngine {
@@ -79,14 +72,14 @@ impl PluginEngine {
     /// # Errors
     /// If this machine cannot run Wasmtime.
     pub fn new(cache: Option<PathBuf>) -> wasmtime::Result<Arc<Self>> {
-        Self::compiled_by(Compiler::default(), cache)
+        Self::compiled_by(Compiler::default(), cache, &[])
     }
 
-    /// As `new`, with another compiler.
+    /// As `new`, with another compiler, and with further worlds than those of servers.
     ///
     /// # Errors
     /// As `new`.
-    pub fn compiled_by(compiler: Compiler, cache: Option<PathBuf>) -> wasmtime::Result<Arc<Self>> {
+    pub fn compiled_by(compiler: Compiler, cache: Option<PathBuf>, worlds: &[Contract]) -> wasmtime::Result<Arc<Self>> {
         let mut config = plugin_config(std::env::consts::ARCH);
         config.with_custom_code_memory(Some(Arc::new(InPlace)));
         // The error of a trap then refers to the guest's memories, which have the message of its panic.
@@ -100,7 +93,19 @@ impl PluginEngine {
             ticker,
             precompiled,
             cache,
+            contracts: [&CONTRACTS[..], worlds].concat(),
         }))
+    }
+
+    /// Returns the limits of a world.
+    pub fn limits(&self, world: World) -> Limits {
+        let (contract, limits) = (self.contracts.iter().find(|one| one.world == world), Limits::default());
+        let deadline = contract.map_or(limits.deadline, |contract| contract.deadline);
+        Limits { deadline, ..limits }
+    }
+
+    pub(crate) fn contracts(&self) -> &[Contract] {
+        &self.contracts
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -147,7 +152,7 @@ impl PluginEngine {
     ) -> Result<Loaded, LoadError> {
         let component = inspect::component(self, bytes, &limits)?;
         let (imports, exports) = inspect::names(self, &component);
-        let found = inspect::contract(&imports, &exports)?;
+        let found = Contract::find(&self.contracts, &imports, &exports)?;
         if found.world != world {
             return Err(LoadError::WrongWorld {
                 found: found.world.to_string(),
@@ -164,23 +169,6 @@ impl PluginEngine {
         config: &Value,
         limits: Limits,
     ) -> Result<Loaded, LoadError> {
-        let world = contract.world;
-        let pre = match world {
-            World::Scheduler if contract.is_former() => {
-                Pre::FormerScheduler(instance::prepare::<FormerWorld>(self, component)?)
-            }
-            World::Scheduler => Pre::Scheduler(instance::prepare::<SchedulerWorld>(self, component)?),
-            World::Controller => Pre::Controller(instance::prepare::<ControllerWorld>(self, component)?),
-            World::Network => Pre::Network(instance::prepare::<NetworkWorld>(self, component)?),
-            World::Ingress => Pre::Ingress(instance::prepare::<IngressWorld>(self, component)?),
-            World::Admission => Pre::Admission(instance::prepare::<AdmissionWorld>(self, component)?),
-            World::Conversion => Pre::Conversion(instance::prepare::<ConversionWorld>(self, component)?),
-            World::Ipam => Pre::Ipam(instance::prepare::<IpamWorld>(self, component)?),
-            World::Storage => Pre::Storage(instance::prepare::<StorageWorld>(self, component)?),
-            // Filters run on nodes, as workloads. Here it is enough that they compile and that their imports are
-            // allowed.
-            World::Filter => Pre::Filter,
-        };
         let config = if config.is_null() {
             "{}".to_owned()
         } else {
@@ -188,7 +176,8 @@ impl PluginEngine {
         };
         let mut loaded = Loaded {
             engine: self.clone(),
-            pre,
+            contract,
+            linked: (contract.link)(self, component)?,
             config,
             limits,
             counters: Arc::default(),
@@ -203,23 +192,17 @@ impl PluginEngine {
             error => LoadError::Start(error),
         };
         let mut access_request = None;
-        let described = match world {
-            World::Scheduler => loaded.scheduler().and_then(|mut plugin| plugin.describe()),
+        let described = match contract.world {
             World::Controller => loaded.controller().and_then(|mut plugin| {
                 access_request = Some(plugin.access_request()?);
                 plugin.predicates()?;
                 plugin.0.describe()
             }),
-            World::Network => loaded.network().and_then(|mut plugin| plugin.instance.describe()),
-            World::Ingress => loaded.ingress().and_then(|mut plugin| plugin.instance.describe()),
             World::Admission => loaded.admission().and_then(|mut plugin| {
                 loaded.admission_rules = plugin.rules()?;
                 plugin.instance.describe()
             }),
-            World::Ipam => loaded.ipam().and_then(|mut plugin| plugin.instance.describe()),
-            World::Conversion => loaded.conversion().and_then(|mut plugin| plugin.instance.describe()),
-            World::Storage => loaded.storage().and_then(|mut plugin| plugin.instance.describe()),
-            World::Filter => Ok(Description::default()),
+            _ => (contract.describe)(&loaded),
         };
         loaded.description = described.map_err(start)?;
         loaded.access_request = access_request;
@@ -229,41 +212,11 @@ impl PluginEngine {
     }
 }
 
-enum Pre {
-    FormerScheduler(<FormerWorld as instance::World>::Pre),
-    Scheduler(<SchedulerWorld as instance::World>::Pre),
-    Controller(<ControllerWorld as instance::World>::Pre),
-    Network(<NetworkWorld as instance::World>::Pre),
-    Ingress(<IngressWorld as instance::World>::Pre),
-    Admission(<AdmissionWorld as instance::World>::Pre),
-    Conversion(<ConversionWorld as instance::World>::Pre),
-    Ipam(<IpamWorld as instance::World>::Pre),
-    Storage(<StorageWorld as instance::World>::Pre),
-    Filter,
-}
-
-impl Pre {
-    /// Returns the error for a plugin that is used as one of another world.
-    fn is_not(&self, wanted: World) -> CallError {
-        let world = match self {
-            Pre::FormerScheduler(_) | Pre::Scheduler(_) => World::Scheduler,
-            Pre::Controller(_) => World::Controller,
-            Pre::Network(_) => World::Network,
-            Pre::Ingress(_) => World::Ingress,
-            Pre::Admission(_) => World::Admission,
-            Pre::Conversion(_) => World::Conversion,
-            Pre::Ipam(_) => World::Ipam,
-            Pre::Storage(_) => World::Storage,
-            Pre::Filter => World::Filter,
-        };
-        CallError::Refused(format!("it is for the world {world}, not {wanted}"))
-    }
-}
-
 /// A loaded plugin. It is instantiated in microseconds.
 pub struct Loaded {
     engine: Arc<PluginEngine>,
-    pre: Pre,
+    contract: Contract,
+    linked: Linked,
     config: String,
     limits: Limits,
     counters: Arc<Mutex<Counters>>,
@@ -277,6 +230,11 @@ pub struct Loaded {
 impl Loaded {
     pub fn description(&self) -> &Description {
         &self.description
+    }
+
+    /// Returns the processor time that a call has in a cluster.
+    pub fn world_deadline(&self) -> Duration {
+        self.contract.deadline
     }
 
     /// Returns the figures of all instances, those that have ended included.
@@ -299,10 +257,7 @@ impl Loaded {
     /// # Errors
     /// If the instance does not start, or the plugin is not an admission plugin.
     pub fn admission(&self) -> Result<AdmissionPlugin, CallError> {
-        match &self.pre {
-            Pre::Admission(pre) => self.instance(pre).map(|instance| AdmissionPlugin { instance }),
-            other => Err(other.is_not(World::Admission)),
-        }
+        self.instance().map(|instance| AdmissionPlugin { instance })
     }
 
     /// Creates a configured instance.
@@ -310,10 +265,7 @@ impl Loaded {
     /// # Errors
     /// If the instance does not start, or the plugin is not a conversion plugin.
     pub fn conversion(&self) -> Result<ConversionPlugin, CallError> {
-        match &self.pre {
-            Pre::Conversion(pre) => self.instance(pre).map(|instance| ConversionPlugin { instance }),
-            other => Err(other.is_not(World::Conversion)),
-        }
+        self.instance().map(|instance| ConversionPlugin { instance })
     }
 
     pub fn log(&self) -> &PluginLog {
@@ -322,7 +274,7 @@ impl Loaded {
 
     /// Returns true if the plugin imports `logging` and is no controller. Servers below feature level 11 cannot load it.
     pub fn logs_in_other_world(&self) -> bool {
-        self.imports_logging && !matches!(self.pre, Pre::Controller(_))
+        self.imports_logging && self.contract.world != World::Controller
     }
 
     /// Creates a configured instance.
@@ -330,11 +282,10 @@ impl Loaded {
     /// # Errors
     /// If the instance does not start, or the plugin is not a scheduler.
     pub fn scheduler(&self) -> Result<SchedulerPlugin, CallError> {
-        match &self.pre {
-            Pre::FormerScheduler(pre) => self.instance(pre).map(SchedulerPlugin::first),
-            Pre::Scheduler(pre) => self.instance(pre).map(SchedulerPlugin::second),
-            other => Err(other.is_not(World::Scheduler)),
+        if self.linked.is::<<FormerWorld as instance::World>::Pre>() {
+            return self.instance().map(SchedulerPlugin::first);
         }
+        self.instance().map(SchedulerPlugin::second)
     }
 
     /// Creates a configured instance.
@@ -342,60 +293,20 @@ impl Loaded {
     /// # Errors
     /// If the instance does not start, or the plugin is not a controller.
     pub fn controller(&self) -> Result<ControllerPlugin, CallError> {
-        match &self.pre {
-            Pre::Controller(pre) => self.instance(pre).map(ControllerPlugin),
-            other => Err(other.is_not(World::Controller)),
-        }
+        self.instance().map(ControllerPlugin)
     }
 
-    /// Creates a configured instance. Call `start` before any other method.
+    /// Creates a configured instance of any world.
     ///
     /// # Errors
-    /// If the instance does not start, or the plugin is not a network plugin.
-    pub fn network(&self) -> Result<NetworkPlugin, CallError> {
-        match &self.pre {
-            Pre::Network(pre) => self.instance(pre).map(NetworkPlugin::new),
-            other => Err(other.is_not(World::Network)),
-        }
-    }
-
-    /// Creates a configured instance. Call `start` before any other method.
-    ///
-    /// # Errors
-    /// If the instance does not start, or the plugin is not an ingress plugin.
-    pub fn ingress(&self) -> Result<IngressPlugin, CallError> {
-        match &self.pre {
-            Pre::Ingress(pre) => self.instance(pre).map(IngressPlugin::new),
-            other => Err(other.is_not(World::Ingress)),
-        }
-    }
-
-    /// Creates a configured instance. Call `start` before any other method.
-    ///
-    /// # Errors
-    /// If the instance does not start, or the plugin is not an IPAM plugin.
-    pub fn ipam(&self) -> Result<IpamPlugin, CallError> {
-        match &self.pre {
-            Pre::Ipam(pre) => self.instance(pre).map(IpamPlugin::new),
-            other => Err(other.is_not(World::Ipam)),
-        }
-    }
-
-    /// Creates a configured instance.
-    ///
-    /// # Errors
-    /// If the instance does not start, or the plugin is not a storage driver.
-    pub fn storage(&self) -> Result<StoragePlugin, CallError> {
-        match &self.pre {
-            Pre::Storage(pre) => self.instance(pre).map(|instance| StoragePlugin { instance }),
-            other => Err(other.is_not(World::Storage)),
-        }
-    }
-
-    fn instance<W: instance::World>(&self, pre: &W::Pre) -> Result<Instance<W>, CallError> {
+    /// If the instance does not start, or the plugin is of another world.
+    pub fn instance<W: instance::World>(&self) -> Result<Instance<W>, CallError> {
+        let (world, wanted) = (self.contract.world, W::CONTRACT.world);
+        let pre = self.linked.downcast_ref::<W::Pre>();
+        let pre = pre.ok_or_else(|| CallError::Refused(format!("it is for the world {world}, not {wanted}")))?;
         let counters = InstanceCounters::new(self.counters.clone());
         // The loop of a controller takes the lines itself, since it also writes them to the server's log.
-        let log = (!matches!(self.pre, Pre::Controller(_))).then(|| self.log.clone());
+        let log = (world != World::Controller).then(|| self.log.clone());
         Instance::new(&self.engine, pre, &self.config, self.limits, counters, log)
     }
 }

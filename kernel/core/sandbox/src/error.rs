@@ -60,13 +60,13 @@ pub enum CallError {
 /// The rule of its contract that a plugin's answer breaks.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct InvalidAnswer(pub(crate) String);
+pub struct InvalidAnswer(pub String);
 
 /// Formats an [`InvalidAnswer`].
+#[macro_export]
 macro_rules! invalid {
     ($($text:tt)*) => { $crate::InvalidAnswer(format!($($text)*)) };
 }
-pub(crate) use invalid;
 
 impl CallError {
     /// Returns the error for an answer that the caller rejects.
@@ -74,7 +74,8 @@ impl CallError {
         CallError::Invalid(why.to_string())
     }
 
-    pub(crate) fn refused(words: String) -> Self {
+    /// Returns the error for a plugin's refusal, with its message shortened.
+    pub fn refused(words: String) -> Self {
         CallError::Refused(bounded(words))
     }
 }

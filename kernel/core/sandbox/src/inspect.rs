@@ -1,12 +1,9 @@
-//! Identifies a component's contract by its imports and exports.
-//!
-//! Keeps the invariant P1 of `docs/internals/plugins.md`.
+//! Compiles a component of any world, and describes it.
 use crate::{
-    LoadError,
+    Contract, LoadError,
     cache::digest_of,
     compiler::CompileError,
     engine::{Limits, Loaded, PluginEngine},
-    log::LOGGING,
 };
 use sampan_api::plugin::{World, access::AccessRequest};
 use wasmtime::component::Component;
@@ -21,7 +18,7 @@ pub struct Description {
 
 impl Description {
     /// Removes control characters and limits the lengths.
-    pub(crate) fn bounded(name: String, version: String, summary: String) -> Self {
+    pub fn bounded(name: String, version: String, summary: String) -> Self {
         let line = |text: String, most: usize| text.chars().filter(|c| !c.is_control()).take(most).collect();
         Description {
             name: line(name, 63),
@@ -44,113 +41,6 @@ pub struct Inspection {
     pub access_request: Option<AccessRequest>,
     /// Why the component cannot be loaded; empty if it can.
     pub problems: Vec<String>,
-}
-
-/// A version of a world's contract.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Contract {
-    pub world: World,
-    /// The export that identifies the contract.
-    policy: &'static str,
-    /// Allowed imports, besides `logging`.
-    may_import: &'static [&'static str],
-}
-
-/// All known contracts; of a world, the newest version first.
-const CONTRACTS: [Contract; 10] = [
-    Contract {
-        world: World::Scheduler,
-        policy: "sampan:scheduler/policy@0.2.0",
-        may_import: &["sampan:scheduler/types@0.2.0"],
-    },
-    FORMER_SCHEDULER,
-    Contract {
-        world: World::Controller,
-        policy: "sampan:controller/policy@0.1.0",
-        may_import: &[
-            "sampan:controller/types@0.1.0",
-            "sampan:controller/reader@0.1.0",
-            "sampan:controller/label-reader@0.2.0",
-        ],
-    },
-    Contract {
-        world: World::Network,
-        policy: "sampan:network/policy@0.1.0",
-        may_import: &["sampan:network/types@0.1.0"],
-    },
-    Contract {
-        world: World::Ingress,
-        policy: "sampan:ingress/policy@0.1.0",
-        may_import: &["sampan:ingress/types@0.1.0", "sampan:network/types@0.1.0"],
-    },
-    Contract {
-        world: World::Admission,
-        policy: "sampan:admission/policy@0.1.0",
-        may_import: &["sampan:admission/types@0.1.0"],
-    },
-    Contract {
-        world: World::Conversion,
-        policy: "sampan:conversion/policy@0.1.0",
-        may_import: &[],
-    },
-    Contract {
-        world: World::Ipam,
-        policy: "sampan:ipam/policy@0.1.0",
-        may_import: &["sampan:ipam/types@0.1.0"],
-    },
-    Contract {
-        world: World::Storage,
-        policy: "sampan:storage/policy@0.1.0",
-        may_import: &["sampan:storage/types@0.1.0"],
-    },
-    Contract {
-        world: World::Filter,
-        policy: "wasi:http/incoming-handler@0.2",
-        may_import: FILTERS_IMPORT,
-    },
-];
-
-/// Allowed imports of filters, in any patch version of WASI 0.2. Filters have no files, sockets or terminal, but
-/// standard libraries import all of these.
-const FILTERS_IMPORT: &[&str] = &[
-    "wasi:http/",
-    "wasi:io/",
-    "wasi:clocks/",
-    "wasi:random/",
-    "wasi:cli/",
-    "wasi:filesystem/",
-    "wasi:sockets/",
-];
-
-const FORMER_SCHEDULER: Contract = Contract {
-    world: World::Scheduler,
-    policy: "sampan:scheduler/policy@0.1.0",
-    may_import: &["sampan:scheduler/types@0.1.0"],
-};
-
-impl Contract {
-    /// Returns true for a version before the current one.
-    pub fn is_former(&self) -> bool {
-        *self == FORMER_SCHEDULER
-    }
-
-    /// Contracts of WASI match in any patch version, all others exactly.
-    fn matches_export(&self, export: &str) -> bool {
-        match self.world {
-            World::Filter => export.starts_with(self.policy),
-            _ => export == self.policy,
-        }
-    }
-
-    fn allows_import(&self, import: &str) -> bool {
-        match self.world {
-            World::Filter => {
-                let known = self.may_import.iter().any(|prefix| import.starts_with(prefix));
-                known && import.contains("@0.2.")
-            }
-            _ => import == LOGGING || self.may_import.contains(&import),
-        }
-    }
 }
 
 /// Compiles a component.
@@ -191,32 +81,6 @@ pub fn names(engine: &PluginEngine, component: &Component) -> (Vec<String>, Vec<
     (imports, exports)
 }
 
-/// Returns the contract that a component implements.
-///
-/// # Errors
-/// If there is none, or an import is not allowed.
-pub fn contract(imports: &[String], exports: &[String]) -> Result<Contract, LoadError> {
-    let found = CONTRACTS
-        .into_iter()
-        .find(|contract| exports.iter().any(|export| contract.matches_export(export)));
-    let Some(contract) = found else {
-        let exports = if exports.is_empty() {
-            "none".to_owned()
-        } else {
-            exports.join(", ")
-        };
-        let known = CONTRACTS.map(|contract| contract.policy).join(" or ");
-        return Err(LoadError::NoWorld { known, exports });
-    };
-    match imports.iter().find(|import| !contract.allows_import(import)) {
-        Some(import) => Err(LoadError::Import {
-            import: import.clone(),
-            world: contract.world.to_string(),
-        }),
-        None => Ok(contract),
-    }
-}
-
 impl PluginEngine {
     /// As [`PluginEngine::load`], for the world that the component's exports name.
     ///
@@ -230,7 +94,7 @@ impl PluginEngine {
     ) -> Result<(World, Loaded), LoadError> {
         let component = component(self, bytes, &limits)?;
         let (imports, exports) = names(self, &component);
-        let contract = contract(&imports, &exports)?;
+        let contract = Contract::find(self.contracts(), &imports, &exports)?;
         Ok((
             contract.world,
             self.load_component(contract, &component, config, limits)?,
@@ -253,7 +117,7 @@ impl PluginEngine {
             }
         };
         (inspection.imports, inspection.exports) = names(self, &component);
-        match contract(&inspection.imports, &inspection.exports) {
+        match Contract::find(self.contracts(), &inspection.imports, &inspection.exports) {
             Err(error) => inspection.problems.push(error.to_string()),
             Ok(contract) => {
                 inspection.world = Some(contract.world);

@@ -1,6 +1,6 @@
 //! Runs plugin instances within limits. Times and counts calls, and classifies failures.
 use crate::{
-    CallError, Description, Figures, LoadError,
+    CallError, Contract, Description, Figures, LoadError,
     call_timer::CallTimer,
     engine::{Limits, PluginEngine},
     error::bounded,
@@ -26,11 +26,13 @@ pub struct Data<T> {
     pub imports: T,
 }
 
-/// The common interface of all worlds, over their generated types.
+/// The common interface of all worlds, over their generated types. [`world!`](crate::world) implements it.
 pub trait World: Sized {
+    const CONTRACT: Contract;
+
     /// State of the world's imports.
     type Imports: Default + 'static;
-    type Pre;
+    type Pre: Send + Sync + 'static;
 
     /// Adds the world's imports to the linker.
     fn grant(linker: &mut Linker<Data<Self::Imports>>) -> wasmtime::Result<()>;
@@ -40,11 +42,21 @@ pub trait World: Sized {
     fn describe(&self, store: &mut Store<Data<Self::Imports>>) -> wasmtime::Result<Description>;
 }
 
-/// Implements [`World`] for the generated types in the module `bindings`. Worlds differ in the state of their imports
-/// and in how these are linked.
+/// Implements [`World`] for the generated types in the module `bindings`. `imports` are allowed besides `logging`. A world
+/// that imports functions also gives their state, and how they are linked.
+#[macro_export]
 macro_rules! world {
-    ($world:ident, $pre:ident, $imports:ty, $grant:expr) => {
+    ($world:ident, $pre:ident, policy: $policy:expr, imports: $allowed:expr, deadline_ms: $deadline:expr) => {
+        $crate::world!($world, $pre, policy: $policy, imports: $allowed, deadline_ms: $deadline, (), |_| Ok(()));
+    };
+    ($world:ident, $pre:ident, policy: $policy:expr, imports: $allowed:expr, deadline_ms: $deadline:expr, $imports:ty, $grant:expr) => {
         impl $crate::instance::World for bindings::$world {
+            const CONTRACT: $crate::Contract = {
+                let allows = |import: &str| import == $crate::LOGGING || <[&str]>::contains(&$allowed, &import);
+                let contract = $crate::Contract::new(::sampan_api::plugin::World::$world, $policy, allows);
+                contract.called_as::<Self>().with_deadline($deadline)
+            };
+
             type Imports = $imports;
             type Pre = bindings::$pre<$crate::instance::Data<$imports>>;
 
@@ -89,13 +101,12 @@ macro_rules! world {
         }
     };
 }
-pub(crate) use world;
 
 /// Links a component to its world's imports.
 ///
 /// # Errors
 /// If the component does not implement the world.
-pub fn prepare<W: World>(engine: &PluginEngine, component: &Component) -> Result<W::Pre, LoadError> {
+pub(crate) fn prepare<W: World>(engine: &PluginEngine, component: &Component) -> Result<W::Pre, LoadError> {
     let link = || {
         let mut linker = Linker::new(engine.engine());
         logging::add_to_linker::<_, HasSelf<PendingLines>>(&mut linker, |data: &mut Data<W::Imports>| &mut data.lines)?;
@@ -118,7 +129,7 @@ impl<W: World> Instance<W> {
     ///
     /// # Errors
     /// If the instance does not start; `Refused` if it rejects its configuration.
-    pub fn new(
+    pub(crate) fn new(
         engine: &Arc<PluginEngine>,
         pre: &W::Pre,
         config: &str,
@@ -154,7 +165,7 @@ pub struct LimitedStore<T: 'static> {
 }
 
 impl<T: 'static> LimitedStore<T> {
-    pub fn new(engine: &Arc<PluginEngine>, limits: Limits, counters: InstanceCounters, imports: T) -> Self {
+    pub(crate) fn new(engine: &Arc<PluginEngine>, limits: Limits, counters: InstanceCounters, imports: T) -> Self {
         let data = Data {
             limiter: Limiter::new(limits.memory),
             timer: CallTimer::start(limits.deadline),

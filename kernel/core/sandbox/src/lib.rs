@@ -1,29 +1,27 @@
 //! WebAssembly: policy plugins, which are pure functions without WASI that a thread calls.
 //!
+//! The worlds of servers are here. Another crate adds a world by implementing [`instance::World`], and passes its
+//! [`Contract`] to the engine.
+//!
 //! Workloads run in the crate `sampan-wasm`. They share the compiler, the cache and the limits (`workload`).
 pub mod admission;
 mod breaker;
 mod cache;
 mod call_timer;
 mod compiler;
+mod contract;
 pub mod controller;
 pub mod conversion;
 mod engine;
 mod error;
 mod figures;
-pub mod ingress;
 mod inspect;
-mod instance;
-pub mod ipam;
+pub mod instance;
 mod limiter;
 mod log;
-pub mod network;
-mod node_plugin;
 mod plugin_config;
 mod precompiled;
 pub mod scheduler;
-pub mod storage;
-pub mod tables;
 mod ticker;
 mod trap;
 pub mod workload;
@@ -31,9 +29,10 @@ pub mod workload;
 pub use breaker::CircuitBreaker;
 pub use cache::digest_of;
 pub use compiler::{Compiler, compile_for_parent};
+pub use contract::Contract;
 pub use engine::{Limits, Loaded, PluginEngine};
 pub use error::{CallError, InvalidAnswer, LoadError};
 pub use figures::Figures;
 pub use inspect::{Description, Inspection};
-pub use log::{LogLevel, LogLine, PluginLog};
+pub use log::{LOGGING, LogLevel, LogLine, PluginLog};
 pub use precompiled::Precompiled;

@@ -22,7 +22,7 @@ pub(crate) use bindings::sampan::controller0_2_0::logging;
 pub use bindings::sampan::controller0_2_0::logging::Level as LogLevel;
 
 /// The name under which a component imports the interface.
-pub(crate) const LOGGING: &str = "sampan:controller/logging@0.2.0";
+pub const LOGGING: &str = "sampan:controller/logging@0.2.0";
 
 /// Limits of the lines of one call, and of the characters of a line.
 const MAX_CALL_LINES: usize = 100;

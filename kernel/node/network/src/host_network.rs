@@ -10,8 +10,8 @@ use crate::{
     local_pod::LocalPod,
 };
 use sampan_api::dual_stack::{ClusterRanges, DualStackRange};
+use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey, PodRules, ranges_of};
 use sampan_overlay::{Drops, Overlay, OverlayError, Peer, PeerStatus, Reason};
-use sampan_sandbox::network::{Address, Datapath, Entry, FrontendKey, Op, PodKey, PodRules, Range};
 use sampan_tls::Credentials;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -425,15 +425,6 @@ fn links<'a>(pods: impl Iterator<Item = &'a LocalPod>) -> BTreeMap<PodKey, PodLi
         (key, link)
     };
     pods.map(link).collect()
-}
-
-/// Converts ranges to the type of the plugins' contract.
-pub fn ranges_of(ranges: DualStackRange) -> Vec<Range> {
-    let one = |range: ipnet::IpNet| Range {
-        address: Address::from(range.addr()),
-        prefix: range.prefix_len(),
-    };
-    ranges.iter().map(one).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 use crate::local_pod::{HostPort, LocalPod};
 use k8s_openapi::api::core::v1::Pod;
 use sampan_api::{pod_model::containers::Role, quantity};
-use sampan_sandbox::network::{
+use sampan_node_plugins::network::{
     Address, Backend, Datapath, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope,
 };
 use std::net::IpAddr;

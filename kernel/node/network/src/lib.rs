@@ -5,8 +5,7 @@
 //! connects pods, the `controller` passes `objects` to the `plugins`, `host_network` applies their plans
 //! to the overlay and the [`datapath`], [`dns`] resolves names, [`ingress`] serves requests from outside, `waking` holds
 //! connections to workloads without replicas, [`trace`] explains the path of a packet.
-mod cluster_bounds;
-pub mod compare;
+mod compare;
 mod config;
 mod controller;
 pub mod datapath;
@@ -31,7 +30,6 @@ mod testing;
 pub mod trace;
 mod waking;
 
-pub use cluster_bounds::ClusterBounds;
 pub use config::{IngressAddresses, NetworkConfig};
 pub use health::NetworkHealth;
 pub use host_network::sweep;
@@ -39,7 +37,6 @@ pub use host_ports::of as host_ports;
 pub use local_pod::{HostPort, LocalPod};
 pub use network::{Network, NetworkError, PreparedNetwork};
 pub use node_address::NodeAddress;
-pub use objects::ObjectChange;
 pub use plugins::ipam::ClaimError;
 pub use sampan_overlay::PeerStatus;
 pub use waking::HeldServices;

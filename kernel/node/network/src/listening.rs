@@ -2,7 +2,7 @@
 //! to them, whatever Services and pods request. The Node object lists this node's ports, so that load balancers get
 //! others.
 use crate::datapath::Listener;
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,6 @@
 //! The pods of this node, as the agent describes them to the network.
 use crate::interfaces::Addresses;
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 use std::net::IpAddr;
 
 /// A pod of this node that has an interface.

@@ -4,8 +4,8 @@ use sampan_metrics::{
     Value::{Counter, FloatGauge, Gauge},
     labels,
 };
+use sampan_node_plugins::network::{Datapath, Entry, Frontend, FrontendKey};
 use sampan_overlay::{Drops, PeerStatus};
-use sampan_sandbox::network::{Datapath, Entry, Frontend, FrontendKey};
 use std::collections::BTreeMap;
 
 /// Metrics from the network controller.
@@ -181,8 +181,8 @@ fn parse_series(series: &'static str) -> (&'static str, Labels) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_node_plugins::network::{Backend, Destination, Fallback, Pool, Protocol, Scope};
     use sampan_overlay::{Connected, Traffic};
-    use sampan_sandbox::network::{Backend, Destination, Fallback, Pool, Protocol, Scope};
     use std::{net::IpAddr, time::Duration};
 
     fn peer(name: &str, connected: bool) -> PeerStatus {

@@ -1,21 +1,19 @@
 //! The running network of this node: passes events and requests to the network controller's thread.
 use crate::{
     NetworkConfig, NodeAddress,
-    cluster_bounds::ClusterBounds,
-    compare::{ComparisonError, PluginComparer, PluginComparison},
-    controller::{ControllerEvent, NetworkController, ReachedLimits, host_port_conflicts::HostPortConflicts},
+    compare::PluginComparer,
+    controller::{self, ControllerEvent, NetworkController, ReachedLimits, host_port_conflicts::HostPortConflicts},
     dns::{Dns, DnsConfig, PORT as DNS_PORT},
     health::{HealthReporter, NetworkHealth, Part},
-    host_network::{self, HostNetwork},
+    host_network::HostNetwork,
     ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer},
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{ListenerOwner, Listening},
     local_pod::LocalPod,
     node_ports::{HealthChecks, LoopbackPorts},
-    objects::{ObjectIndex, services::ServiceIndex},
+    objects::services::ServiceIndex,
     plugins::{
-        events::EventSink,
-        failures,
+        events::{EventSink, PluginEvent},
         filters::FilterPlugins,
         informers::{Informers, WatchSubscribers},
         ipam::{ClaimError, Ipam},
@@ -23,25 +21,28 @@ use crate::{
         listeners::Listeners,
         machine_ports::MachinePorts,
         persist::NetworkPersister,
-        registry::{PluginKey, PluginRegistry},
     },
     trace::{Packet, PacketLocation, TraceStep},
     waking::Waking,
 };
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
-use sampan_api::{dual_stack::DualStackRange, plugin::PluginSpec};
-use sampan_client::{BatchWriter, ControlPlane};
-use sampan_overlay::PeerStatus;
-use sampan_sandbox::{
-    Loaded, PluginEngine,
-    ipam::Pod,
-    network::{Datapath, Identity, Protocol},
+use sampan_api::{
+    dual_stack::DualStackRange,
+    plugin::{PluginSpec, World},
+    rpc::NodeDiff,
 };
+use sampan_client::{BatchWriter, ControlPlane};
+use sampan_node_plugins::{
+    ClusterBounds, ObjectIndex, PluginHost,
+    ipam::Pod,
+    network::{Datapath, Identity, Protocol, ranges_of},
+};
+use sampan_overlay::PeerStatus;
 use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     sync::{
         Arc,
@@ -50,10 +51,7 @@ use std::{
     thread::JoinHandle,
     time::Duration,
 };
-use tokio::{
-    runtime::Handle,
-    sync::{oneshot, watch},
-};
+use tokio::sync::{oneshot, watch};
 
 /// Maximum time that a pod waits for the plugins.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -68,9 +66,6 @@ const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Why the network cannot start, or cannot serve a pod.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    /// This machine cannot run plugins.
-    #[error("{0}")]
-    Engine(String),
     #[error(transparent)]
     Thread(#[from] std::io::Error),
     #[error(
@@ -150,23 +145,22 @@ impl PreparedNetwork {
     /// Starts to follow the control plane. The kernel does not change before [`Network::adopted`].
     ///
     /// # Errors
-    /// If this machine cannot run plugins.
+    /// If the controller's thread cannot be started.
     pub fn start(
         self,
         config: &NetworkConfig,
         plane: &ControlPlane,
+        plugin_host: &Arc<PluginHost>,
         writer: &BatchWriter,
         node_address: &NodeAddress,
         pool: &Arc<Mutex<AddressPool>>,
     ) -> Result<Network, NetworkError> {
-        let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.clone()));
-        let engine = engine.map_err(|error| NetworkError::Engine(error.to_string()))?;
         let (inputs, receiver) = channel();
         let events = inputs.clone();
         let events = EventSink(Arc::new(move |event| drop(events.send(ControllerEvent::Plugin(event)))));
-        let comparer = PluginComparer::new(engine.clone(), plane.clone(), inputs.clone());
         let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), events.clone()));
-        let subscribers = WatchSubscribers::new(&config.name, events.clone(), self.dns.clone());
+        let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
+        let subscribers = WatchSubscribers::new(&config.name, events, self.dns.clone());
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let ready_pods = subscribers.ready_pods.subscribe();
         let informers = Informers::start(plane.clone(), subscribers);
@@ -176,16 +170,18 @@ impl PreparedNetwork {
         }
         self.add_sockets(&node_address.listening);
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
-        let filter_plugins = FilterPlugins::new(plane.clone(), writer.clone(), compiler, cache);
+        let filter_plugins = FilterPlugins::new(plugin_host, writer.clone(), compiler, cache);
+        forward_assignments(plugin_host, inputs.clone());
         let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
         let waking = waking(plane, inputs.clone());
         let controller = NetworkController {
             me: identity(config, self.range),
-            cluster: host_network::ranges_of(config.ranges.pods),
+            cluster: ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
             cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services),
-            registry: PluginRegistry::new(engine, plane.clone(), Handle::current(), events),
+            plugin_host: plugin_host.clone(),
+            assignments: Arc::default(),
             loopback_ports: LoopbackPorts::new(self.range.gateway(), &config.ingress, stored, &self.health),
             health_checks: HealthChecks::new(&config.name, config.ranges.is_dual(), &self.health),
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
@@ -203,8 +199,6 @@ impl PreparedNetwork {
             host_network: self.host_network,
             peers: restored.peers,
             persister,
-            failure_reporter: failures::event_reporter(writer.clone()),
-            failures: BTreeMap::new(),
             waiting: Vec::new(),
             isolation: Isolation::resuming(restored.isolation),
             looks: Vec::new(),
@@ -242,9 +236,22 @@ fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
 fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
     Identity {
         node: config.name.clone(),
-        pod_ranges: host_network::ranges_of(range.ranges()),
-        service_ranges: host_network::ranges_of(config.ranges.services),
+        pod_ranges: ranges_of(range.ranges()),
+        service_ranges: ranges_of(config.ranges.services),
     }
+}
+
+/// Lets the host load the network's plugins, and forwards their slots to the network controller.
+fn forward_assignments(host: &Arc<PluginHost>, inputs: Sender<ControllerEvent>) {
+    let mut assignments = host.follow(&[&controller::WORLDS[..], &[World::Filter]].concat());
+    spawn_loop(async move {
+        loop {
+            let event = ControllerEvent::Plugin(PluginEvent::Assigned(assignments.borrow_and_update().clone()));
+            if inputs.send(event).is_err() || assignments.changed().await.is_err() {
+                return;
+            }
+        }
+    });
 }
 
 /// Forwards changes of the node's address to the network controller.
@@ -345,33 +352,8 @@ impl Network {
     }
 
     /// Returns what a plugin would change if it took over its slot now, in at most `most` rows. Nothing is changed.
-    pub async fn compare(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, ComparisonError> {
-        self.comparer.compare(spec, most).await
-    }
-
-    /// Returns a plugin that this node has loaded.
-    ///
-    /// # Errors
-    /// If the network has stopped.
-    pub async fn loaded_plugin(&self, spec: &PluginSpec) -> Result<Option<Arc<Loaded>>, ComparisonError> {
-        let key = PluginKey::of(spec);
-        self.comparer
-            .inspect(move |controller| controller.registry.loaded(&key))
-            .await
-    }
-
-    /// Returns whether this node has switched to a plugin that was activated at `revision`.
-    ///
-    /// # Errors
-    /// If the network has stopped.
-    pub async fn activation(
-        &self,
-        name: String,
-        revision: u64,
-    ) -> Result<sampan_api::rpc::Activation, ComparisonError> {
-        self.comparer
-            .inspect(move |controller| controller.activation(&name, revision))
-            .await
+    pub async fn compare(&self, name: &str, spec: &PluginSpec, most: usize) -> NodeDiff {
+        self.comparer.compare(name, spec, most).await
     }
 
     /// Returns the path of a packet from here on.

@@ -6,7 +6,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use sampan_client::ControlPlane;
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     sync::Arc,

@@ -1,5 +1,5 @@
 //! Support for the tests of several modules.
-use sampan_sandbox::network::{
+use sampan_node_plugins::network::{
     Address, Backend, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope,
 };
 use sampan_tls::{Credentials, KeyPair};

@@ -171,6 +171,7 @@ impl Settings {
         config.ranges = self.ranges;
         config.lifetimes = self.lifetimes;
         config.compiler = self.compiler.clone();
+        config.node_worlds = sampan_node_plugins::WORLDS;
         config.plugin_source = Some(Arc::new(self.plugin_images()));
         let builtins = sampan_builtin::PLUGINS.iter();
         config.builtin_plugins = builtins

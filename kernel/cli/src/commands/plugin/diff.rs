@@ -27,6 +27,7 @@ const HELP: &str = "The leading server sends each request for a decision, such a
 
 Network and ingress plugins run on nodes. Each ready node starts a new instance of the plugin, validates the routes and \
     rules that it computes, and compares them with the current ones: added (+), removed (-) and changed (~) entries. \
+    For an ipam plugin it compares the addresses that the node's pods would get if they started again. \
     This changes nothing on the nodes, and the plugin need not be a shadow.";
 
 const EXAMPLES: &str = "Examples:
@@ -40,9 +41,9 @@ const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, after_long_help = format!("{HELP}\n\n{}\n\n{EXAMPLES}", figures::MEANING))]
 pub struct DiffArgs {
-    /// Name of the plugin: a shadow, or any inactive network or ingress plugin
+    /// Name of the plugin: a shadow, or any inactive plugin that runs on nodes
     name: String,
-    /// Only compare on this node (network and ingress plugins)
+    /// Only compare on this node (plugins that run on nodes)
     #[arg(long, value_name = "NAME", conflicts_with = "live")]
     node: Option<String>,
     /// Only compare decisions on live requests

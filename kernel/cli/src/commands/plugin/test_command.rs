@@ -13,7 +13,7 @@ use objects::Objects;
 use sampan_api::plugin::World;
 use sampan_manifests::manifest::Files;
 use sampan_output::{progress::size, terminal};
-use sampan_sandbox::{Limits, Loaded};
+use sampan_sandbox::Loaded;
 use sampan_sdk::testing::placing::{Report, Trace, fuzz, run as put_through};
 use std::{
     fs,
@@ -141,7 +141,7 @@ fn test_on_objects(args: &TestArgs, world: World, loaded: &Loaded) -> Result<()>
         .for_each(|line| println!("{}", terminal::printable(line)));
     print_log(loaded);
     ended?;
-    println!("{}", first.timing(Limits::for_world(world).deadline));
+    println!("{}", first.timing(loaded.world_deadline()));
     if let Some(path) = &args.answers {
         write(path, &first.answers)?;
     }

@@ -2,7 +2,7 @@
 //! deciding after the upgrade: so this removes such keys.
 use super::BuiltinPlugin;
 use sampan_api::ApiError;
-use sampan_sandbox::{Limits, LoadError, PluginEngine};
+use sampan_sandbox::{LoadError, PluginEngine};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub fn correct(
 ) -> Result<Option<Correction>, ApiError> {
     let (mut known, mut patch, mut removed) = (config.clone(), Map::new(), Vec::new());
     loop {
-        let limits = Limits::for_world(builtin.world);
+        let limits = engine.limits(builtin.world);
         let reason = match engine.load(builtin.world, builtin.bytes, &known, limits) {
             Err(LoadError::Configuration { reason }) => reason,
             Err(error) if error.passes() => return Err(ApiError::unavailable(error.to_string())),
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn unknown_keys_are_removed_and_the_others_stay() {
-        let engine = PluginEngine::new(None).unwrap();
+        let engine = PluginEngine::compiled_by(Default::default(), None, sampan_node_plugins::WORLDS).unwrap();
         let corrected = |name: &'static str, config: Value| {
             let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, name).unwrap();
             let builtin = BuiltinPlugin::named(name, bytes).unwrap();

@@ -9,7 +9,7 @@ use sampan_auth::{
     authentication::{IssuerConfig, OidcConfig},
 };
 use sampan_replica::peers::member;
-use sampan_sandbox::Compiler;
+use sampan_sandbox::{Compiler, Contract};
 use sampan_state::{Snapshot, ranges};
 use sampan_tls::Lifetimes;
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -72,6 +72,8 @@ pub struct ServerConfig {
     pub oidc: Option<OidcConfig>,
     /// Compiles plugins.
     pub compiler: Compiler,
+    /// The worlds of nodes. The server tests their plugins before it stores them, and refuses those of unknown worlds.
+    pub node_worlds: &'static [Contract],
     /// Pulls the images of Plugin objects; none: such plugins stay pending.
     pub plugin_source: Option<Arc<dyn PluginSource>>,
 }
@@ -107,6 +109,7 @@ impl ServerConfig {
             issuer: IssuerConfig::default(),
             oidc: None,
             compiler: Compiler::default(),
+            node_worlds: &[],
             plugin_source: None,
         }
     }

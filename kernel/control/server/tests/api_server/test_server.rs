@@ -18,6 +18,7 @@ pub struct TestServer {
 
 pub fn config(dir: &Path) -> ServerConfig {
     let mut config = ServerConfig::new(dir.join("server"), dir.join("cache"), "127.0.0.1:0".parse().unwrap());
+    config.node_worlds = sampan_node_plugins::WORLDS;
     config.node_grace = Duration::from_millis(600);
     config
 }

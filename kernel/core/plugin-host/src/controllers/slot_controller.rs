@@ -171,7 +171,7 @@ impl Instance {
 mod tests {
     use super::*;
     use sampan_api::plugin::access::AccessVerb;
-    use sampan_sandbox::{Limits, PluginEngine};
+    use sampan_sandbox::PluginEngine;
     use serde_json::json;
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
         let world = plugin::World::Controller;
         let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, "event-expiry").unwrap();
         let engine = PluginEngine::new(None).unwrap();
-        let loaded = engine.load(world, bytes, &PluginSpec::default().config, Limits::for_world(world));
+        let loaded = engine.load(world, bytes, &PluginSpec::default().config, engine.limits(world));
         let member = LoadedPlugin {
             name: "test".to_owned(),
             digest: String::new(),

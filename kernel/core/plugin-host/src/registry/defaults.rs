@@ -1,7 +1,6 @@
 //! Default plugins: components of the binary that decide in a slot while none of its Plugin objects is active.
 use super::{LoadFailure, LoadedPlugin, PluginRegistry};
 use sampan_api::plugin::{Mode, PluginSpec, World};
-use sampan_sandbox::Limits;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 
@@ -75,7 +74,7 @@ impl PluginRegistry {
         if default.loaded.get().is_some() || self.engine.is_closed() {
             return Ok(());
         }
-        let (name, limits) = (default.name.to_owned(), Limits::for_world(default.world));
+        let (name, limits) = (default.name.to_owned(), self.engine.limits(default.world));
         let loaded = self.engine.load(default.world, default.bytes, &Value::Null, limits);
         let loaded = loaded.map_err(|error| {
             tracing::warn!(plugin = name, %error, "a default plugin cannot be loaded");

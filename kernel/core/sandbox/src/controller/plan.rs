@@ -1,6 +1,6 @@
 //! Checks a controller's plan and converts it to the kernel's types.
 use super::types;
-use crate::{InvalidAnswer, error::invalid};
+use crate::{InvalidAnswer, invalid};
 use sampan_api::{Key, MAX_OBJECT_BYTES, Object, Operation, Write, definition, kinds, plan::Deletion};
 use serde_json::Value;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Checks that an answer fits its question. The scheduling loop checks that nodes and victims exist.
 use super::{Explanation, Placement, Pod, PodGroup, Unplaced};
-use crate::{InvalidAnswer, error::invalid};
+use crate::{InvalidAnswer, invalid};
 use std::collections::HashSet;
 
 /// Checks a placement against the requested pods. Returns what is wrong with it.

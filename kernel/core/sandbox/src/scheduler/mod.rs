@@ -14,7 +14,7 @@ pub use v0_2::types::{
 pub(crate) use v0_1::SchedulerWorld as FormerWorld;
 pub(crate) use v0_2::SchedulerWorld;
 
-use crate::{CallError, Description, Figures, instance::Instance};
+use crate::{CallError, Figures, instance::Instance};
 use adapter::Adapter;
 
 /// Limit of changes in one call.
@@ -48,13 +48,6 @@ impl SchedulerPlugin {
 
     pub(crate) fn second(instance: Instance<SchedulerWorld>) -> Self {
         SchedulerPlugin(ContractVersion::Second(Box::new(instance)))
-    }
-
-    pub(crate) fn describe(&mut self) -> Result<Description, CallError> {
-        match &mut self.0 {
-            ContractVersion::First(adapter) => adapter.describe(),
-            ContractVersion::Second(instance) => instance.describe(),
-        }
     }
 
     /// Updates the plugin's mirror from revision `base` to `next`; `base` 0 starts from an empty mirror. Takes at most

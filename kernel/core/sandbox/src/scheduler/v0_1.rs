@@ -1,5 +1,5 @@
 //! Contract 0.1: nodes, sums of requests, and placements without victims.
-use crate::instance::world;
+use crate::world;
 
 mod bindings {
     #![allow(missing_docs, clippy::all, rust_2018_idioms)]
@@ -13,4 +13,10 @@ mod bindings {
 pub use bindings::Scheduler as SchedulerWorld;
 pub use bindings::sampan::scheduler::types;
 
-world!(Scheduler, SchedulerPre, (), |_| Ok(()));
+world!(
+    Scheduler,
+    SchedulerPre,
+    policy: "sampan:scheduler/policy@0.1.0",
+    imports: ["sampan:scheduler/types@0.1.0"],
+    deadline_ms: 200
+);

@@ -1,5 +1,5 @@
 //! Contract 0.2, whose types the kernel uses.
-use crate::instance::world;
+use crate::world;
 
 mod bindings {
     #![allow(missing_docs, clippy::all, rust_2018_idioms)]
@@ -14,7 +14,13 @@ mod bindings {
 pub use bindings::Scheduler as SchedulerWorld;
 pub use bindings::sampan::scheduler::types;
 
-world!(Scheduler, SchedulerPre, (), |_| Ok(()));
+world!(
+    Scheduler,
+    SchedulerPre,
+    policy: "sampan:scheduler/policy@0.2.0",
+    imports: ["sampan:scheduler/types@0.2.0"],
+    deadline_ms: 200
+);
 
 #[allow(clippy::derivable_impls)] // The type is generated.
 impl Default for types::Changes {

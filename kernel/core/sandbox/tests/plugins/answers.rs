@@ -2,7 +2,7 @@
 use crate::{ENGINE, pods, support};
 use sampan_api::plugin::World;
 use sampan_sandbox::{
-    CallError, Limits,
+    CallError,
     scheduler::{Changes, Placement, PodGroup, SchedulerPlugin},
 };
 use serde_json::Value;
@@ -12,7 +12,7 @@ static GUEST: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("scheduler_02
 
 fn plugin(behaviour: &str) -> SchedulerPlugin {
     let config = Value::String(behaviour.to_owned());
-    let limits = Limits::for_world(World::Scheduler);
+    let limits = ENGINE.limits(World::Scheduler);
     let loaded = ENGINE.load(World::Scheduler, &GUEST, &config, limits).unwrap();
     loaded.scheduler().unwrap()
 }

@@ -34,7 +34,7 @@ fn script(text: &str) -> Compiler {
 }
 
 fn engine(compiler: Compiler, dir: &Path) -> Arc<PluginEngine> {
-    PluginEngine::compiled_by(compiler, Some(dir.to_owned())).unwrap()
+    PluginEngine::compiled_by(compiler, Some(dir.to_owned()), &[]).unwrap()
 }
 
 fn load(engine: &Arc<PluginEngine>, bytes: &[u8]) -> Result<String, LoadError> {
@@ -62,7 +62,7 @@ fn a_child_compiles_the_same_code_as_this_process() {
     // Cached code needs no child process.
     assert_eq!(load(&engine(script("exit 1"), &there), &SCHEDULER).unwrap(), name);
     // Compiling works without a directory, too.
-    let none = PluginEngine::compiled_by(apart(), None).unwrap();
+    let none = PluginEngine::compiled_by(apart(), None, &[]).unwrap();
     assert_eq!(load(&none, &SCHEDULER).unwrap(), name);
 }
 

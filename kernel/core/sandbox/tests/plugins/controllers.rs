@@ -49,7 +49,7 @@ fn key(name: &str) -> Key {
 }
 
 fn controller() -> ControllerPlugin {
-    let limits = Limits::for_world(World::Controller);
+    let limits = ENGINE.limits(World::Controller);
     ENGINE
         .load(World::Controller, &CONTROLLER, &Value::Null, limits)
         .unwrap()
@@ -173,7 +173,7 @@ fn a_read_or_write_without_a_grant_fails_and_is_named() {
 }
 
 fn with_additions(config: &str) -> Result<Loaded, String> {
-    let (config, limits) = (Value::String(config.to_owned()), Limits::for_world(World::Controller));
+    let (config, limits) = (Value::String(config.to_owned()), ENGINE.limits(World::Controller));
     let loaded = ENGINE.load(World::Controller, &WITH_ADDITIONS, &config, limits);
     loaded.map_err(|error| error.to_string())
 }
@@ -205,7 +205,7 @@ fn a_component_declares_what_it_needs_and_what_it_watches() {
 #[test]
 fn a_component_of_contract_0_1_asks_for_secrets_if_it_watches_them() {
     let asks = |watched: Value| {
-        let limits = Limits::for_world(World::Controller);
+        let limits = ENGINE.limits(World::Controller);
         let loaded = ENGINE.load(World::Controller, &CONTROLLER, &watched, limits).unwrap();
         loaded.access_request().unwrap().clone()
     };

@@ -9,10 +9,7 @@ mod answers;
 mod apart;
 mod controllers;
 mod hostile;
-mod ingresses;
-mod ipams;
 mod loading;
-mod networks;
 mod schedulers;
 
 use sampan_api::plugin::World;
@@ -29,7 +26,7 @@ static CONTROLLER: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("control
 fn scheduler(behaviour: &str) -> Loaded {
     let limits = Limits {
         memory: 64 << 20,
-        ..Limits::for_world(World::Scheduler)
+        ..ENGINE.limits(World::Scheduler)
     };
     ENGINE
         .load(

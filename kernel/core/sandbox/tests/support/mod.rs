@@ -6,7 +6,8 @@ use std::{
     sync::LazyLock,
 };
 
-const GUESTS: &str = "tests/guests";
+/// Relative to any crate that includes this file.
+const GUESTS: &str = "../../core/sandbox/tests/guests";
 
 /// Builds below the tests' target directory, which all test binaries share.
 pub fn build(workspace: &str, target: &str, packages: &[&str]) -> PathBuf {

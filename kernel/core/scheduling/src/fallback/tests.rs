@@ -3,7 +3,7 @@ use super::*;
 use crate::{mirror::delta, pod_spec::PodState};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sampan_api::{Key, Object, plugin::World};
-use sampan_sandbox::{Limits, PluginEngine, scheduler::SchedulerPlugin};
+use sampan_sandbox::{PluginEngine, scheduler::SchedulerPlugin};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -106,7 +106,7 @@ fn random_mirror(random: &mut StdRng, nodes: usize, plain: bool) -> (Mirror, Pod
 
 fn plugin(engine: &Arc<PluginEngine>, name: &str) -> SchedulerPlugin {
     let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, name).unwrap();
-    let limits = Limits::for_world(World::Scheduler);
+    let limits = engine.limits(World::Scheduler);
     let loaded = engine.load(World::Scheduler, bytes, &Value::Null, limits).unwrap();
     loaded.scheduler().unwrap()
 }

@@ -7,7 +7,7 @@ use crate::{
     reconcile::{Deletion, Desired},
 };
 use sampan_network::host_ports;
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 
 /// Why a pod is rejected.
 pub struct Refusal {

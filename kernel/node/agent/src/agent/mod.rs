@@ -46,7 +46,8 @@ use sampan_network::{
     interfaces::{self, AddressPool, PodCidr},
     listening::{ListenerOwner, bind_early},
 };
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::{PluginHost, WORLDS, network::Protocol};
+use sampan_sandbox::PluginEngine;
 use sampan_supervision::spawn_loop;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
@@ -135,6 +136,18 @@ fn listen_for_pods(config: &AgentConfig, cidr: PodCidr, serves: SocketAddr) -> O
     Some((listener.ok()?, address))
 }
 
+fn plugin_host(
+    config: &AgentConfig,
+    plane: &ControlPlane,
+    writer: &BatchWriter,
+) -> Result<Arc<PluginHost>, StartError> {
+    let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.clone()), WORLDS);
+    let (engine, writer) = (engine.map_err(StartError::config)?, writer.clone());
+    Ok(PluginHost::start(engine, plane.clone(), move |event| {
+        writer.event(event)
+    }))
+}
+
 impl Agent {
     /// Starts an agent: adopts its pods, serves requests, and follows the control plane as soon as that can be reached.
     /// Must be called within a tokio runtime, with a TLS provider installed.
@@ -162,12 +175,14 @@ impl Agent {
         let writer = BatchWriter::start(plane.clone(), &config.name, sampan_client::unix_millis());
         let dns = cluster_dns(network.as_ref());
         let addresses = Arc::new(Mutex::new(AddressPool::new(own)));
-        let network =
-            network.map(|network| network.start(&config.network(), &plane, &writer, &node_address, &addresses));
+        let plugins = plugin_host(&config, &plane, &writer)?;
+        let network = network
+            .map(|network| network.start(&config.network(), &plane, &plugins, &writer, &node_address, &addresses));
         let node = Arc::new(Node {
             images: Images::new(store, &config),
             devices: devices::of_node(&config, &identity),
-            storage: Storage::new(&config, &plane, &writer),
+            storage: Storage::new(&config, &plane, &writer, &plugins),
+            plugins,
             addresses,
             writer,
             records: records(&config)?,
@@ -300,6 +315,7 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         self.tasks.iter().for_each(JoinHandle::abort);
+        self.node.plugins.close();
         self.pod_controller.abort();
         if let Some(network) = &self.node.network {
             network.shutdown(false);

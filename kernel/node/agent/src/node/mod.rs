@@ -33,7 +33,7 @@ use sampan_network::{
     host_ports,
     interfaces::{AddressPool, Addresses, Bandwidth, VethPair},
 };
-use sampan_sandbox::ipam;
+use sampan_node_plugins::{PluginHost, ipam};
 use sampan_shim::RuntimeCgroup;
 use sampan_tls::{Credentials, Renewer};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
@@ -50,6 +50,7 @@ pub struct Node {
     pub node_address: NodeAddress,
     pub images: Images,
     pub devices: Arc<Devices>,
+    pub plugins: Arc<PluginHost>,
     pub storage: Arc<Storage>,
     pub addresses: Arc<Mutex<AddressPool>>,
     pub writer: BatchWriter,

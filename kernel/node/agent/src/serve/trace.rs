@@ -2,7 +2,7 @@
 use crate::node::Node;
 use sampan_api::{ApiError, Key, rpc};
 use sampan_network::trace::{Packet, PacketLocation, TraceStep, Verdict};
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 use std::net::IpAddr;
 
 /// Returns the path of a packet from this node on.

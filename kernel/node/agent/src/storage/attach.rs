@@ -7,7 +7,7 @@
 //! Keeps the invariant V7 of `docs/internals/storage.md`.
 use super::{Storage, StorageError, drivers::Driver};
 use sampan_api::{Key, Object, Operation, Reason, Write, json::FieldValue, storage};
-use sampan_sandbox::storage::{Backing, Layout};
+use sampan_node_plugins::storage::{Backing, Layout};
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, Weak},

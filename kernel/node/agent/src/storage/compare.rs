@@ -9,21 +9,13 @@ use sampan_api::{
     rpc::{self, EntryDiff, NodeDiff, TableDiff},
     storage,
 };
-use sampan_sandbox::{
-    Loaded,
-    storage::{AccessMode, Backing, Layout, Volume},
-};
+use sampan_node_plugins::storage::{AccessMode, Backing, Layout, Volume};
 use std::{sync::Arc, time::Instant};
 
 /// The size of the volume that stands for a class.
 const SAMPLE_BYTES: u64 = 1 << 30;
 
 impl Storage {
-    /// Returns a driver that this node has loaded.
-    pub fn loaded_plugin(&self, name: &str) -> Option<Arc<Loaded>> {
-        self.drivers.loaded_plugin(name)
-    }
-
     /// Returns the answers that would differ with a plugin; at most `most` of them in detail. Changes nothing.
     pub async fn compare(self: &Arc<Self>, name: &str, spec: &PluginSpec, most: usize) -> NodeDiff {
         let (mut diff, started) = (NodeDiff::default(), Instant::now());
@@ -34,7 +26,6 @@ impl Storage {
         }
         diff.entries.truncate(most);
         diff.micros = started.elapsed().as_secs_f64() * 1e6;
-        diff.node.clone_from(&self.node);
         diff
     }
 

@@ -2,7 +2,7 @@
 use super::{Storage, StorageError};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use sampan_api::{Key, storage};
-use sampan_sandbox::storage::{Layout, Probe};
+use sampan_node_plugins::storage::{Layout, Probe};
 use std::{
     collections::HashMap,
     path::PathBuf,

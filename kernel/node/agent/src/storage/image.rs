@@ -6,7 +6,7 @@ use rustix::{
     io::Errno,
     mount::MountFlags,
 };
-use sampan_sandbox::storage::Image;
+use sampan_node_plugins::storage::Image;
 use std::{
     fs::File,
     io::{self, Read},

@@ -3,7 +3,7 @@ use super::{Storage, StorageError, usage::used_bytes};
 use rustix::fs::statvfs;
 pub use sampan_csi::Usage as Stats;
 use sampan_metrics::{Exposition, Value};
-use sampan_sandbox::storage::Backing;
+use sampan_node_plugins::storage::Backing;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 /// The figures of volumes, by the namespace and the name of their claims.

@@ -38,6 +38,7 @@ use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Write};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_csi::{Csi, CsiError};
+use sampan_node_plugins::PluginHost;
 use std::{
     collections::HashMap,
     io,
@@ -109,12 +110,17 @@ pub fn unmount_volumes(config: &AgentConfig) -> io::Result<()> {
 }
 
 impl Storage {
-    pub fn new(config: &AgentConfig, plane: &ControlPlane, writer: &BatchWriter) -> Arc<Self> {
+    pub fn new(
+        config: &AgentConfig,
+        plane: &ControlPlane,
+        writer: &BatchWriter,
+        plugins: &Arc<PluginHost>,
+    ) -> Arc<Self> {
         Arc::new(Storage {
             node: config.name.clone(),
             rootless: config.rootless,
             plane: plane.clone(),
-            drivers: Drivers::new(config, plane.clone(), writer.clone()),
+            drivers: Drivers::new(config, plugins.clone()),
             csi: Csi::new(csi::config(config), plane.clone(), writer.clone()),
             store: store_of(config),
             nfs: nfs::NfsMounts::new(config),

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{AgentConfig, node::is_uid};
 use k8s_openapi::api::core::v1::{NFSVolumeSource, Pod};
-use sampan_sandbox::storage::{AccessMode, Backing, Layout, Volume};
+use sampan_node_plugins::storage::{AccessMode, Backing, Layout, Volume};
 use sampan_shim::RuntimeCgroup;
 use std::{fs, io, os::unix::fs::symlink, path::PathBuf, sync::Arc};
 

@@ -1,6 +1,6 @@
 //! Creates, expands, copies and deletes volumes as their drivers decide. All functions block.
 use super::{Storage, StorageError, drivers::Driver, store::Entry};
-use sampan_sandbox::storage::{Backing, Layout, Removal};
+use sampan_node_plugins::storage::{Backing, Layout, Removal};
 
 impl Storage {
     /// Creates a volume, empty or from other data of this node, or expands it if it exists. Returns its size.

@@ -15,7 +15,7 @@ use sampan_api::{
     storage::{self, PodClaim, Topology},
 };
 use sampan_csi::Source;
-use sampan_sandbox::storage::{Backing, PublishPlan};
+use sampan_node_plugins::storage::{Backing, PublishPlan};
 use serde_json::json;
 use std::{
     path::{Path, PathBuf},

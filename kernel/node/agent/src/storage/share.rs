@@ -6,7 +6,7 @@ use rustix::{
     process::{Pid, Signal, kill_process_group},
 };
 use sampan_api::plugin::mounts;
-use sampan_sandbox::storage::{Fuse, Nfs, Share};
+use sampan_node_plugins::storage::{Fuse, Nfs, Share};
 use sampan_shim::RuntimeCgroup;
 use std::{
     ffi::CString,

@@ -25,7 +25,7 @@ use rustix::{
     io::Errno,
 };
 use sampan_atomic_file::Fsync;
-use sampan_sandbox::storage::{Backing, Image, Layout, MountFlag};
+use sampan_node_plugins::storage::{Backing, Image, Layout, MountFlag};
 use sampan_shim::RuntimeCgroup;
 use serde::{Deserialize, Serialize};
 use std::{

@@ -4,7 +4,7 @@ use crate::pod::storage::{DiskUsage, disk_usage};
 use parking_lot::Mutex;
 use rustix::fs::{StatVfs, statvfs};
 use sampan_api::{ApiError, rpc};
-use sampan_sandbox::storage::Backing;
+use sampan_node_plugins::storage::Backing;
 use std::{
     collections::{HashMap, HashSet},
     fs,

@@ -2,80 +2,72 @@
 //! objects that it watches. Its plan is checked like any other, and compared with what is in force. Nothing is changed.
 //!
 //! Keeps the invariant N9 of `docs/internals/networking.md`.
-mod describe;
-mod difference;
-
-pub use difference::{Change, ChangedEntry, PlanDifference, TableCounts};
+#[cfg(test)]
+mod tests;
 
 use crate::{
-    cluster_bounds::ClusterBounds,
     controller::{ControllerEvent, NetworkController},
-    objects::{ObjectChange, ObjectIndex},
-    plugins::{
-        informers,
-        peers::Peers,
-        registry::{self, LoadError, PluginKey},
-        slot::{self, Slot},
-        slots::Slots,
-    },
+    plugins::{ipam::Ipam, peers::Peers},
 };
-use difference::ComparableWorld;
 use sampan_api::{
-    ApiError,
     plugin::{PluginSpec, World},
-    rpc,
+    rpc::{self, NodeDiff},
 };
 use sampan_client::{ControlPlane, WatchEvent as ObjectEvent};
-use sampan_sandbox::{
-    CallError, Loaded, PluginEngine,
+use sampan_node_plugins::{
+    ClusterBounds, LoadError, ObjectChange, ObjectIndex, PluginHost, comparison,
     ingress::IngressPlugin,
-    network::{Delta, Identity, NetworkPlugin},
-    tables::Tables,
+    network::{Datapath, Delta, Identity, NetworkPlugin},
+    tables::{self, DEFAULT_RESOURCES, Planner, Slot, Slots, TableOf, Tables},
 };
+use sampan_sandbox::{CallError, Loaded};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, mpsc::Sender},
-    time::{Duration, Instant},
+    time::Instant,
 };
 use tokio::{
     sync::{Semaphore, oneshot},
     task::spawn_blocking,
 };
 
-/// The result of a comparison.
-#[derive(Debug)]
-pub struct PluginComparison {
-    /// Name of the plugin that is active in the slot on this node.
-    pub decides: Option<String>,
-    /// The difference, or why the plugin would change nothing: it fails, or its plan is refused.
-    pub outcome: Result<PlanDifference, PluginRejected>,
-    /// Time that the plan took.
-    pub took: Duration,
+/// A world whose slots the network controller has.
+trait ComparableWorld: Planner {
+    fn slots(controller: &NetworkController) -> &Slots<Self>;
+
+    /// Returns the overlay's peers and their addresses.
+    fn peers(_: &Peers, _: &Tables<Self::Entry>) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
 }
 
-/// Why a plugin would change nothing.
-#[derive(Debug, thiserror::Error)]
-pub enum PluginRejected {
-    /// It cannot be loaded.
-    #[error("{0}")]
-    Invalid(String),
-    #[error(transparent)]
-    Call(#[from] CallError),
+impl ComparableWorld for NetworkPlugin {
+    fn slots(controller: &NetworkController) -> &Slots<Self> {
+        &controller.slots
+    }
+
+    fn peers(peers: &Peers, datapath: &Datapath) -> BTreeMap<String, String> {
+        let peers = peers.of([datapath].into_iter()).into_iter();
+        let rows = peers.map(|(name, peer)| (format!("peer {}", name.escape_debug()), format!("at {}", peer.address)));
+        rows.collect()
+    }
+}
+
+impl ComparableWorld for IngressPlugin {
+    fn slots(controller: &NetworkController) -> &Slots<Self> {
+        &controller.ingresses
+    }
 }
 
 /// Why this node cannot compare a plugin.
 #[derive(Debug, thiserror::Error)]
-pub enum ComparisonError {
-    #[error("the node runs without root, so its pods have no network of their own")]
-    NoNetwork,
+enum ComparisonError {
     #[error("its network has stopped")]
     Stopped,
     #[error("nodes do not compare plugins of the world {0}")]
     World(World),
-    #[error("it cannot fetch the plugin: {0}")]
-    Fetch(ApiError),
-    #[error("it cannot load the plugin now: {0}")]
-    Load(String),
+    #[error(transparent)]
+    Load(#[from] LoadError),
     #[error("it cannot list the {resource} that the plugin asks for: {why}")]
     List { resource: String, why: String },
     #[error("it has not received all {0} yet")]
@@ -86,8 +78,9 @@ pub enum ComparisonError {
 
 /// Compares plugins on this node; one at a time, since each takes a core and the memory of an instance.
 pub struct PluginComparer {
-    engine: Arc<PluginEngine>,
+    host: Arc<PluginHost>,
     plane: ControlPlane,
+    ipam: Arc<Ipam>,
     inputs: Sender<ControllerEvent>,
     turns: Semaphore,
 }
@@ -95,82 +88,91 @@ pub struct PluginComparer {
 /// The state of the network at one moment.
 struct ComparisonInputs<P: ComparableWorld> {
     me: Identity,
+    /// The name of the running plugin, or empty.
+    decides: String,
     cluster_bounds: ClusterBounds,
     peers: Peers,
     /// The objects that the plugin watches.
     known: Vec<Delta>,
     /// Resources that the plugin watches, but this node does not follow.
     unknown: Vec<String>,
-    taken: Vec<P::Table>,
+    taken: Vec<TableOf<P>>,
     in_force: Tables<P::Entry>,
 }
 
 impl PluginComparer {
-    pub fn new(engine: Arc<PluginEngine>, plane: ControlPlane, inputs: Sender<ControllerEvent>) -> Self {
+    pub fn new(host: Arc<PluginHost>, plane: ControlPlane, ipam: Arc<Ipam>, inputs: Sender<ControllerEvent>) -> Self {
         PluginComparer {
-            engine,
+            host,
             plane,
+            ipam,
             inputs,
             turns: Semaphore::new(1),
         }
     }
 
     /// Returns what a plugin would change. Fetches the plugin, if it is not on this node.
-    pub async fn compare(&self, spec: &PluginSpec, most: usize) -> Result<PluginComparison, ComparisonError> {
-        let _turn = self.turns.acquire().await.map_err(|_| ComparisonError::Stopped)?;
-        match spec.world {
-            World::Network => self.compare_in::<NetworkPlugin>(spec, most).await,
-            World::Ingress => self.compare_in::<IngressPlugin>(spec, most).await,
-            World::Scheduler
-            | World::Controller
-            | World::Filter
-            | World::Ipam
-            | World::Storage
-            | World::Admission
-            | World::Conversion => Err(ComparisonError::World(spec.world)),
-        }
+    pub async fn compare(&self, name: &str, spec: &PluginSpec, most: usize) -> NodeDiff {
+        // The semaphore is never closed.
+        let _turn = self.turns.acquire().await;
+        let (candidate, slot) = (self.host.candidate(name, spec), spec.slot.clone());
+        let compared = async {
+            match spec.world {
+                World::Network => self.compare_in::<NetworkPlugin>(candidate.await?, slot, most).await,
+                World::Ingress => self.compare_in::<IngressPlugin>(candidate.await?, slot, most).await,
+                World::Ipam => {
+                    let (candidate, ipam) = (candidate.await?, self.ipam.clone());
+                    let compare = move || {
+                        // Pods must not wait for the comparison, so the lock ends before it.
+                        let comparison = ipam.slot.lock().comparison(most);
+                        comparison(&candidate)
+                    };
+                    Ok(spawn_blocking(compare).await?)
+                }
+                world => Err(ComparisonError::World(world)),
+            }
+        };
+        compared.await.unwrap_or_else(|error| match error {
+            ComparisonError::Load(LoadError::Invalid(why)) => refused(&why),
+            problem => NodeDiff {
+                problem: problem.to_string(),
+                ..NodeDiff::default()
+            },
+        })
     }
 
     async fn compare_in<P: ComparableWorld>(
         &self,
-        spec: &PluginSpec,
+        loaded: Arc<Loaded>,
+        slot: String,
         most: usize,
-    ) -> Result<PluginComparison, ComparisonError> {
-        let (key, slot) = (PluginKey::of(spec), spec.slot.clone());
-        let (decides, cached) = self
-            .inspect(move |controller| {
-                let decides = P::slots(controller).get(&slot).and_then(Slot::decides);
-                (decides.map(str::to_owned), controller.registry.loaded(&key))
-            })
-            .await?;
-        let comparison = |outcome, took| PluginComparison { decides, outcome, took };
-        let loaded = match cached {
-            Some(loaded) => loaded,
-            None => match self.load(spec).await? {
-                Ok(loaded) => loaded,
-                Err(why) => return Ok(comparison(Err(why), Duration::ZERO)),
-            },
-        };
+    ) -> Result<NodeDiff, ComparisonError> {
         let instance = spawn_blocking(move || {
-            let mut plugin = P::make(&loaded)?;
+            let mut plugin = P::new(&loaded)?;
             let watches: BTreeSet<String> = plugin.watches()?.into_iter().collect();
-            Ok::<_, CallError>((plugin, watches))
+            Ok::<_, CallError>((watches, plugin))
         });
-        let (plugin, watches) = match instance.await? {
-            Ok(instance) => instance,
-            Err(error) => return Ok(comparison(Err(error.into()), Duration::ZERO)),
-        };
-        let slot = spec.slot.clone();
+        let instance = instance.await?;
+        let watches = instance
+            .as_ref()
+            .map(|(watches, _)| watches.clone())
+            .unwrap_or_default();
         let inputs = self
             .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
         let inputs = self.completed(inputs).await?;
-        let (outcome, took) = spawn_blocking(move || ask(plugin, &inputs, most)).await?;
-        Ok(comparison(outcome.map_err(PluginRejected::Call), took))
+        let compare = move || {
+            let diff = instance.and_then(|(_, plugin)| ask(plugin, &inputs, most));
+            NodeDiff {
+                decides: inputs.decides,
+                ..diff.unwrap_or_else(|error| refused(&error))
+            }
+        };
+        Ok(spawn_blocking(compare).await?)
     }
 
     /// Runs a function on the network controller's state, once the plugins have handled all changes.
-    pub(crate) async fn inspect<T: Send + 'static>(
+    async fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&NetworkController) -> T + Send + 'static,
     ) -> Result<T, ComparisonError> {
@@ -178,18 +180,6 @@ impl PluginComparer {
         let look = Box::new(move |controller: &NetworkController| drop(answer.send(look(controller))));
         let _ = self.inputs.send(ControllerEvent::Inspection(look));
         wait.await.map_err(|_| ComparisonError::Stopped)
-    }
-
-    async fn load(&self, spec: &PluginSpec) -> Result<Result<Arc<Loaded>, PluginRejected>, ComparisonError> {
-        let key = PluginKey::of(spec);
-        let bytes = registry::fetch(&self.plane, &key).await;
-        let bytes = bytes.map_err(ComparisonError::Fetch)?;
-        let (engine, config) = (self.engine.clone(), spec.config.clone());
-        match spawn_blocking(move || registry::load(&engine, &key, &bytes, &config)).await? {
-            Ok(loaded) => Ok(Ok(Arc::new(loaded))),
-            Err(LoadError::Invalid(why)) => Ok(Err(PluginRejected::Invalid(why))),
-            Err(LoadError::Transient(why)) => Err(ComparisonError::Load(why)),
-        }
     }
 
     /// Adds the resources that this node does not follow. They are listed once, since a comparison is no reason to
@@ -218,10 +208,7 @@ impl PluginComparer {
 impl<P: ComparableWorld> ComparisonInputs<P> {
     fn of(controller: &NetworkController, slot: &str, watches: &BTreeSet<String>) -> Result<Self, ComparisonError> {
         let objects = &controller.objects;
-        if let Some(resource) = informers::DEFAULT_RESOURCES
-            .iter()
-            .find(|resource| !objects.is_synced(resource))
-        {
+        if let Some(resource) = DEFAULT_RESOURCES.iter().find(|resource| !objects.is_synced(resource)) {
             return Err(ComparisonError::NotSynced(resource));
         }
         let (known, unknown): (Vec<String>, Vec<String>) = watches
@@ -229,14 +216,16 @@ impl<P: ComparableWorld> ComparisonInputs<P> {
             .cloned()
             .partition(|resource| objects.is_synced(resource));
         let slots: &Slots<P> = P::slots(controller);
+        let running = slots.get(slot).and_then(Slot::decides);
         Ok(ComparisonInputs {
+            decides: running.map(|plugin| plugin.name.clone()).unwrap_or_default(),
             me: controller.me.clone(),
             cluster_bounds: controller.cluster_bounds.clone(),
             peers: controller.peers.clone(),
             known: objects.deltas(&known),
             unknown,
             taken: slots.taken(slot),
-            in_force: slots.get(slot).map(|slot| slot.sum.clone()).unwrap_or_default(),
+            in_force: slots.get(slot).map(|slot| slot.sum().clone()).unwrap_or_default(),
         })
     }
 
@@ -247,18 +236,31 @@ impl<P: ComparableWorld> ComparisonInputs<P> {
 }
 
 /// Lets a fresh plugin plan for all objects. Blocks.
-fn ask<P: ComparableWorld>(
-    mut plugin: P,
-    inputs: &ComparisonInputs<P>,
+fn ask<P: ComparableWorld>(mut plugin: P, inputs: &ComparisonInputs<P>, most: usize) -> Result<NodeDiff, CallError> {
+    tables::start(&mut plugin, &inputs.me, &inputs.taken)?;
+    let (mut wanted, asked) = (Tables::default(), Instant::now());
+    plugin.plan(&inputs.known, P::bounds(&inputs.cluster_bounds), &mut wanted)?;
+    Ok(NodeDiff {
+        micros: asked.elapsed().as_secs_f64() * 1e6,
+        ..difference::<P>(&inputs.in_force, &wanted, &inputs.peers, most)
+    })
+}
+
+fn difference<P: ComparableWorld>(
+    now: &Tables<P::Entry>,
+    then: &Tables<P::Entry>,
+    peers: &Peers,
     most: usize,
-) -> (Result<PlanDifference, CallError>, Duration) {
-    if let Err(error) = slot::start(&mut plugin, &inputs.me, &inputs.taken) {
-        return (Err(error), Duration::ZERO);
+) -> NodeDiff {
+    let mut diff = comparison::between::<P>(now, then, most);
+    comparison::add_table(&mut diff, "peers", &P::peers(peers, now), &P::peers(peers, then), most);
+    diff
+}
+
+/// Returns the answer for a plugin that would change nothing, since it fails or its plan is refused.
+fn refused(why: &impl ToString) -> NodeDiff {
+    NodeDiff {
+        refused: why.to_string(),
+        ..NodeDiff::default()
     }
-    let mut wanted = Tables::default();
-    let asked = Instant::now();
-    let answer = plugin.plan(&inputs.known, P::bounds(&inputs.cluster_bounds), &mut wanted);
-    let took = asked.elapsed();
-    let difference = answer.map(|_| PlanDifference::between::<P>(&inputs.in_force, &wanted, &inputs.peers, most));
-    (difference, took)
 }

@@ -1,9 +1,7 @@
 //! Finds the nodes that reach the servers but not this node's overlay, as behind a firewall.
-use crate::{
-    health::{HealthReporter, Part},
-    objects::ObjectIndex,
-};
+use crate::health::{HealthReporter, Part};
 use sampan_api::{Key, pod_model::conditions};
+use sampan_node_plugins::ObjectIndex;
 use sampan_overlay::PeerStatus;
 use std::collections::BTreeSet;
 

@@ -2,10 +2,12 @@
 use crate::{
     HostPort, LocalPod,
     listening::{Listening, word},
-    plugins::slots::Slots,
 };
 use sampan_client::{BatchWriter, NodeEvent, ObjectReference};
-use sampan_sandbox::network::{Bounds, Destination, Entry, EntryKey, FrontendKey, NetworkPlugin};
+use sampan_node_plugins::{
+    network::{Bounds, Destination, Entry, EntryKey, FrontendKey, NetworkPlugin},
+    tables::Slots,
+};
 use std::collections::BTreeSet;
 
 pub struct HostPortConflicts {

@@ -3,7 +3,7 @@ use crate::{
     datapath::{MOST_RULES, kernel_rules},
     health::{HealthReporter, Part},
 };
-use sampan_sandbox::{
+use sampan_node_plugins::{
     ingress,
     network::{Entry, EntryKey, MAX_BACKENDS, MAX_MEMBERS, MAX_PORTS, MAX_RULES, Op, PodRules},
 };
@@ -103,7 +103,7 @@ fn is_full(rules: &PodRules) -> bool {
 mod tests {
     use super::*;
     use crate::testing::frontend;
-    use sampan_sandbox::network::{Address, PodKey, Ports, Protocol, Rule};
+    use sampan_node_plugins::network::{Address, PodKey, Ports, Protocol, Rule};
 
     /// Returns the reason and the message of the node's condition after these operations.
     fn after(limits: &mut ReachedLimits, datapath: &[Op], routing: &[ingress::Op]) -> String {

@@ -1,6 +1,5 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
-mod activation;
 mod away_peers;
 pub mod host_port_conflicts;
 mod limits;
@@ -8,7 +7,6 @@ mod pacing;
 mod storing;
 
 use crate::{
-    cluster_bounds::ClusterBounds,
     health::{HealthReporter, Part},
     host_network::HostNetwork,
     host_ports,
@@ -17,20 +15,9 @@ use crate::{
     local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
     node_ports::{HealthChecks, LoopbackPorts},
-    objects::ObjectIndex,
     plugins::{
-        events::PluginEvent,
-        failures::{FailureReporter, PluginFailure},
-        filters::FilterPlugins,
-        informers::Informers,
-        ipam::Ipam,
-        isolation::Isolation,
-        listeners::Listeners,
-        machine_ports::MachinePorts,
-        peers::Peers,
-        persist::NetworkPersister,
-        registry::PluginRegistry,
-        slots::Slots,
+        events::PluginEvent, filters::FilterPlugins, informers::Informers, ipam::Ipam, isolation::Isolation,
+        listeners::Listeners, machine_ports::MachinePorts, peers::Peers, persist::NetworkPersister,
     },
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
     waking::Waking,
@@ -38,15 +25,16 @@ use crate::{
 use host_port_conflicts::HostPortConflicts;
 pub use limits::ReachedLimits;
 use pacing::Pacing;
-use sampan_api::{Key, plugin};
+use sampan_api::plugin::World;
 use sampan_client::BatchWriter;
-use sampan_overlay::PeerStatus;
-use sampan_sandbox::{
+use sampan_node_plugins::{
+    Assignments, ClusterBounds, ObjectIndex, PluginHost,
     ingress::{EntryKey, HostName, IngressPlugin, Op as RoutingOp, Routing},
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range, Table},
+    tables::Slots,
 };
+use sampan_overlay::PeerStatus;
 use std::{
-    collections::BTreeMap,
     io,
     net::{IpAddr, SocketAddr},
     sync::{
@@ -63,6 +51,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Interval at which changes by other programs are detected.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The worlds whose plugins the pods wait for.
+pub const WORLDS: [World; 3] = [World::Network, World::Ingress, World::Ipam];
 
 /// An event for the network controller.
 pub enum ControllerEvent {
@@ -111,7 +102,8 @@ pub struct NetworkController {
     pub inputs: Receiver<ControllerEvent>,
     pub objects: ObjectIndex,
     pub cluster_bounds: ClusterBounds,
-    pub registry: PluginRegistry,
+    pub plugin_host: Arc<PluginHost>,
+    pub assignments: Arc<Assignments>,
     pub slots: Slots<NetworkPlugin>,
     pub ingresses: Slots<IngressPlugin>,
     pub ipam: Arc<Ipam>,
@@ -131,9 +123,6 @@ pub struct NetworkController {
     pub host_network: HostNetwork,
     pub peers: Peers,
     pub persister: NetworkPersister,
-    pub failure_reporter: FailureReporter,
-    /// Number of failures, by plugin.
-    pub failures: BTreeMap<String, u64>,
     /// Pods that wait for their rules.
     pub waiting: Vec<(LocalPod, oneshot::Sender<()>)>,
     pub isolation: Isolation,
@@ -177,7 +166,7 @@ impl NetworkController {
                 self.persister.due(),
                 self.slots.due(),
                 self.ingresses.due(),
-                self.ipam.due(),
+                self.ipam.slot.lock().due(),
                 self.host_network.due(),
             ];
             let wake = deadlines.into_iter().flatten().fold(wake, Instant::min);
@@ -213,6 +202,8 @@ impl NetworkController {
             self.settle(&ops);
             self.waking.release();
             self.health.set(Part::Waking, self.waking.failure().cloned());
+            self.slots.finish_round(&self.objects, &self.cluster_bounds);
+            self.ingresses.finish_round(&self.objects, &self.cluster_bounds);
             if let Some(began) = began {
                 pace.charge(pacing::thread_time().saturating_sub(began), Instant::now());
             }
@@ -241,21 +232,10 @@ impl NetworkController {
                     self.ingress_options.update(&change);
                 }
             }
-            ControllerEvent::Plugin(PluginEvent::Loaded {
-                name,
-                plugin_key,
-                result,
-            }) => {
-                if let Err(error) = self.registry.finish_loading(plugin_key, result) {
-                    let failure = PluginFailure {
-                        plugin: name,
-                        why: error.to_string(),
-                        given_up: true,
-                    };
-                    self.report_failure(&failure);
-                }
+            ControllerEvent::Plugin(PluginEvent::Assigned(assignments)) => {
+                self.assignments = assignments;
+                self.filter_plugins.stale = true;
             }
-            ControllerEvent::Plugin(PluginEvent::Failed(failure)) => self.failed(&failure),
             ControllerEvent::PodUp { pod, ready } => {
                 self.waiting.extend(ready.map(|ready| (pod.clone(), ready)));
                 self.host_network.pod_up(pod);
@@ -276,7 +256,7 @@ impl NetworkController {
                 self.adopted = Some(done);
             }
             ControllerEvent::CloseIngress(done) => self.ingress_server.shutdown(done),
-            ControllerEvent::Stop { .. } => {}
+            ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Stop { .. } => {}
         }
     }
 
@@ -287,7 +267,7 @@ impl NetworkController {
             drops: self.host_network.drops(),
             services: metrics::services(&datapath, |key| self.host_network.is_served(key)),
             connections: metrics::connections(&datapath, &self.host_network.connections()),
-            failures: self.failures.clone(),
+            failures: self.plugin_host.failures(&WORLDS),
             ingress: self.ingress_server.metrics(),
         }
     }
@@ -312,27 +292,18 @@ impl NetworkController {
 
     /// Starts the plugins that the Plugin objects assign to slots, and lets all plugins handle their changes.
     fn reconcile(&mut self) -> Vec<Op> {
-        let (mut ops, mut onward, mut failures) = (Vec::new(), Vec::new(), Vec::new());
-        if self.objects.is_synced(plugin::RESOURCE) {
-            let (more, failed) = self.slots.assign(&mut self.registry, &self.objects, &self.me);
-            ops.extend(more);
-            failures.extend(failed);
-            let (more, failed) = self.ingresses.assign(&mut self.registry, &self.objects, &self.me);
-            onward.extend(more);
-            failures.extend(failed);
-            failures.extend(self.ipam.assign(&mut self.registry, &self.objects));
-            self.filter_plugins.reconcile(&self.objects);
+        let (mut ops, mut onward) = (Vec::new(), Vec::new());
+        if self.assignments.is_synced {
+            ops = self.slots.assign(&self.assignments, &self.me);
+            onward = self.ingresses.assign(&self.assignments, &self.me);
+            self.ipam.assign(&self.assignments);
+            self.filter_plugins.reconcile(&self.assignments, &self.objects);
         }
-        for resource in self.slots.watches().chain(self.ingresses.watches()) {
+        for resource in self.slots.all_watches().chain(self.ingresses.all_watches()) {
             self.informers.want(resource);
         }
-        let (more, failed) = self.slots.ask(&self.objects, self.cluster_bounds.bounds());
-        ops.extend(more);
-        failures.extend(failed);
-        let (more, failed) = self.ingresses.ask(&self.objects, self.cluster_bounds.ingress());
-        onward.extend(more);
-        failures.extend(failed);
-        failures.iter().for_each(|failure| self.failed(failure));
+        ops.extend(self.slots.ask(&self.objects, &self.cluster_bounds));
+        onward.extend(self.ingresses.ask(&self.objects, &self.cluster_bounds));
         self.store_plans(&ops, &onward);
         self.limits.apply(&ops, &onward);
         self.limits.report(&self.health);
@@ -403,17 +374,6 @@ impl NetworkController {
         }
     }
 
-    fn failed(&mut self, failure: &PluginFailure) {
-        *self.failures.entry(failure.plugin.clone()).or_default() += 1;
-        self.report_failure(failure);
-    }
-
-    fn report_failure(&self, failure: &PluginFailure) {
-        let key = Key::new(plugin::RESOURCE, "", &failure.plugin);
-        let uid = self.objects.get(&key).map_or("", |object| &object.metadata.uid);
-        (self.failure_reporter)(failure, uid);
-    }
-
     /// Applies operations to the kernel and the overlay, and notifies those who wait for them.
     fn settle(&mut self, ops: &[Op]) {
         if self.adopting {
@@ -440,8 +400,8 @@ impl NetworkController {
 
     /// Returns whether plugins are being loaded or have unhandled changes, or their plans are not applied yet.
     fn has_pending_work(&self) -> bool {
-        !self.objects.is_synced(plugin::RESOURCE)
-            || self.registry.is_loading()
+        !self.assignments.is_synced
+            || WORLDS.into_iter().any(|world| self.assignments.is_loading(world))
             || self.slots.have_pending_work()
             || self.host_network.has_pending_work()
     }
@@ -452,7 +412,7 @@ impl NetworkController {
             return;
         }
         self.report_plugins();
-        let enforces = self.host_network.has_datapath() && self.slots.is_current(Table::Policies, &self.objects);
+        let enforces = self.host_network.has_datapath() && self.slots.is_current(Table::Policies);
         let follows_pods = self.slots.watches().any(|resource| resource == "pods");
         for (pod, ready) in std::mem::take(&mut self.waiting) {
             let known = self.objects.get(&pod.key());
@@ -468,10 +428,7 @@ impl NetworkController {
     /// Reports the state of the plugins, once none is being loaded.
     fn report_plugins(&self) {
         let tables = [Table::Routes, Table::Frontends, Table::Policies];
-        if tables
-            .into_iter()
-            .all(|table| self.slots.is_current(table, &self.objects))
-        {
+        if tables.into_iter().all(|table| self.slots.is_current(table)) {
             self.health.establish();
         }
         // A report changes the Node, which the plugins of all nodes watch, so a failure that is retried gets none.

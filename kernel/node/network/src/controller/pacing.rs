@@ -32,7 +32,10 @@ pub fn thread_time() -> Duration {
 
 /// Returns whether an event may wait for others: only changes of objects do.
 pub fn may_wait(event: &ControllerEvent) -> bool {
-    matches!(event, ControllerEvent::Plugin(PluginEvent::Revision { .. }))
+    matches!(
+        event,
+        ControllerEvent::Plugin(PluginEvent::Revision { .. } | PluginEvent::Assigned(_))
+    )
 }
 
 impl Pacing {

@@ -1,13 +1,13 @@
 //! Stores the plans of a round before they take effect, and keeps pods closed while their rules are unknown.
 use super::NetworkController;
 use crate::plugins::persist::{Current, ReservedPorts};
-use sampan_sandbox::{ingress, network};
+use sampan_node_plugins::{ingress, network};
 
 impl NetworkController {
     /// Stores the restrictions among the plugins' operations, with the options and the pods that belong to them.
     pub(super) fn store_plans(&mut self, datapath: &[network::Op], routing: &[ingress::Op]) {
         self.persister.planned(datapath, routing);
-        if self.ingresses.is_current(ingress::Table::Hosts, &self.objects) {
+        if self.ingresses.is_current(ingress::Table::Hosts) {
             if self.ingress_options.are_unknown() {
                 self.resuming = true;
                 self.persister.decided();
@@ -16,7 +16,7 @@ impl NetworkController {
                 self.persister.options_changed(ingress);
             }
         }
-        let has_rules = self.slots.is_current(network::Table::Policies, &self.objects);
+        let has_rules = self.slots.is_current(network::Table::Policies);
         if has_rules {
             self.persister.rules_planned();
         }

@@ -4,7 +4,7 @@ use super::{
     connections::RemovedBackends,
     nft::{Batch, Element, Expression, HookPoint, SetKind, Socket},
 };
-use sampan_sandbox::network::EntryKey;
+use sampan_node_plugins::network::EntryKey;
 use std::{collections::BTreeMap, io};
 
 type Rules = Vec<Vec<Expression>>;

@@ -20,7 +20,7 @@ use rtnetlink::{
         address::{AddressAttribute, AddressMessage},
     },
 };
-use sampan_sandbox::network::{Address, Destination, Family, FrontendKey, Protocol, Range};
+use sampan_node_plugins::network::{Address, Destination, Family, FrontendKey, Protocol, Range};
 use std::{
     collections::{BTreeSet, HashSet},
     io,

@@ -6,7 +6,7 @@ use super::{
     places::Target,
     services::protocol,
 };
-use sampan_sandbox::network::{Family, Protocol};
+use sampan_node_plugins::network::{Family, Protocol};
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},

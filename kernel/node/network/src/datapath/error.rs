@@ -1,6 +1,6 @@
 //! Errors of the datapath.
 use super::nft::{Refusal, SendError};
-use sampan_sandbox::network::EntryKey;
+use sampan_node_plugins::network::EntryKey;
 use std::io;
 
 /// An error that prevented a change of the datapath. The previous state remains.

@@ -1,6 +1,6 @@
 //! Enables IP forwarding.
 use super::DatapathError;
-use sampan_sandbox::network::Family;
+use sampan_node_plugins::network::Family;
 use std::fs;
 
 fn path(family: Family) -> &'static str {

@@ -13,7 +13,7 @@ use super::{
     rules::is_local,
     services::{bytes, family},
 };
-use sampan_sandbox::network::{Family, FrontendKey};
+use sampan_node_plugins::network::{Family, FrontendKey};
 use std::{collections::BTreeSet, io};
 
 /// After connection tracking, and before the chain `refusing`.

@@ -1,6 +1,6 @@
 //! Address ranges as nf_tables stores them: disjoint intervals, each as a start and an end.
 use super::nft::Element;
-use sampan_sandbox::network::{Family, Range};
+use sampan_node_plugins::network::{Family, Range};
 use std::net::IpAddr;
 
 /// First and last addresses, sorted, with a gap between any two intervals.

@@ -10,7 +10,7 @@ use super::{
     routes::{Routes, Undo},
     state::{Changed, State},
 };
-use sampan_sandbox::network::{Datapath, Entry, FrontendKey, Op, PodKey};
+use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

@@ -8,7 +8,7 @@ use super::{
     services::COUNTED,
     settings::Settings,
 };
-use sampan_sandbox::network::Family;
+use sampan_node_plugins::network::Family;
 
 /// Maximum number of recorded session affinities, for all Services. Further clients get a random backend.
 const MAX_AFFINITY_ENTRIES: u32 = 262_144;

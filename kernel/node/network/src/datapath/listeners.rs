@@ -13,7 +13,7 @@ use super::{
     services::{Elements, FrontendState, Frontends, bytes, family},
 };
 use imbl::OrdSet;
-use sampan_sandbox::network::{Address, Destination, Family, FrontendKey, Protocol};
+use sampan_node_plugins::network::{Address, Destination, Family, FrontendKey, Protocol};
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 /// A listening socket. The unspecified address stands for all addresses of this machine.

@@ -2,7 +2,7 @@
 //!
 //! Each place is drawn with the same probability, so weights become numbers of places. Backends keep their places when
 //! others are added or removed, so changes are small.
-use sampan_sandbox::network::{Address, Backend};
+use sampan_node_plugins::network::{Address, Backend};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of places of a frontend, unless it has more backends.

@@ -7,7 +7,7 @@ use super::{
     settings::{interface, octets},
 };
 use imbl::{OrdMap, OrdSet};
-use sampan_sandbox::network::{Address, PodKey};
+use sampan_node_plugins::network::{Address, PodKey};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -14,7 +14,7 @@ use super::{
     services::protocol,
 };
 use imbl::OrdMap;
-use sampan_sandbox::network::{EntryKey, Family, PeerSet, PodKey, PodRules, Ports, Rule};
+use sampan_node_plugins::network::{EntryKey, Family, PeerSet, PodKey, PodRules, Ports, Rule};
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},

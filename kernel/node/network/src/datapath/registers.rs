@@ -1,6 +1,6 @@
 //! Registers for the parts of a packet's addresses, and building blocks of rules.
 use super::nft::{Expression, Register, Verdict, expression::*};
-use sampan_sandbox::network::Family;
+use sampan_node_plugins::network::Family;
 
 pub(super) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 

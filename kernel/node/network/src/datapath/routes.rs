@@ -9,7 +9,7 @@ use rtnetlink::{
         route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
 };
-use sampan_sandbox::network::{Address, Range};
+use sampan_node_plugins::network::{Address, Range};
 use std::{collections::BTreeMap, io, net::IpAddr};
 
 /// Interface and source address of one of our routes in the kernel.

@@ -6,7 +6,7 @@ use super::{
     registers::{FAMILIES, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},
     settings::{InvalidInterface, Settings, interface, octets},
 };
-use sampan_sandbox::network::{Family, Range};
+use sampan_node_plugins::network::{Family, Range};
 
 const ICMP_V6: u8 = 58;
 

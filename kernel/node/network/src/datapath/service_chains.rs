@@ -8,7 +8,7 @@ use super::{
     settings::Settings,
 };
 use imbl::OrdMap;
-use sampan_sandbox::network::Family;
+use sampan_node_plugins::network::Family;
 use std::collections::BTreeSet;
 
 /// Origin of connections.

@@ -11,7 +11,7 @@ use super::{
     settings::{Settings, octets},
 };
 use imbl::{OrdMap, OrdSet};
-use sampan_sandbox::network::{Destination, EntryKey, Fallback, Family, Frontend, FrontendKey, Pool, Protocol};
+use sampan_node_plugins::network::{Destination, EntryKey, Fallback, Family, Frontend, FrontendKey, Pool, Protocol};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,

@@ -1,6 +1,6 @@
 //! Settings of a node's datapath.
 use super::DatapathError;
-use sampan_sandbox::network::{Address, Family, Range};
+use sampan_node_plugins::network::{Address, Family, Range};
 use std::net::IpAddr;
 
 /// Size of an interface name, with the terminating zero byte.

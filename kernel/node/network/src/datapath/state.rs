@@ -12,7 +12,7 @@ use super::{
     settings::Settings,
 };
 use imbl::OrdSet;
-use sampan_sandbox::network::{Entry, EntryKey, Family, PodKey, Range};
+use sampan_node_plugins::network::{Entry, EntryKey, Family, PodKey, Range};
 use std::collections::BTreeMap;
 
 /// New values of entries; None: removed.

@@ -1,13 +1,15 @@
 //! Reads the routes of one Ingress, and the annotations that the proxy itself acts on.
 use super::options::{Access, RouteKey, RouteOptions, route_key};
-use crate::objects::ObjectIndex;
 use network_annotations::{Meaning, ingress};
 use sampan_api::{
     Key, Object,
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
     json::FieldValue,
 };
-use sampan_sandbox::ingress::{HostName, Path};
+use sampan_node_plugins::{
+    ObjectIndex,
+    ingress::{HostName, Path},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ use rustls::{
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use sampan_sandbox::ingress::Secret;
+use sampan_node_plugins::ingress::Secret;
 use sampan_tls::KeyPair;
 use std::{
     collections::{BTreeMap, HashMap},

@@ -42,7 +42,7 @@ use metrics::IngressMetrics;
 use parking_lot::{Mutex, RwLock};
 use proxy::Proxy;
 use routing::RoutingState;
-use sampan_sandbox::ingress::Secret;
+use sampan_node_plugins::ingress::Secret;
 use sampan_supervision::supervised;
 use sampan_tls::KeyPair;
 use std::{collections::BTreeMap, fmt, io, net::SocketAddr, sync::Arc, time::Duration};

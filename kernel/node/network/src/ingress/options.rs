@@ -3,9 +3,11 @@
 //!
 //! Keeps the invariant I8 of `docs/internals/networking.md`.
 use super::annotated::{Annotated, CLASSES, ClosedPrefix, restrictions};
-use crate::objects::{ObjectChange, ObjectIndex};
 use sampan_api::{Key, Object};
-use sampan_sandbox::ingress::{HostName, MAX_ROUTES, Path};
+use sampan_node_plugins::{
+    ObjectChange, ObjectIndex,
+    ingress::{HostName, MAX_ROUTES, Path},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,7 +2,7 @@
 use super::*;
 use crate::ingress::Table;
 use sampan_client::WatchEvent;
-use sampan_sandbox::ingress::{Entry, Pool, Protocol, Route, Routing, VirtualHost};
+use sampan_node_plugins::ingress::{Entry, Pool, Protocol, Route, Routing, VirtualHost};
 use serde_json::{Value, json};
 
 const LOGIN: &str = "nginx.ingress.kubernetes.io/auth-url";

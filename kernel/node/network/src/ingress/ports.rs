@@ -6,17 +6,12 @@
 //!
 //! Keeps the invariant N13 of `docs/internals/networking.md`.
 use super::options::IngressOptions;
-use crate::{
-    config::IngressAddresses,
-    datapath::Listener,
-    host_ports,
-    local_pod::HostPort,
-    objects::{ObjectChange, ObjectIndex},
-};
+use crate::{config::IngressAddresses, datapath::Listener, host_ports, local_pod::HostPort};
 use k8s_openapi::api::core::v1::Pod;
 use sampan_api::{Key, Object};
 use sampan_client::{NodeEvent, ObjectReference};
-use sampan_sandbox::{
+use sampan_node_plugins::{
+    ObjectChange, ObjectIndex,
     ingress::HostName,
     network::{Bounds, PodKey, Protocol},
 };

@@ -1,8 +1,8 @@
 //! Tests of who holds the ports of the ingress.
 use super::*;
-use crate::cluster_bounds::ClusterBounds;
 use sampan_api::{dual_stack::DualStackRange, ranges};
 use sampan_client::WatchEvent;
+use sampan_node_plugins::ClusterBounds;
 use serde_json::json;
 
 /// The node `here` at 192.0.2.1.

@@ -20,7 +20,7 @@ use hyper::{body::Incoming, upgrade::OnUpgrade};
 use ipnet::IpNet;
 use parking_lot::RwLock;
 use rustls::sign::CertifiedKey;
-use sampan_sandbox::ingress::Protocol;
+use sampan_node_plugins::ingress::Protocol;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

@@ -6,7 +6,7 @@ use super::{
     upstream::Upstream,
 };
 use imbl::{HashMap, OrdMap};
-use sampan_sandbox::ingress::Protocol;
+use sampan_node_plugins::ingress::Protocol;
 use std::{
     net::SocketAddr,
     sync::{
@@ -111,7 +111,7 @@ const MAX_ATTEMPTS: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_sandbox::{
+    use sampan_node_plugins::{
         ingress::{Backend, Entry, Pool, Routing},
         network::Address,
     };

@@ -8,7 +8,7 @@ use crate::{
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
-use sampan_sandbox::ingress::{EntryKey, Routing, Secret, Table as InTable};
+use sampan_node_plugins::ingress::{EntryKey, Routing, Secret, Table as InTable};
 use sampan_supervision::spawn_loop;
 use sampan_tls::KeyPair;
 use std::{

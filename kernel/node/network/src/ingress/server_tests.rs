@@ -1,6 +1,6 @@
 //! Tests of opening and closing the ingress.
 use super::*;
-use sampan_sandbox::ingress::{Backend, Entry, HostName, Pool, VirtualHost};
+use sampan_node_plugins::ingress::{Backend, Entry, HostName, Pool, VirtualHost};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -49,7 +49,7 @@ async fn shutdown_waits_for_current_requests() {
     };
     let pool = Pool {
         name: "web".to_owned(),
-        protocol: sampan_sandbox::ingress::Protocol::Http1,
+        protocol: sampan_node_plugins::ingress::Protocol::Http1,
         backends: vec![Backend {
             address: to.ip().into(),
             port: to.port(),

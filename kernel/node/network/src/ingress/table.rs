@@ -4,7 +4,7 @@ use super::{
     options::{Access, IngressOptions, RouteOptions, route_key},
     request_target,
 };
-use sampan_sandbox::ingress::{
+use sampan_node_plugins::ingress::{
     Backend, Certificate, Entry, EntryKey, HostName, Path, Pool, Protocol, Routing, Secret, VirtualHost,
 };
 use std::{

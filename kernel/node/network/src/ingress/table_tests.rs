@@ -1,6 +1,6 @@
 //! Compares the table with a second implementation of the contract in `wit/ingress`, which is simple and slow.
 use super::*;
-use sampan_sandbox::{
+use sampan_node_plugins::{
     ingress::{Bounds, EntryKey, Op, Route, Table as Tables, check},
     tables::TableEntry,
 };

@@ -6,7 +6,7 @@ use http::{Request, Response};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use sampan_sandbox::ingress::Protocol;
+use sampan_node_plugins::ingress::Protocol;
 use std::{
     io,
     net::SocketAddr,

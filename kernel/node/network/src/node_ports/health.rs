@@ -4,15 +4,13 @@ use super::{Port, listen};
 use crate::{
     health::HealthReporter,
     ingress::Body,
-    objects::{
-        ObjectChange, ObjectIndex,
-        endpoints::{self, is_ready},
-    },
+    objects::endpoints::{self, is_ready},
 };
 use http::{Response, StatusCode, header};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use sampan_api::Key;
+use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,7 +3,7 @@
 //! which pods could reach every socket on the node's loopback whenever another program has flushed the firewall.
 use super::{Port, listen};
 use crate::{IngressAddresses, LocalPod, health::HealthReporter, interfaces::Addresses};
-use sampan_sandbox::network::{Destination, Entry, EntryKey, Family, FrontendKey, Op, Protocol};
+use sampan_node_plugins::network::{Destination, Entry, EntryKey, Family, FrontendKey, Op, Protocol};
 use std::{
     collections::BTreeMap,
     io,

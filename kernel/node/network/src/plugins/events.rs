@@ -1,24 +1,15 @@
 //! Events that informers and plugins pass to the network controller from other threads.
-use super::{
-    failures::PluginFailure,
-    registry::{LoadError, PluginKey},
-};
 use sampan_client::WatchEvent;
-use sampan_sandbox::Loaded;
+use sampan_node_plugins::Assignments;
 use std::sync::Arc;
 
 pub enum PluginEvent {
-    /// The objects of a resource have changed. The controller reconciles only between revisions: within one, a slot
-    /// may have no active plugin.
+    /// The objects of a resource have changed. The controller reconciles only between revisions.
     Revision { resource: String, events: Vec<WatchEvent> },
-    /// A requested plugin was loaded, or cannot be loaded.
-    Loaded {
-        name: String,
-        plugin_key: PluginKey,
-        result: Result<Box<Loaded>, LoadError>,
-    },
-    /// A plugin has failed that another thread called.
-    Failed(PluginFailure),
+    /// The Plugin objects have changed, or a plugin was loaded.
+    Assigned(Arc<Assignments>),
+    /// A plugin has failed that another thread called, so another must be started.
+    Failed,
 }
 
 /// Delivers events to the controller. After it has stopped they are dropped.

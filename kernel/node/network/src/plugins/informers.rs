@@ -9,8 +9,9 @@ use crate::{
         services::ServiceIndex,
     },
 };
-use sampan_api::{Meta, Shared, meta::LAST_APPLIED, plugin, rpc::Selection};
+use sampan_api::{Meta, Shared, meta::LAST_APPLIED, rpc::Selection};
 use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
+use sampan_node_plugins::tables::DEFAULT_RESOURCES;
 use sampan_supervision::supervised;
 use std::{collections::HashSet, sync::Arc};
 use tokio::{
@@ -18,9 +19,6 @@ use tokio::{
     sync::{mpsc, watch},
 };
 use tokio_util::sync::CancellationToken;
-
-/// The resources that nodes always follow.
-pub const DEFAULT_RESOURCES: [&str; 4] = ["nodes", "services", endpoints::RESOURCE, plugin::RESOURCE];
 
 /// The followed resources, and the receivers of changes.
 pub struct Informers {

@@ -1,8 +1,8 @@
 //! Decides how long a new pod waits for its rules. If a NetworkPolicy may select the pod, a timeout fails its sandbox.
-use crate::objects::{NETWORK_POLICIES, ObjectChange, ObjectIndex};
+use crate::objects::NETWORK_POLICIES;
 use parking_lot::Mutex;
 use sampan_api::Key;
-use sampan_sandbox::network::PodKey;
+use sampan_node_plugins::{ObjectChange, ObjectIndex, network::PodKey};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,10 +1,10 @@
 //! The changes since the network's file was written, as one line of JSON each. A line costs what has changed, so it can be
 //! written before a restriction takes effect.
-use super::{isolation::StoredIsolation, planner::Planner, slots::Slots};
+use super::isolation::StoredIsolation;
 use crate::ingress::options::StoredOptions;
-use sampan_sandbox::{
+use sampan_node_plugins::{
     ingress, network,
-    tables::{TableEntry, Tables},
+    tables::{Planner, Slots, TableEntry, Tables},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -87,7 +87,7 @@ pub fn read(path: &Path, id: u64) -> io::Result<Vec<Record>> {
 }
 
 /// Returns the present entries of some keys.
-pub fn changes<E: TableEntry, P: Planner<Sum = Tables<E>>>(keys: BTreeSet<E::Key>, slots: &Slots<P>) -> Changes<E> {
+pub fn changes<E: TableEntry, P: Planner<Entry = E>>(keys: BTreeSet<E::Key>, slots: &Slots<P>) -> Changes<E> {
     let entry = |key: &E::Key| {
         slots
             .sums()
@@ -98,7 +98,7 @@ pub fn changes<E: TableEntry, P: Planner<Sum = Tables<E>>>(keys: BTreeSet<E::Key
 }
 
 /// Returns the slots with their stored entries after some changes.
-pub fn replay<E: TableEntry, P: Planner<Sum = Tables<E>>>(
+pub fn replay<E: TableEntry, P: Planner<Entry = E>>(
     mut stored: BTreeMap<String, Vec<E>>,
     changes: Changes<E>,
 ) -> Slots<P> {

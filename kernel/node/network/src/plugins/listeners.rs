@@ -5,8 +5,8 @@ use crate::{
     listening::{ListenerOwner, ListenersByOwner, Listening},
 };
 use sampan_client::{ControlPlane, Servers};
+use sampan_node_plugins::network::Protocol;
 use sampan_overlay::Peer;
-use sampan_sandbox::network::Protocol;
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 

@@ -2,13 +2,12 @@
 //! which need not be nodes. Without them a Service's `externalIPs` would redirect this node's connections to them.
 //!
 //! Keeps the invariant N11 of `docs/internals/networking.md`.
-use crate::{
-    datapath::Listener,
-    listening::word,
-    objects::{ObjectChange, ObjectIndex, endpoints},
-};
+use crate::{datapath::Listener, listening::word, objects::endpoints};
 use sampan_api::{DEFAULT_NAMESPACE, Key, Object, json::FieldValue};
-use sampan_sandbox::network::{Bounds, Protocol};
+use sampan_node_plugins::{
+    ObjectChange, ObjectIndex,
+    network::{Bounds, Protocol},
+};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -108,9 +107,9 @@ fn at(address: IpAddr, ports: &Value) -> impl Iterator<Item = Listener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_bounds::ClusterBounds;
     use sampan_api::{dual_stack::DualStackRange, ranges};
     use sampan_client::WatchEvent;
+    use sampan_node_plugins::ClusterBounds;
     use serde_json::json;
 
     #[test]

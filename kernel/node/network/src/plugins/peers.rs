@@ -1,9 +1,11 @@
 //! The overlay's peers: the nodes that routes lead through, at the ports in their Node objects.
-use crate::objects::ObjectChange;
 use ipnet::IpNet;
 use sampan_api::{Object, ranges};
+use sampan_node_plugins::{
+    ObjectChange,
+    network::{Datapath, Entry, EntryKey, Op, Range, Table},
+};
 use sampan_overlay::Peer;
-use sampan_sandbox::network::{Datapath, Entry, EntryKey, Op, Range, Table};
 use std::{collections::BTreeMap, net::SocketAddr};
 
 /// The peers, updated from nodes and routes.
@@ -83,7 +85,7 @@ fn port(node: &Object) -> u16 {
 mod tests {
     use super::*;
     use sampan_api::Key;
-    use sampan_sandbox::network::Route;
+    use sampan_node_plugins::network::Route;
     use serde_json::json;
     use std::net::IpAddr;
 

@@ -7,7 +7,6 @@ use super::{
     isolation::{Isolation, StoredIsolation},
     journal::{self, Journal, Record},
     peers::Peers,
-    slots::Slots,
 };
 use crate::{
     datapath::Listener,
@@ -15,9 +14,10 @@ use crate::{
     json_file,
 };
 use sampan_api::Key;
-use sampan_sandbox::{
+use sampan_node_plugins::{
     ingress::{self, IngressPlugin},
     network::{Entry, EntryKey, NetworkPlugin, Op},
+    tables::Slots,
 };
 use serde::{Deserialize, Serialize};
 use std::{

@@ -1,6 +1,6 @@
 //! Tests the state that a start finds after the agent was killed.
 use super::*;
-use sampan_sandbox::network::{Datapath, Protocol};
+use sampan_node_plugins::network::{Datapath, Protocol};
 use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
 

@@ -2,7 +2,7 @@
 //! evaluate the administrator's rules.
 use super::{Packet, TraceContext, TraceStep, Verdict, format_destination, step};
 use crate::firewall::Firewall;
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 
 impl TraceContext<'_> {
     fn firewalls_of(&self, packet: Packet, is_input: bool) -> impl Iterator<Item = &Firewall> {
@@ -40,9 +40,10 @@ fn undecided(firewall: &Firewall, packet: Packet, way: Option<u32>) -> TraceStep
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{LocalPod, objects::ObjectIndex, trace::PacketLocation};
-    use sampan_sandbox::network::{
-        Backend, Datapath, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Scope,
+    use crate::{LocalPod, trace::PacketLocation};
+    use sampan_node_plugins::{
+        ObjectIndex,
+        network::{Backend, Datapath, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Scope},
     };
     use std::{
         collections::BTreeMap,

@@ -4,14 +4,17 @@ mod firewall;
 mod overlay;
 mod policies;
 
-use crate::{firewall::Firewall, local_pod::LocalPod, objects::ObjectIndex};
+use crate::{firewall::Firewall, local_pod::LocalPod};
 use overlay::toward;
 use policies::Direction;
-use sampan_overlay::PeerStatus;
-use sampan_sandbox::network::{
-    Address, Backend, Datapath, Destination, Entry, EntryKey, Fallback, Frontend, FrontendKey, NodeBounds, Pool,
-    Protocol, Range,
+use sampan_node_plugins::{
+    ObjectIndex,
+    network::{
+        Address, Backend, Datapath, Destination, Entry, EntryKey, Fallback, Frontend, FrontendKey, NodeBounds, Pool,
+        Protocol, Range,
+    },
 };
+use sampan_overlay::PeerStatus;
 use std::{collections::BTreeMap, net::IpAddr};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

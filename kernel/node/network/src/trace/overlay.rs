@@ -1,6 +1,6 @@
 //! The overlay's steps of a path: the peer that a packet is sent to, or was received from, and forwarding.
 use super::{Packet, TraceContext, TraceStep, Verdict, step};
-use sampan_sandbox::network::{Address, Entry, Route};
+use sampan_node_plugins::network::{Address, Entry, Route};
 use std::net::IpAddr;
 
 impl TraceContext<'_> {

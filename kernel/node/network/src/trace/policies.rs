@@ -2,13 +2,13 @@
 //! not name their policy. But if a packet is refused, no policy that isolates the pod allows it, so all of these are
 //! named.
 use super::{Packet, TraceContext, TraceStep, Verdict, step};
-use crate::{
-    local_pod::LocalPod,
-    objects::{NETWORK_POLICIES, ObjectIndex},
-};
+use crate::{local_pod::LocalPod, objects::NETWORK_POLICIES};
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
 use sampan_api::{Key, LabelSelector};
-use sampan_sandbox::network::{Address, Entry, EntryKey, PodKey, PodRules, Rule};
+use sampan_node_plugins::{
+    ObjectIndex,
+    network::{Address, Entry, EntryKey, PodKey, PodRules, Rule},
+};
 use std::net::IpAddr;
 
 /// Maximum number of policies named in a refusal.

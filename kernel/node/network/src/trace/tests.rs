@@ -3,7 +3,7 @@ use super::*;
 use crate::interfaces::Addresses;
 use sampan_api::Object;
 use sampan_client::WatchEvent;
-use sampan_sandbox::network::{PeerSet, PodKey, PodRules, Ports, Route, Rule, Scope};
+use sampan_node_plugins::network::{PeerSet, PodKey, PodRules, Ports, Route, Rule, Scope};
 use serde_json::{Value, json};
 use std::{
     net::{Ipv4Addr, Ipv6Addr},

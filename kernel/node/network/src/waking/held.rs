@@ -2,7 +2,7 @@
 use parking_lot::Mutex;
 use sampan_api::{ApiError, rpc};
 use sampan_client::ControlPlane;
-use sampan_sandbox::network::FrontendKey;
+use sampan_node_plugins::network::FrontendKey;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::SocketAddr,

@@ -8,14 +8,14 @@ mod packets;
 
 pub use held::HeldServices;
 
-use crate::{
-    datapath::HoldingTable,
-    objects::{ObjectChange, endpoints},
-};
+use crate::{datapath::HoldingTable, objects::endpoints};
 use held::{Hold, Holds};
 use sampan_api::Key;
 use sampan_client::ControlPlane;
-use sampan_sandbox::network::{Entry, EntryKey, Frontend, FrontendKey, Op, Protocol};
+use sampan_node_plugins::{
+    ObjectChange,
+    network::{Entry, EntryKey, Frontend, FrontendKey, Op, Protocol},
+};
 use sampan_supervision::spawn_loop;
 use std::{
     collections::{BTreeMap, BTreeSet},

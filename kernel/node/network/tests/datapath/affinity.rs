@@ -1,6 +1,6 @@
 //! Session affinity.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{Entry, Frontend, Pool};
+use sampan_node_plugins::network::{Entry, Frontend, Pool};
 use std::{
     collections::BTreeSet,
     thread,

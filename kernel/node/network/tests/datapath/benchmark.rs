@@ -1,7 +1,7 @@
 //! The cost of changes beside many Services. Not a test: `cargo test -p sampan-network --test datapath -- --ignored
 //! figures`.
 use crate::{entries::*, lab::*, or_skip};
-use sampan_sandbox::network::{Frontend, Op, Protocol};
+use sampan_node_plugins::network::{Frontend, Op, Protocol};
 use std::{
     net::{IpAddr, Ipv4Addr},
     time::{Duration, Instant},

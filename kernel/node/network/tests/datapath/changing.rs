@@ -1,7 +1,7 @@
 //! Changes: existing connections continue, refused changes have no effect, and changes by other programs are repaired.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
 use sampan_network::datapath::DatapathError;
-use sampan_sandbox::network::{Entry, EntryKey, Op, Protocol, Route};
+use sampan_node_plugins::network::{Entry, EntryKey, Op, Protocol, Route};
 use std::{
     io::ErrorKind,
     mem::ManuallyDrop,

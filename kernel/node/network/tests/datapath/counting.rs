@@ -1,6 +1,6 @@
 //! Counters of connections for each frontend.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{EntryKey, Fallback, Frontend, FrontendKey, Op, Protocol};
+use sampan_node_plugins::network::{EntryKey, Fallback, Frontend, FrontendKey, Op, Protocol};
 
 fn count(lab: &mut Lab, key: FrontendKey) -> Option<u64> {
     let all = lab.act(|datapath| datapath.connections()).unwrap();

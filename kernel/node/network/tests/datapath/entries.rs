@@ -1,5 +1,5 @@
 //! Short constructors for entries.
-use sampan_sandbox::network::{
+use sampan_node_plugins::network::{
     Backend, Destination, Entry, Fallback, Family, Frontend, FrontendKey, PeerSet, PodKey, PodRules, Pool, Ports,
     Protocol, Range, Rule, Scope,
 };

@@ -1,7 +1,7 @@
 //! Firewalls of the host that drop packets by default.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
 use sampan_network::firewall::{self, HostFirewall};
-use sampan_sandbox::network::Protocol;
+use sampan_node_plugins::network::Protocol;
 use std::process::Command;
 
 #[test]

@@ -5,7 +5,7 @@ use sampan_network::{
     datapath::{KernelDatapath, PodLink, Settings},
     interfaces::{Bandwidth, VethPair},
 };
-use sampan_sandbox::network::{Entry, Op, PodKey, Range};
+use sampan_node_plugins::network::{Entry, Op, PodKey, Range};
 use std::{
     collections::BTreeMap,
     fs::File,

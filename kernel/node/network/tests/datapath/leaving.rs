@@ -1,6 +1,6 @@
 //! Removed backends: unanswered connections get another backend, and established ones continue.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{Backend, EntryKey, Frontend, Op, Pool, Protocol};
+use sampan_node_plugins::network::{Backend, EntryKey, Frontend, Op, Pool, Protocol};
 use std::{
     io,
     net::{SocketAddr, TcpStream},

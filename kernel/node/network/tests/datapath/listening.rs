@@ -1,7 +1,7 @@
 //! Ports that the node itself listens on.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
 use sampan_network::datapath::Listener;
-use sampan_sandbox::network::{Destination, Entry, Family, Frontend, FrontendKey, Protocol, Scope};
+use sampan_node_plugins::network::{Destination, Entry, Family, Frontend, FrontendKey, Protocol, Scope};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr},

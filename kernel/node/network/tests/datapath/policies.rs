@@ -1,6 +1,6 @@
 //! Network policies.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{EntryKey, Op, Protocol};
+use sampan_node_plugins::network::{EntryKey, Op, Protocol};
 use std::net::SocketAddr;
 
 #[test]

@@ -1,6 +1,6 @@
 //! Connections without a backend, or from sources that are not allowed.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{Fallback, Frontend, Protocol, Scope};
+use sampan_node_plugins::network::{Fallback, Frontend, Protocol, Scope};
 use std::io;
 
 #[test]

@@ -1,6 +1,6 @@
 //! Connections to Services from pods, from the node and from outside.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{Fallback, Frontend, Op, Protocol, Scope};
+use sampan_node_plugins::network::{Fallback, Frontend, Op, Protocol, Scope};
 use std::collections::BTreeMap;
 
 #[test]
@@ -123,7 +123,7 @@ fn a_removed_frontend_is_no_longer_served() {
     or_skip!();
     let mut lab = Lab::of(2);
     let frontend = tcp(pool(&[lab.pods[1].address()]));
-    let key = sampan_sandbox::network::EntryKey::Frontend(frontend.key);
+    let key = sampan_node_plugins::network::EntryKey::Frontend(frontend.key);
     lab.set(&entries([frontend]));
     assert_eq!(ask(&lab.pods[0].namespace, SERVICE, 80).0, "pod3");
     lab.act(|datapath| datapath.change(&[Op::Remove(key)])).unwrap();

@@ -1,6 +1,6 @@
 //! Tests of the datapath with IPv6.
 use crate::{entries::*, lab::*, or_skip, traffic::*};
-use sampan_sandbox::network::{Destination, Fallback, Family, Frontend, FrontendKey, Pool, Protocol, Scope};
+use sampan_node_plugins::network::{Destination, Fallback, Family, Frontend, FrontendKey, Pool, Protocol, Scope};
 use std::{fs, net::IpAddr};
 
 const SERVICE_V6: &str = "fd00:96::10";

@@ -9,7 +9,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use sampan_network::ingress::{Ingress, IngressConfig, IngressTimeouts, Table, options::IngressOptions};
-use sampan_sandbox::ingress::{
+use sampan_node_plugins::ingress::{
     Backend as Entry, Certificate, Entry as TableEntry, HostName, Path, Pool, Protocol, Route, Routing, Secret,
     VirtualHost,
 };

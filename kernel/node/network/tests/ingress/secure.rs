@@ -7,7 +7,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use sampan_network::ingress::Ingress;
-use sampan_sandbox::ingress::Secret;
+use sampan_node_plugins::ingress::Secret;
 use sampan_tls::KeyPair;
 use std::{collections::BTreeMap, io, sync::Arc};
 use tokio::net::TcpStream;

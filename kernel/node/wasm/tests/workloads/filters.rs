@@ -316,7 +316,7 @@ fn long_responses_are_streamed() {
 
 #[test]
 fn only_filters_are_loaded_as_filters() {
-    let engine = PluginEngine::new(None).unwrap();
+    let engine = PluginEngine::compiled_by(Default::default(), None, sampan_node_plugins::WORLDS).unwrap();
     let found = engine.inspect(&guests::gate());
     assert_eq!(found.world.map(|world| world.to_string()).as_deref(), Some("filter"));
     assert!(found.problems.is_empty(), "{:?}", found.problems);

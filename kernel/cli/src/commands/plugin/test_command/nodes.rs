@@ -5,18 +5,20 @@ use super::{
 };
 use anyhow::{Result, ensure};
 use sampan_api::{Key, Object, dual_stack::DualStackRange, ranges};
-use sampan_network::{ClusterBounds, ObjectChange};
-use sampan_sandbox::{
-    CallError, Loaded, ipam,
-    network::{self, Delta, Identity},
-    tables::{TableEntry, Tables},
+use sampan_node_plugins::{
+    ClusterBounds, ObjectChange,
+    ingress::IngressPlugin,
+    ipam::{self, IpamPlugin},
+    network::{self, Delta, Identity, NetworkPlugin},
+    tables::{Planner, TableEntry, Tables},
 };
+use sampan_sandbox::{CallError, Loaded};
 use serde::Serialize;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
 pub fn network(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<()> {
     let (me, bounds) = first_node(objects)?;
-    let mut plugin = loaded.network()?;
+    let mut plugin = NetworkPlugin::new(loaded)?;
     let watched = objects.of(&plugin.watches()?)?;
     out.call("start", || plugin.start(&me).map(|_| ()))?;
     fill_tables(&watched, out, |deltas, sum| {
@@ -26,7 +28,7 @@ pub fn network(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Resu
 
 pub fn ingress(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<()> {
     let (me, bounds) = first_node(objects)?;
-    let mut plugin = loaded.ingress()?;
+    let mut plugin = IngressPlugin::new(loaded)?;
     let watched = objects.of(&plugin.watches()?)?;
     out.call("start", || plugin.start(&me).map(|_| ()))?;
     fill_tables(&watched, out, |deltas, sum| {
@@ -102,7 +104,7 @@ pub fn ipam(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<
     };
     let mut free: BTreeSet<u32> = (base + 2..base + 255).collect();
     let mut holders: Vec<ipam::Holder> = Vec::new();
-    let mut plugin = loaded.ipam()?;
+    let mut plugin = IpamPlugin::new(loaded)?;
     for (key, object) in objects.of(&["pods"])? {
         let (about, meta) = (name_of(key), object.metadata.clone());
         let pod = ipam::Pod {
@@ -112,7 +114,7 @@ pub fn ipam(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<
             labels: meta.labels.into_iter().collect(),
             annotations: meta.annotations.into_iter().collect(),
         };
-        plugin = loaded.ipam()?;
+        plugin = IpamPlugin::new(loaded)?;
         out.call("start", || plugin.start(&me))?;
         out.call("keep", || plugin.keep(&holders))?;
         let take = |address: Ipv4Addr| {

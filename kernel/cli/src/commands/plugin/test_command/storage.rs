@@ -4,10 +4,8 @@ use super::{
     transcript::Transcript,
 };
 use anyhow::Result;
-use sampan_sandbox::{
-    CallError, Loaded,
-    storage::{AccessMode, Backing, Node, Probe, Request, Volume},
-};
+use sampan_node_plugins::storage::{AccessMode, Backing, Node, Probe, Request, StoragePlugin, Volume};
+use sampan_sandbox::{CallError, Loaded};
 use std::{collections::BTreeMap, fmt::Debug};
 
 const GIB: u64 = 1 << 30;
@@ -28,25 +26,30 @@ pub fn driver(loaded: &Loaded, objects: &Objects, grants: &[String], out: &mut T
 }
 
 fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transcript) -> Result<()> {
-    step(out, "capacity", volume, |request| loaded.storage()?.capacity(request))?;
-    let Some(layout) = step(out, "create", volume, |request| loaded.storage()?.create(request, None))? else {
+    step(out, "capacity", volume, |request| {
+        StoragePlugin::new(loaded)?.capacity(request)
+    })?;
+    let Some(layout) = step(out, "create", volume, |request| {
+        StoragePlugin::new(loaded)?.create(request, None)
+    })?
+    else {
         return Ok(());
     };
     let is_remote = layout.backing == Backing::Remote;
     let epoch = u64::from(is_remote);
     if is_remote {
         step(out, "topology", volume, |request| {
-            loaded.storage()?.topology(request, &layout)
+            StoragePlugin::new(loaded)?.topology(request, &layout)
         })?;
         step(out, "attach", volume, |request| {
-            loaded.storage()?.attach(request, &layout, epoch)
+            StoragePlugin::new(loaded)?.attach(request, &layout, epoch)
         })?;
     }
     step(out, "stage", volume, |request| {
-        loaded.storage()?.stage(request, &layout, epoch, grants)
+        StoragePlugin::new(loaded)?.stage(request, &layout, epoch, grants)
     })?;
     step(out, "publish", volume, |request| {
-        loaded.storage()?.publish(request, &layout)
+        StoragePlugin::new(loaded)?.publish(request, &layout)
     })?;
     let probe = Probe {
         failure: None,
@@ -55,25 +58,25 @@ fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transc
         free_bytes: GIB / 2,
     };
     step(out, "health", volume, |request| {
-        loaded.storage()?.health(request, &layout, &probe)
+        StoragePlugin::new(loaded)?.health(request, &layout, &probe)
     })?;
     step(out, "snapshot", volume, |request| {
-        loaded.storage()?.snapshot(request, &layout)
+        StoragePlugin::new(loaded)?.snapshot(request, &layout)
     })?;
     let larger = Volume {
         bytes: layout.bytes + GIB,
         ..volume.clone()
     };
     step(out, "expand", &larger, |request| {
-        loaded.storage()?.expand(request, &layout)
+        StoragePlugin::new(loaded)?.expand(request, &layout)
     })?;
     if is_remote {
         step(out, "detach", volume, |request| {
-            loaded.storage()?.detach(request, &layout, epoch)
+            StoragePlugin::new(loaded)?.detach(request, &layout, epoch)
         })?;
     }
     step(out, "delete", volume, |request| {
-        loaded.storage()?.delete(request, &layout)
+        StoragePlugin::new(loaded)?.delete(request, &layout)
     })?;
     Ok(())
 }

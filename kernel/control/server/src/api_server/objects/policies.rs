@@ -12,7 +12,7 @@ use sampan_api::{
 };
 use sampan_kinds::Document;
 use sampan_plugin_host::modes::SlotPlugin;
-use sampan_sandbox::{Limits, LoadError};
+use sampan_sandbox::LoadError;
 use sampan_state::Snapshot;
 
 /// Parts of the names of field managers that apply whole manifests as patches, again and again.
@@ -82,7 +82,7 @@ impl ApiServer {
             return Ok(None);
         };
         let (engine, size, world) = (self.engine.clone(), bytes.len(), spec.world);
-        let work = move || engine.load(world, &bytes, &spec.config, Limits::for_world(world));
+        let work = move || engine.load(world, &bytes, &spec.config, engine.limits(world));
         let tried = tokio::task::spawn_blocking(work).await;
         let tried = tried.map_err(|error| ApiError::internal(format!("{key} could not be tested: {error}")))?;
         let loaded = tried.map_err(|error| refusal(&key.name, &error))?;

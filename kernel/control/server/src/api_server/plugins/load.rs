@@ -13,7 +13,7 @@ use sampan_api::{
 };
 use sampan_kinds::plugin::require_in_world;
 use sampan_plugin_host::modes::active_condition;
-use sampan_sandbox::{Description, Limits, LoadError};
+use sampan_sandbox::{Description, LoadError};
 use sampan_state::features::{self, Feature};
 use serde_json::{Value, json};
 use tonic::Streaming;
@@ -325,7 +325,7 @@ impl Plugins {
                 }
             };
             let loaded = engine
-                .load(world, &bytes, &config, Limits::for_world(world))
+                .load(world, &bytes, &config, engine.limits(world))
                 .map_err(|error| (field_of(&error), error.to_string()))?;
             Ok::<_, (&str, String)>((world, loaded))
         });

@@ -125,13 +125,9 @@ impl Plugins {
             let this = &slot[this];
             check_pulled(this)?;
             let answer = this.key.clone();
-            let alone = match this.spec.world {
-                World::Filter => "is a filter",
-                World::Ipam => "assigns pod addresses",
-                _ => "",
-            };
-            if !alone.is_empty() {
-                let message = format!("{answer} {alone}, so it cannot be a shadow");
+            if this.spec.world == World::Filter {
+                let message =
+                    format!("{answer} is a filter, so it cannot be a shadow: it would send each request again");
                 return Err(ApiError::new(Reason::Invalid, message));
             }
             let mut writes = Vec::new();

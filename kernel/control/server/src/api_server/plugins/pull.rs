@@ -13,7 +13,6 @@ use sampan_api::{
     plugin::{PluginSpec, PluginStatus, PullSecret},
 };
 use sampan_plugin_host::BUILTIN;
-use sampan_sandbox::Limits;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 
@@ -94,7 +93,7 @@ impl Plugins {
         let bytes = Bytes::from(pulled.bytes);
         let (engine, component) = (self.api.engine.clone(), bytes.clone());
         let (world, config) = (spec.world, spec.config.clone());
-        let tested = self.aside(move || engine.load(world, &component, &config, Limits::for_world(world)));
+        let tested = self.aside(move || engine.load(world, &component, &config, engine.limits(world)));
         let loaded = tested
             .await?
             .map_err(|error| InstallError::Component(error.to_string()))?;

@@ -11,7 +11,7 @@ use super::{
     v0_1::types as former,
     v0_2::types::{self as wire, Changes},
 };
-use crate::{CallError, Description, Figures, InvalidAnswer, error::invalid, instance::Instance};
+use crate::{CallError, Figures, InvalidAnswer, instance::Instance, invalid};
 use convert::{amounts, effect, label, taint, usage};
 use std::collections::{HashMap, HashSet};
 
@@ -49,10 +49,6 @@ impl Adapter {
             instance,
             kept: Mirror::default(),
         }
-    }
-
-    pub fn describe(&mut self) -> Result<Description, CallError> {
-        self.instance.describe()
     }
 
     pub fn figures(&self) -> Figures {

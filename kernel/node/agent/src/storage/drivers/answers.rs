@@ -1,7 +1,7 @@
 //! The answers of drivers as text. Two plugins agree if their texts are equal.
 use super::Staging;
 use crate::storage::StorageError;
-use sampan_sandbox::storage::{Backing, Layout, PublishPlan, Removal, Room, Share};
+use sampan_node_plugins::storage::{Backing, Layout, PublishPlan, Removal, Room, Share};
 
 pub trait DriverResponse {
     fn text(&self) -> String;

@@ -1,25 +1,19 @@
-//! The calls of one volume's driver: to the active plugin, to the last good one if that fails, and to a shadow. All block.
-use super::{DriverResponse, Drivers, Plugin, with_parameters};
+//! The calls of one volume's driver. All block.
+use super::{DriverResponse, Drivers, with_parameters};
 use crate::storage::StorageError;
-use sampan_client::{NodeEvent, ObjectReference};
-use sampan_sandbox::{
-    CallError, Loaded,
+use sampan_node_plugins::{
+    OnDemandSlot, PluginFailure,
     storage::{Layout, Node, Probe, PublishPlan, Removal, Request, Room, StagePlan, StoragePlugin, Volume},
 };
+use sampan_sandbox::CallError;
 use std::sync::Arc;
-
-/// Why a plugin cannot be loaded. Each call of the driver fails with it.
-#[derive(Clone)]
-pub(super) struct LoadFailure(pub(super) String);
 
 /// The driver of one volume.
 #[derive(Clone)]
 pub struct Driver {
     pub volume: Volume,
     pub slot: String,
-    /// The active plugin, and then the last good one; each loaded, or with the reason why not.
-    pub(super) plugins: Vec<(Plugin, Result<Arc<Loaded>, LoadFailure>)>,
-    pub(super) shadow: Option<Plugin>,
+    plugins: OnDemandSlot,
     drivers: Arc<Drivers>,
     /// Set for a comparison: the node's facts that all its calls use. A comparison emits no events.
     trial: Option<Node>,
@@ -35,12 +29,11 @@ pub struct Staging {
 }
 
 impl Driver {
-    pub(super) fn new(drivers: Arc<Drivers>, slot: &str, volume: Volume) -> Self {
+    pub(super) fn new(drivers: Arc<Drivers>, slot: &str, plugins: OnDemandSlot, volume: Volume) -> Self {
         Driver {
             volume,
             slot: slot.to_owned(),
-            plugins: Vec::new(),
-            shadow: None,
+            plugins,
             drivers,
             trial: None,
         }
@@ -48,7 +41,7 @@ impl Driver {
 
     /// Returns the name of the plugin that is asked first.
     pub fn plugin(&self) -> Option<&str> {
-        self.plugins.first().map(|(plugin, _)| plugin.about.name.as_str())
+        self.plugins.first()
     }
 
     pub fn facts(&self) -> std::io::Result<Node> {
@@ -59,8 +52,7 @@ impl Driver {
     pub fn trial(&self, volume: Volume, node: Node) -> Self {
         Driver {
             volume,
-            plugins: self.plugins.iter().take(1).cloned().collect(),
-            shadow: None,
+            plugins: self.plugins.trial(),
             trial: Some(node),
             ..self.clone()
         }
@@ -144,7 +136,7 @@ impl Driver {
     }
 
     /// The token depends only on the volume and the step, so it is the same after a crash.
-    fn call<T: DriverResponse>(
+    fn call<T: DriverResponse + 'static>(
         &self,
         step: &str,
         call: impl Fn(StoragePlugin, &Request, &[String]) -> Result<T, CallError> + Send + 'static,
@@ -154,74 +146,27 @@ impl Driver {
             volume: self.volume.clone(),
             node: self.facts()?,
         };
-        let ask = move |plugin: &Plugin, loaded: &Loaded, request: &Request| {
-            let answer = loaded
-                .storage()
-                .and_then(|instance| call(instance, request, &plugin.spec.grants));
-            answer.map_err(|error| match error {
-                CallError::Refused(why) => StorageError::Refused(why),
-                error => StorageError::Driver(format!(
-                    "the driver {} failed on {}: {error}",
-                    plugin.spec.slot, request.token
-                )),
-            })
-        };
-        let mut failure = None;
-        for (plugin, loaded) in &self.plugins {
-            let loaded = loaded.clone().map_err(|LoadFailure(why)| StorageError::Driver(why));
-            match loaded.and_then(|loaded| ask(plugin, &loaded, &request)) {
-                Err(StorageError::Driver(why)) => {
-                    if self.trial.is_none() {
-                        self.drivers.warn(&plugin.about, "PluginFailed", why.clone());
-                    }
-                    failure.get_or_insert(why);
+        let (token, slot) = (request.token.clone(), &self.slot);
+        let answer = self.plugins.call(
+            &token,
+            DriverResponse::text,
+            move |plugin, loaded| match StoragePlugin::new(loaded)
+                .and_then(|instance| call(instance, &request, &plugin.spec.grants))
+            {
+                Ok(answer) => Ok(Ok(answer)),
+                Err(CallError::Refused(why)) => Ok(Err(StorageError::Refused(why))),
+                Err(error) => {
+                    let (slot, token) = (&plugin.spec.slot, &request.token);
+                    Err(PluginFailure(format!("the driver {slot} failed on {token}: {error}")))
                 }
-                answer => {
-                    self.ask_shadow(&answer, request, ask);
-                    return answer;
-                }
-            }
-        }
-        let slot = &self.slot;
-        let missing = || format!("there is no storage driver \"{slot}\": activate a plugin in that slot");
-        Err(StorageError::Driver(failure.unwrap_or_else(missing)))
-    }
-
-    /// Repeats a call in a task of its own, so that the shadow delays no volume.
-    fn ask_shadow<T: DriverResponse>(
-        &self,
-        active: &Result<T, StorageError>,
-        request: Request,
-        ask: impl Fn(&Plugin, &Loaded, &Request) -> Result<T, StorageError> + Send + 'static,
-    ) {
-        let (Some(shadow), drivers) = (self.shadow.clone(), self.drivers.clone()) else {
-            return;
+            },
+        );
+        let missing = || {
+            PluginFailure(format!(
+                "there is no storage driver \"{slot}\": activate a plugin in that slot"
+            ))
         };
-        let Ok(permit) = drivers.shadow_calls.clone().try_acquire_owned() else {
-            return;
-        };
-        let active = active.text();
-        tokio::spawn(async move {
-            let loaded = drivers.loaded(&shadow).await;
-            tokio::task::spawn_blocking(move || {
-                let _permit = permit;
-                match loaded.and_then(|loaded| ask(&shadow, &loaded, &request)) {
-                    Err(StorageError::Api(_)) => {}
-                    Err(StorageError::Driver(why)) => drivers.warn(&shadow.about, "PluginFailed", why),
-                    answer if answer.text() == active => {}
-                    answer => {
-                        let (token, own) = (&request.token, answer.text());
-                        let message = format!("{token}: the shadow answers {own}, and the active plugin {active}");
-                        drivers.warn(&shadow.about, "PluginDiffers", message);
-                    }
-                }
-            });
-        });
-    }
-}
-
-impl Drivers {
-    fn warn(&self, about: &ObjectReference, reason: &'static str, message: String) {
-        self.writer.event(NodeEvent::warning(about.clone(), reason, message));
+        let answer = answer.unwrap_or_else(|| Err(missing()));
+        answer.map_err(|PluginFailure(why)| StorageError::Driver(why))?
     }
 }

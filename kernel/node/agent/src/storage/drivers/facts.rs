@@ -3,7 +3,7 @@ use crate::{
     AgentConfig,
     storage::{image, ioctl, store::create_private},
 };
-use sampan_sandbox::storage::Node;
+use sampan_node_plugins::storage::Node;
 use std::{
     fs::{self, File},
     io,

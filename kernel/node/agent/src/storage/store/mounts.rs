@@ -6,7 +6,7 @@ use rustix::{
     io::Errno,
     mount::{self, MountFlags, UnmountFlags},
 };
-use sampan_sandbox::storage::{Backing, Layout, MountFlag};
+use sampan_node_plugins::storage::{Backing, Layout, MountFlag};
 use std::{
     ffi::CString,
     fs::{self, File},

@@ -1,7 +1,7 @@
 //! Overlays on a volume, one for each pod, in `overlays/UID`. They have the pod's changes, and go with the pod.
 use super::{Entry, OVERLAYS, Store, create_private, detach, found, is_mount_point, mount_flags};
 use crate::pod::volumes::claimed::ClaimedVolume;
-use sampan_sandbox::storage::MountFlag;
+use sampan_node_plugins::storage::MountFlag;
 use std::{
     ffi::CString,
     fs::{self, File},

@@ -7,7 +7,7 @@ use rustix::{
     io::Errno,
     mount::{MoveMountFlags, OpenTreeFlags},
 };
-use sampan_sandbox::storage::{Backing, Layout, Removal};
+use sampan_node_plugins::storage::{Backing, Layout, Removal};
 use std::{
     fs::{self, File},
     io,

@@ -1,5 +1,5 @@
 //! Runtime of filters: an engine and separate threads, so that a busy filter does not block other parts of the node.
-use super::FilterError;
+use sampan_node_plugins::LoadError;
 use sampan_sandbox::Compiler;
 use sampan_wasm::{Filter, FilterLimits, Pool, WorkloadEngine};
 use serde_json::Value;
@@ -24,41 +24,40 @@ impl FilterRuntime {
     ///
     /// # Errors
     /// If this machine cannot run filters.
-    pub fn new(compiler: Compiler, cache: PathBuf) -> Result<Self, FilterError> {
+    pub fn new(compiler: Compiler, cache: PathBuf) -> Result<Self, LoadError> {
         let engine = WorkloadEngine::compiled_by(compiler, Some(cache), Pool::of(MAX_INSTANCES).sharing(MAX_MEMORY));
-        let engine = engine.map_err(|error| FilterError::Invalid(error.to_string()))?;
+        let engine = engine.map_err(invalid)?;
         let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(4));
         let mut runtime = Builder::new_multi_thread();
         runtime.worker_threads(threads).thread_name("filters").enable_all();
-        let runtime = runtime
-            .build()
-            .map_err(|error| FilterError::Invalid(error.to_string()))?;
+        let runtime = runtime.build().map_err(invalid)?;
         Ok(FilterRuntime {
             engine,
             runtime: Some(runtime),
         })
     }
 
+    /// Compiles a filter. Blocks.
+    ///
     /// # Errors
     /// Why the filter cannot be run, permanently or now.
-    pub async fn load(&self, bytes: Vec<u8>, config: Value) -> Result<Filter, FilterError> {
-        let (engine, runtime) = (
-            self.engine.clone(),
-            self.runtime.as_ref().map(|runtime| runtime.handle().clone()),
-        );
-        let runtime =
-            runtime.ok_or_else(|| FilterError::Unavailable("the runtime of filters has stopped".to_owned()))?;
-        let load = move || Filter::load(&engine, &bytes, &config, FilterLimits::default(), runtime);
-        let loaded = tokio::task::spawn_blocking(load).await;
-        let loaded = loaded.map_err(|error| FilterError::Invalid(error.to_string()))?;
-        loaded.map_err(|error| {
+    pub fn load(&self, bytes: &[u8], config: &Value) -> Result<Filter, LoadError> {
+        let stopped = || LoadError::Transient("the runtime of filters has stopped".to_owned());
+        let runtime = self.runtime.as_ref().ok_or_else(stopped)?.handle().clone();
+        Filter::load(&self.engine, bytes, config, FilterLimits::default(), runtime).map_err(|error| {
             if error.passes() {
-                FilterError::Unavailable(error.to_string())
+                LoadError::Transient(error.to_string())
             } else {
-                FilterError::Invalid(error.to_string())
+                invalid(error)
             }
         })
     }
+}
+
+fn invalid(why: impl std::fmt::Display) -> LoadError {
+    LoadError::Invalid(format!(
+        "cannot run the filter, so the previous one remains active, or else its Ingresses answer 503: {why}"
+    ))
 }
 
 impl Drop for FilterRuntime {

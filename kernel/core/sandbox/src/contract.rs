@@ -1,0 +1,81 @@
+//! The contracts of worlds, and the one that a component implements by its imports and exports.
+//!
+//! Keeps the invariant P1 of `docs/internals/plugins.md`.
+use crate::{
+    CallError, Description, LoadError, Loaded, PluginEngine,
+    instance::{self, World},
+};
+use sampan_api::plugin;
+use std::{any::Any, time::Duration};
+use wasmtime::component::Component;
+
+/// A linked component: the [`World::Pre`] of its world.
+pub type Linked = Box<dyn Any + Send + Sync>;
+
+/// A version of a world's contract.
+#[derive(Clone, Copy, Debug)]
+pub struct Contract {
+    pub(crate) world: plugin::World,
+    /// The export that identifies the contract. Without a patch version it matches any.
+    pub(crate) policy: &'static str,
+    pub(crate) allows_import: fn(&str) -> bool,
+    /// Processor time of one call.
+    pub(crate) deadline: Duration,
+    pub(crate) link: fn(&PluginEngine, &Component) -> Result<Linked, LoadError>,
+    pub(crate) describe: fn(&Loaded) -> Result<Description, CallError>,
+}
+
+impl Contract {
+    /// Returns a contract whose components another engine runs. This one only compiles them and checks their imports.
+    pub const fn new(world: plugin::World, policy: &'static str, allows_import: fn(&str) -> bool) -> Self {
+        Contract {
+            world,
+            policy,
+            allows_import,
+            deadline: Duration::from_secs(1),
+            link: |_, _| Ok(Box::new(())),
+            describe: |_| Ok(Description::default()),
+        }
+    }
+
+    /// Returns the contract with the bindings that call its components.
+    #[must_use]
+    pub const fn called_as<W: World>(mut self) -> Self {
+        self.link = |engine, component| Ok(Box::new(instance::prepare::<W>(engine, component)?));
+        self.describe = |loaded| loaded.instance::<W>()?.describe();
+        self
+    }
+
+    #[must_use]
+    pub const fn with_deadline(mut self, millis: u64) -> Self {
+        self.deadline = Duration::from_millis(millis);
+        self
+    }
+
+    /// Returns the contract among `known` that a component implements.
+    ///
+    /// # Errors
+    /// If there is none, or an import is not allowed.
+    pub(crate) fn find(known: &[Self], imports: &[String], exports: &[String]) -> Result<Self, LoadError> {
+        let is_exported = |contract: &&Self| {
+            let mut rests = exports.iter().filter_map(|export| export.strip_prefix(contract.policy));
+            rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        let Some(contract) = known.iter().find(is_exported) else {
+            let exports = if exports.is_empty() {
+                "none".to_owned()
+            } else {
+                exports.join(", ")
+            };
+            let known = Vec::from_iter(known.iter().map(|contract| contract.policy)).join(" or ");
+            return Err(LoadError::NoWorld { known, exports });
+        };
+        match imports.iter().find(|import| !(contract.allows_import)(import)) {
+            Some(import) => Err(LoadError::Import {
+                import: import.clone(),
+                world: contract.world.to_string(),
+            }),
+            None => Ok(*contract),
+        }
+    }
+}

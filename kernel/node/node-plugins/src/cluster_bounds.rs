@@ -1,0 +1,245 @@
+//! The node's own knowledge of the cluster's addresses: the bounds that plans of plugins are checked against.
+use crate::{
+    ObjectChange,
+    ingress::{self, Secret},
+    network::{Address, Bounds, Family, NodeBounds, PodKey, Range, ranges_of},
+};
+use sampan_api::{Key, Object, dual_stack::DualStackRange, json::FieldValue, ranges};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+/// The bounds, updated from the objects.
+#[derive(Clone, Default)]
+pub struct ClusterBounds {
+    bounds: Bounds,
+    /// The external addresses of each Service. Several Services may have the same one.
+    external: BTreeMap<Key, Vec<Address>>,
+    /// The addresses of each load balancer.
+    balancers: BTreeMap<Key, Vec<Address>>,
+    ingress: ingress::Bounds,
+    /// The Secrets that each Ingress names.
+    secrets: BTreeMap<Key, Vec<Secret>>,
+}
+
+impl ClusterBounds {
+    /// Creates the bounds of a node, from the ranges of Services.
+    pub fn new(node: &str, services: DualStackRange) -> Self {
+        let bounds = Bounds {
+            node: node.to_owned(),
+            service_ranges: ranges_of(services),
+            node_ports: ranges::NODE_PORTS,
+            ..Bounds::default()
+        };
+        ClusterBounds {
+            ingress: ingress::Bounds {
+                service_ranges: bounds.service_ranges.clone(),
+                ..ingress::Bounds::default()
+            },
+            bounds,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the bounds for the ingress' routing table.
+    pub fn ingress(&self) -> &ingress::Bounds {
+        &self.ingress
+    }
+
+    pub fn bounds(&self) -> &Bounds {
+        &self.bounds
+    }
+
+    /// Applies a change of an object of any resource.
+    pub fn update(&mut self, change: &ObjectChange) {
+        let object = change.object.as_deref();
+        match &*change.key.resource {
+            "nodes" => self.node(&change.key, object),
+            "services" => self.service(&change.key, object),
+            "pods" => self.pod(&change.key, object),
+            "ingresses.networking.k8s.io" => {
+                let secrets = object.map(|object| secrets_of(&change.key, object)).unwrap_or_default();
+                if replaced(&mut self.secrets, &change.key, secrets) {
+                    self.ingress.secrets = self.secrets.values().flatten().cloned().collect();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn node(&mut self, key: &Key, node: Option<&Object>) {
+        let name = key.name.to_string();
+        for known in [&mut self.bounds.nodes, &mut self.ingress.nodes] {
+            match node {
+                Some(node) => drop(known.insert(name.clone(), node_bounds(node))),
+                None => drop(known.remove(&name)),
+            }
+        }
+    }
+
+    fn service(&mut self, key: &Key, service: Option<&Object>) {
+        // Few Services have external addresses.
+        let addresses = service.map(external_addresses).unwrap_or_default();
+        if replaced(&mut self.external, key, addresses) {
+            self.bounds.external_addresses = self.external.values().flatten().copied().collect();
+        }
+        let addresses = service.map(balancer_addresses).unwrap_or_default();
+        if replaced(&mut self.balancers, key, addresses) {
+            let all: BTreeSet<Address> = self.balancers.values().flatten().copied().collect();
+            self.bounds.load_balancer_ranges = all.into_iter().map(alone).collect();
+        }
+    }
+
+    fn pod(&mut self, key: &Key, pod: Option<&Object>) {
+        let pod_key = PodKey {
+            namespace: key.namespace.to_string(),
+            name: key.name.to_string(),
+        };
+        let is_ours = pod.is_some_and(|pod| {
+            let spec = pod.field_value("spec");
+            spec["nodeName"] == *self.bounds.node && spec["hostNetwork"] != true
+        });
+        if is_ours {
+            self.bounds.pods.insert(pod_key)
+        } else {
+            self.bounds.pods.remove(&pod_key)
+        };
+    }
+}
+
+fn node_bounds(node: &Object) -> NodeBounds {
+    let spec = node.field_value("spec");
+    let of_list = spec["podCIDRs"].items().iter();
+    let mut pod_ranges: Vec<Range> = of_list.filter_map(|range| Range::parse(range.as_str()?)).collect();
+    let first = spec["podCIDR"].as_str().and_then(Range::parse);
+    if let Some(first) = first.filter(|first| !pod_ranges.contains(first)) {
+        pod_ranges.push(first);
+    }
+    let status = node.field_value("status");
+    let addresses = status["addresses"].items().iter();
+    let addresses = addresses.filter_map(|address| address["address"].as_str()?.parse::<IpAddr>().ok());
+    NodeBounds {
+        pod_ranges,
+        addresses: addresses.map(Address::from).collect(),
+    }
+}
+
+/// Sets the values of a key. Returns whether they have changed.
+fn replaced<T: PartialEq>(known: &mut BTreeMap<Key, Vec<T>>, key: &Key, values: Vec<T>) -> bool {
+    let before = if values.is_empty() {
+        known.remove(key)
+    } else {
+        known.insert(key.clone(), values)
+    };
+    before.as_ref() != known.get(key)
+}
+
+/// Returns the Secrets that an Ingress names for TLS.
+fn secrets_of(key: &Key, ingress: &Object) -> Vec<Secret> {
+    let spec = ingress.field_value("spec");
+    let names = spec["tls"].items().iter();
+    let secret = |tls: &serde_json::Value| {
+        Some(Secret {
+            namespace: key.namespace.to_string(),
+            name: tls["secretName"].as_str()?.to_owned(),
+        })
+    };
+    names.filter_map(secret).collect()
+}
+
+/// Returns the range that consists of one address.
+fn alone(address: Address) -> Range {
+    Range {
+        prefix: match address.family() {
+            Family::V4 => 32,
+            Family::V6 => 128,
+        },
+        address,
+    }
+}
+
+/// Returns the addresses in a load balancer's status.
+fn balancer_addresses(service: &Object) -> Vec<Address> {
+    if service.field_value("spec")["type"] != "LoadBalancer" {
+        return Vec::new();
+    }
+    let status = service.field_value("status");
+    let ingress = status["loadBalancer"]["ingress"].items().iter();
+    let addresses = ingress.filter_map(|one| one["ip"].as_str()?.parse::<IpAddr>().ok());
+    addresses.map(Address::from).collect()
+}
+
+fn external_addresses(service: &Object) -> Vec<Address> {
+    let spec = service.field_value("spec");
+    let addresses = spec["externalIPs"].items().iter();
+    let addresses = addresses.filter_map(|address| address.as_str()?.parse::<IpAddr>().ok());
+    addresses.map(Address::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn change(resource: &str, name: &str, fields: Option<Value>) -> ObjectChange {
+        let object = |fields: Value| {
+            let mut object = Object::default();
+            for (field, value) in fields.as_object().unwrap() {
+                object.set_field(field, value);
+            }
+            Box::new(object)
+        };
+        ObjectChange {
+            key: Key::new(resource, "", name),
+            object: fields.map(object),
+        }
+    }
+
+    #[test]
+    fn bounds_follow_the_objects() {
+        let mut cluster_bounds = ClusterBounds::new("here", DualStackRange::of_v4(ranges::SERVICES));
+        let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}, {"type": "Hostname", "address": "x"}]});
+        let spec = json!({"podCIDR": "10.42.1.0/24", "podCIDRs": ["10.42.1.0/24", "fd00:1::/64", "rubbish"]});
+        cluster_bounds.update(&change("nodes", "there", Some(json!({"spec": spec, "status": status}))));
+        let there = &cluster_bounds.bounds().nodes["there"];
+        assert_eq!(there.pod_ranges.len(), 2);
+        assert_eq!(there.addresses, [Address::from("192.0.2.2".parse::<IpAddr>().unwrap())]);
+        cluster_bounds.update(&change("nodes", "there", None));
+        assert!(cluster_bounds.bounds().nodes.is_empty());
+
+        let external = |address: &str| Some(json!({"spec": {"externalIPs": [address]}}));
+        cluster_bounds.update(&change("services", "a", external("198.51.100.1")));
+        cluster_bounds.update(&change("services", "b", external("198.51.100.1")));
+        cluster_bounds.update(&change("services", "a", None));
+        assert_eq!(cluster_bounds.bounds().external_addresses.len(), 1);
+        cluster_bounds.update(&change("services", "b", Some(json!({"spec": {}}))));
+        assert!(cluster_bounds.bounds().external_addresses.is_empty());
+
+        let status = json!({"loadBalancer": {"ingress": [{"ip": "203.0.113.7"}, {"ip": "2001:db8:7::1"}]}});
+        let balancer = |kind: &str| Some(json!({"spec": {"type": kind}, "status": status}));
+        cluster_bounds.update(&change("services", "lb", balancer("LoadBalancer")));
+        assert_eq!(
+            cluster_bounds.bounds().load_balancer_ranges,
+            ["203.0.113.7/32", "2001:db8:7::1/128"].map(|range| Range::parse(range).unwrap())
+        );
+        cluster_bounds.update(&change("services", "lb", balancer("ClusterIP")));
+        assert!(cluster_bounds.bounds().load_balancer_ranges.is_empty());
+
+        let pod = |node: &str, host: bool| Some(json!({"spec": {"nodeName": node, "hostNetwork": host}}));
+        cluster_bounds.update(&change("pods", "a", pod("here", false)));
+        cluster_bounds.update(&change("pods", "b", pod("there", false)));
+        cluster_bounds.update(&change("pods", "c", pod("here", true)));
+        assert_eq!(
+            cluster_bounds
+                .bounds()
+                .pods
+                .iter()
+                .map(|pod| &*pod.name)
+                .collect::<Vec<_>>(),
+            ["a"]
+        );
+        cluster_bounds.update(&change("pods", "a", None));
+        assert!(cluster_bounds.bounds().pods.is_empty());
+    }
+}
