@@ -54,9 +54,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client",      "api tls"),
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
+    ("node-plugins", "api sandbox client"),
     ("network",     "api tls sandbox wasm overlay client"),
-    ("storage",     "api sandbox shim container client csi"),
-    ("agent",       "api tls sandbox wasm shim container devices client network storage"),
+    ("storage",     "api sandbox shim container client csi node-plugins"),
+    ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage"),
     // cli
     ("builtin",     ""),
     ("go-template", ""),
@@ -69,9 +70,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kustomize",   "api patch output manifests"),
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
-                     output manifests session"),
+                     node-plugins output manifests session"),
     ("sampan",      "api tls sandbox replay printers kinds patch shim container wasm network builtin go-template \
-                     output manifests session describe dashboard federation kustomize dockerfile daemon"),
+                     node-plugins output manifests session describe dashboard federation kustomize dockerfile daemon"),
 ];
 
 /// Returns the row of a package.

@@ -45,6 +45,7 @@ use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_csi::{Csi, CsiError};
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
+use sampan_node_plugins::PluginHost;
 use std::{
     collections::HashMap,
     fmt, io,
@@ -154,12 +155,17 @@ pub fn unmount_volumes(config: &StorageConfig) -> io::Result<()> {
 }
 
 impl Storage {
-    pub fn new(config: &StorageConfig, plane: &ControlPlane, writer: &BatchWriter) -> Arc<Self> {
+    pub fn new(
+        config: &StorageConfig,
+        plane: &ControlPlane,
+        writer: &BatchWriter,
+        plugins: &Arc<PluginHost>,
+    ) -> Arc<Self> {
         Arc::new(Storage {
             node: config.name.clone(),
             rootless: config.rootless,
             plane: plane.clone(),
-            drivers: Drivers::new(config, plane.clone(), writer.clone()),
+            drivers: Drivers::new(config, plugins.clone()),
             csi: Csi::new(csi::config(config), plane.clone(), writer.clone()),
             store: store_of(config),
             nfs: nfs::NfsMounts::new(config),

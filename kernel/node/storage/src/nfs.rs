@@ -12,7 +12,7 @@ use super::{
 use crate::StorageConfig;
 use k8s_openapi::api::core::v1::{NFSVolumeSource, Pod};
 use sampan_api::key::is_uid;
-use sampan_sandbox::storage::{AccessMode, Backing, Layout, Volume};
+use sampan_node_plugins::storage::{AccessMode, Backing, Layout, Volume};
 use sampan_shim::RuntimeCgroup;
 use std::{fs, io, os::unix::fs::symlink, path::PathBuf, sync::Arc};
 

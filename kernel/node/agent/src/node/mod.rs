@@ -29,7 +29,7 @@ use sampan_network::{
     host_ports,
     interfaces::{AddressPool, Addresses, Bandwidth, VethPair},
 };
-use sampan_sandbox::ipam;
+use sampan_node_plugins::{PluginHost, ipam};
 use sampan_shim::RuntimeCgroup;
 use sampan_storage::{DiskUsage, Storage, disk_usage};
 use sampan_tls::{Credentials, Renewer};
@@ -47,6 +47,7 @@ pub struct Node {
     pub node_address: NodeAddress,
     pub images: Images,
     pub devices: Arc<Devices>,
+    pub plugins: Arc<PluginHost>,
     pub storage: Arc<Storage>,
     pub addresses: Arc<Mutex<AddressPool>>,
     pub writer: BatchWriter,

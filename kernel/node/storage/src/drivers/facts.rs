@@ -1,6 +1,6 @@
 //! The facts about this node that drivers receive.
 use crate::{StorageConfig, image, ioctl, store::create_private};
-use sampan_sandbox::storage::Node;
+use sampan_node_plugins::storage::Node;
 use std::{
     fs::{self, File},
     io,
