@@ -1,4 +1,4 @@
-//! The Plugin object.
+//! The Plugin object, and the table of worlds.
 //!
 //! A plugin fills a *slot*: a scheduler that of the scheduler name in pods, an IPAM plugin the slot `ipam`, and all
 //! others the slot with their own name. At most one plugin of a slot is `Active`. A swap is one plan that changes the
@@ -117,31 +117,95 @@ impl PluginSpec {
 
     /// Returns what is wrong with the slot, if no plugin of this world can fill it.
     pub fn wrong_slot(&self) -> Option<String> {
-        let wrong = self.world == World::Ipam && self.slot != IPAM;
-        let why = || format!("\"{}\" is not a slot for IPAM plugins: use \"{IPAM}\"", self.slot);
-        wrong.then(why)
+        match self.world.row().slot {
+            Slot::Only(slot, plugins) if self.slot != slot => {
+                Some(format!("\"{}\" is not a slot for {plugins}: use \"{slot}\"", self.slot))
+            }
+            _ => None,
+        }
     }
 }
 
-/// The type of a plugin: a contract in `wit/`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum World {
+/// The slot of a world's plugins.
+#[derive(Clone, Copy)]
+enum Slot {
+    /// By default the plugin's name.
+    Name,
+    /// By default this one.
+    Default(&'static str),
+    /// Always this one. The second text names the world's plugins in the refusal of another.
+    Only(&'static str, &'static str),
+}
+
+/// Where the plugins of a world run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runs {
+    /// On servers, in a loop for each slot.
+    InLoop,
+    /// On servers, called by requests.
+    OnRequest,
+    OnNodes,
+}
+
+/// The columns of the table of worlds.
+struct Row {
+    name: &'static str,
+    slot: Slot,
+    runs: Runs,
+    level: u32,
+    no_shadow: Option<(&'static str, &'static str)>,
+}
+
+/// Defines [`World`] and its rows from one table.
+macro_rules! worlds {
+    ($($(#[$attribute:meta])* $world:ident: $name:literal, $slot:expr, $runs:expr, $level:literal, $no_shadow:expr;)+) => {
+        /// The type of a plugin: a contract in `wit/`.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        pub enum World {
+            $($(#[$attribute])* #[serde(rename = $name)] $world,)+
+        }
+
+        impl World {
+            pub const ALL: [World; ROWS.len()] = [$(World::$world),+];
+        }
+
+        const ROWS: &[Row] = &[$(Row { name: $name, slot: $slot, runs: $runs, level: $level, no_shadow: $no_shadow }),+];
+        $(const _: () = assert!($level <= crate::FEATURE_LEVEL, "raise FEATURE_LEVEL to the level of the new world");)+
+    };
+}
+
+// Name, slot, where it runs, feature level, and why it has no shadows.
+worlds! {
     #[default]
-    Scheduler,
-    Controller,
-    Network,
-    Ingress,
+    Scheduler: "scheduler", Slot::Default(DEFAULT_SCHEDULER), Runs::InLoop, 1, None;
+    Controller: "controller", Slot::Name, Runs::InLoop, 1, None;
+    Network: "network", Slot::Name, Runs::OnNodes, 3, None;
+    Ingress: "ingress", Slot::Name, Runs::OnNodes, 3, None;
     /// A component of `wasi:http/proxy` in front of Ingress backends.
-    Filter,
+    Filter: "filter", Slot::Name, Runs::OnNodes, 5, Some(("is a filter", "its answers depend on future requests"));
     /// Assigns the addresses of a node's pods.
-    Ipam,
+    Ipam: "ipam", Slot::Only(IPAM, "IPAM plugins"), Runs::OnNodes, 6,
+        Some(("assigns pod addresses", "existing pods keep their addresses"));
     /// Decides how a node keeps and mounts volumes. Its slot is the provisioner of StorageClasses.
-    Storage,
+    Storage: "storage", Slot::Name, Runs::OnNodes, 8, None;
     /// Changes, accepts or refuses writes.
-    Admission,
+    Admission: "admission", Slot::Name, Runs::OnRequest, 9, None;
     /// Converts custom objects between versions. Its slot is the name of their definition.
-    Conversion,
+    Conversion: "conversion", Slot::Name, Runs::OnRequest, 10, None;
+}
+
+/// A plugin built into the binary, as the manifest of its crate declares it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BuiltinPlugin {
+    pub name: &'static str,
+    pub world: World,
+    pub slot: &'static str,
+    pub bytes: &'static [u8],
+    /// Its mode in a new cluster.
+    pub mode: Mode,
+    pub grants: &'static [&'static str],
+    /// True if its slot is never empty: without an active Plugin object, the binary's component decides.
+    pub is_default: bool,
 }
 
 /// The mode of a plugin.
@@ -190,58 +254,79 @@ pub struct PluginStatus {
 }
 
 impl World {
-    pub const ALL: [World; 9] = [
-        World::Scheduler,
-        World::Controller,
-        World::Network,
-        World::Ingress,
-        World::Filter,
-        World::Ipam,
-        World::Storage,
-        World::Admission,
-        World::Conversion,
-    ];
-
-    /// Returns true if plugins of this world run on nodes instead of servers.
-    pub fn runs_on_nodes(self) -> bool {
-        matches!(
-            self,
-            World::Network | World::Ingress | World::Filter | World::Ipam | World::Storage
-        )
+    const fn row(self) -> &'static Row {
+        &ROWS[self as usize]
     }
 
-    /// Returns the default slot of a plugin.
-    pub fn slot_of(self, name: &str) -> &str {
-        match self {
-            World::Scheduler => DEFAULT_SCHEDULER,
-            World::Ipam => IPAM,
-            World::Controller
-            | World::Network
-            | World::Ingress
-            | World::Filter
-            | World::Storage
-            | World::Admission
-            | World::Conversion => name,
-        }
+    pub fn named(name: &str) -> Option<Self> {
+        World::ALL.into_iter().find(|world| world.as_str() == name)
     }
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            World::Scheduler => "scheduler",
-            World::Controller => "controller",
-            World::Network => "network",
-            World::Ingress => "ingress",
-            World::Filter => "filter",
-            World::Ipam => "ipam",
-            World::Storage => "storage",
-            World::Admission => "admission",
-            World::Conversion => "conversion",
+        self.row().name
+    }
+
+    pub fn runs(self) -> Runs {
+        self.row().runs
+    }
+
+    /// Returns true if plugins of this world run on nodes instead of servers.
+    pub fn runs_on_nodes(self) -> bool {
+        self.runs() == Runs::OnNodes
+    }
+
+    /// Returns the default slot of a plugin.
+    pub const fn slot_of(self, name: &str) -> &str {
+        match self.row().slot {
+            Slot::Name => name,
+            Slot::Default(slot) | Slot::Only(slot, _) => slot,
         }
+    }
+
+    /// Returns the lowest feature level with this world. An older server cannot read its plugins: it does not send their bytes
+    /// to nodes, and drops bytes that they share with a removed plugin.
+    pub fn level(self) -> u32 {
+        self.row().level
+    }
+
+    /// If plugins of this world cannot be shadows or be compared, returns what such a plugin is or does, and the reason.
+    pub fn no_shadow(self) -> Option<(&'static str, &'static str)> {
+        self.row().no_shadow
     }
 }
 
 impl std::fmt::Display for World {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_world_has_one_name_in_objects_and_flags() {
+        for world in World::ALL {
+            assert_eq!(serde_json::json!(world), world.as_str());
+            assert_eq!(world.as_str(), format!("{world:?}").to_lowercase());
+            assert_eq!(World::named(world.as_str()), Some(world));
+        }
+        assert_eq!(World::named("Scheduler"), None);
+    }
+
+    #[test]
+    fn only_a_world_with_one_slot_refuses_others() {
+        let wrong = |world, slot: &str| {
+            let mut spec = PluginSpec::default();
+            (spec.world, spec.slot) = (world, slot.to_owned());
+            spec.wrong_slot()
+        };
+        let refusal = "\"mine\" is not a slot for IPAM plugins: use \"ipam\"";
+        assert_eq!(wrong(World::Ipam, "mine").as_deref(), Some(refusal));
+        assert_eq!(wrong(World::Ipam, IPAM), None);
+        assert_eq!(wrong(World::Scheduler, "mine"), None);
+        let slots = [World::Scheduler, World::Ipam, World::Storage].map(|world| world.slot_of("mine"));
+        assert_eq!(slots, [DEFAULT_SCHEDULER, IPAM, "mine"]);
     }
 }

@@ -181,7 +181,7 @@ async fn a_plugin_of_a_new_world_is_refused_before_its_level_is_enabled() {
         let state = group.servers().next().expect("a server").replica().snapshot();
         state.get(&Key::new(plugin::RESOURCE, "", "addresses")).is_some()
     };
-    let level = Feature::Ipam.level();
+    let level = World::Ipam.level();
     let mut group = Group::of_build(3, build(level - 1)).await;
     for (version, level, comes) in [("0.7.0", level - 1, false), ("0.8.0", level, true)] {
         let newer = Build {

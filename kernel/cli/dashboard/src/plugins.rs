@@ -18,8 +18,7 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_DIFFERENCES: u32 = 100;
 
 pub fn runs_on_nodes(plugin: &Doc) -> bool {
-    let is_its = |world: &World| world.as_str() == plugin.text("/spec/world") && world.runs_on_nodes();
-    World::ALL.iter().any(is_its)
+    World::named(plugin.text("/spec/world")).is_some_and(World::runs_on_nodes)
 }
 
 /// Returns the statistics of the plugins that run on servers, by name. Null if the user may not manage plugins.

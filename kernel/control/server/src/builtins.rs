@@ -211,8 +211,8 @@ async fn renew(
         return Ok(());
     }
     // Until their feature level is in force, a server of an older build could still join, and could not read them.
-    for feature in builtins.iter().filter_map(|builtin| Feature::of_world(builtin.world)) {
-        features::require(&state, feature)?;
+    for builtin in builtins {
+        features::require_world(&state, builtin.world)?;
     }
     upload(replica, builtins, &digests).await?;
     let state = replica.snapshot();

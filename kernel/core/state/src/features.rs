@@ -7,7 +7,7 @@
 //!
 //! To add a feature that older servers would get wrong: raise [`sampan_api::FEATURE_LEVEL`] by one, add a [`Feature`] of that level that
 //! documents what an older server would do, and check [`enabled`] before its first use. [`Feature::Standbys`] is an example.
-//! A new kind needs no feature: its line in `sampan_api::kinds` has the level.
+//! A new kind or plugin world needs no feature: its line in `sampan_api::kinds` or `sampan_api::plugin` has the level.
 use crate::{Snapshot, names, priority};
 use sampan_api::{ApiError, Key, Reason, kinds, plugin::World};
 
@@ -28,9 +28,6 @@ pub const FIRST: u32 = 1;
 pub enum Feature {
     /// Members that stay learners until they are promoted. A leader of level 1 makes every learner a voter.
     Standbys,
-    /// EndpointSlices, NetworkPolicies, Ingresses, IngressClasses, and plugins of the worlds `network` and `ingress`. A
-    /// server of level 2 refuses such objects when it applies them, so its state would diverge.
-    Networking,
     /// Roles, bindings and tokens of ServiceAccounts. A server of level 8 refuses such objects when it applies them, and accepts
     /// no token.
     Access,
@@ -52,11 +49,6 @@ pub enum Feature {
     /// Ranges of pod and Service addresses other than the default ones, IPv6 included. A server of level 4 assigns addresses
     /// of the default ranges, and an agent takes those for the cluster's.
     Ranges,
-    /// Plugins of the world `filter`. A server of level 4 cannot read them: it does not send their bytes to nodes, and drops
-    /// bytes that they share with a removed plugin.
-    Filters,
-    /// Plugins of the world `ipam`. A server of level 5 cannot read them, with the same effects as for `filter`.
-    Ipam,
     /// Leases, and the other objects that the servers keep in each cluster. A server of level 7 refuses Leases when it applies
     /// them, so its state would diverge.
     SystemObjects,
@@ -147,35 +139,20 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// Returns the feature that plugins of a world need. The first level has schedulers and controllers.
-    pub fn of_world(world: World) -> Option<Self> {
-        match world {
-            World::Scheduler | World::Controller => None,
-            World::Network | World::Ingress => Some(Feature::Networking),
-            World::Filter => Some(Feature::Filters),
-            World::Admission => Some(Feature::Admission),
-            World::Conversion => Some(Feature::ConversionPlugins),
-            World::Ipam => Some(Feature::Ipam),
-            World::Storage => Some(Feature::Storage),
-        }
-    }
-
     /// The lowest level with this feature.
     pub fn level(self) -> u32 {
         match self {
             Feature::Standbys => 2,
-            Feature::Networking => crate::claims::LEVEL,
             Feature::Access => 9,
             Feature::Endpoints => 8,
             Feature::Scheduling => priority::LEVEL,
             Feature::StarvationCheck | Feature::PolicyInStatus => 11,
             Feature::TopologyLabels | Feature::ClaimScopes => 11,
-            Feature::Ranges | Feature::Filters => 5,
-            Feature::Admission => 9,
-            Feature::Ipam => 6,
-            Feature::ConversionPlugins => 10,
+            Feature::Ranges => 5,
+            Feature::Admission => World::Admission.level(),
+            Feature::ConversionPlugins => World::Conversion.level(),
             Feature::SystemObjects => 8,
-            Feature::Storage => 8,
+            Feature::Storage => World::Storage.level(),
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
             Feature::BidirectionalMounts | Feature::NfsVolumes => 11,
             Feature::WasmSettings | Feature::ContainerRestartPolicies => 11,
@@ -227,6 +204,14 @@ pub fn enabled(state: &Snapshot, feature: Feature) -> bool {
 /// `Conflict`, with what to do, if it may not be used yet.
 pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
     require_level(state, feature.level())
+}
+
+/// Checks that plugins of a world may be stored.
+///
+/// # Errors
+/// As [`require`].
+pub fn require_world(state: &Snapshot, world: World) -> Result<(), ApiError> {
+    require_level(state, world.level())
 }
 
 fn require_level(state: &Snapshot, level: u32) -> Result<(), ApiError> {

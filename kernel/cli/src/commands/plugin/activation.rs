@@ -83,9 +83,8 @@ async fn until_decides(plugin: &Doc, session: &Session) -> Result<Doc> {
     }
 }
 
-fn runs_on_nodes(plugin: &Doc) -> bool {
-    let is_its = |known: &World| known.as_str() == plugin.text("/spec/world") && known.runs_on_nodes();
-    World::ALL.iter().any(is_its)
+pub(super) fn runs_on_nodes(plugin: &Doc) -> bool {
+    World::named(plugin.text("/spec/world")).is_some_and(World::runs_on_nodes)
 }
 
 /// Waits until all nodes that answer use a plugin, if it runs on nodes. `pending` names those that do not yet.

@@ -7,11 +7,7 @@ use crate::{
     targets,
 };
 use anyhow::Result;
-use sampan_api::{
-    Key,
-    plugin::{self, World},
-    rpc,
-};
+use sampan_api::{Key, plugin, rpc};
 use sampan_kinds::event::last_seen;
 use sampan_manifests::doc::{Doc, text};
 use sampan_output::terminal;
@@ -94,9 +90,7 @@ pub async fn describe(name: &str, session: &Session) -> Result<()> {
     };
     let mut related = crate::commands::describe::related(&doc, true, session).await?;
     // Servers have no statistics of plugins that run on nodes; their failures are in the events.
-    let on_nodes = World::ALL
-        .iter()
-        .any(|world| world.runs_on_nodes() && doc.text("/spec/world") == world.as_str());
+    let on_nodes = super::activation::runs_on_nodes(&doc);
     related.figures = (!on_nodes).then_some(figures);
     print!("{}", sampan_describe::describe(&doc, &related, Moment::now()));
     Ok(())

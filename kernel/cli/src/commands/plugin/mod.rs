@@ -20,7 +20,10 @@ use crate::print::{Format, columns::short_digest};
 use activation::ActivationArgs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use sampan_api::rpc::{self, PluginChunk, PluginHeader};
+use sampan_api::{
+    plugin::World,
+    rpc::{self, PluginChunk, PluginHeader},
+};
 use sampan_manifests::doc::Doc;
 use sampan_output::progress::{self, size};
 use sampan_session::{Global, Session};
@@ -160,7 +163,7 @@ struct LoadArgs {
     #[arg(long)]
     slot: Option<String>,
     /// Kind of plugin: the WIT interface that it implements [default: detected from its exports]
-    #[arg(long, value_parser = ["scheduler", "controller", "network", "ingress", "filter", "ipam", "storage", "admission", "conversion"])]
+    #[arg(long, value_parser = World::ALL.map(World::as_str))]
     world: Option<String>,
     /// Config of the plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON")]

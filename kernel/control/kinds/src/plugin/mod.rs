@@ -47,7 +47,7 @@ fn shown_mode(spec: &Value) -> &str {
 fn default_slot(plugin: &mut Document) {
     let spec = &plugin["spec"];
     if spec["slot"].text().is_empty() && spec.is_object() {
-        let known = World::ALL.into_iter().find(|world| spec["world"] == world.as_str());
+        let known = World::named(spec["world"].text());
         let slot = known.unwrap_or_default().slot_of(&plugin.metadata.name).into();
         plugin.set_in_spec("slot", slot);
     }
@@ -153,9 +153,7 @@ fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
     if !spec.image.is_empty() && !request.stored.is_some_and(has_same_image) {
         require_in_world(state, spec.world, Feature::PluginImages, "the image of a plugin")?;
     }
-    if let Some(feature) = Feature::of_world(spec.world) {
-        features::require(state, feature)?;
-    }
+    features::require_world(state, spec.world)?;
     let mut causes = Causes::default();
     check_source(&spec, state, &mut causes);
     if let Some(wrong) = spec.wrong_grant() {

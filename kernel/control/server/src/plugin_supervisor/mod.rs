@@ -5,7 +5,7 @@ pub(crate) mod tests;
 
 use sampan_api::{
     ApiError, Key,
-    plugin::{DEFAULT_SCHEDULER, RESOURCE, World},
+    plugin::{DEFAULT_SCHEDULER, RESOURCE, Runs, World},
     rpc::{self, PluginFigures},
 };
 use sampan_plugin_host::{
@@ -221,8 +221,7 @@ impl PluginSupervisor {
     }
 
     fn reconcile(&mut self) {
-        // Network plugins run on the nodes.
-        for world in [World::Scheduler, World::Controller] {
+        for world in World::ALL.into_iter().filter(|world| world.runs() == Runs::InLoop) {
             let mut slots = self.registry.wanted_slots(world);
             if world == World::Scheduler {
                 slots.push(DEFAULT_SCHEDULER.to_owned());
@@ -265,13 +264,10 @@ impl PluginSupervisor {
                 let mut controller = ControllerLoop::new(slot, replica, registry, events, self.control_plane.clone());
                 spawn(slot, move || policy_loop.run(&mut controller))
             }
-            World::Network
-            | World::Ingress
-            | World::Filter
-            | World::Ipam
-            | World::Storage
-            | World::Admission
-            | World::Conversion => None,
+            _ => {
+                sampan_supervision::fail(format!("the world {world} has no loop"));
+                None
+            }
         }
     }
 }

@@ -91,18 +91,8 @@ const BUILT_IN: &str = "built-in";
 /// Checks that a plugin can be compared with the active one.
 fn compares(name: &str, spec: &PluginSpec) -> Result<(), ApiError> {
     let refused = |why: String| Err(ApiError::new(Reason::Invalid, why));
-    match spec.world {
-        World::Filter => {
-            return refused(format!(
-                "plugin \"{name}\" is a filter and cannot be compared: its answers depend on future requests"
-            ));
-        }
-        World::Ipam => {
-            return refused(format!(
-                "plugin \"{name}\" assigns pod addresses and cannot be compared: existing pods keep their addresses"
-            ));
-        }
-        _ => {}
+    if let Some((what, why)) = spec.world.no_shadow() {
+        return refused(format!("plugin \"{name}\" {what} and cannot be compared: {why}"));
     }
     match spec.mode {
         Mode::Shadow => Ok(()),

@@ -123,21 +123,16 @@ fn spec_of(sent: &Sent) -> Result<(PluginSpec, Option<World>), ApiError> {
     };
     let world = match world.as_str() {
         "" => None,
-        text => Some(
-            World::ALL
-                .into_iter()
-                .find(|known| known.as_str() == text)
-                .ok_or_else(|| {
-                    invalid(
-                        name,
-                        "world",
-                        format!(
-                            "\"{text}\" is not a world: expected {}",
-                            World::ALL.map(World::as_str).join(" or ")
-                        ),
-                    )
-                })?,
-        ),
+        text => Some(World::named(text).ok_or_else(|| {
+            invalid(
+                name,
+                "world",
+                format!(
+                    "\"{text}\" is not a world: expected {}",
+                    World::ALL.map(World::as_str).join(" or ")
+                ),
+            )
+        })?),
     };
     let (slot, digest) = (slot.clone(), sent.digest.clone());
     Ok((
@@ -251,9 +246,7 @@ impl Plugins {
         if !widened.is_empty() && !sent.header.image.is_empty() {
             return Err(grants::refusal(&name, &widened));
         }
-        if let Some(feature) = Feature::of_world(tried.spec.world) {
-            features::require(&self.api.replica.snapshot(), feature)?;
-        }
+        features::require_world(&self.api.replica.snapshot(), tried.spec.world)?;
         let status = ready_status(&tried.description, sent.bytes.len(), &sent.image_digest);
         self.api.replica.put_blob(sent.bytes.clone()).await?;
         for _ in 0..super::modes::ATTEMPTS {

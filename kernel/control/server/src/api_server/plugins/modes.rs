@@ -4,7 +4,7 @@ use super::{Plugins, found, transitions::keeps_version_of};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
-    plugin::{self, Mode, PluginSpec, World},
+    plugin::{self, Mode, PluginSpec},
     rpc,
     time::Timestamp,
 };
@@ -125,13 +125,8 @@ impl Plugins {
             let this = &slot[this];
             check_pulled(this)?;
             let answer = this.key.clone();
-            let alone = match this.spec.world {
-                World::Filter => "is a filter",
-                World::Ipam => "assigns pod addresses",
-                _ => "",
-            };
-            if !alone.is_empty() {
-                let message = format!("{answer} {alone}, so it cannot be a shadow");
+            if let Some((what, _)) = this.spec.world.no_shadow() {
+                let message = format!("{answer} {what}, so it cannot be a shadow");
                 return Err(ApiError::new(Reason::Invalid, message));
             }
             let mut writes = Vec::new();
