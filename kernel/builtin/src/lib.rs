@@ -1,14 +1,17 @@
 //! Everything that the binary contains: the built-in plugins, the shim, the log shipper, the federation's controller and
 //! worker, the demo's images, and the SDK's sources.
 //!
-//! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`.
+//! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`. The plugins that only tests use are in `tests/plugins`.
+use sampan_api::plugin::{BuiltinPlugin, Mode, World};
 
 /// A component's name and bytes.
 pub type Component = (&'static str, &'static [u8]);
 
-/// The built-in plugins: schedulers (`scheduler`, `spread`, `binpack`), network plugins (`routes`, `service`,
-/// `network-policy`), `ingress`, `ipam`, and controllers.
+/// The components of the built-in plugins, by name: the crates below `plugins/` with `[package.metadata.sampan]`.
 pub static PLUGINS: &[Component] = include!(concat!(env!("OUT_DIR"), "/plugins.rs"));
+
+/// [`PLUGINS`] as their manifests declare them, for the configuration of a server.
+pub static DECLARED: &[BuiltinPlugin] = include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
 /// Bytes that are aligned to the largest page size, as code must be.
 #[repr(C, align(65536))]
@@ -25,17 +28,17 @@ macro_rules! code {
 /// 64 KiB.
 pub static PRECOMPILED: &[(&str, &[u8], &[u8])] = include!(concat!(env!("OUT_DIR"), "/precompiled.rs"));
 
-/// Plugins that misbehave, for the demo and for tests.
-pub static HOSTILE: &[Component] = include!(concat!(env!("OUT_DIR"), "/hostile.rs"));
-
-/// Plugins that a new cluster does not have. The linker drops them from binaries that do not use them.
-pub static OTHERS: &[Component] = include!(concat!(env!("OUT_DIR"), "/others.rs"));
+/// The demo's scheduler with an endless loop.
+pub static ENDLESS_LOOP: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hostile-loop.wasm"));
 
 /// Path in the repository, and text, of a file.
 pub type Source = (&'static str, &'static str);
 
 /// The sources of the SDK and the contracts, for `sampan plugin new`.
 pub static SDK: &[Source] = include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
+
+/// The files of `plugins/worlds/WORLD/template`, for `sampan plugin new`.
+pub static TEMPLATES: &[Source] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
 
 /// The pod shim, a static binary for this machine.
 pub static SHIM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/sampan-shim"));
@@ -45,9 +48,6 @@ pub static WEB: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/web"));
 
 /// The demo's wasi:http component.
 pub static HELLO: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hello.wasm"));
-
-/// A filter for Ingresses. The linker drops it from binaries that do not use it.
-pub static GATE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gate.wasm"));
 
 /// The demo's wasi:cli command.
 pub static PRIMES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/primes.wasm"));
@@ -73,4 +73,9 @@ pub static IMAGES: &[Component] = &[SHIPPER_IMAGE, WORKER_IMAGE];
 /// Returns a component from one of the tables.
 pub fn component(table: &[Component], name: &str) -> Option<&'static [u8]> {
     table.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)
+}
+
+/// Returns a plugin of [`DECLARED`].
+pub fn declared(name: &str) -> Option<BuiltinPlugin> {
+    DECLARED.iter().find(|plugin| plugin.name == name).copied()
 }

@@ -100,7 +100,7 @@ fn dry_run(image: &str) -> rpc::CreateRequest {
 
 async fn add_plugin(plane: &ControlPlane, number: usize, labels: Value) -> Result<()> {
     let name = &format!("p{number}");
-    let bytes = sampan_builtin::component(sampan_builtin::OTHERS, "guardrails").context("guardrails is built in")?;
+    let bytes = sampan_builtin::component(test_plugins::OTHERS, "guardrails").context("guardrails is built in")?;
     let config = json!({"registries": ["example.com"], "labels": labels}).to_string();
     let header = rpc::PluginHeader {
         name: name.to_owned(),

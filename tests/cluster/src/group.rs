@@ -4,10 +4,11 @@ use sampan_api::{
     Key, Object,
     dual_stack::ClusterRanges,
     kinds,
+    plugin::BuiltinPlugin,
     rpc::{CreateTokenRequest, RemoveMemberRequest, membership_client::MembershipClient},
 };
 use sampan_server::{
-    BuiltinPlugin, Server, ServerConfig, StartError,
+    Server, ServerConfig, StartError,
     cluster_object::Build,
     enroll::{Enroll, Enrolled, enroll, enrolled},
 };

@@ -8,7 +8,7 @@ use sampan_api::{
     rpc::{objects_client::ObjectsClient, plugins_client::PluginsClient},
 };
 use sampan_sandbox::{Compiler, Precompiled};
-use sampan_server::{BuiltinPlugin, Server, ServerConfig};
+use sampan_server::{Server, ServerConfig};
 use serde_json::{Value, json};
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -42,10 +42,7 @@ impl ControlPlane {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let mut config = ServerConfig::new(home.path().join("server"), cache.to_owned(), listen);
         config.compiler = compiler();
-        let builtins = sampan_builtin::PLUGINS.iter();
-        config.builtin_plugins = builtins
-            .filter_map(|(name, bytes)| BuiltinPlugin::named(name, bytes))
-            .collect();
+        config.builtin_plugins = sampan_builtin::DECLARED.to_vec();
         let server = Server::start(config).await.expect("the server starts");
         ControlPlane { server, _home: home }
     }

@@ -4,13 +4,13 @@ use cluster::{TIMEOUT, group::Group};
 use sampan_api::{
     Key,
     dual_stack::ClusterRanges,
-    plugin::{self, Mode, World},
+    plugin::{self, BuiltinPlugin, Mode, World},
     rpc::{
         PluginChunk, PluginHeader, PromoteMemberRequest, StatusRequest, cluster_client::ClusterClient,
         plugins_client::PluginsClient,
     },
 };
-use sampan_server::{BuiltinPlugin, cluster_object::Build, enroll::enrolled};
+use sampan_server::{cluster_object::Build, enroll::enrolled};
 use sampan_state::features::{self, Feature};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -120,6 +120,7 @@ async fn newer_built_in_plugins_are_installed_after_the_last_upgrade() {
             slot: "policy",
             bytes,
             mode: Mode::Standby,
+            ..BuiltinPlugin::default()
         }]
     };
     // The installed bytes, as one server has them.
@@ -175,6 +176,7 @@ async fn a_plugin_of_a_new_world_is_refused_before_its_level_is_enabled() {
             slot: plugin::IPAM,
             bytes: sampan_builtin::component(sampan_builtin::PLUGINS, "ipam").expect("a plugin"),
             mode: Mode::Standby,
+            ..BuiltinPlugin::default()
         }]
     };
     let is_there = |group: &Group| {

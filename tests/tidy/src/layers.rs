@@ -29,7 +29,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("api",         ""),
     // core
     ("state",       "api"),
-    ("sandbox",     "api"),
+    ("engine-config", ""),
+    ("sandbox",     "api engine-config"),
     ("replica",     "api tls state"),
     ("plugin-host", "api state sandbox replica"),
     ("scheduling",  "api state sandbox replica plugin-host"),
@@ -55,7 +56,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("network",     "api tls sandbox wasm overlay client"),
     ("agent",       "api tls sandbox wasm shim container devices client csi network"),
     // cli
-    ("builtin",     ""),
+    ("nested-build", ""),
+    ("builtin",     "api"),
     ("go-template", ""),
     ("output",      "api printers"),
     ("manifests",   "api printers gateway output"),

@@ -166,10 +166,12 @@ impl DemoSteps {
     /// Loads a plugin with an endless loop, which must be rolled back automatically.
     pub async fn hostile(&mut self) -> Result<()> {
         let step = self.report.step("a scheduler plugin with an endless loop");
-        let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-loop")
-            .context("the binary has no hostile plugin")?;
         self.client
-            .load_plugin("loop", bytes, sampan_api::plugin::DEFAULT_SCHEDULER)
+            .load_plugin(
+                "loop",
+                sampan_builtin::ENDLESS_LOOP,
+                sampan_api::plugin::DEFAULT_SCHEDULER,
+            )
             .await?;
         self.client.activate_plugin("loop", STEP_TIMEOUT).await?;
         let app = self.apps.last_mut().context("no deployment is left")?;

@@ -138,7 +138,7 @@ fn files_that_are_not_plugins_are_refused() {
         std::fs::write(&path, bytes).unwrap();
         path.display().to_string()
     };
-    let start = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-start").unwrap();
+    let start = sampan_builtin::component(test_plugins::HOSTILE, "hostile-start").unwrap();
     for (name, bytes, words) in [
         ("text", b"no component".as_slice(), "not a WebAssembly component"),
         ("module", b"\0asm\x01\0\0\0", "core module"),

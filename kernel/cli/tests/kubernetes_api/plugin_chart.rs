@@ -83,7 +83,7 @@ impl Repository {
 
 /// Returns a controller that marks ConfigMaps as seen, and a version of it that traps on every object.
 fn versions() -> [Vec<u8>; 2] {
-    let good = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-controller").unwrap();
+    let good = sampan_builtin::component(test_plugins::HOSTILE, "hostile-controller").unwrap();
     let (works, fails) = (b"this build works", b"this build fails");
     let at = good.windows(works.len()).position(|text| text == works).unwrap();
     let mut broken = good.to_vec();

@@ -109,7 +109,7 @@ async fn straight(group: &Group) {
 
 /// Loads the plugin that routes through one node, without activating it.
 fn load_hub(group: &Group) {
-    let file = component(group, sampan_builtin::OTHERS, "hub-and-spoke");
+    let file = component(group, test_plugins::OTHERS, "hub-and-spoke");
     let config = format!(r#"--plugin-config {{"hub":"n{HUB}"}}"#);
     group.ok(
         0,

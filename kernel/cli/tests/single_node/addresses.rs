@@ -72,7 +72,7 @@ impl Play {
 
     /// Returns the command that loads a misbehaving plugin.
     fn loading(&self, name: &str, how: &str) -> String {
-        let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-ipam").unwrap();
+        let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-ipam").unwrap();
         let path = self.cluster.dir.path().join("hostile-ipam.wasm");
         std::fs::write(&path, bytes).unwrap();
         let config = format!("{{\"how\":\"{how}\"}}");

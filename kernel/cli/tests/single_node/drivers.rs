@@ -17,7 +17,7 @@ fn class(cluster: &Cluster, name: &str, driver: &str, parameters: Value) {
 /// Loads a component of the binary as a plugin, with further arguments.
 fn load(cluster: &Cluster, component: &str, name: &str, arguments: &str) {
     let file = cluster.file(&format!("{name}.wasm"), "");
-    let bytes = [sampan_builtin::PLUGINS, sampan_builtin::HOSTILE].map(|all| sampan_builtin::component(all, component));
+    let bytes = [sampan_builtin::PLUGINS, test_plugins::HOSTILE].map(|all| sampan_builtin::component(all, component));
     fs::write(&file, bytes[0].or(bytes[1]).unwrap()).unwrap();
     cluster.ok(&format!("plugin load {file} --name {name} {arguments}"));
 }

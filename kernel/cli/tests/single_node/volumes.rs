@@ -259,7 +259,7 @@ fn failing_driver(cluster: &Cluster) {
     let file = cluster.file("hostile.wasm", "");
     fs::write(
         &file,
-        sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-storage").unwrap(),
+        sampan_builtin::component(test_plugins::HOSTILE, "hostile-storage").unwrap(),
     )
     .unwrap();
     cluster.ok(&format!("plugin load {file} --name hostile --slot image --activate"));

@@ -5,10 +5,9 @@ mod configuration;
 
 use crate::{cluster_object::Build, new_object};
 use bytes::Bytes;
-use sampan_admission::POD_SECURITY_SLOT;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
-    plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, PluginStatus, World},
+    plugin::{self, BuiltinPlugin, Mode, PluginSpec, PluginStatus},
     time::Timestamp,
 };
 use sampan_plugin_host::{BUILTIN, DefaultPlugin, EventRecorder};
@@ -25,63 +24,9 @@ use tokio_util::sync::CancellationToken;
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The built-in plugins whose slots are never empty: without an active Plugin object, the binary's component decides.
-const DEFAULTS: &[&str] = &[
-    "restart-on-change",
-    "service-addresses",
-    "ingress-events",
-    "event-expiry",
-    "pod-gc",
-    "pod-security",
-];
-
-/// A plugin built into the binary.
-#[derive(Clone, Copy, Debug)]
-pub struct BuiltinPlugin {
-    pub name: &'static str,
-    pub world: World,
-    pub slot: &'static str,
-    pub bytes: &'static [u8],
-    /// Its mode in a new cluster.
-    pub mode: Mode,
-}
-
-impl BuiltinPlugin {
-    /// Returns a built-in plugin by its name; `None` if the name is unknown. Of the schedulers one is active and the others
-    /// are on standby; every other plugin is active in a slot of its own.
-    pub fn named(name: &'static str, bytes: &'static [u8]) -> Option<Self> {
-        let (world, slot, mode) = match name {
-            "scheduler" => (World::Scheduler, DEFAULT_SCHEDULER, Mode::Active),
-            "spread" | "binpack" => (World::Scheduler, DEFAULT_SCHEDULER, Mode::Standby),
-            "routes" | "service" | "network-policy" => (World::Network, name, Mode::Active),
-            "volume-local" | "volume-memory" | "volume-image" | "volume-shared" => {
-                (World::Storage, name.strip_prefix("volume-")?, Mode::Active)
-            }
-            "volume-binder" | "attach-detach" => (World::Controller, name, Mode::Active),
-            "ingress" => (World::Ingress, name, Mode::Active),
-            "ipam" => (World::Ipam, plugin::IPAM, Mode::Active),
-            "deployment" | "replicaset" | "job" | "garbage-collector" | "node-lifecycle" | "endpoints"
-            | "disruption" | "autoscaler" | "load-balancer" => (World::Controller, name, Mode::Active),
-            "statefulset" | "daemonset" | "cronjob" | "replication-controller" => {
-                (World::Controller, name, Mode::Active)
-            }
-            "pod-security" => (World::Admission, POD_SECURITY_SLOT, Mode::Active),
-            _ if DEFAULTS.contains(&name) => (World::Controller, name, Mode::Active),
-            _ => return None,
-        };
-        Some(BuiltinPlugin {
-            name,
-            world,
-            slot,
-            bytes,
-            mode,
-        })
-    }
-}
-
 /// Returns the default plugins of the slots that are never empty.
 pub fn defaults(builtins: &[BuiltinPlugin]) -> Vec<DefaultPlugin> {
-    let defaults = builtins.iter().filter(|builtin| DEFAULTS.contains(&builtin.name));
+    let defaults = builtins.iter().filter(|builtin| builtin.is_default);
     defaults
         .map(|builtin| DefaultPlugin::new(builtin.name, builtin.world, builtin.slot, builtin.bytes))
         .collect()
@@ -93,8 +38,7 @@ pub fn stored_at(level: u32, build: &Build, builtins: &[BuiltinPlugin]) -> Vec<B
     if level < build.level {
         return Vec::new();
     }
-    let is_stored =
-        |builtin: &&BuiltinPlugin| level >= Feature::DefaultPlugins.level() || !DEFAULTS.contains(&builtin.name);
+    let is_stored = |builtin: &&BuiltinPlugin| level >= Feature::DefaultPlugins.level() || !builtin.is_default;
     builtins.iter().filter(is_stored).copied().collect()
 }
 
@@ -296,7 +240,7 @@ fn new_plugin(builtin: &BuiltinPlugin, digest: &str, mode: Mode) -> Result<Objec
         digest: digest.to_owned(),
         slot: builtin.slot.to_owned(),
         mode,
-        grants: Vec::from_iter((builtin.name == "volume-shared").then(|| plugin::mounts::NFS.to_owned())),
+        grants: builtin.grants.iter().map(ToString::to_string).collect(),
         ..PluginSpec::default()
     };
     let mut status = json!(status(builtin));
@@ -337,14 +281,33 @@ fn newer(key: &Key, stored: &Object, builtin: &BuiltinPlugin, digest: &str) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_builtin::{DECLARED, declared};
     use sampan_replica::ReplicaConfig;
 
     #[test]
-    fn every_plugin_in_the_binary_is_known() {
-        for (name, bytes) in sampan_builtin::PLUGINS {
-            assert!(BuiltinPlugin::named(name, bytes).is_some(), "{name}");
+    fn each_declared_slot_has_one_active_plugin() {
+        for builtin in DECLARED {
+            let of_slot = DECLARED
+                .iter()
+                .filter(|other| (other.world, other.slot) == (builtin.world, builtin.slot));
+            assert_eq!(
+                of_slot.filter(|other| other.mode == Mode::Active).count(),
+                1,
+                "{}",
+                builtin.name
+            );
         }
-        assert!(BuiltinPlugin::named("hub-and-spoke", b"").is_none());
+        assert!(declared("hub-and-spoke").is_none());
+    }
+
+    #[test]
+    fn manifests_use_the_names_of_the_kernel() {
+        let security = declared("pod-security").unwrap();
+        assert_eq!(
+            (security.slot, security.is_default),
+            (sampan_admission::POD_SECURITY_SLOT, true)
+        );
+        assert_eq!(declared("volume-shared").unwrap().grants, [plugin::mounts::NFS]);
     }
 
     /// In a cluster of a build without `scheduler`, the active plugin stays active.
@@ -355,7 +318,10 @@ mod tests {
         let upload = |names: &[&'static str]| {
             let builtins: Vec<_> = names
                 .iter()
-                .map(|name| BuiltinPlugin::named(name, name.as_bytes()).unwrap())
+                .map(|name| BuiltinPlugin {
+                    bytes: name.as_bytes(),
+                    ..declared(name).unwrap()
+                })
                 .collect();
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             let digests = digests(&builtins, Precompiled::default());

@@ -19,7 +19,6 @@ pub mod snapshot_schedule;
 mod storage_classes;
 mod transport_threads;
 
-pub use builtins::BuiltinPlugin;
 pub use controller_api::PodGcConfig;
 pub use error::StartError;
 pub use membership::{enroll, token};

@@ -15,7 +15,6 @@ use crate::{
     ipam::{IpamPlugin, IpamWorld},
     log::{LOGGING, PluginLog},
     network::{NetworkPlugin, NetworkWorld},
-    plugin_config::plugin_config,
     precompiled::InPlace,
     scheduler::{FormerWorld, SchedulerPlugin, SchedulerWorld},
     storage::{StoragePlugin, StorageWorld},
@@ -23,6 +22,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use sampan_api::plugin::{World, access::AccessRequest};
+use sampan_engine_config::plugin_config;
 use serde_json::Value;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use wasmtime::{Engine, component::Component};

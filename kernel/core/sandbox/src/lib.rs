@@ -19,7 +19,6 @@ mod limiter;
 mod log;
 pub mod network;
 mod node_plugin;
-mod plugin_config;
 mod precompiled;
 pub mod scheduler;
 pub mod storage;

@@ -8,8 +8,8 @@ pub use crate::{
     ticker::{Ticker, Timed},
 };
 
-use crate::plugin_config::{plugin_config, without_managed_objects_and_concurrency};
 use rustix::process::{Resource, getrlimit};
+use sampan_engine_config::{plugin_config, without_managed_objects_and_concurrency};
 use wasmtime::Config;
 
 /// Bytes of a filter's memory. The pool reserves only these, and the code checks bounds: with 4 GiB each, the filters of

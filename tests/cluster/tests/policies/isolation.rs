@@ -25,7 +25,7 @@ pub async fn careless(pods: u32) -> ControlPlane {
 }
 
 async fn activate_careless(plane: &ControlPlane) {
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-careless").expect("a hostile plugin");
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-careless").expect("a hostile plugin");
     plane.activate_scheduler("careless", bytes).await;
 }
 

@@ -107,7 +107,7 @@ async fn is_rolled_back(hostile: &str, complaint: &str) {
     let plane = control_plane().await;
     plane.node("n", 20_000).await;
     until_decides(&plane, "scheduler").await;
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, hostile).expect("a hostile plugin");
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, hostile).expect("a hostile plugin");
     plane.activate_scheduler("hostile", bytes).await;
     // Creates pods until the scheduler has failed.
     let started = Instant::now();

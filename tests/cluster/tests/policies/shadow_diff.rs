@@ -11,7 +11,7 @@ use sampan_api::{
     },
 };
 use sampan_scheduling::recording::Writer;
-use sampan_server::{BuiltinPlugin, cluster_object::Build};
+use sampan_server::cluster_object::Build;
 use serde_json::json;
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Instant};
 use tonic::transport::Channel;
@@ -233,10 +233,7 @@ async fn plans_of_a_shadow_controller_are_compared() {
 async fn followers_forward_plugin_requests_to_the_leader() {
     let mut group = Group::of(2).await;
     for number in 0..2 {
-        let carried = ["scheduler", "binpack"].map(|name| {
-            let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, name).expect("a scheduler");
-            BuiltinPlugin::named(name, bytes).expect("a built-in plugin")
-        });
+        let carried = ["scheduler", "binpack"].map(|name| sampan_builtin::declared(name).expect("a built-in plugin"));
         let again = group.change_build_with(number, Build::this(), carried.into()).await;
         again.expect("it starts");
     }

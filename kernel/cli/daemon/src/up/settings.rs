@@ -8,7 +8,7 @@ use sampan_container::{Auth, PublicKey, PullOptions};
 use sampan_network::{IngressAddresses, dns::IpNet};
 use sampan_output::terminal;
 use sampan_sandbox::Compiler;
-use sampan_server::{BuiltinPlugin, Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule};
+use sampan_server::{Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule};
 use sampan_session::contexts::Access;
 use sampan_tls::KeyPair;
 use std::{
@@ -172,10 +172,7 @@ impl Settings {
         config.lifetimes = self.lifetimes;
         config.compiler = self.compiler.clone();
         config.plugin_source = Some(Arc::new(self.plugin_images()));
-        let builtins = sampan_builtin::PLUGINS.iter();
-        config.builtin_plugins = builtins
-            .filter_map(|(name, bytes)| BuiltinPlugin::named(name, bytes))
-            .collect();
+        config.builtin_plugins = sampan_builtin::DECLARED.to_vec();
         config
     }
 

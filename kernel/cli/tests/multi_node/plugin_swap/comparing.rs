@@ -37,7 +37,7 @@ fn through_the_hub(entries: &[String], other: usize) -> bool {
 /// A plugin that traps, loops or returns invalid routes changes nothing, and does not count as a failure of the active
 /// plugin.
 fn hostile_ones_are_refused(group: &Group, load_one: &dyn Fn(&str, &str, &str)) {
-    let hostile = component(group, sampan_builtin::HOSTILE, "hostile-network");
+    let hostile = component(group, test_plugins::HOSTILE, "hostile-network");
     for (how, why) in [
         ("trap", "it trapped"),
         ("outside", "is invalid"),

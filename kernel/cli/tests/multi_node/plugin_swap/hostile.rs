@@ -4,7 +4,7 @@ use super::*;
 #[test]
 fn failing_network_plugins_leave_the_last_good_datapath() {
     with_group_under_load(async |group, _, load| {
-        let file = component(group, sampan_builtin::HOSTILE, "hostile-network");
+        let file = component(group, test_plugins::HOSTILE, "hostile-network");
         for how in ["trap", "outside", "loop"] {
             let config = format!(r#"--plugin-config {{"how":"{how}"}}"#);
             let begun = Instant::now();
@@ -41,7 +41,7 @@ fn failing_network_plugins_leave_the_last_good_datapath() {
 #[test]
 fn a_network_plugin_that_traps_once_is_called_again_at_once() {
     with_group_under_load(async |group, _, load| {
-        let file = component(group, sampan_builtin::HOSTILE, "hostile-network");
+        let file = component(group, test_plugins::HOSTILE, "hostile-network");
         let config = r#"--plugin-config {"how":"stumble","after":3}"#;
         group.ok(
             0,

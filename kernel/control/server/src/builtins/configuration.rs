@@ -1,7 +1,6 @@
 //! Stored configurations of built-in plugins. A newer plugin may refuse a key that the older one ignored, but must go on
 //! deciding after the upgrade: so this removes such keys.
-use super::BuiltinPlugin;
-use sampan_api::ApiError;
+use sampan_api::{ApiError, plugin::BuiltinPlugin};
 use sampan_sandbox::{Limits, LoadError, PluginEngine};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -71,8 +70,7 @@ mod tests {
     fn unknown_keys_are_removed_and_the_others_stay() {
         let engine = PluginEngine::new(None).unwrap();
         let corrected = |name: &'static str, config: Value| {
-            let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, name).unwrap();
-            let builtin = BuiltinPlugin::named(name, bytes).unwrap();
+            let builtin = sampan_builtin::declared(name).unwrap();
             correct(&engine, &builtin, &config).unwrap()
         };
         let config = json!({"evictionSeconds": 10, "evictionSecond": 20, "x": {}});

@@ -1,9 +1,9 @@
 //! Configuration of a server.
 use crate::{
-    BuiltinPlugin, PluginSource, cluster_object::Build, enroll::Enrolled, loops::system_objects, membership::pod_range,
+    PluginSource, cluster_object::Build, enroll::Enrolled, loops::system_objects, membership::pod_range,
     snapshot_schedule::SnapshotSchedule,
 };
-use sampan_api::dual_stack::ClusterRanges;
+use sampan_api::{dual_stack::ClusterRanges, plugin::BuiltinPlugin};
 use sampan_auth::{
     audit::AuditConfig,
     authentication::{IssuerConfig, OidcConfig},

@@ -16,11 +16,11 @@ fn named(name: &str) -> rpc::PluginRequest {
 async fn load(server: &TestServer, name: &str, path: Option<&str>) {
     let (bytes, config) = match path {
         Some(path) => (
-            sampan_builtin::component(sampan_builtin::OTHERS, "rename-fields"),
+            sampan_builtin::component(test_plugins::OTHERS, "rename-fields"),
             json!({"fields": [{"v1": "spec.old", "v2": path}]}),
         ),
         None => (
-            sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-conversion"),
+            sampan_builtin::component(test_plugins::HOSTILE, "hostile-conversion"),
             json!({}),
         ),
     };

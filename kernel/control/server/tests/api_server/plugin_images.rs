@@ -76,7 +76,7 @@ async fn start(source: &Arc<Source>) -> TestServer {
 
 /// Returns a working controller whose bytes differ by a custom section.
 fn version(number: u8) -> Vec<u8> {
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-controller").unwrap();
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-controller").unwrap();
     [bytes, &[0, 2, 1, b'0' + number][..]].concat()
 }
 
@@ -234,7 +234,7 @@ async fn a_digest_beside_an_image_must_be_the_stored_one() {
 async fn a_plugin_for_nodes_becomes_active_once_no_node_lags() {
     let source = Arc::new(Source::default());
     let bench = start(&source).await;
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-ipam").unwrap();
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-ipam").unwrap();
     source.set("ipam:1", Ok(bytes.to_vec()));
     let plugin = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": "mine"},
         "spec": {"world": "ipam", "mode": "Active", "image": "ipam:1"}});

@@ -5,10 +5,9 @@ use crate::{
 };
 use sampan_api::{
     ApiError,
-    plugin::{Mode, World},
+    plugin::{BuiltinPlugin, Mode, World},
     rpc::{self, plugins_client::PluginsClient},
 };
-use sampan_server::BuiltinPlugin;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -53,10 +52,9 @@ async fn an_unknown_key_in_a_configuration_is_refused_when_it_is_written() {
             "unknown key \"some\": the plugin has no configuration",
         ),
     ];
-    let builtins = cases.each_ref().map(|&(name, ..)| {
-        let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, name).unwrap();
-        BuiltinPlugin::named(name, bytes).unwrap()
-    });
+    let builtins = cases
+        .each_ref()
+        .map(|&(name, ..)| sampan_builtin::declared(name).unwrap());
     let bench = start(&builtins, tempfile::tempdir().unwrap()).await;
     let mut client = bench.objects();
     for (name, config, words) in cases {
@@ -77,7 +75,7 @@ async fn an_unknown_key_in_a_configuration_is_refused_when_it_is_written() {
         config: r#"{"hubs": "gateway"}"#.to_owned(),
         ..Default::default()
     };
-    let hub = sampan_builtin::component(sampan_builtin::OTHERS, "hub-and-spoke").unwrap();
+    let hub = sampan_builtin::component(test_plugins::OTHERS, "hub-and-spoke").unwrap();
     let loaded = PluginsClient::new(bench.admin()).load(upload(hub, header)).await;
     let error = ApiError::from(loaded.unwrap_err());
     let words = "unknown key \"hubs\": did you mean \"hub\"?";
@@ -94,9 +92,10 @@ async fn an_upgrade_removes_the_keys_that_only_the_older_plugin_accepted() {
         slot: "test-slot",
         bytes,
         mode: Mode::Active,
+        ..BuiltinPlugin::default()
     };
     // It accepts any configuration, and the newer one none.
-    let older = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-liar").unwrap();
+    let older = sampan_builtin::component(test_plugins::HOSTILE, "hostile-liar").unwrap();
     let newer = sampan_builtin::component(sampan_builtin::PLUGINS, "spread").unwrap();
     let bench = start(&[builtin(older)], tempfile::tempdir().unwrap()).await;
     let patch = json!({"spec": {"config": {"some": "thing"}}});
@@ -133,7 +132,7 @@ async fn an_upgrade_removes_the_keys_that_only_the_older_plugin_accepted() {
 #[tokio::test]
 async fn a_controller_has_the_grants_that_it_was_given() {
     let bench = start(&[], tempfile::tempdir().unwrap()).await;
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-controller").unwrap();
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-controller").unwrap();
     let mut plugins = PluginsClient::new(bench.admin());
     let chunks = |grants: &[&str]| upload(bytes, granted("loaded", grants));
     let found = plugins.inspect(chunks(&[])).await.unwrap().into_inner();

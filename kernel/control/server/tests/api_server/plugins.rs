@@ -2,11 +2,11 @@
 use crate::test_server::{TestServer, config};
 use sampan_api::{
     ApiError, Reason,
-    plugin::{Mode, World},
+    plugin::{BuiltinPlugin, Mode, World},
     rpc::{self, plugins_client::PluginsClient},
 };
 use sampan_plugin_host::BUILTIN;
-use sampan_server::{BuiltinPlugin, Server};
+use sampan_server::Server;
 use serde_json::json;
 
 fn builtin(name: &'static str, bytes: &'static [u8], mode: Mode) -> BuiltinPlugin {
@@ -16,6 +16,7 @@ fn builtin(name: &'static str, bytes: &'static [u8], mode: Mode) -> BuiltinPlugi
         slot: "test-slot",
         bytes,
         mode,
+        ..BuiltinPlugin::default()
     }
 }
 
@@ -141,7 +142,7 @@ async fn until_decides(bench: &TestServer, name: &str) -> serde_json::Value {
 async fn a_plugin_has_the_condition_active_once_it_decides() {
     let [a, _, c] = three();
     // It accepts any configuration. There is no pod that it could misplace.
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-liar").unwrap();
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-liar").unwrap();
     let b = builtin("b", bytes, Mode::Standby);
     let bench = start(&[a, b, c], tempfile::tempdir().unwrap()).await;
     let mut plugins = PluginsClient::new(bench.admin());
@@ -389,7 +390,7 @@ async fn a_plugin_is_loaded_stands_by_and_is_replaced_when_asked() {
     };
     let error = ApiError::from(plugins.remove(removal).await.unwrap_err());
     assert!(error.message.contains("\"new.previous\" goes with"), "{error}");
-    for (name, bytes) in sampan_builtin::HOSTILE {
+    for (name, bytes) in test_plugins::HOSTILE {
         let found = plugins.inspect(chunks(bytes, false)).await.unwrap().into_inner();
         assert!(found.digest.starts_with("sha256:"), "{name}");
     }

@@ -5,7 +5,7 @@ use sampan_api::{
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_sandbox::{Compiler, Precompiled};
-use sampan_server::{BuiltinPlugin, Server, ServerConfig, StartError};
+use sampan_server::{Server, ServerConfig, StartError};
 use sampan_tls::KeyPair;
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
@@ -25,9 +25,8 @@ pub fn config(dir: &Path) -> ServerConfig {
 /// Returns the configuration of a server with one of the built-in plugins.
 #[allow(unsafe_code)] // Wasmtime cannot check machine code.
 pub fn config_with(plugin: &'static str, dir: &Path) -> ServerConfig {
-    let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, plugin).unwrap();
     ServerConfig {
-        builtin_plugins: vec![BuiltinPlugin::named(plugin, bytes).unwrap()],
+        builtin_plugins: vec![sampan_builtin::declared(plugin).unwrap()],
         // SAFETY: the build script of `sampan-builtin` made the table with Wasmtime.
         compiler: Compiler::Here(unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) }),
         ..config(dir)

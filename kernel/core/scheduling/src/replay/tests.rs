@@ -162,7 +162,7 @@ fn the_failure_of_a_policy_names_the_pod() {
     state.pod("web", json!({}), json!({}));
     let scenario = state.scenario();
     let failure = |name: &str| {
-        let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, name).unwrap();
+        let bytes = sampan_builtin::component(test_plugins::HOSTILE, name).unwrap();
         let engine = PluginEngine::new(None).unwrap();
         let loaded = engine.load(PluginWorld::Scheduler, bytes, &Value::Null, Limits::default());
         let failed = simulate_placement(&scenario, loaded.unwrap().scheduler().unwrap()).unwrap_err();

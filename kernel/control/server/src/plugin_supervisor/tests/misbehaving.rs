@@ -17,7 +17,7 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
         commit(&replica, sampan_kinds::namespace::new("default"));
-        let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, PLUGIN).unwrap();
+        let bytes = sampan_builtin::component(test_plugins::HOSTILE, PLUGIN).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let spec = PluginSpec {
             world: World::Controller,

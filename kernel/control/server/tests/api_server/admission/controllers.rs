@@ -10,7 +10,6 @@ use crate::{
     tokens::account,
 };
 use sampan_api::Selection;
-use sampan_server::BuiltinPlugin;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -36,9 +35,8 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn pods_of_controllers_pass_webhooks_without_holding_up_others() {
-    let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, "replicaset").unwrap();
     let server = start(
-        &[BuiltinPlugin::named("replicaset", bytes).unwrap()],
+        &[sampan_builtin::declared("replicaset").unwrap()],
         tempfile::tempdir().unwrap(),
     )
     .await;
@@ -105,8 +103,7 @@ async fn pods_of_controllers_pass_webhooks_without_holding_up_others() {
 
 #[tokio::test]
 async fn a_pod_waits_for_its_account() {
-    let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, "replicaset").unwrap();
-    let plugins = [BuiltinPlugin::named("replicaset", bytes).unwrap()];
+    let plugins = [sampan_builtin::declared("replicaset").unwrap()];
     let server = start(&plugins, tempfile::tempdir().unwrap()).await;
     let mut client = server.objects();
     client.until("serviceaccounts", "default", |_| true).await;

@@ -15,8 +15,8 @@ async fn load(server: &TestServer, name: &str, config: Option<Value>) {
 
 pub async fn load_into(slot: &str, server: &TestServer, name: &str, config: Option<Value>) {
     let bytes = match config {
-        Some(_) => sampan_builtin::component(sampan_builtin::OTHERS, "guardrails"),
-        None => sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-admission"),
+        Some(_) => sampan_builtin::component(test_plugins::OTHERS, "guardrails"),
+        None => sampan_builtin::component(test_plugins::HOSTILE, "hostile-admission"),
     };
     let config = config.unwrap_or(json!({})).to_string();
     let header = rpc::PluginHeader {

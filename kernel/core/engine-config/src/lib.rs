@@ -1,5 +1,5 @@
-//! Configuration of Wasmtime for plugins. The build script of `kernel/builtin` compiles the built-in plugins with this
-//! file, so it depends on Wasmtime alone.
+//! Configuration of Wasmtime for plugins. The sandbox runs them with it, and the build script of `kernel/builtin` compiles the
+//! built-in ones with it, so it depends on Wasmtime alone.
 use wasmtime::Config;
 
 /// Bytes of address space for a plugin's memory where addresses are scarce. A memory that outgrows them moves.
