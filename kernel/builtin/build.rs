@@ -50,7 +50,7 @@ fn main() -> Result<()> {
         .iter()
         .filter_map(|plugin| Some((plugin.name.as_str(), plugin.declaration.as_ref()?)))
         .unzip();
-    nested.build_plugins(&[&names, OF_COMMANDS].concat())?;
+    nested.build_plugins(&[&names[..], OF_COMMANDS].concat())?;
     build_workloads(&nested)?;
 
     // Static, so that they start fast and need no root filesystem.

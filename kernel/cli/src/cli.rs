@@ -1,7 +1,7 @@
 //! Command line: the commands, their global flags, and dispatch.
 use crate::{
     commands::{self, label},
-    demo, several_contexts,
+    several_contexts,
 };
 use anyhow::{Result, bail};
 use clap::{CommandFactory, Parser, Subcommand};
@@ -38,7 +38,7 @@ pub enum Command {
     /// Stop the service and its pods, and remove them from this machine
     Uninstall(install::UninstallArgs),
     /// Run a demo on a temporary cluster
-    Demo(demo::DemoArgs),
+    Demo(sampan_demo::DemoArgs),
     /// Check whether this machine can run a node
     Doctor(doctor::DoctorArgs),
     /// Apply a configuration to a resource by file name or stdin
@@ -213,7 +213,7 @@ pub(crate) fn run(command: Command, global: &Global) -> Result<ExitCode> {
         return several_contexts::run(&contexts, command.failure_code(), &one);
     }
     if let Command::Demo(args) = &command {
-        demo::enter_own_network(args);
+        sampan_demo::enter_own_network(args);
     }
     let server = matches!(command, Command::Up(_) | Command::Join(_) | Command::Demo(_));
     if server {
@@ -272,7 +272,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Join(args) => done(up::join(args, global).await),
         Command::Install(args) => done(install::install(args, global).await),
         Command::Uninstall(args) => done(install::uninstall(args, global).await),
-        Command::Demo(args) => demo::run(args).await,
+        Command::Demo(args) => sampan_demo::run(args).await,
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Member(args) => {
             let command = async |session: &Session| commands::member::run(args, session).await;

@@ -1,15 +1,13 @@
-//! The `sampan` command: its command line, the commands of the client, and `demo`.
+//! The `sampan` command: its command line, and the commands of the client.
 //!
 //! Each client command is a module of [`commands`]. It parses resource arguments with [`targets`], sends requests through
-//! a [`sampan_session::Session`], and prints objects with [`print`]. The commands that run a machine are in [`sampan_daemon`].
+//! a [`sampan_session::Session`], and prints objects with [`sampan_formats`]. The commands that run a machine are in
+//! [`sampan_daemon`], and those for authors of plugins in [`sampan_authoring`].
 pub mod allocator;
 pub mod cli;
 mod command_line;
 pub mod commands;
-pub mod demo;
-pub mod harness;
 pub mod owner_pods;
-pub mod print;
 pub mod remote;
 mod several_contexts;
 pub mod targets;

@@ -1,11 +1,9 @@
 //! Pods and ports of workloads and Services.
-use crate::{
-    print::columns,
-    targets::{self, Scope},
-};
+use crate::targets::{self, Scope};
 use anyhow::{Result, bail};
 use sampan_api::LabelSelector;
 use sampan_manifests::doc::{Doc, list};
+use sampan_printers::columns;
 use sampan_session::Session;
 use serde_json::Value;
 

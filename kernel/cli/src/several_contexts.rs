@@ -1,8 +1,8 @@
 //! Runs a command for several contexts side by side.
 //!
 //! Each context has a thread, so that it has custom kinds of its own, and the wait for one cluster holds up no other.
-use crate::print::merged::{self, Merger, Part};
 use anyhow::{Context, Result};
+use sampan_formats::merged::{self, Merger, Part};
 use sampan_output::terminal;
 use sampan_session::{Global, Session, context_thread, failure};
 use std::{

@@ -69,8 +69,11 @@ const IMPORTS: &[(&str, &str)] = &[
     ("dockerfile",  "container agent output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      output manifests session"),
-    ("sampan",      "api tls sandbox scheduling printers kinds patch shim container wasm network builtin go-template \
-                     output manifests session describe dashboard federation kustomize dockerfile daemon"),
+    ("formats",     "api printers kinds go-template output manifests"),
+    ("authoring",   "api sandbox scheduling printers network builtin output manifests formats"),
+    ("demo",        "api container network builtin session daemon"),
+    ("sampan",      "api tls scheduling printers kinds patch shim container wasm builtin output manifests session \
+                     describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
 ];
 
 /// Returns the row of a package.

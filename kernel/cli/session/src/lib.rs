@@ -6,6 +6,7 @@ pub mod contexts;
 pub mod discovery;
 pub mod failure;
 mod global;
+pub mod plugin_upload;
 mod session;
 
 pub use context_selection::ContextSelection;

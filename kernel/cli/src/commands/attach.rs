@@ -1,8 +1,5 @@
 //! `attach`: connects to the first process of a container. `run` and `debug` do the same with their new containers.
-use crate::{
-    print::age,
-    remote::{Connection, DetachKeys, End, Streams, pods},
-};
+use crate::remote::{Connection, DetachKeys, End, Streams, pods};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{Reason, rpc};
@@ -11,6 +8,7 @@ use sampan_manifests::{
     manifest::Files,
 };
 use sampan_output::terminal;
+use sampan_printers::age;
 use sampan_session::{Session, failure};
 use serde_json::{Value, json};
 use std::{io::Write, process::ExitCode, time::Duration};

@@ -1,5 +1,5 @@
 //! `auth`: asks the servers who the user is, and what the user may do.
-use crate::{commands::version::print, print::Format, targets};
+use crate::{commands::version::print, targets};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::{
@@ -8,6 +8,7 @@ use sampan_api::{
     rpc,
 };
 use sampan_describe::{RULE_HEADERS, bracketed, rule_rows};
+use sampan_formats::Format;
 use sampan_manifests::doc::{entries, list, plain};
 use sampan_output::{Table, terminal};
 use sampan_session::{Session, failure};

@@ -1,12 +1,12 @@
 //! `dashboard`: serves a web page about the clusters of the contexts on loopback.
 use super::{describe, plugin, rollout};
-use crate::print::Moment;
 use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc;
 use sampan_dashboard::{Commands, Server};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
+use sampan_printers::Moment;
 use sampan_session::{ContextSelection, Global, Session, context_thread};
 use serde_json::Value;
 

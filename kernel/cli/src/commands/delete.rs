@@ -1,14 +1,13 @@
 //! `delete`: deletes objects, and waits until they are gone.
 use super::write_args::DryRun;
-use crate::{
-    print::{age, merged},
-    targets::{self, Scope, Target, TargetArgs},
-};
+use crate::targets::{self, Scope, Target, TargetArgs};
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{self, write_response::Outcome};
+use sampan_formats::merged;
 use sampan_manifests::doc::{Doc, typed};
 use sampan_output::{progress, terminal};
+use sampan_printers::age;
 use sampan_session::{
     ContextSelection, Session, WatchEvent,
     failure::{self, ErrorTracker},

@@ -1,8 +1,5 @@
 //! `describe`: shows objects in detail, with their events.
-use crate::{
-    print::Moment,
-    targets::{self, Scope, TargetArgs},
-};
+use crate::targets::{self, Scope, TargetArgs};
 use anyhow::Result;
 use clap::Args;
 use sampan_api::{Key, rpc};
@@ -10,6 +7,7 @@ use sampan_describe::Related;
 use sampan_kinds::namespace::LEASE_NAMESPACE;
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_output::terminal;
+use sampan_printers::Moment;
 use sampan_session::{
     Session,
     failure::{self, ErrorTracker},

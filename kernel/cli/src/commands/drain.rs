@@ -1,11 +1,11 @@
 //! `drain`: cordons a node, evicts its pods as their disruption budgets allow, and waits until they are gone.
 use super::{cordon, delete::until_gone, write_args::DryRun};
-use crate::print::age;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{Reason, pod_model::is_finished, rpc};
 use sampan_manifests::doc::{Doc, list};
 use sampan_output::terminal;
+use sampan_printers::age;
 use sampan_session::{
     Session,
     failure::{self, AlreadyReported, ErrorTracker},

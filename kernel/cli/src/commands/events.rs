@@ -1,17 +1,16 @@
 //! `events`: lists events, oldest first, and watches for new ones.
-use crate::{
-    print::{
-        Format, Moment, merged,
-        table::{self, TableOptions},
-    },
-    targets,
-};
+use crate::targets;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::rpc;
+use sampan_formats::{
+    Format, merged,
+    table::{self, TableOptions},
+};
 use sampan_kinds::event::{chronology, seen};
 use sampan_manifests::doc::Doc;
 use sampan_output::{Table, terminal};
+use sampan_printers::Moment;
 use sampan_session::{ContextSelection, Session, WatchEvent};
 use serde_json::Value;
 

@@ -1,6 +1,5 @@
 //! `federation`: registers other clusters with the current one, removes them, and shows their state.
-use super::{config::api_address, image::load_component, plugin::chunks};
-use crate::print::age;
+use super::{config::api_address, image::load_component};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use sampan_api::{
@@ -11,7 +10,8 @@ use sampan_container::Digest;
 use sampan_federation::{Client, Endpoint, Hub, Registration, outdated_workers, read_kubeconfig, status};
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_output::{progress, terminal};
-use sampan_session::{Global, Session, failure::is_not_found};
+use sampan_printers::age;
+use sampan_session::{Global, Session, failure::is_not_found, plugin_upload::chunks};
 use std::{path::PathBuf, time::Duration};
 
 /// The name of the controller, and of its slot.

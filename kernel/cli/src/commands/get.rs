@@ -1,18 +1,16 @@
 //! `get`: lists objects, and watches them with `-w`.
-use crate::{
-    print::{
-        Format, Moment,
-        merged::{self, SortKey, compare},
-        table::{self, TableOptions},
-    },
-    targets::{self, Scope, Target, TargetArgs},
-};
+use crate::targets::{self, Scope, Target, TargetArgs};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::KindInfo;
+use sampan_formats::{
+    Format,
+    merged::{self, SortKey, compare},
+    table::{self, TableOptions},
+};
 use sampan_manifests::doc::Doc;
 use sampan_output::{Table, terminal};
-use sampan_printers::jsonpath;
+use sampan_printers::{Moment, jsonpath};
 use sampan_session::{ContextSelection, Session, WatchEvent, failure::ErrorTracker};
 
 const EXAMPLES: &str = "Examples:

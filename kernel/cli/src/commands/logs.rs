@@ -4,9 +4,7 @@ mod follow;
 mod lines;
 
 use crate::{
-    owner_pods,
-    print::age,
-    remote,
+    owner_pods, remote,
     targets::{self, Scope},
 };
 use anyhow::{Result, bail};
@@ -17,6 +15,7 @@ use lines::{LogWriter, SinceFilter};
 use sampan_api::{log_filter::LogFilter, rpc};
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_output::terminal;
+use sampan_printers::age;
 use sampan_session::{ContextSelection, Session, failure::ErrorTracker};
 use std::time::Duration;
 

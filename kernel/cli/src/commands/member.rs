@@ -1,11 +1,9 @@
 //! `member`: manages the servers of the cluster, which form a Raft group.
-use crate::{
-    commands::{status, version},
-    print::Format,
-};
+use crate::commands::{status, version};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use sampan_api::rpc;
+use sampan_formats::Format;
 use sampan_session::Session;
 
 const EXAMPLES: &str = "Examples:

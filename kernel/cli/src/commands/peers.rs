@@ -1,12 +1,13 @@
 //! `get peers` and `net peers`: connections between nodes.
-use crate::print::{Format, age, columns::or_none, merged};
 use anyhow::{Result, bail};
 use sampan_api::rpc::{self, Peer};
+use sampan_formats::{Format, merged};
 use sampan_manifests::json::pretty;
 use sampan_output::{
     Table,
     terminal::{self, warn_of},
 };
+use sampan_printers::{age, columns::or_none};
 use sampan_session::Session;
 use serde_json::{Value, json};
 

@@ -5,7 +5,6 @@ use super::{
     write_args::{DryRun, WriteArgs},
 };
 use crate::{
-    print::age,
     remote::{End, Interrupts, pods},
     targets,
 };
@@ -15,6 +14,7 @@ use sampan_api::rpc::{self, PatchType};
 use sampan_manifests::doc::{Doc, text};
 use sampan_output::terminal;
 use sampan_patch::Patch;
+use sampan_printers::age;
 use sampan_session::{
     Global, Session, WriteOptions,
     failure::{self, ErrorTracker},
@@ -94,7 +94,7 @@ pub async fn run(args: RunArgs, global: &Global) -> Result<ExitCode> {
     }
     let session = (!write_flags.on_client()).then(|| global.session()).transpose()?;
     for (at, manifest) in manifests.into_iter().enumerate() {
-        if at > 0 && matches!(write_flags.output, Some(crate::print::Format::Yaml)) {
+        if at > 0 && matches!(write_flags.output, Some(sampan_formats::Format::Yaml)) {
             println!("---");
         }
         match &session {

@@ -1,6 +1,5 @@
 //! `snapshot`: saves the cluster's state to a file, inspects such files, and restores them as a new cluster.
 use super::version;
-use crate::print::Format;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use sampan_api::rpc;
@@ -8,6 +7,7 @@ use sampan_daemon::{
     backup::{self, ChecksumVerifier, Contents, Names},
     up,
 };
+use sampan_formats::Format;
 use sampan_output::{
     progress::{self, size},
     tabwriter, terminal,

@@ -1,15 +1,16 @@
 //! `status`: shows the state of the cluster and of each server, and the problems that the dashboard shows.
 use crate::{
     commands::version::print,
-    print::{Format, age, merged},
     targets::{self, Scope},
 };
 use anyhow::Result;
 use clap::Args;
 use sampan_api::{rpc, time::Timestamp};
 use sampan_dashboard::problems::{self, Report};
+use sampan_formats::{Format, merged};
 use sampan_manifests::doc::{Doc, is_true};
 use sampan_output::{Table, progress::size, tabwriter, terminal};
+use sampan_printers::age;
 use sampan_session::{ContextSelection, PAGE, Session};
 use serde_json::{Value, json};
 

@@ -1,12 +1,10 @@
 //! `token`: manages join tokens.
-use crate::{
-    print::{Moment, age},
-    targets::{self, Scope},
-};
+use crate::targets::{self, Scope};
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use sampan_api::{Key, json::FieldValue, rpc};
 use sampan_output::Table;
+use sampan_printers::{Moment, age};
 use sampan_session::Session;
 use std::time::Duration;
 

@@ -1,14 +1,11 @@
 //! `wait`: waits until objects meet a condition, or are deleted.
 use super::federation;
-use crate::{
-    print::age,
-    targets::{self, Target, TargetArgs},
-};
+use crate::targets::{self, Target, TargetArgs};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_manifests::doc::Doc;
 use sampan_output::progress;
-use sampan_printers::jsonpath;
+use sampan_printers::{age, jsonpath};
 use sampan_session::{
     Session, WatchEvent,
     failure::{self, ErrorTracker},

@@ -1,8 +1,8 @@
 //! Flags and output of commands that write: `deployment.apps/web created`, or the object in the format of `-o`.
-use crate::print::{Format, merged};
 use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{FieldValidation, PatchRequest, PatchType, write_response::Outcome};
+use sampan_formats::{Format, merged};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_patch::Patch;

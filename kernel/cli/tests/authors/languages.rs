@@ -122,16 +122,7 @@ fn all_languages_decide_alike_in_each_world() {
     let languages = env::var("SAMPAN_LANGUAGES").unwrap_or_else(|_| "c,python,javascript".to_owned());
     let is_chosen = |language: &&str| languages.split(',').any(|chosen| chosen == *language);
     for language in ["c", "python", "javascript"].into_iter().filter(is_chosen) {
-        for world in [
-            "scheduler",
-            "controller",
-            "network",
-            "ingress",
-            "ipam",
-            "storage",
-            "conversion",
-            "admission",
-        ] {
+        for world in sampan_authoring::project::worlds().map(sampan_api::plugin::World::as_str) {
             let project = Project::new(dir.path(), language, world);
             let answers = dir.path().join(world);
             let mut test = sampan("plugin test");

@@ -4,6 +4,7 @@ use crate::{
     cargo::clean,
     test_server::TestServer,
 };
+use sampan_api::plugin::World;
 use std::fs;
 
 /// Returns a part of what the project of a world answers to the sample of `plugin test`.
@@ -15,7 +16,8 @@ fn expected_answer(world: &str) -> &'static str {
         "ipam" => "pods shop/web-2: 10.42.0.3",
         "storage" => "expand of pvc-standard: 2147483648",
         "admission" => r#""team":"sales""#,
-        _ => r#""spec":{"replicas":3}"#,
+        "conversion" => r#""spec":{"replicas":3}"#,
+        _ => "only loaded and configured",
     }
 }
 
@@ -28,16 +30,7 @@ fn a_project_of_each_world_builds_tests_and_loads() {
     let projects = Projects::take();
     let (dir, project) = (&projects.dir, projects.project());
     let target = project.join("target");
-    for world in [
-        "scheduler",
-        "controller",
-        "network",
-        "ingress",
-        "ipam",
-        "storage",
-        "admission",
-        "conversion",
-    ] {
+    for world in sampan_authoring::project::worlds().map(World::as_str) {
         let name = format!("my-{world}");
         let output = ok(sampan(&format!("plugin new {name} --world {world}")).current_dir(dir));
         assert!(

@@ -3,7 +3,7 @@ mod decide;
 mod renew;
 mod rows;
 
-use crate::{commands::version, print::Format};
+use crate::commands::version;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use decide::DecideArgs;
@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use renew::RenewArgs;
 use rows::Row;
 use sampan_api::{Reason, rpc};
+use sampan_formats::Format;
 use sampan_output::terminal;
 use sampan_session::{ContextCertificate, Global, Session, failure};
 use serde_json::json;

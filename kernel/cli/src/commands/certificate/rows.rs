@@ -1,11 +1,11 @@
 //! Certificates as table rows, as a page and as JSON.
-use crate::print::age;
 use jiff::Timestamp;
 use sampan_api::rpc;
 use sampan_output::{
     Table, tabwriter,
     terminal::{self, Color, paint},
 };
+use sampan_printers::age;
 use sampan_session::ContextCertificate;
 use sampan_tls::{Certificate, Validity, lifetimes};
 use serde_json::{Value, json};

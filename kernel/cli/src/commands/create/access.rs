@@ -1,7 +1,6 @@
 //! `create role`, `rolebinding`, `clusterrole`, `clusterrolebinding` and `token`.
 use crate::{
     commands::{auth::resource_named, version::print, write_args::WriteArgs},
-    print::{Format, age},
     targets,
 };
 use anyhow::{Context, Result, bail};
@@ -11,6 +10,8 @@ use sampan_api::{
     rbac::{GROUP, ResourceAction, Rule},
     rpc, service_account,
 };
+use sampan_formats::Format;
+use sampan_printers::age;
 use sampan_session::Session;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};

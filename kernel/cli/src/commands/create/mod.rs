@@ -335,11 +335,9 @@ fn container_name(image: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        cli::{Cli, Command},
-        print::Format,
-    };
+    use crate::cli::{Cli, Command};
     use clap::Parser;
+    use sampan_formats::Format;
 
     #[test]
     fn flags_may_stand_before_the_kind() {

@@ -3,9 +3,10 @@ mod custom;
 mod fields;
 mod scheduling;
 
-use crate::{print::Format, targets};
+use crate::targets;
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_formats::Format;
 use sampan_session::Global;
 
 const EXAMPLES: &str = "Examples:

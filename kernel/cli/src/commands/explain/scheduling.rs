@@ -1,13 +1,12 @@
 //! `explain --scheduling`: shows how the scheduling policy rates each node for a pod.
 use super::ExplainArgs;
-use crate::{
-    print::{Format, columns::or_none},
-    targets,
-};
+use crate::targets;
 use anyhow::{Result, bail};
 use sampan_api::rpc::{ExplainSchedulingRequest, NodeVerdict, SchedulingExplanation};
+use sampan_formats::Format;
 use sampan_manifests::json::pretty;
 use sampan_output::Table;
+use sampan_printers::columns::or_none;
 use sampan_session::Session;
 use serde_json::{Value, json};
 

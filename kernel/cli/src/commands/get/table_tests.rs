@@ -1,7 +1,8 @@
 //! Compares the tables of `get` with the output of kubectl for the same objects.
 use super::listing;
-use crate::print::{Moment, table::TableOptions};
+use sampan_formats::table::TableOptions;
 use sampan_manifests::doc::Doc;
+use sampan_printers::Moment;
 use serde_json::{Value, json};
 
 fn now() -> Moment {

@@ -1,5 +1,5 @@
 //! `image load`: streams an image archive to the nodes.
-use super::{demo_images, temporary};
+use super::temporary;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures::{Stream, stream};
@@ -45,7 +45,7 @@ pub struct LoadArgs {
 pub async fn run(args: LoadArgs, session: &Session) -> Result<()> {
     if args.demo {
         let place = temporary::directory(&std::env::temp_dir())?;
-        for image in &demo_images::ALL {
+        for image in &sampan_demo::images::ALL {
             let archive = image.pack(place.path()).await?;
             send(Some(&archive), &args.node, WORK, session).await?;
         }

@@ -1,24 +1,24 @@
 //! `image`: manages the images on the nodes.
 mod build;
-pub mod demo_images;
 mod load;
 mod temporary;
 
 pub use load::load_component;
 
-use crate::print::{
-    Format, Moment,
-    columns::{or_none, short_digest},
-};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use indicatif::{MultiProgress, ProgressBar};
 use sampan_api::rpc::{self, ImageProgress};
+use sampan_formats::Format;
 use sampan_manifests::{json::pretty, yaml};
 use sampan_output::{
     Table,
     progress::{self, size},
     terminal::{warn, warn_of},
+};
+use sampan_printers::{
+    Moment,
+    columns::{or_none, short_digest},
 };
 use sampan_session::{Global, Session};
 use serde_json::{Value, json};

@@ -2,10 +2,10 @@
 mod destination;
 
 use super::peers;
-use crate::print::Format;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::rpc::{self, TraceStep, TraceVerdict};
+use sampan_formats::Format;
 use sampan_output::{Table, terminal};
 use sampan_session::Session;
 use serde_json::Value;

@@ -1,5 +1,4 @@
 //! Waits until the servers or nodes use an activated plugin. Until then, the previous plugin makes the decisions.
-use crate::print::age;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
@@ -8,6 +7,7 @@ use sampan_api::{
 };
 use sampan_manifests::doc::{Doc, number};
 use sampan_output::{progress, terminal};
+use sampan_printers::age;
 use sampan_session::{Session, WatchEvent};
 use std::time::Duration;
 

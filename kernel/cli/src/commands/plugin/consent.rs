@@ -1,6 +1,5 @@
 //! Asks before a controller is loaded that reads or writes Secrets, writes roles or bindings, or wants more than its
 //! version before. Without a terminal, the last is only a warning for an upload.
-use super::chunks;
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     Key,
@@ -9,7 +8,7 @@ use sampan_api::{
 };
 use sampan_manifests::doc::{list, plain};
 use sampan_output::terminal;
-use sampan_session::{Session, failure};
+use sampan_session::{Session, failure, plugin_upload::chunks};
 use std::io::IsTerminal;
 
 /// The export of controllers, without its version. Plugins of other worlds have no grants.

@@ -3,17 +3,17 @@
 //! tables of each node.
 mod nodes;
 
-use super::figures::{self, micros};
-use crate::print::{Format, columns::short_digest};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
     rpc::{PluginDiff, PluginDiffRequest, PluginDiffSide, PluginDifference},
     time::Timestamp,
 };
+use sampan_authoring::figures::{self, micros};
+use sampan_formats::Format;
 use sampan_manifests::json::pretty;
 use sampan_output::{Table, tabwriter};
-use sampan_printers::columns::or_none;
+use sampan_printers::columns::{or_none, short_digest};
 use sampan_session::Session;
 use serde_json::{Value, json};
 

@@ -1,10 +1,10 @@
 //! `plugin inspect`: shows the server's inspection of a component.
-use super::{chunks, component};
-use crate::print::Format;
 use anyhow::{Result, bail};
 use sampan_api::rpc::{InspectResponse, PluginHeader};
+use sampan_authoring::component;
+use sampan_formats::Format;
 use sampan_output::{progress::size, tabwriter};
-use sampan_session::Session;
+use sampan_session::{Session, plugin_upload::chunks};
 use serde_json::{Value, json};
 use std::path::Path;
 

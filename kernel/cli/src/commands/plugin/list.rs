@@ -1,16 +1,15 @@
 //! `plugin list` and `plugin describe`.
-use crate::{
-    print::{
-        Format, Moment,
-        table::{self, TableOptions},
-    },
-    targets,
-};
+use crate::targets;
 use anyhow::Result;
 use sampan_api::{Key, plugin, rpc};
+use sampan_formats::{
+    Format,
+    table::{self, TableOptions},
+};
 use sampan_kinds::event::last_seen;
 use sampan_manifests::doc::{Doc, text};
 use sampan_output::terminal;
+use sampan_printers::Moment;
 use sampan_session::Session;
 use std::collections::BTreeMap;
 

@@ -1,38 +1,30 @@
 //! `plugin`: manages policy plugins, from a new project to a rollback.
 mod activation;
-mod component;
 mod consent;
 mod diff;
-mod figures;
 mod inspect;
 mod list;
 mod logs;
-mod project;
 mod record;
 mod registry;
-mod replay;
-mod test_command;
 
 pub use diff::value as diff_value;
 
 use super::write_args::WriteArgs;
-use crate::print::{Format, columns::short_digest};
 use activation::ActivationArgs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::{
     plugin::World,
-    rpc::{self, PluginChunk, PluginHeader},
+    rpc::{self, PluginHeader},
 };
+use sampan_authoring::{component, project, replay, test_command};
+use sampan_formats::Format;
 use sampan_manifests::doc::Doc;
 use sampan_output::progress::{self, size};
-use sampan_session::{Global, Session};
-use serde_json::Value;
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use sampan_printers::columns::short_digest;
+use sampan_session::{Global, Session, plugin_upload::chunks};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 const EXAMPLES: &str = "Examples:
   sampan plugin new mine --world scheduler
@@ -48,9 +40,6 @@ const EXAMPLES: &str = "Examples:
   sampan plugin rollback mine      # back to the last good plugin of its slot
   sampan plugin logs mine          # what it has logged
   sampan plugin list";
-
-/// Bytes of a component per message.
-const CHUNK: usize = 256 << 10;
 
 /// Timeout of requests for which the server compiles and checks a component.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -264,19 +253,6 @@ fn print_result(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
     .print_result(doc, &done)
 }
 
-/// Streams a component: the header, then the bytes in chunks.
-pub(crate) fn chunks(header: PluginHeader, bytes: &[u8]) -> impl futures::Stream<Item = PluginChunk> + Send + 'static {
-    let first = PluginChunk {
-        header: Some(header),
-        data: Default::default(),
-    };
-    let rest = bytes.chunks(CHUNK).map(|data| PluginChunk {
-        header: None,
-        data: data.to_vec().into(),
-    });
-    futures::stream::iter(std::iter::once(first).chain(rest).collect::<Vec<_>>())
-}
-
 async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     let (mut source, bytes) = registry::upload_of(&args.file).await?;
     source.name = args.name.unwrap_or(source.name);
@@ -292,7 +268,7 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
         config: args
             .plugin_config
             .as_deref()
-            .map(config)
+            .map(component::config)
             .transpose()?
             .unwrap_or_default(),
         world: args.world.unwrap_or_default(),
@@ -343,16 +319,4 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
         ..WriteArgs::default()
     }
     .print_result(&doc, &done)
-}
-
-/// Reads a config from the command line, or from a file.
-fn config(text: &str) -> Result<String> {
-    let json = match text.strip_prefix('@') {
-        Some(path) => {
-            String::from_utf8(component::bytes(Path::new(path))?).with_context(|| format!("{path} is not UTF-8"))?
-        }
-        None => text.to_owned(),
-    };
-    let value: Value = serde_json::from_str(&json).context("--plugin-config is not JSON")?;
-    Ok(value.to_string())
 }

@@ -1,9 +1,9 @@
 //! `plugin record`: records the input and decisions of a scheduler for `plugin replay`.
-use crate::print::age;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::RecordRequest};
 use sampan_output::progress::{self, size};
+use sampan_printers::age;
 use sampan_scheduling::recording::Writer;
 use sampan_session::{Session, atomic_file::AtomicFile};
 use std::{

@@ -1,8 +1,8 @@
 //! Plugins in registries: `plugin push`, and the argument `oci://…` of `plugin load`.
-use super::component;
 use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc::PluginHeader;
+use sampan_authoring::component;
 use sampan_container::{PullOptions, Reference, artifact};
 use sampan_dockerfile::credentials;
 use sampan_output::progress::{self, size};

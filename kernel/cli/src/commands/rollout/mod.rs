@@ -7,10 +7,11 @@ pub use history::undo_patch;
 pub use status::verdict;
 
 use super::write_args::WriteArgs;
-use crate::{print::age, targets::TargetArgs};
+use crate::targets::TargetArgs;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use sampan_manifests::doc::Doc;
+use sampan_printers::age;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 use std::time::Duration;

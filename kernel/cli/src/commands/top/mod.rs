@@ -2,14 +2,12 @@
 mod details;
 mod load;
 
-use crate::{
-    print::merged::{self, SortKey},
-    targets::{self, Scope},
-};
+use crate::targets::{self, Scope};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use load::{Load, NodeLoad, PodLoad, measure};
 use sampan_api::{kinds, quantity};
+use sampan_formats::merged::{self, SortKey};
 use sampan_manifests::doc::Doc;
 use sampan_output::{Table, terminal};
 use sampan_session::{ContextSelection, Session, failure};

@@ -1,8 +1,8 @@
 //! `volume ls`: claims with their volumes, and what the nodes measure of these.
-use crate::print::Format;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{rpc, storage};
+use sampan_formats::Format;
 use sampan_kinds::volume::phase;
 use sampan_manifests::{
     doc::{Doc, plain},

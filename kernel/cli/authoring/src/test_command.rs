@@ -5,8 +5,7 @@ mod servers;
 mod storage;
 mod transcript;
 
-use super::component;
-use crate::harness::Component;
+use crate::{component, harness::Component};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use objects::Objects;
@@ -89,7 +88,7 @@ pub struct TestArgs {
 /// If the plugin cannot be loaded, fails, or returns invalid or unexpected decisions.
 pub fn run(args: &TestArgs) -> Result<()> {
     let bytes = component::read(&args.file)?;
-    let config = args.plugin_config.as_deref().map(super::config).transpose()?;
+    let config = args.plugin_config.as_deref().map(component::config).transpose()?;
     let (world, component) = Component::load_any(&bytes, config.as_deref().unwrap_or("{}"))?;
     check_flags(args, world)?;
     println!("{} ({})", component.describe(), size(bytes.len() as u64));
@@ -129,9 +128,16 @@ fn test_on_objects(args: &TestArgs, world: World, loaded: &Loaded) -> Result<()>
         World::Ingress => nodes::ingress(loaded, &objects, out),
         World::Ipam => nodes::ipam(loaded, &objects, out),
         World::Storage => storage::driver(loaded, &objects, &args.grant, out),
-        World::Scheduler | World::Filter => Err(anyhow!(
+        World::Filter => Err(anyhow!(
             "a {world} is not tested on objects: load it, and send requests to an Ingress that names it"
         )),
+        _ => {
+            out.line(
+                world,
+                "only loaded and configured: `plugin test` has no calls for this world",
+            );
+            Ok(())
+        }
     };
     let (mut first, mut second) = (Transcript::default(), Transcript::default());
     let ended = once(&mut first);

@@ -1,6 +1,5 @@
 //! The demo's gRPC client.
 use super::pod_history::PodHistory;
-use crate::commands::plugin;
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     Key, Object,
@@ -9,6 +8,7 @@ use sampan_api::{
         plugins_client::PluginsClient, runtime_client::RuntimeClient,
     },
 };
+use sampan_session::plugin_upload::chunks;
 use serde_json::{Value, json};
 use std::{
     net::SocketAddr,
@@ -18,7 +18,7 @@ use std::{
 use tokio::sync::{Mutex, watch};
 use tonic::transport::Channel;
 
-/// Bytes of archives and plugins per message.
+/// Bytes of an archive per message.
 const CHUNK: usize = 256 * 1024;
 
 /// A client of the demo's cluster.
@@ -156,7 +156,7 @@ impl Client {
             slot: slot.to_owned(),
             ..PluginHeader::default()
         };
-        self.plugins().load(plugin::chunks(header, bytes)).await?;
+        self.plugins().load(chunks(header, bytes)).await?;
         Ok(())
     }
 

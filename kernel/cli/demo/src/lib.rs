@@ -1,5 +1,6 @@
 //! `demo`: shows the features of Sampan on a temporary cluster, and checks the results.
 mod client;
+pub mod images;
 mod leftovers;
 mod load_test;
 mod pod_history;
@@ -7,7 +8,6 @@ mod report;
 mod steps;
 mod swaps;
 
-use crate::commands::image::demo_images;
 use anyhow::{Context, Error, Result};
 use client::Client;
 use pod_history::PodHistory;
@@ -128,7 +128,7 @@ async fn run_demo(client: Client, report: Report, home: &Path, rootless: bool) -
 }
 
 async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<()> {
-    images(demo, home, rootless).await?;
+    load_images(demo, home, rootless).await?;
     demo.deployments().await?;
     if !rootless {
         demo.service().await?;
@@ -140,9 +140,9 @@ async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<
 }
 
 /// Builds the demo's images from embedded files, and loads them onto the node.
-async fn images(demo: &DemoSteps, home: &Path, rootless: bool) -> Result<()> {
+async fn load_images(demo: &DemoSteps, home: &Path, rootless: bool) -> Result<()> {
     let step = demo.report.step("build and load the images");
-    let images = demo_images::ALL.iter().filter(|image| !rootless || image.is_wasm());
+    let images = images::ALL.iter().filter(|image| !rootless || image.is_wasm());
     let count = images.clone().count();
     for image in images {
         let archive = fs::read(image.pack(home).await?)?;

@@ -1,5 +1,6 @@
 //! The files that a project takes from this binary: the SDK for Rust, and the contracts for other languages.
 use anyhow::{Context, Result};
+use sampan_api::plugin::World;
 use std::path::Path;
 
 /// Embedded files for the top directory of a project. All others go to `vendor`.
@@ -27,29 +28,34 @@ pub fn sdk() -> Result<Vec<(String, String)>> {
 }
 
 /// Returns the packages that the world of a project needs, in the layout that generators of bindings read.
-pub fn contracts(world: &str) -> Result<Vec<(String, String)>> {
+pub fn contracts(world: World) -> Result<Vec<(String, String)>> {
     // `logging` is an interface of the controller's package 0.2, which uses 0.1.
     let mut packages = vec![
-        ("lifecycle", "lifecycle/lifecycle.wit".to_owned()),
-        ("controller", "controller/world.wit".to_owned()),
-        ("controller-0.2", "controller/0.2/world.wit".to_owned()),
+        ("lifecycle", wit("lifecycle/lifecycle.wit")?),
+        ("controller", wit("controller/world.wit")?),
+        ("controller-0.2", wit("controller/0.2/world.wit")?),
     ];
-    match world {
-        "controller" => {}
-        "scheduler" => packages.push((world, "scheduler/0.2/world.wit".to_owned())),
-        _ => packages.push((world, format!("{world}/world.wit"))),
+    let own = match world {
+        World::Scheduler => wit("scheduler/0.2/world.wit")?,
+        _ => wit(&format!("{world}/world.wit"))?,
+    };
+    for other in World::ALL.into_iter().filter(|other| *other != World::Controller) {
+        if other == world {
+            packages.push((world.as_str(), own));
+        } else if own.contains(&format!("use sampan:{other}/")) {
+            packages.push((other.as_str(), wit(&format!("{other}/world.wit"))?));
+        }
     }
-    if world == "ingress" {
-        packages.push(("network", "network/world.wit".to_owned()));
-    }
-    let mut all = Vec::new();
-    for (folder, source) in packages {
-        let is_source = |path: &str| path.strip_prefix("wit/") == Some(source.as_str());
-        let found = sampan_builtin::SDK.iter().find(|(path, _)| is_source(path));
-        let (_, text) = found.with_context(|| format!("the binary lacks wit/{source}"))?;
-        all.push((format!("wit/deps/{folder}/world.wit"), (*text).to_owned()));
-    }
-    Ok(all)
+    let file = |(folder, text): (&str, &str)| (format!("wit/deps/{folder}/world.wit"), text.to_owned());
+    Ok(packages.into_iter().map(file).collect())
+}
+
+/// Returns the text of a file below `wit/`.
+fn wit(source: &str) -> Result<&'static str> {
+    let found = sampan_builtin::SDK
+        .iter()
+        .find(|(path, _)| path.strip_prefix("wit/") == Some(source));
+    Ok(found.with_context(|| format!("the binary lacks wit/{source}"))?.1)
 }
 
 /// Returns the SDK's workspace manifest, reduced to the vendored members.

@@ -5,4 +5,3 @@ pub mod table;
 pub mod template;
 
 pub use format::Format;
-pub use sampan_printers::{Moment, age, columns};

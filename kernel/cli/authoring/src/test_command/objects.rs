@@ -184,7 +184,7 @@ mod tests {
     fn a_custom_object_of_a_file_has_the_name_of_its_definition_as_its_resource() {
         sampan_manifests::custom_kinds::separate_this_thread();
         let mut files = Files::default();
-        let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/operator");
+        let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/operator");
         files.filename.push(example.to_owned());
         let objects = Objects::read(&files).unwrap();
         assert!(

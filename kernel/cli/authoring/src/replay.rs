@@ -1,18 +1,16 @@
 //! `plugin replay`: runs scheduler plugins on a recording or on the pods of a snapshot, without a cluster.
-use super::{
+use crate::{
     component,
     figures::{self, micros},
-};
-use crate::{
     harness::Component,
-    print::{Format, columns::short_digest},
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_api::{plugin::DEFAULT_SCHEDULER, rpc::PlacedAnew};
+use sampan_formats::Format;
 use sampan_manifests::json::pretty;
 use sampan_output::Table;
-use sampan_printers::columns::or_none;
+use sampan_printers::columns::{or_none, short_digest};
 use sampan_scheduling::{
     recording::Recording,
     replay::{self, Compared, Difference, Scenario, SimulationResult, Source},
@@ -159,7 +157,7 @@ fn policy(named: &str, config: Option<&str>, recording: Option<&Recording>) -> R
     let digest = sampan_sandbox::digest_of(&bytes);
     let recorded = recording.filter(|recording| recording.header.digest == digest);
     let config = match (config, recorded) {
-        (Some(config), _) => super::config(config)?,
+        (Some(config), _) => component::config(config)?,
         (None, Some(recording)) if !recording.header.config.is_null() => recording.header.config.to_string(),
         (None, _) => "{}".to_owned(),
     };

@@ -1,6 +1,7 @@
-//! Plugin files. Core modules, which Rust and C compilers produce, are converted to components.
+//! The files of plugins and their configs. Core modules, which Rust and C compilers produce, are converted to components.
 use anyhow::{Context, Result, bail};
 use sampan_output::progress::size;
+use serde_json::Value;
 use std::{fs::File, io::Read, path::Path};
 
 /// Maximum size of a component. Bytes.
@@ -13,7 +14,7 @@ const CORE: &[u8] = b"\0asm\x01\0\0\0";
 ///
 /// # Errors
 /// If the file cannot be read, or is too large.
-pub fn bytes(path: &Path) -> Result<Vec<u8>> {
+fn bytes(path: &Path) -> Result<Vec<u8>> {
     let what = || format!("cannot read {}", path.display());
     let mut bytes = Vec::new();
     File::open(path)
@@ -52,6 +53,19 @@ pub fn read(path: &Path) -> Result<Vec<u8>> {
             path.display()
         )
     })
+}
+
+/// Reads a config from the command line, or from a file.
+///
+/// # Errors
+/// If the file cannot be read, or the config is not JSON.
+pub fn config(text: &str) -> Result<String> {
+    let json = match text.strip_prefix('@') {
+        Some(path) => String::from_utf8(bytes(Path::new(path))?).with_context(|| format!("{path} is not UTF-8"))?,
+        None => text.to_owned(),
+    };
+    let value: Value = serde_json::from_str(&json).context("--plugin-config is not JSON")?;
+    Ok(value.to_string())
 }
 
 /// Reports whether a core module has the type information that generated bindings embed.

@@ -1,10 +1,10 @@
 //! The headers and cells of a table of objects.
-use super::{Moment, columns};
 use sampan_manifests::{
     custom_kinds,
     doc::{self, Doc},
 };
 use sampan_output::Table;
+use sampan_printers::{Moment, columns};
 
 /// Options of a table of objects.
 #[derive(Clone, Debug, Default)]

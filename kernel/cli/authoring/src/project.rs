@@ -3,20 +3,15 @@ mod templates;
 mod vendor;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::Args;
+use clap::{
+    Args,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
+use sampan_api::plugin::World;
 use std::{fs, path::PathBuf};
 use templates::Language;
 
-const WORLDS: [&str; 8] = [
-    "scheduler",
-    "controller",
-    "network",
-    "ingress",
-    "ipam",
-    "storage",
-    "admission",
-    "conversion",
-];
+pub use templates::worlds;
 
 const RUST_OUTPUT: &str = "target/wasm32-unknown-unknown/release/";
 
@@ -34,8 +29,8 @@ pub struct NewArgs {
     /// Name of the plugin, and of the directory to create
     name: String,
     /// Kind of plugin: the WIT interface that it implements
-    #[arg(long, value_parser = WORLDS, default_value = "scheduler")]
-    world: String,
+    #[arg(long, value_parser = world_parser(), default_value = "scheduler")]
+    world: World,
     /// Language of the plugin's code
     #[arg(long, value_enum, default_value = "rust")]
     language: Language,
@@ -44,17 +39,22 @@ pub struct NewArgs {
     path: Option<PathBuf>,
 }
 
+fn world_parser() -> impl TypedValueParser<Value = World> {
+    PossibleValuesParser::new(worlds().map(World::as_str)).try_map(|name| World::named(&name).ok_or("not a world"))
+}
+
 /// # Errors
 /// If the name is not a valid crate name, or the directory exists.
 pub fn run(args: &NewArgs) -> Result<()> {
     check_name(&args.name)?;
+    let files = files(&args.name, args.world, args.language)?;
     let dir = args.path.clone().unwrap_or_else(|| PathBuf::from(&args.name));
     if let Some(parent) = dir.parent() {
         fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     }
     // Fails if the directory exists, so that no file is overwritten.
     fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    for (path, text) in files(&args.name, &args.world, args.language)? {
+    for (path, text) in files {
         let path = dir.join(path);
         let parent = path.parent().context("a file in the project")?;
         fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
@@ -98,17 +98,17 @@ fn check_name(name: &str) -> Result<()> {
 }
 
 /// Returns all files of a project: path and text.
-fn files(name: &str, world: &str, language: Language) -> Result<Vec<(String, String)>> {
+fn files(name: &str, world: World, language: Language) -> Result<Vec<(String, String)>> {
     let loading = loading(world, language);
     let put_in = |text: &str| {
         text.replace("LOADING\n", &loading)
-            .replace("WORLD", world)
-            .replace("@VERSION", if world == "scheduler" { "@0.2.0" } else { "@0.1.0" })
+            .replace("WORLD", world.as_str())
+            .replace("@VERSION", if world == World::Scheduler { "@0.2.0" } else { "@0.1.0" })
             .replace("policy-name", name)
             .replace("policy_name", &name.replace('-', "_"))
             .replace("PolicyName", &camel(name))
     };
-    let own = templates::of(language, world).into_iter();
+    let own = templates::of(language, world)?.into_iter();
     let own = own.map(|(path, text)| (path.to_owned(), put_in(&text)));
     let vendored = match language {
         Language::Rust => vendor::sdk()?,
@@ -125,21 +125,22 @@ fn files(name: &str, world: &str, language: Language) -> Result<Vec<(String, Str
 }
 
 /// Returns the commands of the README that test and load the plugin.
-fn loading(world: &str, language: Language) -> String {
+fn loading(world: World, language: Language) -> String {
     let (folder, expect) = match (language, world) {
-        (Language::Rust, "scheduler") => (RUST_OUTPUT, " --expect target/tmp/answers.txt"),
+        (Language::Rust, World::Scheduler) => (RUST_OUTPUT, " --expect target/tmp/answers.txt"),
         (Language::Rust, _) => (RUST_OUTPUT, ""),
         _ => ("", ""),
     };
     let slot = match world {
-        "conversion" => " --slot widgets.example.com",
-        "network" => " --slot routes",
-        "ingress" => " --slot ingress",
+        World::Conversion => " --slot widgets.example.com",
+        World::Network => " --slot routes",
+        World::Ingress => " --slot ingress",
         _ => "",
     };
-    let shadow = match world {
-        "network" | "ingress" | "ipam" | "storage" => "",
-        _ => "    sampan plugin shadow policy-name      # run it beside the active plugin, and drop its decisions\n",
+    let shadow = if world.runs_on_nodes() || world.no_shadow().is_some() {
+        ""
+    } else {
+        "    sampan plugin shadow policy-name      # run it beside the active plugin, and drop its decisions\n"
     };
     let file = format!("{folder}policy_name.wasm");
     format!("    sampan plugin test {file}{expect}\n    sampan plugin load {file} --name policy-name{slot}\n{shadow}")
@@ -180,9 +181,18 @@ mod tests {
         }
     }
 
+    /// Any template for `wasi:http` makes a filter.
+    #[test]
+    fn each_world_but_filter_has_a_template() {
+        let lacking = World::ALL
+            .into_iter()
+            .filter(|world| !worlds().any(|other| other == *world));
+        assert_eq!(lacking.collect::<Vec<_>>(), [World::Filter]);
+    }
+
     #[test]
     fn a_project_has_its_names_and_what_it_is_built_from() {
-        for world in WORLDS {
+        for world in worlds() {
             let files = files("most-memory", world, Language::Rust).unwrap();
             let text = |path: &str| {
                 let found = files.iter().find(|(known, _)| known == path);
@@ -202,6 +212,7 @@ mod tests {
             );
             assert!(members.contains("    \"libraries/pod-model\","), "{members}");
             assert!(text("vendor/wit/scheduler/0.2/world.wit").contains("sampan:scheduler@0.2.0"));
+            assert!(!files.iter().any(|(path, _)| path.contains("/template/")));
             assert!(text("rust-toolchain.toml").contains("channel = \"1."));
         }
     }
@@ -209,7 +220,7 @@ mod tests {
     #[test]
     fn no_placeholder_is_left_in_any_language() {
         for language in [Language::Rust, Language::Python, Language::Javascript, Language::C] {
-            for world in WORLDS {
+            for world in worlds() {
                 let files = files("most-memory", world, language).unwrap();
                 let is_copied = |path: &str| path.starts_with("vendor") || path == "Cargo.lock";
                 for (path, text) in files.iter().filter(|(path, _)| !is_copied(path)) {
