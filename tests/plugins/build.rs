@@ -5,6 +5,10 @@ use std::fs;
 
 fn main() -> Result<()> {
     let nested = Nested::from_env()?;
+    println!(
+        "cargo:rustc-env=GUEST_RUSTFLAGS={}",
+        nested.remapped_paths()?.join("\x1f")
+    );
     let (mut hostile, mut others) = (Vec::new(), Vec::new());
     let plugins = nested.plugins()?;
     for plugin in plugins.iter().filter(|plugin| plugin.declaration.is_none()) {

@@ -95,7 +95,7 @@ impl Nested {
 
     /// Returns the flags that replace this machine's paths in the messages of panics, so that the same source gives the
     /// same digests anywhere. The last prefix that matches counts.
-    fn remapped_paths(&self) -> Result<Vec<String>> {
+    pub fn remapped_paths(&self) -> Result<Vec<String>> {
         let mut prefixes = vec![
             (self.root.clone(), String::new()),
             (self.target_dir.clone(), "target".to_owned()),
