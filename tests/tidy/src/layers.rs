@@ -30,7 +30,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("api",         ""),
     // core
     ("state",       "api"),
-    ("sandbox",     "api"),
+    ("engine-config", ""),
+    ("sandbox",     "api engine-config"),
     ("replica",     "api tls state"),
     ("plugin-host", "api state sandbox replica"),
     ("scheduling",  "api state sandbox replica plugin-host"),
@@ -59,7 +60,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage"),
     // cli
-    ("builtin",     ""),
+    ("nested-build", ""),
+    ("builtin",     "api"),
     ("go-template", ""),
     ("output",      "api printers"),
     ("manifests",   "api yaml printers output"),
@@ -71,8 +73,11 @@ const IMPORTS: &[(&str, &str)] = &[
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      node-plugins output manifests session"),
-    ("sampan",      "api tls sandbox replay printers kinds patch shim container wasm network builtin go-template \
-                     node-plugins output manifests session describe dashboard federation kustomize dockerfile daemon"),
+    ("formats",     "api printers kinds go-template output manifests"),
+    ("authoring",   "api sandbox scheduling printers network builtin output manifests formats"),
+    ("demo",        "api container network builtin session daemon"),
+    ("sampan",      "api tls replay printers kinds patch shim container wasm builtin node-plugins output manifests session \
+                     describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
 ];
 
 /// Returns the row of a package.

@@ -13,13 +13,13 @@ use crate::{
     inspect,
     instance::{self, Instance, World as _},
     log::{LOGGING, PluginLog},
-    plugin_config::plugin_config,
     precompiled::InPlace,
     scheduler::{FormerWorld, SchedulerPlugin, SchedulerWorld},
     ticker::Ticker,
 };
 use parking_lot::Mutex;
 use sampan_api::plugin::{World, access::AccessRequest};
+use sampan_engine_config::plugin_config;
 use serde_json::Value;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use wasmtime::{Engine, component::Component};

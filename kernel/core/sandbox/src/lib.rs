@@ -19,7 +19,6 @@ mod inspect;
 pub mod instance;
 mod limiter;
 mod log;
-mod plugin_config;
 mod precompiled;
 pub mod scheduler;
 mod ticker;

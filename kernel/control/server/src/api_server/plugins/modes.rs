@@ -4,7 +4,7 @@ use super::{Plugins, found, transitions::keeps_version_of};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
-    plugin::{self, Mode, PluginSpec, World},
+    plugin::{self, Mode, PluginSpec},
     rpc,
     time::Timestamp,
 };
@@ -125,9 +125,8 @@ impl Plugins {
             let this = &slot[this];
             check_pulled(this)?;
             let answer = this.key.clone();
-            if this.spec.world == World::Filter {
-                let message =
-                    format!("{answer} is a filter, so it cannot be a shadow: it would send each request again");
+            if let Some((what, _)) = this.spec.world.no_shadow() {
+                let message = format!("{answer} {what}, so it cannot be a shadow");
                 return Err(ApiError::new(Reason::Invalid, message));
             }
             let mut writes = Vec::new();

@@ -1,0 +1,247 @@
+//! `plugin new`: writes a plugin project, with the SDK or the WIT files of this binary.
+mod templates;
+mod vendor;
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::{
+    Args,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
+use sampan_api::plugin::World;
+use std::{fs, path::PathBuf};
+use templates::Language;
+
+pub use templates::worlds;
+
+const RUST_OUTPUT: &str = "target/wasm32-unknown-unknown/release/";
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  sampan plugin new mine --world scheduler
+  sampan plugin new tidy-up --world controller --language python
+  sampan plugin new my-rules --world admission --language javascript
+  sampan plugin new my-versions --world conversion
+  sampan plugin new my-routes --world network
+  sampan plugin new my-hosts --world ingress
+  sampan plugin new my-addresses --world ipam --language c
+  sampan plugin new my-volumes --world storage")]
+pub struct NewArgs {
+    /// Name of the plugin, and of the directory to create
+    name: String,
+    /// Kind of plugin: the WIT interface that it implements
+    #[arg(long, value_parser = world_parser(), default_value = "scheduler")]
+    world: World,
+    /// Language of the plugin's code
+    #[arg(long, value_enum, default_value = "rust")]
+    language: Language,
+    /// Directory to create [default: the name]
+    #[arg(long)]
+    path: Option<PathBuf>,
+}
+
+fn world_parser() -> impl TypedValueParser<Value = World> {
+    PossibleValuesParser::new(worlds().map(World::as_str)).try_map(|name| World::named(&name).ok_or("not a world"))
+}
+
+/// # Errors
+/// If the name is not a valid crate name, or the directory exists.
+pub fn run(args: &NewArgs) -> Result<()> {
+    check_name(&args.name)?;
+    let files = files(&args.name, args.world, args.language)?;
+    let dir = args.path.clone().unwrap_or_else(|| PathBuf::from(&args.name));
+    if let Some(parent) = dir.parent() {
+        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+    }
+    // Fails if the directory exists, so that no file is overwritten.
+    fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    for (path, text) in files {
+        let path = dir.join(path);
+        let parent = path.parent().context("a file in the project")?;
+        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    println!(
+        "{} created with a plugin of the world {}; see its README.md for the next steps",
+        dir.display(),
+        args.world
+    );
+    Ok(())
+}
+
+/// Checks that a name is valid for a crate and for a Plugin object.
+fn check_name(name: &str) -> Result<()> {
+    let starts = name.starts_with(|c: char| c.is_ascii_lowercase());
+    let all = name
+        .chars()
+        .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
+    ensure!(
+        starts && all && !name.ends_with('-') && name.len() <= 63,
+        "invalid plugin name \"{name}\": must be at most 63 lower-case letters, digits and '-', starting with a letter"
+    );
+    // Crates of the SDK, and names that a library cannot have.
+    if [
+        "sampan-sdk",
+        "cluster-model",
+        "label-selector",
+        "pod-model",
+        "serde",
+        "serde-json",
+        "test",
+        "std",
+        "core",
+        "alloc",
+    ]
+    .contains(&name)
+        || name.starts_with("world-")
+    {
+        bail!("\"{name}\" is a reserved name: choose another");
+    }
+    Ok(())
+}
+
+/// Returns all files of a project: path and text.
+fn files(name: &str, world: World, language: Language) -> Result<Vec<(String, String)>> {
+    let loading = loading(world, language);
+    let put_in = |text: &str| {
+        text.replace("LOADING\n", &loading)
+            .replace("WORLD", world.as_str())
+            .replace("@VERSION", if world == World::Scheduler { "@0.2.0" } else { "@0.1.0" })
+            .replace("policy-name", name)
+            .replace("policy_name", &name.replace('-', "_"))
+            .replace("PolicyName", &camel(name))
+    };
+    let own = templates::of(language, world)?.into_iter();
+    let own = own.map(|(path, text)| (path.to_owned(), put_in(&text)));
+    let vendored = match language {
+        Language::Rust => vendor::sdk()?,
+        Language::Python | Language::C => vendor::contracts(world)?,
+        // jco copies the comments of a contract into block comments, which a star and a slash would end.
+        Language::Javascript => {
+            let contracts = vendor::contracts(world)?.into_iter();
+            contracts
+                .map(|(path, text)| (path, text.replace("*/", "*\\/")))
+                .collect()
+        }
+    };
+    Ok(own.chain(vendored).collect())
+}
+
+/// Returns the commands of the README that test and load the plugin.
+fn loading(world: World, language: Language) -> String {
+    let (folder, expect) = match (language, world) {
+        (Language::Rust, World::Scheduler) => (RUST_OUTPUT, " --expect target/tmp/answers.txt"),
+        (Language::Rust, _) => (RUST_OUTPUT, ""),
+        _ => ("", ""),
+    };
+    let slot = match world {
+        World::Conversion => " --slot widgets.example.com",
+        World::Network => " --slot routes",
+        World::Ingress => " --slot ingress",
+        _ => "",
+    };
+    let shadow = if world.runs_on_nodes() || world.no_shadow().is_some() {
+        ""
+    } else {
+        "    sampan plugin shadow policy-name      # run it beside the active plugin, and drop its decisions\n"
+    };
+    let file = format!("{folder}policy_name.wasm");
+    format!("    sampan plugin test {file}{expect}\n    sampan plugin load {file} --name policy-name{slot}\n{shadow}")
+}
+
+/// Converts `my-policy` to a type name, `MyPolicy`.
+fn camel(name: &str) -> String {
+    let word = |word: &str| {
+        let mut letters = word.chars();
+        let first = letters.next().map(|first| first.to_ascii_uppercase());
+        first.into_iter().chain(letters).collect::<String>()
+    };
+    name.split('-').map(word).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_become_crates_and_types() {
+        assert_eq!(camel("my-2nd-policy"), "My2ndPolicy");
+        for good in ["a", "most-memory", "v2"] {
+            assert!(check_name(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "",
+            "2nd",
+            "My",
+            "a_b",
+            "a-",
+            "../a",
+            "serde",
+            "world-scheduler",
+            &"a".repeat(64),
+        ] {
+            assert!(check_name(bad).is_err(), "{bad}");
+        }
+    }
+
+    /// Any template for `wasi:http` makes a filter.
+    #[test]
+    fn each_world_but_filter_has_a_template() {
+        let lacking = World::ALL
+            .into_iter()
+            .filter(|world| !worlds().any(|other| other == *world));
+        assert_eq!(lacking.collect::<Vec<_>>(), [World::Filter]);
+    }
+
+    #[test]
+    fn a_project_has_its_names_and_what_it_is_built_from() {
+        for world in worlds() {
+            let files = files("most-memory", world, Language::Rust).unwrap();
+            let text = |path: &str| {
+                let found = files.iter().find(|(known, _)| known == path);
+                &found.unwrap_or_else(|| panic!("no {path}")).1
+            };
+            assert!(text("src/lib.rs").contains("pub struct MostMemory"));
+            assert!(text("Cargo.toml").contains("name = \"most-memory\""));
+            assert!(text("Cargo.toml").contains(&format!("default-features = false, features = [\"{world}\"]")));
+            let members = text("vendor/plugins/Cargo.toml");
+            assert!(
+                members.contains("\"sdk\"") && members.contains("\"worlds/scheduler-0.2\""),
+                "{members}"
+            );
+            assert!(
+                !members.contains("\"binpack\"") && !members.contains("[profile"),
+                "{members}"
+            );
+            assert!(members.contains("    \"libraries/pod-model\","), "{members}");
+            assert!(text("vendor/wit/scheduler/0.2/world.wit").contains("sampan:scheduler@0.2.0"));
+            assert!(!files.iter().any(|(path, _)| path.contains("/template/")));
+            assert!(text("rust-toolchain.toml").contains("channel = \"1."));
+        }
+    }
+
+    #[test]
+    fn no_placeholder_is_left_in_any_language() {
+        for language in [Language::Rust, Language::Python, Language::Javascript, Language::C] {
+            for world in worlds() {
+                let files = files("most-memory", world, language).unwrap();
+                let is_copied = |path: &str| path.starts_with("vendor") || path == "Cargo.lock";
+                for (path, text) in files.iter().filter(|(path, _)| !is_copied(path)) {
+                    let left = [
+                        "policy-name",
+                        "policy_name",
+                        "PolicyName",
+                        "WORLD",
+                        "LOADING",
+                        "@VERSION",
+                        "\"apart\"",
+                    ];
+                    assert!(!left.iter().any(|word| text.contains(word)), "{path}: {text}");
+                }
+                let has_contract = files
+                    .iter()
+                    .any(|(path, _)| *path == format!("wit/deps/{world}/world.wit"));
+                assert_eq!(has_contract, language != Language::Rust, "{language:?} {world}");
+            }
+        }
+    }
+}

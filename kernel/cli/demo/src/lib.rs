@@ -1,0 +1,167 @@
+//! `demo`: shows the features of Sampan on a temporary cluster, and checks the results.
+mod client;
+pub mod images;
+mod leftovers;
+mod load_test;
+mod pod_history;
+mod report;
+mod steps;
+mod swaps;
+
+use anyhow::{Context, Error, Result};
+use client::Client;
+use pod_history::PodHistory;
+use report::{Point, Report};
+use sampan_api::dual_stack::ClusterRanges;
+use sampan_daemon::{
+    compile,
+    up::{Cluster, Settings},
+};
+use sampan_session::channel;
+use std::{fs, path::Path, process::ExitCode, sync::Arc, time::Instant};
+use steps::{App, DemoSteps};
+use tokio::sync::{Mutex, watch};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  sudo sampan demo\n  sampan demo              # without root: Wasm only")]
+pub struct DemoArgs {
+    /// Use rootless mode, which runs only Wasm workloads, even when started as root
+    #[arg(long)]
+    rootless: bool,
+}
+
+/// Moves this process to a new network namespace, so that the demo does not touch the host's network. Must be called
+/// before any thread is started. Without root the demo has no pod network.
+pub fn enter_own_network(args: &DemoArgs) {
+    if args.rootless || !rustix::process::geteuid().is_root() {
+        return;
+    }
+    if let Err(error) = sampan_network::interfaces::enter_new_namespace() {
+        tracing::warn!(%error, "cannot create a network namespace: the demo uses the host's network");
+    }
+}
+
+/// Runs the demo. The exit code is 0 only if every point was seen that was not skipped.
+pub async fn run(args: DemoArgs) -> Result<ExitCode> {
+    let home = tempfile::Builder::new()
+        .prefix("sampan-demo-")
+        .tempdir()
+        .context("cannot create a temporary directory")?;
+    let number = std::process::id();
+    let cgroup = format!("sampan-demo-{number}");
+    let mut report = Report::new();
+    println!("A cluster with one node, in {}:", home.path().display());
+    let mut settings = Settings::new(home.path().join("data"));
+    settings.rootless |= args.rootless;
+    settings.name = "demo".to_owned();
+    settings.compiler = compile::in_child_process();
+    // Avoids conflicts with a cluster on this host, and with other demos.
+    settings.cgroup.clone_from(&cgroup);
+    // The same for the pod range, which must not overlap with the range of Services either.
+    let pods = format!("10.{}.{}.0/24", 112 + number / 256 % 16, number % 256);
+    settings.ranges = Some(ClusterRanges::read(&pods, "").map_err(Error::msg)?);
+    let rootless = settings.rootless;
+    if rootless {
+        let why = "containers need root; run the demo as root to see it";
+        report.leave_out(Point::ContainerAnswers, why);
+        let why = "the pod network needs root; run the demo as root to see it";
+        report.leave_out(Point::ServiceBalances, why);
+    }
+    let step = report.step("start the control plane and the node");
+    let started = Instant::now();
+    let cluster = Cluster::start(settings).await?;
+    let took = started.elapsed().as_secs_f64() * 1000.0;
+    step.done("ready");
+    report.check(Point::ClusterStarts, true, format!("ready after {took:.0} ms"));
+
+    let client = Client::new(channel(&cluster.access())?);
+    let outcome = run_demo(client, report, home.path(), rootless).await;
+    let (mut report, error) = match outcome {
+        (report, Ok(())) => (report, None),
+        (report, Err(error)) => (report, Some(error)),
+    };
+    let step = report.step("stop the cluster, and check for leftovers");
+    cluster.stop(true).await;
+    let left = what_is_left(home.path(), &cgroup).await;
+    home.close().context("cannot remove the temporary directory")?;
+    step.done(if left.is_empty() { "nothing" } else { "something" });
+    let seen = if left.is_empty() {
+        "no process, mount, interface or cgroup".to_owned()
+    } else {
+        left.join("; ")
+    };
+    report.check(Point::NothingIsLeft, left.is_empty(), seen);
+    report.print();
+    match error {
+        Some(error) => Err(error.context("the demo failed")),
+        None => Ok(if report.good() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        }),
+    }
+}
+
+/// Runs all steps on the started cluster.
+async fn run_demo(client: Client, report: Report, home: &Path, rootless: bool) -> (Report, Result<()>) {
+    let (web, web_ready) = watch::channel(Vec::new());
+    let (hello, hello_ready) = watch::channel(Vec::new());
+    let history = Arc::new(Mutex::new(PodHistory::default()));
+    let watcher = {
+        let (client, history) = (client.clone(), history.clone());
+        tokio::spawn(async move { client.watch_pods(history, [("web", web), ("hello", hello)]).await })
+    };
+    let mut apps = vec![App::hello(hello_ready)];
+    if !rootless {
+        apps.insert(0, App::web(web_ready));
+    }
+    let mut demo = DemoSteps {
+        client,
+        report,
+        history,
+        apps,
+        front: None,
+    };
+    let outcome = run_steps(&mut demo, home, rootless).await;
+    watcher.abort();
+    (demo.report, outcome)
+}
+
+async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<()> {
+    load_images(demo, home, rootless).await?;
+    demo.deployments().await?;
+    if !rootless {
+        demo.service().await?;
+    }
+    demo.job().await?;
+    demo.swaps().await?;
+    demo.hostile().await?;
+    demo.delete_all().await
+}
+
+/// Builds the demo's images from embedded files, and loads them onto the node.
+async fn load_images(demo: &DemoSteps, home: &Path, rootless: bool) -> Result<()> {
+    let step = demo.report.step("build and load the images");
+    let images = images::ALL.iter().filter(|image| !rootless || image.is_wasm());
+    let count = images.clone().count();
+    for image in images {
+        let archive = fs::read(image.pack(home).await?)?;
+        let loaded = demo.client.load_image(archive).await;
+        loaded.with_context(|| format!("cannot load {}", image.name))?;
+    }
+    step.done(&format!("{count} images"));
+    Ok(())
+}
+
+/// Returns the leftovers of the cluster on the host. Retries, since the kernel needs a moment to clean up.
+async fn what_is_left(home: &Path, cgroup: &str) -> Vec<String> {
+    let mut left = Vec::new();
+    for _ in 0..40 {
+        left = leftovers::of(home, cgroup).into_iter().collect();
+        if left.is_empty() {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    left
+}

@@ -1,0 +1,233 @@
+//! The steps of the demo. Each uses the cluster's gRPC API and records its checks.
+use super::{
+    client::{Client, deployment_key, service_key},
+    load_test::get,
+    pod_history::PodHistory,
+    report::{Point, Report},
+};
+use anyhow::{Context, Result, bail};
+use sampan_api::Key;
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::{Mutex, watch};
+
+const WEB: &str = include_str!("../../../../images/demo/web.yaml");
+const HELLO: &str = include_str!("../../../../images/demo/hello.yaml");
+const FRONTEND: &str = include_str!("../../../../images/demo/front.yaml");
+const PRIMES: &str = include_str!("../../../../images/demo/primes.yaml");
+
+/// Timeout of a step.
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of requests to the Service until each app has responded.
+const ASKED: usize = 200;
+
+/// Number of pods that each scale-up adds.
+pub const MORE: usize = 2;
+
+/// State of the demo.
+pub struct DemoSteps {
+    pub client: Client,
+    pub report: Report,
+    pub history: Arc<Mutex<PodHistory>>,
+    /// Without root, `web` is missing.
+    pub apps: Vec<App>,
+    /// The Service in front of all apps, once it responds.
+    pub front: Option<watch::Receiver<Vec<SocketAddr>>>,
+}
+
+/// A deployment of the demo.
+pub struct App {
+    pub name: &'static str,
+    pub manifest: &'static str,
+    /// Prefix of the app's responses.
+    pub greeting: &'static str,
+    pub replicas: usize,
+    pub endpoints: watch::Receiver<Vec<SocketAddr>>,
+}
+
+impl App {
+    /// The native container.
+    pub fn web(endpoints: watch::Receiver<Vec<SocketAddr>>) -> Self {
+        App {
+            name: "web",
+            manifest: WEB,
+            greeting: "hello from the container",
+            replicas: 2,
+            endpoints,
+        }
+    }
+
+    /// The Wasm component.
+    pub fn hello(endpoints: watch::Receiver<Vec<SocketAddr>>) -> Self {
+        App {
+            name: "hello",
+            manifest: HELLO,
+            greeting: "hello from the component",
+            replicas: 2,
+            endpoints,
+        }
+    }
+}
+
+impl DemoSteps {
+    /// Creates the deployments, and checks that they respond.
+    pub async fn deployments(&mut self) -> Result<()> {
+        for app in &mut self.apps {
+            let step = self.report.step(&format!("deployment {}: two pods", app.name));
+            let started = Instant::now();
+            self.client
+                .apply(app.manifest)
+                .await
+                .with_context(|| format!("cannot apply {}", app.name))?;
+            self.client.wait_available(app.name, app.replicas, STEP_TIMEOUT).await?;
+            let took = started.elapsed();
+            let ready = app.endpoints.wait_for(|ready| ready.len() == app.replicas);
+            tokio::time::timeout(STEP_TIMEOUT, ready)
+                .await
+                .with_context(|| format!("the pods of {} have no addresses", app.name))??;
+            let endpoint = app.endpoints.borrow()[0];
+            let answer = get(endpoint)
+                .await
+                .with_context(|| format!("{} does not answer on {endpoint}", app.name))?;
+            step.done(answer.trim());
+            let seen = format!("available in {} ms; \"{}\"", took.as_millis(), answer.trim());
+            let point = match app.name {
+                "web" => Point::ContainerAnswers,
+                _ => Point::ComponentAnswers,
+            };
+            self.report.check(point, answer.starts_with(app.greeting), seen);
+        }
+        Ok(())
+    }
+
+    /// Creates a Service for all deployments, and checks that each of them responds.
+    pub async fn service(&mut self) -> Result<()> {
+        let step = self.report.step("service front: one address for both");
+        self.client.apply(FRONTEND).await?;
+        let service = self.client.get(&service_key("front")).await?;
+        let address: IpAddr = service.field_value("spec")["clusterIP"]
+            .as_str()
+            .and_then(|address| address.parse().ok())
+            .context("the Service has no address")?;
+        let front = SocketAddr::new(address, 80);
+        let started = Instant::now();
+        let mut missing: Vec<&str> = self.apps.iter().map(|app| app.greeting).collect();
+        let mut failure = None;
+        for _ in 0..ASKED {
+            match tokio::time::timeout(Duration::from_secs(1), get(front)).await {
+                Ok(Ok(answer)) => missing.retain(|greeting| !answer.starts_with(greeting)),
+                Ok(Err(error)) => failure = Some(format!("{error:#}")),
+                Err(_) => failure = Some("no response within a second".to_owned()),
+            }
+            if missing.is_empty() || started.elapsed() > STEP_TIMEOUT {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let seen = match (missing.is_empty(), failure) {
+            (true, _) => format!("{front}: a container and a component answer"),
+            (false, Some(failure)) => format!("{front}: {failure}"),
+            (false, None) => format!("{front}: not seen: \"{}\"", missing.join("\", \"")),
+        };
+        step.done(&seen);
+        let good = missing.is_empty();
+        self.report.check(Point::ServiceBalances, good, seen);
+        if good {
+            self.front = Some(watch::channel(vec![front]).1);
+        }
+        Ok(())
+    }
+
+    /// Runs a Wasm batch job to completion.
+    pub async fn job(&mut self) -> Result<()> {
+        let step = self.report.step("job primes: two Wasm pods");
+        self.client.apply(PRIMES).await?;
+        let key = Key::new("jobs.batch", sampan_api::DEFAULT_NAMESPACE, "primes");
+        let complete = |job: &sampan_api::Object| job.field_value("status")["succeeded"] == 2;
+        self.client.wait_for(&key, STEP_TIMEOUT, "complete", complete).await?;
+        let pods = self.client.list("pods").await?;
+        let pod = pods
+            .iter()
+            .find(|pod| pod.metadata.labels.get("app").is_some_and(|app| app == "primes"));
+        let log = self
+            .client
+            .logs(&pod.context("the job's pods are gone")?.metadata.name)
+            .await?;
+        step.done(log.trim());
+        let good = log.contains("78498 primes");
+        self.report.check(Point::JobCompletes, good, log.trim());
+        Ok(())
+    }
+
+    /// Loads a plugin with an endless loop, which must be rolled back automatically.
+    pub async fn hostile(&mut self) -> Result<()> {
+        let step = self.report.step("a scheduler plugin with an endless loop");
+        self.client
+            .load_plugin(
+                "loop",
+                sampan_builtin::ENDLESS_LOOP,
+                sampan_api::plugin::DEFAULT_SCHEDULER,
+            )
+            .await?;
+        self.client.activate_plugin("loop", STEP_TIMEOUT).await?;
+        let app = self.apps.last_mut().context("no deployment is left")?;
+        app.replicas += MORE;
+        let asked = Instant::now();
+        self.client.scale(app.name, app.replicas).await?;
+        let mut message = String::new();
+        let rolled_back = loop {
+            let (_, mode, status) = self.client.plugin("loop").await?;
+            if mode != "Active" {
+                message = status;
+                break true;
+            }
+            if asked.elapsed() > STEP_TIMEOUT {
+                break false;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        };
+        let took = asked.elapsed();
+        self.client.wait_available(app.name, app.replicas, STEP_TIMEOUT).await?;
+        let (_, mode, _) = self.client.plugin("scheduler").await?;
+        let good = rolled_back && mode == "Active";
+        step.done(&if rolled_back {
+            format!("rolled back automatically: {message}")
+        } else {
+            "not rolled back".to_owned()
+        });
+        let seen = format!("after {} ms; scheduler is {mode}, and its pods run", took.as_millis());
+        self.report.check(Point::EndlessLoopIsRolledBack, good, seen);
+        Ok(())
+    }
+
+    /// Deletes all objects of the demo.
+    pub async fn delete_all(&mut self) -> Result<()> {
+        let step = self.report.step("delete everything");
+        for app in &self.apps {
+            self.client.delete(&deployment_key(app.name)).await?;
+        }
+        self.client
+            .delete(&Key::new("jobs.batch", sampan_api::DEFAULT_NAMESPACE, "primes"))
+            .await?;
+        if self.front.take().is_some() {
+            self.client.delete(&service_key("front")).await?;
+        }
+        let started = Instant::now();
+        loop {
+            let left = self.client.list("pods").await?.len();
+            if left == 0 {
+                break;
+            }
+            if started.elapsed() > STEP_TIMEOUT {
+                bail!("{left} pods are still there {STEP_TIMEOUT:?} after their deployments were deleted");
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        step.done("every pod is gone");
+        Ok(())
+    }
+}
