@@ -42,7 +42,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
+    ("flow-control", "api state replica kinds auth custom"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission \
+                     flow-control"),
     ("gateway",     "api tls printers kinds"),
     // node
     ("shim",        ""),

@@ -17,10 +17,10 @@ pub use repair::PendingRepair;
 
 use crate::{
     StartError,
-    api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, check_write, flow_control, serve},
+    api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, check_write, serve},
     builtins,
     controller_api::ControllerApi,
-    loops::{kept_objects, quota_status, retention, storage_migration, system_objects},
+    loops::{flow_control, kept_objects, quota_status, retention, storage_migration, system_objects},
     membership::{self, pod_range, removal},
     node_clients::NodeClients,
     plugin_supervisor::Policies,
@@ -370,7 +370,11 @@ fn spawn_background_tasks(
         spawn_loop(repair::record_members(api.clone())),
         spawn_loop(crate::api_server::keep_time(api.clone())),
         spawn_loop(aggregation::follow(api.clone())),
-        spawn_loop(flow_control::follow(api.clone())),
+        spawn_loop(flow_control::follow(
+            api.flow_control.clone(),
+            api.replica.clone(),
+            api.closing.clone(),
+        )),
     ];
     let (_, replica, closing) = parts();
     tasks.push(spawn_loop(storage_migration::run(replica, closing)));

@@ -1,4 +1,4 @@
-//! FlowSchemas and PriorityLevelConfigurations. The server validates them where it applies them, in `flow_control/check.rs`.
+//! FlowSchemas and PriorityLevelConfigurations. The crate `sampan-flow-control` validates and applies them.
 use crate::{FieldValue, Strategy};
 use sampan_printers::{
     columns::{AGE, NAME, or_else, or_none, standard},

@@ -5,7 +5,6 @@ mod certificates;
 mod cluster;
 mod connections;
 mod disk_usage;
-pub(crate) mod flow_control;
 mod join;
 mod listener;
 mod liveness;
@@ -69,7 +68,7 @@ pub struct ApiServer {
     pub nodes: Arc<NodeClients>,
     pub admission: Admission,
     pub(crate) extensions: aggregation::ExtensionResources,
-    pub(crate) flow_control: flow_control::FlowControl,
+    pub(crate) flow_control: Arc<sampan_flow_control::FlowControl>,
     pub authority: Arc<Authority>,
     pub authenticator: Authenticator,
     pub audit: Option<AuditLog>,

@@ -1,5 +1,5 @@
 //! The series that a server reads from its state at each scrape. `docs/reference/server-metrics.md` lists all of a server's series.
-use super::{ApiServer, aggregation, disk_usage, flow_control};
+use super::{ApiServer, aggregation, disk_usage};
 use sampan_api::{
     Object, Selection,
     plugin::{self, PluginSpec},
@@ -25,7 +25,7 @@ pub fn text(api: &ApiServer) -> String {
     add_storage(&mut exposition, api, &status, &state);
     add_objects(&mut exposition, &state);
     add_certificates(&mut exposition, api);
-    flow_control::add_limits(&mut exposition, &state);
+    sampan_flow_control::add_limits(&mut exposition, &state);
     aggregation::add_availability(&mut exposition, &state);
     for (key, node) in state.list(&Selection::of("nodes")) {
         exposition.add(

@@ -1,4 +1,5 @@
 //! The leader's native loops: they keep objects that a cluster needs without any plugin, and free unused data.
+pub mod flow_control;
 pub mod kept_objects;
 pub mod quota_status;
 pub mod retention;

@@ -2,9 +2,9 @@
 //! plugins.
 use crate::{
     ServerConfig,
-    api_server::{aggregation, flow_control, spec_of},
+    api_server::{aggregation, spec_of},
     builtins, cluster_object,
-    loops::{kept_objects, system_objects},
+    loops::{flow_control, kept_objects, system_objects},
     new_object,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};

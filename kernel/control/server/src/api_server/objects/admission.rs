@@ -78,7 +78,7 @@ fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state:
     }
     super::metrics::refuse_unless_read(&key.resource)?;
     crate::api_server::aggregation::check(key, next)?;
-    crate::api_server::flow_control::check(key, stored, next)?;
+    sampan_flow_control::check(key, stored, next)?;
     if key.resource == definition::RESOURCE {
         sampan_custom::definitions::admit(stored, next, state)?;
     }

@@ -1,16 +1,13 @@
 //! Flow control of the Kubernetes API: the first FlowSchema that matches a request names its priority level, which has a
 //! number of seats. A request holds one until its response begins. Each server has its own seats.
-mod bootstrap;
 mod check;
 mod levels;
 mod metrics;
 mod schema;
 
-pub use bootstrap::{LOOP, plans};
 pub use check::check;
 pub use metrics::add_limits;
 
-use super::ApiServer;
 use levels::{LevelSpec, PriorityLevels};
 use parking_lot::RwLock;
 use sampan_api::{ApiError, Reason, rbac::Action, rest::RestRequest};
@@ -24,8 +21,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-const SCHEMAS: &str = "flowschemas.flowcontrol.apiserver.k8s.io";
-const LEVELS: &str = "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io";
+/// The resource of FlowSchemas.
+pub const SCHEMAS: &str = "flowschemas.flowcontrol.apiserver.k8s.io";
+/// The resource of PriorityLevelConfigurations.
+pub const LEVELS: &str = "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io";
 
 /// Longest wait in a queue, as in Kubernetes.
 const MAX_WAIT: Duration = Duration::from_secs(15);
@@ -33,6 +32,7 @@ const MAX_WAIT: Duration = Duration::from_secs(15);
 /// Subresources whose requests last as long as their client wants.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
+/// The schemas and the seats of one server.
 #[derive(Default)]
 pub struct FlowControl {
     index: RwLock<Index>,
@@ -94,7 +94,7 @@ impl FlowControl {
     }
 
     /// Forgets the changed objects, and reads those of them that exist.
-    fn configure(&self, state: &Snapshot, changed: &Changed) {
+    pub fn configure(&self, state: &Snapshot, changed: &Changed) {
         let (index, mut levels) = (&mut *self.index.write(), BTreeMap::new());
         match changed {
             Changed::All => levels.extend(std::mem::take(index).level_uids.into_values().map(|uid| (uid, None))),
@@ -124,24 +124,10 @@ impl FlowControl {
     }
 }
 
-/// Keeps this server's flow control in line with the objects, until the server closes.
-pub async fn follow(api: Arc<ApiServer>) {
-    let following = async {
-        let mut known = None;
-        loop {
-            let state = api.replica.snapshot();
-            let changed = LOOP.changed(known.replace(state.revision()), &state);
-            api.flow_control.configure(&state, &changed);
-            api.replica.changed_since(state, &[SCHEMAS, LEVELS]).await;
-        }
-    };
-    api.closing.run_until_cancelled(following).await;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_api::{Key, Operation, Write, plan::Deletion};
+    use sampan_api::{Key, Object, Operation, Write, kinds, plan::Deletion};
     use sampan_state::{Command, Store};
     use serde_json::json;
 
@@ -149,16 +135,17 @@ mod tests {
     fn only_changed_schemas_are_read_again() {
         let (mut store, control) = (Store::new("test"), FlowControl::default());
         let mut commit = |name: &str, operation| {
-            let known = store.snapshot().revision();
+            let key = Key::new(SCHEMAS, "", name);
             let command = Command {
-                plans: vec![Write::new(Key::new(SCHEMAS, "", name), operation).into()],
+                plans: vec![Write::new(key.clone(), operation).into()],
                 ..Command::default()
             };
             store.apply(store.applied() + 1, command).results[0].as_ref().unwrap();
-            control.configure(&store.snapshot(), &LOOP.changed(Some(known), &store.snapshot()));
+            control.configure(&store.snapshot(), &Changed::Keys([key].into()));
             Vec::from_iter(control.index.read().schemas.values().cloned())
         };
-        let new = |name| Operation::Create(crate::new_object(SCHEMAS, name).unwrap().with_field("spec", &json!({})));
+        let kind = kinds::of_resource(SCHEMAS).unwrap();
+        let new = |name| Operation::Create(Object::new(kind, "", name).with_field("spec", &json!({})));
         commit("b", new("b"));
         let before = commit("a", new("a"));
         let after = commit("a", Operation::Merge(json!({"spec": {"matchingPrecedence": 7}})));

@@ -1,15 +1,20 @@
-//! The leader's work for flow control: creates the objects that every cluster has, and keeps the condition `Dangling`.
-use super::{LEVELS, SCHEMAS};
+//! The loops of flow control. Each server follows the objects. The leader creates those that every cluster has, and keeps the
+//! condition `Dangling`.
 use crate::{conditions::Condition, new_object};
 use sampan_api::{ApiError, Key, Operation, Plan, Write, json::FieldValue};
 use sampan_auth::pki::{AUTHENTICATED, MASTERS};
-use sampan_replica::leader_loop::{Changed, LeaderLoop};
+use sampan_flow_control::{FlowControl, LEVELS, SCHEMAS};
+use sampan_replica::{
+    ReplicaHandle,
+    leader_loop::{Changed, LeaderLoop},
+};
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
 };
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
 
 pub const LOOP: LeaderLoop = LeaderLoop {
     name: "flow control",
@@ -129,4 +134,18 @@ pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError>
         writes.extend(dangling(&schema.field_value("spec"), exists).write(&key, &schema));
     }
     Ok(writes.into_iter().map(Plan::from).collect())
+}
+
+/// Keeps this server's flow control in line with the objects, until the server closes.
+pub async fn follow(control: Arc<FlowControl>, replica: ReplicaHandle, closing: CancellationToken) {
+    let following = async {
+        let mut known = None;
+        loop {
+            let state = replica.snapshot();
+            let changed = LOOP.changed(known.replace(state.revision()), &state);
+            control.configure(&state, &changed);
+            replica.changed_since(state, &[SCHEMAS, LEVELS]).await;
+        }
+    };
+    closing.run_until_cancelled(following).await;
 }
