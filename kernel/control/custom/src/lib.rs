@@ -3,6 +3,7 @@
 pub mod cleanup;
 mod conversion;
 pub mod definitions;
+pub mod objects;
 mod plugin;
 pub mod schema;
 mod webhook;

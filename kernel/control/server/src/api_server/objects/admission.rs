@@ -1,7 +1,7 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
 use super::restart_on_change;
 use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
-use sampan_custom::KindVersion;
+use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::{Document, Request, admission};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
@@ -24,7 +24,7 @@ impl Manifest {
     /// `BadRequest` for an unknown kind.
     pub fn new(mut document: Document, custom: Option<KindVersion>, default_namespace: &str) -> Result<Self, ApiError> {
         let key = match &custom {
-            Some(custom) => super::custom::assign_key(custom, &mut document.metadata, default_namespace),
+            Some(custom) => custom::assign_key(custom, &mut document.metadata, default_namespace),
             None => admission::assign_key(&mut document, default_namespace)?,
         };
         admission::normalize(&mut document);
@@ -62,7 +62,7 @@ pub fn request<'a>(key: &'a Key, stored: Option<&'a Document>, state: &'a Snapsh
 pub fn check(key: &Key, stored: Option<&Document>, next: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
     let old = stored.map(Document::to_object);
     if state.custom_kind(&key.resource).is_some() || next.is_custom() && stored.is_none() {
-        return next.edit_object(|next| super::custom::check(key, old.as_ref(), next, state));
+        return next.edit_object(|next| custom::check(key, old.as_ref(), next, state));
     }
     admission::check(&request(key, stored, state), next, |next| {
         check_in_server(key, old.as_ref(), next, state)

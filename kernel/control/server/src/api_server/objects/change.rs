@@ -1,11 +1,11 @@
 //! The description of an update: its object, its verb and subresource, and the plan that writes it.
-use super::{custom, subresources::Subresource};
+use super::subresources::Subresource;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Revision, Write, kinds, rpc};
 use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_custom::KindVersion;
+use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::Document;
 use sampan_state::Snapshot;
 

@@ -4,7 +4,7 @@ use super::{
     admission::Manifest,
     apply,
     change::{Change, check_uid},
-    custom, rights,
+    rights,
     subresources::Subresource,
 };
 use futures::FutureExt;
@@ -13,6 +13,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
+use sampan_custom::objects as custom;
 use sampan_kinds::{Document, schema, validate};
 use sampan_patch::field_manager::Apply;
 use sampan_state::features::{self, Feature};

@@ -2,7 +2,6 @@
 use super::{
     ApiServer,
     change::{Change, check_uid},
-    custom::{set_value_at, value_at},
     key_of,
     write::response,
 };
@@ -19,7 +18,10 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_custom::KindVersion;
+use sampan_custom::{
+    KindVersion,
+    objects::{set_value_at, value_at},
+};
 use sampan_kinds::{Document, check_depth, go_types, namespace, pod, validate};
 use sampan_patch::Patch;
 use serde_json::json;

@@ -4,7 +4,7 @@ use super::{
     ATTEMPTS, ApiServer,
     admission::Manifest,
     change::Change,
-    custom, rights,
+    rights,
     subresources::{Subresource, manager_or},
 };
 use futures::FutureExt;
@@ -18,7 +18,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_custom::KindVersion;
+use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::{Document, admission::document_of, check_depth, namespace, pod, service};
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;

@@ -1,12 +1,12 @@
 //! Admission of the writes of a plan to custom objects. A patch becomes a replacement, since only the whole object can be
 //! pruned, defaulted and validated.
 use super::{PlanAdmission, check_depths, patched, record_update};
-use crate::api_server::objects::{
-    change::check_uid,
-    custom::{check, reset_protected_fields},
-};
+use crate::api_server::objects::change::check_uid;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
-use sampan_custom::KindVersion;
+use sampan_custom::{
+    KindVersion,
+    objects::{check, reset_protected_fields},
+};
 use sampan_kinds::{Document, admission, check_depth, validate};
 use sampan_patch::difference;
 use sampan_state::{CustomKind, merge_patch};
