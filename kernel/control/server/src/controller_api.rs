@@ -8,10 +8,10 @@ mod tls_secrets;
 pub use settings::PodGcConfig;
 
 use crate::{
-    api_server::{ApiServer, admit_controller_plan},
+    api_server::admit_controller_plan,
     pod_metrics::{SampleStore, custom_target},
 };
-use sampan_admission::Author;
+use sampan_admission::{Admission, Author};
 use sampan_api::{ApiError, Object, Operation, Write};
 use sampan_auth::pki::Identity;
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
@@ -29,9 +29,9 @@ pub struct ControllerApi {
     /// The metrics that controllers can read.
     pub samples: Arc<SampleStore>,
     settings: Arc<Object>,
-    /// The server whose admission chain reviews plans, and its runtime. Plans wait until it is set; with `None` they need
+    /// The admission chain that reviews plans, and its runtime. Plans wait until it is set; with `None` they need
     /// no review.
-    reviewer: OnceLock<Option<(Weak<ApiServer>, Handle)>>,
+    reviewer: OnceLock<Option<(Weak<Admission>, Handle)>>,
 }
 
 impl ControllerApi {
@@ -43,10 +43,10 @@ impl ControllerApi {
         }
     }
 
-    /// Sets the server that reviews plans. It owns the controllers, so it exists only after they have started.
-    pub fn set_reviewer(&self, api: &Arc<ApiServer>) {
+    /// Sets the chain that reviews plans. It calls plugins, so it exists only after the controllers have started.
+    pub fn set_reviewer(&self, admission: &Arc<Admission>) {
         self.reviewer
-            .get_or_init(|| Some((Arc::downgrade(api), Handle::current())));
+            .get_or_init(|| Some((Arc::downgrade(admission), Handle::current())));
     }
 
     #[cfg(test)]
@@ -95,14 +95,14 @@ impl ControlPlane for ControllerApi {
     }
 
     fn needs_review(&self, slot: &str, writes: &[Write], state: &Snapshot) -> bool {
-        let applies = |api: Arc<ApiServer>| {
-            api.admission
+        let applies = |admission: Arc<Admission>| {
+            admission
                 .chain(state)
                 .applies_to_plan(Author::controller(&identity(slot)), writes)
         };
         // No plan may pass unreviewed because the server has stopped.
         let reviewer = self.reviewer.wait().as_ref();
-        reviewer.is_some_and(|(api, _)| api.upgrade().is_none_or(applies))
+        reviewer.is_some_and(|(admission, _)| admission.upgrade().is_none_or(applies))
     }
 
     fn start_review(
@@ -113,12 +113,11 @@ impl ControlPlane for ControllerApi {
         drops_pods: bool,
         done: Box<dyn FnOnce(ReviewResult) + Send>,
     ) -> Option<AbortHandle> {
-        let (api, runtime) = self.reviewer.wait().as_ref()?;
-        let (api, who) = (api.upgrade()?, identity(slot));
+        let (admission, runtime) = self.reviewer.wait().as_ref()?;
+        let (admission, who) = (admission.upgrade()?, identity(slot));
         let task = runtime.spawn(async move {
             let author = Author::controller(&who);
-            let result = api
-                .admission
+            let result = admission
                 .chain(&state)
                 .admit_plan(author, &mut writes, drops_pods)
                 .await;

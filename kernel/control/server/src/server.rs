@@ -8,6 +8,7 @@ mod health;
 mod own_id;
 mod quorum;
 mod repair;
+mod services;
 mod shutdown;
 
 pub use config::{NODE_GRACE, ServerConfig};
@@ -17,14 +18,16 @@ pub use repair::PendingRepair;
 
 use crate::{
     StartError,
-    api_server::{ApiServer, LocalService, NodeLiveness, RunningServer, aggregation, check_write, serve},
+    api_server::{
+        LocalService, NodeLiveness, RunningServer, aggregation, certificates::OwnCertificateService, check_write, serve,
+    },
     builtins,
     controller_api::ControllerApi,
-    loops::{flow_control, kept_objects, quota_status, retention, storage_migration, system_objects},
+    loops::{flow_control, kept_objects, quota_status, storage_migration, system_objects},
     membership::{self, pod_range, removal},
     node_clients::NodeClients,
     plugin_supervisor::Policies,
-    pod_metrics,
+    pod_metrics, signing_requests,
     snapshot_schedule::take_snapshots,
     transport_threads::TransportThreads,
 };
@@ -50,7 +53,8 @@ use sampan_state::ranges;
 use sampan_supervision::spawn_loop;
 use sampan_tls::{Credentials, files::private_dir};
 use sampan_webhooks::WebhookClient;
-use shutdown::stop_serving_when_removed;
+use services::Parts;
+use shutdown::{Lifecycle, stop_serving_when_removed};
 use std::{
     net::SocketAddr,
     sync::{Arc, OnceLock},
@@ -65,7 +69,12 @@ pub(crate) const CONNECTION_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A running control plane.
 pub struct Server {
     address: SocketAddr,
-    pub(crate) api: Arc<ApiServer>,
+    replica: ReplicaHandle,
+    peers: Arc<Peers>,
+    authority: Arc<Authority>,
+    credentials: Arc<Credentials>,
+    policies: Arc<Policies>,
+    lifecycle: Lifecycle,
     running: RunningServer,
     tasks: Vec<JoinHandle<()>>,
     threads: TransportThreads,
@@ -78,7 +87,7 @@ impl Server {
     /// The cause, and how to resolve it.
     pub async fn start(config: ServerConfig) -> Result<Self, StartError> {
         let server = Self::launch(config).await?;
-        bootstrap::wait_for_state(&server.api.replica).await;
+        bootstrap::wait_for_state(&server.replica).await;
         Ok(server)
     }
 
@@ -115,22 +124,29 @@ impl Server {
         post: &OnceLock<Arc<Peers>>,
     ) -> Result<Self, StartError> {
         check_build(&config, &replica)?;
-        let (listener, address, threads) = listen(config.listen).await?;
+        let port = listen(config.listen).await?;
         let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
         let (issuer, oidc) = (config.issuer.clone(), config.oidc.clone());
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), issuer, oidc);
         let audit = config.audit.clone().map(open_audit_log).transpose()?;
-        let advertised = advertised(&config, address);
-        let names = config.certificate_names(address, &advertised, &replica.snapshot());
+        let advertised = advertised(&config, port.address);
+        let names = config.certificate_names(port.address, &advertised, &replica.snapshot());
         let kube_api = config.advertised_kube_api(&advertised);
         let certificate = OwnCertificate::issue(&authority, &config.name, names)?;
         let credentials = certificate.credentials().clone();
-        let peers = connect_peers(&config, cluster, advertised, credentials.clone(), &replica, &threads);
+        let peers = connect_peers(
+            &config,
+            cluster,
+            advertised,
+            credentials.clone(),
+            &replica,
+            &port.threads,
+        );
         let _ = post.set(peers.clone());
         let closing = CancellationToken::new();
         let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
         let renewer = certificate.renewer().clone();
-        let mut tasks = vec![spawn_loop(members), spawn_loop(certificate.keep(closing.clone()))];
+        let tasks = [spawn_loop(members), spawn_loop(certificate.keep(closing.clone()))];
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
         }
@@ -140,48 +156,76 @@ impl Server {
         let defaults = builtins::defaults(&config.builtin_plugins);
         let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
         let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone()));
-        let api = Arc::new(ApiServer {
-            admission: admission(&replica, &policies, &authority, &nodes, &closing),
-            cluster_name: config.cluster_name.clone(),
+        let parts = Parts {
+            config: &config,
+            admission: Arc::new(admission(&replica, &policies, &authority, &nodes, &closing)),
             policies: Arc::new(policies),
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace)),
             nodes,
-            extensions: Default::default(),
-            flow_control: Default::default(),
             authority,
-            authenticator,
-            audit,
-            credentials,
-            renewer,
+            authenticator: Arc::new(authenticator),
+            certificate: OwnCertificateService {
+                peers: peers.clone(),
+                credentials,
+                renewer,
+            },
             peers,
-            pages: Default::default(),
-            recent_json: Default::default(),
             kube_api,
-            serving: closing.child_token(),
-            calls: Default::default(),
-            lost: OnceLock::new(),
-            closing: closing.clone(),
-            data: config.data.clone(),
-            build: config.build.clone(),
-            replica: replica.clone(),
-            plugin_source: config.plugin_source.clone(),
-            builtins_stored: Default::default(),
+            lifecycle: Lifecycle::new(closing),
+            replica,
             engine,
-        });
-        controllers.set_reviewer(&api);
-        let again = duplicate(&listener).map_err(listen_error(address))?;
-        let running = serve_clients(&api, listener, &threads).await?;
-        tasks.extend(spawn_background_tasks(&api, &running, &controllers, &config));
-        tasks.push(spawn_loop(stop_serving_when_removed(api.clone(), again)));
-        tracing::info!(%address, cluster = config.cluster_name, "the control plane is ready");
-        Ok(Server {
+        };
+        controllers.set_reviewer(&parts.admission);
+        let mut server = Self::serve(&parts, audit, port).await?;
+        server
+            .tasks
+            .extend(tasks.into_iter().chain(spawn_background_tasks(&parts, &controllers)));
+        tracing::info!(address = %server.address, cluster = config.cluster_name, "the control plane is ready");
+        Ok(server)
+    }
+
+    /// Starts to serve. If that fails, the policies and the replica are stopped.
+    async fn serve(parts: &Parts<'_>, audit: Option<AuditLog>, port: Port) -> Result<Self, StartError> {
+        let Port {
+            listener,
             address,
-            api,
+            threads,
+        } = port;
+        let again = duplicate(&listener).map_err(listen_error(address))?;
+        let (services, steps) = (parts.services(), parts.authentication(audit));
+        let (credentials, lifecycle) = (parts.certificate.credentials.clone(), parts.lifecycle.clone());
+        let (mut tasks, status) = (
+            parts.spawn_service_loops(&services, &steps),
+            services.cluster.status.clone(),
+        );
+        let started = serve(services, steps, &credentials, &lifecycle.serving, listener, &threads).await;
+        if started.is_err() {
+            lifecycle.closing.cancel();
+            tokio::join!(stop_policies(&parts.policies), parts.replica.shutdown());
+        }
+        let running = started?;
+        tasks.push(spawn_loop(stop_serving_when_removed(
+            status,
+            credentials.clone(),
+            lifecycle.clone(),
+            again,
+        )));
+        let mut server = Server {
+            address,
+            replica: parts.replica.clone(),
+            peers: parts.peers.clone(),
+            authority: parts.authority.clone(),
+            credentials,
+            policies: parts.policies.clone(),
+            lifecycle,
             running,
             tasks,
             threads,
-        })
+        };
+        let reporting = health::report(server.health(), server.running.health.clone());
+        server.tasks.push(spawn_loop(reporting));
+        Ok(server)
     }
 
     /// The address the server listens on.
@@ -196,37 +240,37 @@ impl Server {
 
     /// The certificate with which the server listens.
     pub fn credentials(&self) -> &Arc<Credentials> {
-        &self.api.credentials
+        &self.credentials
     }
 
     /// The server's name among the members.
     pub fn name(&self) -> &str {
-        &self.api.peers.own().name
+        &self.peers.own().name
     }
 
     /// The range of pod addresses for a node on this machine. If it has none yet, a free one for this many pods.
     pub fn pod_range(&self, pods: u32) -> String {
-        let (state, own) = (self.api.replica.snapshot(), self.api.peers.own());
+        let (state, own) = (self.replica.snapshot(), self.peers.own());
         pod_range::beside_server(&state, &own.name, own.member, &ranges::of(&state), pods).to_string()
     }
 
     /// The ranges of the cluster's addresses.
     pub fn ranges(&self) -> ClusterRanges {
-        ranges::of(&self.api.replica.snapshot())
+        ranges::of(&self.replica.snapshot())
     }
 
     pub fn authority(&self) -> &Authority {
-        &self.api.authority
+        &self.authority
     }
 
     /// The address at which other machines reach it, `HOST:PORT`.
     pub fn advertised(&self) -> &str {
-        &self.api.peers.own().address
+        &self.peers.own().address
     }
 
     /// Known addresses of the other servers.
     pub fn others(&self) -> Vec<String> {
-        let peers = &self.api.peers;
+        let peers = &self.peers;
         let others = peers.book().all().into_iter();
         let others = others.filter(|peer| peer.id != peers.own().member);
         others.map(|peer| peer.address).collect()
@@ -234,13 +278,15 @@ impl Server {
 
     /// The server's replica.
     pub fn replica(&self) -> &ReplicaHandle {
-        &self.api.replica
+        &self.replica
     }
 
     /// Transfers leadership, closes the clients' connections, stops the policies, and closes the log after its last write.
     pub async fn shutdown(self) {
         let Server {
-            api,
+            replica,
+            policies,
+            lifecycle,
             running,
             tasks,
             threads,
@@ -250,9 +296,9 @@ impl Server {
             .health
             .set_service_status("", tonic_health::ServingStatus::NotServing)
             .await;
-        shutdown::transfer_leadership(&api.replica).await;
-        shutdown::drain_requests(&api).await;
-        api.closing.cancel();
+        shutdown::transfer_leadership(&replica).await;
+        shutdown::drain_requests(&lifecycle).await;
+        lifecycle.closing.cancel();
         for task in tasks {
             let _ = task.await;
         }
@@ -265,31 +311,28 @@ impl Server {
         }
         // Shutting down the replica ends the loops that wait for changes. Decisions in progress are lost and made again by
         // the next leader, since policies decide on the state.
-        tokio::join!(stop_policies(&api.policies), api.replica.shutdown());
+        tokio::join!(stop_policies(&policies), replica.shutdown());
         drop(threads);
     }
 }
 
-/// Binds the server's port, and starts the threads that serve the other servers on it.
-async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr, TransportThreads), StartError> {
+/// The server's port, and the threads that serve the other servers on it.
+struct Port {
+    listener: TcpListener,
+    address: SocketAddr,
+    threads: TransportThreads,
+}
+
+/// Binds the server's port, and starts its threads.
+async fn listen(address: SocketAddr) -> Result<Port, StartError> {
     let (listener, address) = bind(address).await?;
     let threads = TransportThreads::start().map_err(listen_error(address))?;
     let listener = threads.register(listener).map_err(listen_error(address))?;
-    Ok((listener, address, threads))
-}
-
-/// Starts to serve. If that fails, the policies and the replica are stopped.
-async fn serve_clients(
-    api: &Arc<ApiServer>,
-    listener: TcpListener,
-    threads: &TransportThreads,
-) -> Result<RunningServer, StartError> {
-    let started = serve(api.clone(), listener, threads).await;
-    if started.is_err() {
-        api.closing.cancel();
-        tokio::join!(stop_policies(&api.policies), api.replica.shutdown());
-    }
-    Ok(started?)
+    Ok(Port {
+        listener,
+        address,
+        threads,
+    })
 }
 
 /// Returns whether this server creates missing objects at its start. Of several voters, the leader creates them later.
@@ -344,52 +387,55 @@ fn connect_peers(
 }
 
 /// Starts the tasks that run until the server closes.
-fn spawn_background_tasks(
-    api: &Arc<ApiServer>,
-    running: &RunningServer,
-    controllers: &ControllerApi,
-    config: &ServerConfig,
-) -> Vec<JoinHandle<()>> {
-    let parts = || (api.liveness.clone(), api.replica.clone(), api.closing.clone());
-    let ((liveness, replica, closing), peers) = (parts(), api.peers.clone());
-    let watching = async move { liveness.mark_silent_nodes(replica, peers, closing).await };
-    let ((liveness, replica, closing), peers) = (parts(), api.peers.clone());
-    let forwarding = async move { liveness.forward_heartbeats(replica, peers, closing).await };
-    let (_, replica, closing) = parts();
-    let (peers, build, kube_api) = (api.peers.clone(), api.build.clone(), api.kube_api.clone());
-    let reporting = membership::status::keep_updated(replica.clone(), peers, build, kube_api, closing.clone());
+fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec<JoinHandle<()>> {
+    let (config, engine, own) = (parts.config, &parts.engine, parts.peers.own().member);
+    let (replica, closing) = (|| parts.replica.clone(), || parts.lifecycle.closing.clone());
+    let of_liveness = || (parts.liveness.clone(), replica(), parts.peers.clone(), closing());
+    let watching = {
+        let (liveness, replica, peers, closing) = of_liveness();
+        async move { liveness.mark_silent_nodes(replica, peers, closing).await }
+    };
+    let forwarding = {
+        let (liveness, replica, peers, closing) = of_liveness();
+        async move { liveness.forward_heartbeats(replica, peers, closing).await }
+    };
+    let (peers, build, kube_api) = (parts.peers.clone(), config.build.clone(), parts.kube_api.clone());
+    let tokens = parts.authenticator.accounts.clone();
     let mut tasks = vec![
         spawn_loop(watching),
         spawn_loop(forwarding),
-        spawn_loop(crate::api_server::move_volumes(api.clone())),
-        spawn_loop(reporting),
-        spawn_loop(membership::availability::run(replica, closing)),
-        spawn_loop(crate::api_server::follow_plugins(api.clone())),
-        spawn_loop(retention::run(api.clone())),
-        spawn_loop(health::report(api.clone(), running.health.clone())),
-        spawn_loop(repair::record_members(api.clone())),
-        spawn_loop(crate::api_server::keep_time(api.clone())),
-        spawn_loop(aggregation::follow(api.clone())),
-        spawn_loop(flow_control::follow(
-            api.flow_control.clone(),
-            api.replica.clone(),
-            api.closing.clone(),
+        spawn_loop(membership::status::keep_updated(
+            replica(),
+            peers,
+            build,
+            kube_api,
+            closing(),
+        )),
+        spawn_loop(membership::availability::run(replica(), closing())),
+        spawn_loop(repair::record_members(replica(), own, config.data.clone(), closing())),
+        spawn_loop(storage_migration::run(replica(), closing())),
+        spawn_loop(builtins::keep(
+            replica(),
+            config.builtin_plugins.clone(),
+            config.build.clone(),
+            engine.clone(),
+            parts.events.of("plugins"),
+            closing(),
+        )),
+        spawn_loop(builtins::components::store_later(
+            replica(),
+            engine.precompiled(),
+            closing(),
+        )),
+        spawn_loop(roles::keep(replica(), closing())),
+        spawn_loop(kept_objects::keep(tokens, replica(), closing())),
+        spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
+        spawn_loop(pod_metrics::run(
+            parts.nodes.clone(),
+            controllers.samples.clone(),
+            closing(),
         )),
     ];
-    let (_, replica, closing) = parts();
-    tasks.push(spawn_loop(storage_migration::run(replica, closing)));
-    let (_, replica, closing) = parts();
-    tasks.push(spawn_loop(builtins::keep(
-        replica,
-        config.builtin_plugins.clone(),
-        config.build.clone(),
-        api.engine.clone(),
-        api.events.of("plugins"),
-        closing,
-    )));
-    let (_, replica, closing) = parts();
-    let storing = builtins::components::store_later(replica, api.engine.precompiled(), closing);
-    tasks.push(spawn_loop(storing));
     for leader_loop in [
         sampan_custom::cleanup::LOOP,
         aggregation::LOOP,
@@ -398,21 +444,12 @@ fn spawn_background_tasks(
         quota_status::LOOP,
         sampan_admission::type_checking::LOOP,
     ] {
-        tasks.push(spawn_loop(leader_loop.run(api.replica.clone(), api.closing.clone())));
+        tasks.push(spawn_loop(leader_loop.run(replica(), closing())));
     }
-    let (_, replica, closing) = parts();
-    tasks.push(spawn_loop(roles::keep(replica, closing)));
-    let ((_, replica, closing), tokens) = (parts(), api.authenticator.accounts.clone());
-    tasks.push(spawn_loop(kept_objects::keep(tokens, replica, closing)));
-    let ((_, replica, closing), authority) = (parts(), api.authority.clone());
-    tasks.push(spawn_loop(crate::signing_requests::run(authority, replica, closing)));
     if let Some(schedule) = config.snapshots.clone() {
-        let (_, replica, closing) = parts();
-        let taking = take_snapshots(replica, schedule, config.cluster_name.clone(), closing);
+        let taking = take_snapshots(replica(), schedule, config.cluster_name.clone(), closing());
         tasks.push(spawn_loop(taking));
     }
-    let sampling = pod_metrics::run(api.nodes.clone(), controllers.samples.clone(), api.closing.clone());
-    tasks.push(spawn_loop(sampling));
     tasks
 }
 

@@ -1,15 +1,16 @@
 //! Authenticates calls before anything of them is read, by a client certificate or a bearer token. Only health checks and
 //! joins need neither, and the keys of tokens if a role opens them.
-use super::ApiServer;
 use http::{header, request::Parts};
 use sampan_api::{ApiError, Reason, rest::RestRequest};
 use sampan_auth::{
-    audit::{self, Recording},
-    authentication::{self, impersonation},
+    audit::{self, AuditLog, Recording},
+    authentication::{self, Authenticator, impersonation},
     authorization,
     pki::{Identity, MASTERS},
 };
+use sampan_flow_control::FlowControl;
 use sampan_metrics::{Counter, Distribution, OTHER, SECONDS};
+use sampan_replica::ReplicaHandle;
 use sampan_tls::ClientCertificate;
 use std::{
     future::Future,
@@ -20,7 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::runtime::Handle;
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tonic::{
     Code, Status,
     body::Body,
@@ -69,10 +70,22 @@ static UNAUTHENTICATED: Counter<0> = Counter::new(
     [],
 );
 
+/// The steps that every call passes before its service.
+pub struct Authentication {
+    pub replica: ReplicaHandle,
+    pub authenticator: Arc<Authenticator>,
+    pub audit: Option<AuditLog>,
+    pub flow_control: Arc<FlowControl>,
+    /// Calls in progress.
+    pub calls: TaskTracker,
+}
+
+send_sync!(Authentication: replica, authenticator, audit, flow_control, calls);
+
 /// Adds authentication to all services.
 #[derive(Clone)]
 pub struct AuthLayer {
-    pub api: Arc<ApiServer>,
+    pub steps: Arc<Authentication>,
     /// The runtime for all calls but those of the service `Peers`, if it is not that of the connection. Servers forward the
     /// requests of users, which must not run on the thread of Raft's messages.
     pub handlers: Option<Handle>,
@@ -83,7 +96,7 @@ impl<S> Layer<S> for AuthLayer {
     fn layer(&self, inner: S) -> AuthService<S> {
         AuthService {
             inner,
-            api: self.api.clone(),
+            steps: self.steps.clone(),
             handlers: self.handlers.clone(),
         }
     }
@@ -93,7 +106,7 @@ impl<S> Layer<S> for AuthLayer {
 #[derive(Clone)]
 pub struct AuthService<S> {
     inner: S,
-    api: Arc<ApiServer>,
+    steps: Arc<Authentication>,
     handlers: Option<Handle>,
 }
 
@@ -118,11 +131,11 @@ where
         let next = self.inner.clone();
         let ready = std::mem::replace(&mut self.inner, next);
         let lasts = request.uri().path().starts_with(HEARTBEAT_PATHS);
-        let answer = answer(self.api.clone(), ready, request);
+        let answer = answer(self.steps.clone(), ready, request);
         if lasts {
             return Box::pin(answer);
         }
-        let answer: Self::Future = Box::pin(self.api.calls.track_future(answer));
+        let answer: Self::Future = Box::pin(self.steps.calls.track_future(answer));
         let Some(handlers) = &self.handlers else { return answer };
         let task = AbortOnDropHandle::new(handlers.spawn(answer));
         Box::pin(async {
@@ -133,7 +146,7 @@ where
 }
 
 async fn answer<S>(
-    api: Arc<ApiServer>,
+    steps: Arc<Authentication>,
     mut service: S,
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, S::Error>
@@ -143,10 +156,13 @@ where
     let (mut head, body) = request.into_parts();
     let (path, started) = (head.uri.path().to_owned(), Instant::now());
     let is_open = UNAUTHENTICATED_PATHS.contains(&path.as_str());
-    let log = api.audit.as_ref().filter(|_| !is_open || path.starts_with("/sampan."));
+    let log = steps
+        .audit
+        .as_ref()
+        .filter(|_| !is_open || path.starts_with("/sampan."));
     let mut recording = log.map(|log| Box::new(Recording::new(log, audited(&head))));
     if !is_open {
-        match admit(&api, &head, recording.as_deref_mut()).await {
+        match admit(&steps, &head, recording.as_deref_mut()).await {
             Ok(identity) => drop(head.extensions.insert(identity)),
             Err(error) => {
                 let status = Status::from(error);
@@ -176,7 +192,11 @@ where
 }
 
 /// Returns the user that a call acts as. A call of the gateway also waits for flow control.
-async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'_>>) -> Result<Identity, ApiError> {
+async fn admit(
+    steps: &Authentication,
+    head: &Parts,
+    recording: Option<&mut Recording<'_>>,
+) -> Result<Identity, ApiError> {
     let certified = of_certificate(head);
     let has_certificate = certified.is_some();
     let caller = match certified {
@@ -184,10 +204,10 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
         None if head.uri.path() == ANONYMOUS_PATH && !head.headers.contains_key(header::AUTHORIZATION) => Ok(
             Identity::new(ANONYMOUS.to_owned(), vec!["system:unauthenticated".to_owned()]),
         ),
-        None => Box::pin(api.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
+        None => Box::pin(steps.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
     };
     let caller = caller.inspect_err(|_| UNAUTHENTICATED.add([], 1))?;
-    let impersonate = || impersonation::requested(&caller, &head.headers, || api.replica.snapshot());
+    let impersonate = || impersonation::requested(&caller, &head.headers, || steps.replica.snapshot());
     let other = match recording {
         None => impersonate()?,
         Some(recording) => {
@@ -206,10 +226,10 @@ async fn admit(api: &ApiServer, head: &Parts, recording: Option<&mut Recording<'
     let mut who = other.unwrap_or(caller);
     // Calls about objects are frequent and do not read `is_admin`, so they skip the look-up of roles.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
-    who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &api.replica.snapshot()));
+    who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));
     if let Some(request) = head.extensions.get::<Arc<RestRequest>>() {
         // Boxed, since the future of every call would have its size.
-        Box::pin(api.flow_control.admit(&who, request)).await?;
+        Box::pin(steps.flow_control.admit(&who, request)).await?;
     }
     Ok(who)
 }

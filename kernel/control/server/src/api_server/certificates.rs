@@ -2,15 +2,22 @@
 //!
 //! Keeps the invariants C2 and C3 of `docs/internals/security.md`.
 use super::{
-    ApiServer, caller,
-    membership::{addresses, check_csr, member_named},
+    caller,
+    join::{addresses, check_csr},
+    membership::member_named,
 };
+use crate::node_clients::NodeClients;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError, Key, Reason, Selection,
     rpc::{self, own_certificate_client::OwnCertificateClient},
 };
-use sampan_auth::{authorization, pki::Identity};
+use sampan_auth::{
+    authorization,
+    pki::{Authority, Identity},
+};
+use sampan_replica::{ReplicaHandle, peers::Peers};
+use sampan_tls::{Credentials, Renewer};
 use std::{future::Future, sync::Arc, time::Duration};
 use tonic::{Request, Response, Status, transport::Channel};
 
@@ -33,15 +40,23 @@ struct CertificateHolder {
 }
 
 /// Implementation of the service `Certificates`.
-pub struct Certificates(pub Arc<ApiServer>);
+pub struct Certificates {
+    pub cluster_name: String,
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    pub nodes: Arc<NodeClients>,
+    pub authority: Arc<Authority>,
+    pub own: OwnCertificateService,
+}
+
+send_sync!(Certificates: cluster_name, replica, peers, nodes, authority, own);
 
 impl Certificates {
     async fn list(&self) -> Vec<rpc::Certificate> {
-        let api = &self.0;
         let authority = rpc::Certificate {
             role: AUTHORITY.to_owned(),
-            name: api.cluster_name.clone(),
-            der: api.authority.certificate().der().to_vec().into(),
+            name: self.cluster_name.clone(),
+            der: self.authority.certificate().der().to_vec().into(),
             problem: String::new(),
         };
         let mut others: Vec<rpc::Certificate> = stream::iter(self.others().await)
@@ -51,41 +66,40 @@ impl Certificates {
             .await;
         // Servers before nodes.
         others.sort_by(|one, other| (&other.role, &one.name).cmp(&(&one.role, &other.name)));
-        let mut found = vec![authority, api.own_certificate()];
+        let mut found = vec![authority, self.own.current()];
         found.extend(others);
         found
     }
 
     /// Returns the other servers and all nodes.
     async fn others(&self) -> Vec<CertificateHolder> {
-        let api = &self.0;
-        let own = api.peers.own().member;
-        let peers = api.peers.book().all().into_iter().filter(|peer| peer.id != own);
+        let own = self.peers.own().member;
+        let peers = self.peers.book().all().into_iter().filter(|peer| peer.id != own);
         let peers = peers.map(|peer| async move {
             CertificateHolder {
                 role: SERVER,
-                channel: api.peers.channel(peer.id).await,
+                channel: self.peers.channel(peer.id).await,
                 name: peer.name,
             }
         });
         let mut bearers = futures::future::join_all(peers).await;
-        let state = api.replica.snapshot();
+        let state = self.replica.snapshot();
         let nodes = Selection::of("nodes");
         bearers.extend(state.list(&nodes).map(|(_, node)| CertificateHolder {
             role: NODE,
             name: node.metadata.name.clone(),
-            channel: api.nodes.node(&node).map(|node| node.channel),
+            channel: self.nodes.node(&node).map(|node| node.channel),
         }));
         bearers
     }
 
     fn renew(&self, who: &Identity, request: &rpc::RenewRequest) -> Result<rpc::RenewResponse, ApiError> {
         check_csr(&request.csr_pem)?;
-        let authority = &self.0.authority;
+        let authority = &self.authority;
         let signed = match (who.node(), who.server()) {
             (Some(node), _) => {
                 let key = Key::new("nodes", "", node);
-                if self.0.replica.snapshot().get(&key).is_none() {
+                if self.replica.snapshot().get(&key).is_none() {
                     let message = format!(
                         "node \"{node}\" is no longer in the cluster: it must join again (`sampan token create`, \
                          `sampan join`)"
@@ -113,16 +127,15 @@ impl Certificates {
     }
 
     async fn rotate(&self, request: &rpc::RotateRequest) -> Result<rpc::Certificate, ApiError> {
-        let api = &self.0;
         let name = request.name.clone();
         let (role, channel) = match request.role.as_str() {
-            NODE => (NODE, api.nodes.node_named(&name).map(|node| node.channel)?),
+            NODE => (NODE, self.nodes.node_named(&name).map(|node| node.channel)?),
             SERVER => {
-                let peer = member_named(&api.replica.snapshot(), &name)?;
-                if peer.id == api.peers.own().member {
-                    return api.rotate_own().await;
+                let peer = member_named(&self.replica.snapshot(), &name)?;
+                if peer.id == self.peers.own().member {
+                    return self.own.renew().await;
                 }
-                (SERVER, api.peers.channel(peer.id).await?)
+                (SERVER, self.peers.channel(peer.id).await?)
             }
             other => {
                 let message = format!("\"{other}\" is neither a server nor a node");
@@ -179,27 +192,6 @@ async fn answered<T>(
     }
 }
 
-impl ApiServer {
-    fn own_certificate(&self) -> rpc::Certificate {
-        let own = self.peers.own().member;
-        let name = self.peers.book().get(own).map(|peer| peer.name).unwrap_or_default();
-        rpc::Certificate {
-            role: SERVER.to_owned(),
-            name,
-            der: self.credentials.certificate().der().to_vec().into(),
-            problem: String::new(),
-        }
-    }
-
-    async fn rotate_own(&self) -> Result<rpc::Certificate, ApiError> {
-        self.renewer
-            .now()
-            .await
-            .map_err(|error| ApiError::unavailable(error.to_string()))?;
-        Ok(self.own_certificate())
-    }
-}
-
 #[tonic::async_trait]
 impl rpc::certificates_server::Certificates for Certificates {
     async fn list(
@@ -223,17 +215,43 @@ impl rpc::certificates_server::Certificates for Certificates {
 }
 
 /// Implementation of the service `OwnCertificate`, for this server's certificate.
-pub struct OwnCertificateService(pub Arc<ApiServer>);
+#[derive(Clone)]
+pub struct OwnCertificateService {
+    pub peers: Arc<Peers>,
+    pub credentials: Arc<Credentials>,
+    pub renewer: Renewer,
+}
+
+impl OwnCertificateService {
+    fn current(&self) -> rpc::Certificate {
+        let own = self.peers.own().member;
+        let name = self.peers.book().get(own).map(|peer| peer.name).unwrap_or_default();
+        rpc::Certificate {
+            role: SERVER.to_owned(),
+            name,
+            der: self.credentials.certificate().der().to_vec().into(),
+            problem: String::new(),
+        }
+    }
+
+    async fn renew(&self) -> Result<rpc::Certificate, ApiError> {
+        self.renewer
+            .now()
+            .await
+            .map_err(|error| ApiError::unavailable(error.to_string()))?;
+        Ok(self.current())
+    }
+}
 
 #[tonic::async_trait]
 impl rpc::own_certificate_server::OwnCertificate for OwnCertificateService {
     async fn show(&self, request: Request<rpc::ShowOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
         authorization::check_admin(&caller(&request)?, "read a server's certificate")?;
-        Ok(Response::new(self.0.own_certificate()))
+        Ok(Response::new(self.current()))
     }
 
     async fn rotate(&self, request: Request<rpc::RotateOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
         authorization::check_admin(&caller(&request)?, "renew a server's certificate")?;
-        Ok(Response::new(self.0.rotate_own().await?))
+        Ok(Response::new(self.renew().await?))
     }
 }

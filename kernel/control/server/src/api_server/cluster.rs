@@ -1,35 +1,45 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
-use super::{ApiServer, authentication::ANONYMOUS, caller, scrape, snapshot};
+use super::{authentication::ANONYMOUS, caller, scrape::ServerMetrics, snapshot, status::ServerStatus};
 use crate::{ResponseStream, builtins::components};
 use sampan_api::{ApiError, Reason, rpc};
-use sampan_auth::authorization;
+use sampan_auth::{authentication::AccountTokens, authorization};
+use sampan_replica::ReplicaHandle;
+use sampan_sandbox::Precompiled;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 /// Implementation of the service `Cluster`.
-pub struct Cluster(pub Arc<ApiServer>);
+pub struct Cluster {
+    pub replica: ReplicaHandle,
+    pub status: Arc<ServerStatus>,
+    pub metrics: Arc<ServerMetrics>,
+    pub accounts: Arc<AccountTokens>,
+    pub precompiled: Precompiled,
+}
+
+send_sync!(Cluster: replica, status, metrics, accounts, precompiled);
 
 #[tonic::async_trait]
 impl rpc::cluster_server::Cluster for Cluster {
     async fn status(&self, request: Request<rpc::StatusRequest>) -> Result<Response<rpc::StatusResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "read the cluster's status")?;
         Ok(Response::new(if request.get_ref().here {
-            self.0.status_here()
+            self.status.here()
         } else {
-            self.0.status_of_all().await
+            self.status.of_all().await
         }))
     }
 
     async fn version(&self, request: Request<rpc::VersionRequest>) -> Result<Response<rpc::VersionResponse>, Status> {
         caller(&request)?;
-        let version = self.0.build.version.clone();
+        let version = self.status.build.version.clone();
         Ok(Response::new(rpc::VersionResponse { version }))
     }
 
     async fn metrics(&self, request: Request<rpc::MetricsRequest>) -> Result<Response<rpc::MetricsResponse>, Status> {
-        authorization::check_path(&caller(&request)?, "/metrics", &self.0.replica.snapshot())?;
-        let api = self.0.clone();
-        let text = tokio::task::spawn_blocking(move || scrape::text(&api)).await;
+        authorization::check_path(&caller(&request)?, "/metrics", &self.replica.snapshot())?;
+        let metrics = self.metrics.clone();
+        let text = tokio::task::spawn_blocking(move || metrics.text()).await;
         let text = text.map_err(|error| ApiError::internal(format!("the metrics could not be read: {error}")))?;
         Ok(Response::new(rpc::MetricsResponse { text }))
     }
@@ -38,9 +48,9 @@ impl rpc::cluster_server::Cluster for Cluster {
         &self,
         request: Request<rpc::TokenIssuerRequest>,
     ) -> Result<Response<rpc::TokenIssuerResponse>, Status> {
-        let (path, document) = self.0.authenticator.accounts.document(request.get_ref().keys);
+        let (path, document) = self.accounts.document(request.get_ref().keys);
         let who = caller(&request)?;
-        match authorization::check_path(&who, path, &self.0.replica.snapshot()) {
+        match authorization::check_path(&who, path, &self.replica.snapshot()) {
             Err(error) if who.user == ANONYMOUS => Err(ApiError::new(Reason::Unauthorized, error.message)),
             checked => checked,
         }?;
@@ -53,10 +63,10 @@ impl rpc::cluster_server::Cluster for Cluster {
     async fn snapshot(&self, request: Request<rpc::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         authorization::check_admin(&caller(&request)?, "take a snapshot, which contains all Secrets")?;
         // The error is ignored: a cluster at its quota must get its snapshot, too, and a snapshot opens without the components.
-        let _ = components::store(&self.0.replica, self.0.engine.precompiled()).await;
+        let _ = components::store(&self.replica, self.precompiled).await;
         // The snapshot must include everything acknowledged before, on any server.
-        self.0.replica.barrier().await?;
-        let (header, store) = self.0.replica.state().await?;
+        self.replica.barrier().await?;
+        let (header, store) = self.replica.state().await?;
         Ok(Response::new(snapshot::stream(header, store)))
     }
 }

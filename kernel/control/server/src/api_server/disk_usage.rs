@@ -1,14 +1,13 @@
 //! Disk usage of a server's directory, and the free space of its file system.
-use super::ApiServer;
 use sampan_api::rpc::Disk;
+use sampan_replica::ReplicaHandle;
 use std::{fs, path::Path};
 
 /// Measures the log and the checkpoints of a server. A stalled disk is left alone: the calls might hang, too.
-pub fn measure(api: &ApiServer) -> Option<Disk> {
-    if api.replica.is_stalled() {
+pub fn measure(replica: &ReplicaHandle, dir: &Path) -> Option<Disk> {
+    if replica.is_stalled() {
         return None;
     }
-    let dir = &api.data;
     let system = rustix::fs::statvfs(dir).ok()?;
     Some(Disk {
         used_bytes: bytes(&dir.join("log")) + bytes(&dir.join("snap")),

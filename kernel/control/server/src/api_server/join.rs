@@ -1,9 +1,5 @@
 //! Handles joins. Of two joins decided on the same state only one commits, and the other is decided again. So two nodes that
 //! join through two servers never receive the same range of addresses.
-use super::{
-    ApiServer,
-    membership::{addresses, check_csr},
-};
 use crate::{
     builtins::components,
     cluster_object::{self, Build},
@@ -16,10 +12,13 @@ use sampan_api::{
     dual_stack::{ClusterRanges, DualStackRange},
     is_name, rpc,
 };
+use sampan_auth::pki::Authority;
 use sampan_replica::{
+    ReplicaHandle,
     clock::now_millis,
-    peers::{self, Peer, is_better, members},
+    peers::{self, Peer, Peers, is_better, members},
 };
+use sampan_sandbox::Precompiled;
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -27,6 +26,7 @@ use sampan_state::{
 };
 use serde_json::json;
 use std::{
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -41,9 +41,17 @@ const FAILED_JOIN_DELAY: Duration = Duration::from_secs(1);
 /// Time for retries of a join that conflicts with others.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Size limit of a certificate request.
+const MAX_CSR: usize = 16 << 10;
+const MAX_ADDRESSES: usize = 16;
+
 /// Handles joins.
 pub struct JoinHandler {
-    api: Arc<ApiServer>,
+    cluster_name: String,
+    replica: ReplicaHandle,
+    peers: Arc<Peers>,
+    authority: Arc<Authority>,
+    precompiled: Precompiled,
     turns: Semaphore,
     /// Serializes the joins on this server, so a join conflicts only with joins on other servers.
     deciding: Mutex<()>,
@@ -58,9 +66,19 @@ struct JoinAttempt<'a> {
 }
 
 impl JoinHandler {
-    pub fn new(api: Arc<ApiServer>) -> Self {
+    pub fn new(
+        cluster_name: String,
+        replica: ReplicaHandle,
+        peers: Arc<Peers>,
+        authority: Arc<Authority>,
+        precompiled: Precompiled,
+    ) -> Self {
         JoinHandler {
-            api,
+            cluster_name,
+            replica,
+            peers,
+            authority,
+            precompiled,
             turns: Semaphore::new(MAX_CONCURRENT),
             deciding: Mutex::default(),
         }
@@ -96,7 +114,7 @@ impl JoinHandler {
             return Err(ApiError::bad_request(message));
         }
         check_csr(&request.csr_pem)?;
-        if token.fingerprint != self.api.authority.fingerprint() {
+        if token.fingerprint != self.authority.fingerprint() {
             let message = "the token belongs to another cluster: its authority is not this one's";
             return Err(ApiError::new(Reason::Unauthorized, message));
         }
@@ -116,8 +134,8 @@ impl JoinHandler {
         let _deciding = self.deciding.lock().await;
         let until = Instant::now() + RETRY_TIMEOUT;
         loop {
-            self.api.replica.barrier().await?;
-            let state = self.api.replica.snapshot();
+            self.replica.barrier().await?;
+            let state = self.replica.snapshot();
             let name = &attempt.request.name;
             let stored = state.get(&attempt.token.key());
             let used = attempt
@@ -128,10 +146,10 @@ impl JoinHandler {
                 Role::Server => self.server(attempt, &state)?,
             };
             if attempt.role == Role::Server {
-                components::store(&self.api.replica, self.api.engine.precompiled()).await?;
+                components::store(&self.replica, self.precompiled).await?;
             }
             let writes = vec![cluster_object::join_write(&state)?, used, create];
-            match self.api.replica.commit_one(Plan { writes }).await {
+            match self.replica.commit_one(Plan { writes }).await {
                 Ok(_) => return Ok(self.complete(attempt.role, welcome)),
                 Err(error) if Instant::now() < until && is_stale_state(&error) => {}
                 Err(error) => return Err(explained(error, name)),
@@ -143,7 +161,6 @@ impl JoinHandler {
         let request = attempt.request;
         let addresses = addresses(std::slice::from_ref(&request.address))?;
         let cert_pem = self
-            .api
             .authority
             .sign_node(&request.name, &addresses, &request.csr_pem)
             .map_err(|error| ApiError::bad_request(error.to_string()))?;
@@ -215,7 +232,7 @@ impl JoinHandler {
             .with_field("status", &attempt.build.status());
         let create = Write::new(Key::new(peers::RESOURCE, "", &request.name), Operation::Create(member));
         let welcome = rpc::JoinResponse {
-            ca_key_pem: self.api.authority.key_pem(),
+            ca_key_pem: self.authority.key_pem(),
             member: id,
             pod_cidr: range.to_string(),
             ..rpc::JoinResponse::default()
@@ -225,14 +242,14 @@ impl JoinHandler {
 
     /// Adds what all joining machines receive.
     fn complete(&self, role: Role, welcome: rpc::JoinResponse) -> rpc::JoinResponse {
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let (known, ranges) = (members(&state), ranges::of(&state));
         rpc::JoinResponse {
             cluster_cidr: ranges.pods.to_string(),
             service_cidr: ranges.services.to_string(),
-            cluster: self.api.peers.own().cluster.clone(),
-            cluster_name: self.api.cluster_name.clone(),
-            ca_pem: self.api.authority.ca_pem().to_owned(),
+            cluster: self.peers.own().cluster.clone(),
+            cluster_name: self.cluster_name.clone(),
+            ca_pem: self.authority.ca_pem().to_owned(),
             servers: known.iter().map(|peer| peer.address.clone()).collect(),
             members: match role {
                 Role::Server => known.into_iter().map(address_of).collect(),
@@ -241,6 +258,31 @@ impl JoinHandler {
             ..welcome
         }
     }
+}
+
+pub fn check_csr(csr: &str) -> Result<(), ApiError> {
+    if csr.len() > MAX_CSR {
+        return Err(ApiError::bad_request(format!(
+            "a request for a certificate has at most {MAX_CSR} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Checks the IP addresses for a certificate. Callers cannot request other names.
+pub fn addresses(given: &[String]) -> Result<Vec<String>, ApiError> {
+    if given.len() > MAX_ADDRESSES {
+        return Err(ApiError::bad_request(format!(
+            "at most {MAX_ADDRESSES} addresses can be given"
+        )));
+    }
+    let parse = |text: &String| -> Result<String, ApiError> {
+        let address: IpAddr = text
+            .parse()
+            .map_err(|_| ApiError::bad_request(format!("\"{text}\" is not an IP address")))?;
+        Ok(address.to_string())
+    };
+    given.iter().filter(|text| !text.is_empty()).map(parse).collect()
 }
 
 /// Returns whether a join failed because the state has changed meanwhile.

@@ -1,9 +1,8 @@
 //! The TLS listener, its limits, and the services behind authentication.
 use super::{
-    ApiServer,
     aggregation::Extensions,
-    authentication::{AuthLayer, AuthService},
-    certificates::{Certificates, OwnCertificateService},
+    authentication::{AuthLayer, AuthService, Authentication},
+    certificates::Certificates,
     cluster::Cluster,
     connections::{self, Connection},
     membership::Membership,
@@ -23,10 +22,10 @@ use sampan_api::rpc::{
     runtime_server::RuntimeServer, volumes_server::VolumesServer,
 };
 use sampan_supervision::{spawn_loop, supervised};
-use sampan_tls::{Clients, CredentialsError, TlsIncoming};
+use sampan_tls::{Clients, Credentials, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::mpsc};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::{
     service::Routes,
     transport::{Server, server::TcpIncoming},
@@ -47,6 +46,20 @@ const MAX_STREAMS: u32 = 2048;
 /// The services for objects, pods and the cluster's status, for callers in this process. It authenticates each call.
 pub type LocalService = AuthService<Routes>;
 
+/// The services of the protocol.
+pub struct Services {
+    pub objects: Objects,
+    pub cluster: Cluster,
+    pub runtime: Runtime,
+    pub extensions: Extensions,
+    pub membership: Membership,
+    pub certificates: Certificates,
+    pub peers: PeersService,
+    pub nodes: Nodes,
+    pub volumes: Volumes,
+    pub plugins: Plugins,
+}
+
 /// A running listener.
 pub struct RunningServer {
     pub local: LocalService,
@@ -59,7 +72,10 @@ pub struct RunningServer {
 /// # Errors
 /// If the server's credentials cannot be used.
 pub async fn serve(
-    api: Arc<ApiServer>,
+    services: Services,
+    steps: Authentication,
+    credentials: &Arc<Credentials>,
+    serving: &CancellationToken,
     listener: TcpListener,
     threads: &TransportThreads,
 ) -> Result<RunningServer, CredentialsError> {
@@ -70,7 +86,7 @@ pub async fn serve(
         .with_keepalive(Some(KEEP_ALIVE));
     // Clients without a certificate may connect for health checks and joins; the authentication layer refuses their other
     // calls.
-    let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?;
+    let incoming = TlsIncoming::new(incoming, credentials, Clients::Anybody)?;
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ObjectsServer<Objects>>().await;
     let reflection = tonic_reflection::server::Builder::configure()
@@ -80,31 +96,29 @@ pub async fn serve(
     let reflection = reflection
         .inspect_err(|error| tracing::error!(%error, "cannot offer gRPC reflection"))
         .ok();
-    let (local, mut routes) = routes(&api);
+    let (local, mut routes) = routes(services);
     routes = routes.add_service(health_service);
     if let Some(reflection) = reflection {
         routes = routes.add_service(reflection);
     }
+    let steps = Arc::new(steps);
     let authentication = |handlers| AuthLayer {
-        api: api.clone(),
+        steps: steps.clone(),
         handlers,
     };
     let (to_servers, servers) = mpsc::unbounded_channel();
     let (to_clients, clients) = mpsc::unbounded_channel();
-    let (serving, distribute) = (
-        api.serving.clone(),
-        connections::distribute(incoming, to_servers, to_clients),
-    );
+    let distribute = connections::distribute(incoming, to_servers, to_clients);
+    let distribute = serving.clone().run_until_cancelled_owned(distribute);
     let tasks = [
-        threads
-            .accept
-            .spawn(supervised(serving.run_until_cancelled_owned(distribute).map(drop))),
+        threads.accept.spawn(supervised(distribute.map(drop))),
         threads.peers.spawn(supervised(serve_queue(
             servers,
             authentication(Some(Handle::current())),
             routes.clone(),
+            serving.clone(),
         ))),
-        spawn_loop(serve_queue(clients, authentication(None), routes)),
+        spawn_loop(serve_queue(clients, authentication(None), routes, serving.clone())),
     ];
     Ok(RunningServer {
         local: authentication(None).layer(local.prepare()),
@@ -114,38 +128,35 @@ pub async fn serve(
 }
 
 /// Returns the services for callers in this process, and all of the protocol.
-fn routes(api: &Arc<ApiServer>) -> (Routes, Routes) {
-    let peers = PeersService {
-        peers: api.peers.clone(),
-        replica: api.replica.clone(),
-        liveness: api.liveness.clone(),
-        closing: api.closing.clone(),
-    };
-    let objects = ObjectsServer::new(Objects(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let cluster = ClusterServer::new(Cluster(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let runtime = RuntimeServer::new(Runtime(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES);
-    let extensions = ExtensionsServer::new(Extensions(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
+fn routes(services: Services) -> (Routes, Routes) {
+    let own_certificate = services.certificates.own.clone();
+    let objects = ObjectsServer::new(services.objects).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let cluster = ClusterServer::new(services.cluster).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let runtime = RuntimeServer::new(services.runtime).max_decoding_message_size(MAX_CHUNK_BYTES);
+    let extensions = ExtensionsServer::new(services.extensions).max_decoding_message_size(MAX_REQUEST_BYTES);
     let local = Routes::new(objects)
         .add_service(cluster)
         .add_service(runtime)
         .add_service(extensions);
     let all = local
         .clone()
-        .add_service(MembershipServer::new(Membership::new(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(CertificatesServer::new(Certificates(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(
-            OwnCertificateServer::new(OwnCertificateService(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES),
-        )
-        .add_service(PeersServer::new(peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
-        .add_service(NodesServer::new(Nodes(api.clone())).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(VolumesServer::new(Volumes(api.clone())))
-        .add_service(PluginsServer::new(Plugins::new(api.clone())).max_decoding_message_size(MAX_CHUNK_BYTES));
+        .add_service(MembershipServer::new(services.membership).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(CertificatesServer::new(services.certificates).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(OwnCertificateServer::new(own_certificate).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(PeersServer::new(services.peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
+        .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(VolumesServer::new(services.volumes))
+        .add_service(PluginsServer::new(services.plugins).max_decoding_message_size(MAX_CHUNK_BYTES));
     (local, all)
 }
 
 /// Serves the connections of a queue on the current runtime.
-async fn serve_queue(queue: mpsc::UnboundedReceiver<Connection>, authentication: AuthLayer, routes: Routes) {
-    let serving = authentication.api.serving.clone();
+async fn serve_queue(
+    queue: mpsc::UnboundedReceiver<Connection>,
+    authentication: AuthLayer,
+    routes: Routes,
+    serving: CancellationToken,
+) {
     let router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))

@@ -1,7 +1,7 @@
 //! The gRPC service for tokens and members; joins are in `join.rs`.
 //!
 //! Keeps the invariant S14 of `docs/internals/state.md`.
-use super::{ApiServer, caller, join::JoinHandler};
+use super::{caller, join::JoinHandler};
 use crate::{
     membership::leadership,
     token::{Role, Token},
@@ -11,48 +11,42 @@ use sampan_api::{
     plan::Deletion,
     rpc::{self, membership_client::MembershipClient},
 };
-use sampan_auth::authorization;
+use sampan_auth::{authorization, pki::Authority};
 use sampan_replica::{
+    ReplicaHandle,
     clock::now_millis,
-    peers::{self, Peer, members},
+    peers::{self, Peer, Peers, members},
 };
 use sampan_state::Snapshot;
 use serde_json::json;
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 use tonic::{Request, Response, Status};
-
-/// Size limit of a certificate request.
-const MAX_CSR: usize = 16 << 10;
-const MAX_ADDRESSES: usize = 16;
 
 /// Minimum and maximum lifetime of a token, in seconds.
 const TTL: std::ops::RangeInclusive<u32> = 1..=365 * 24 * 60 * 60;
 
 /// Implementation of the service `Membership`.
 pub struct Membership {
-    api: Arc<ApiServer>,
-    joining: JoinHandler,
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    pub authority: Arc<Authority>,
+    pub joining: JoinHandler,
 }
 
-impl Membership {
-    pub fn new(api: Arc<ApiServer>) -> Self {
-        Membership {
-            joining: JoinHandler::new(api.clone()),
-            api,
-        }
-    }
+send_sync!(Membership: replica, peers, authority, joining);
 
+impl Membership {
     async fn create_token(&self, request: &rpc::CreateTokenRequest) -> Result<rpc::CreateTokenResponse, ApiError> {
         let role: Role = request.role.parse()?;
         if !TTL.contains(&request.ttl_seconds) {
             let message = format!("a token lives from 1 second to 365 days, not {} s", request.ttl_seconds);
             return Err(ApiError::bad_request(message));
         }
-        let token = Token::new(self.api.authority.fingerprint());
+        let token = Token::new(self.authority.fingerprint());
         let expires = now_millis() + u64::from(request.ttl_seconds) * 1000;
         let object = token.object(role, expires, request.single_use, &request.description)?;
         let write = Write::new(token.key(), Operation::Create(object));
-        let committed = self.api.replica.commit_one(Plan::from(write)).await?;
+        let committed = self.replica.commit_one(Plan::from(write)).await?;
         let object = committed.objects.first().and_then(Option::as_ref);
         Ok(rpc::CreateTokenResponse {
             token: token.reveal(),
@@ -62,10 +56,10 @@ impl Membership {
 
     /// Removes a member. Runs on the leader, which knows the active members.
     async fn remove(&self, name: &str) -> Result<(), ApiError> {
-        self.api.replica.barrier().await?;
-        let state = self.api.replica.snapshot();
+        self.replica.barrier().await?;
+        let state = self.replica.snapshot();
         let peer = member_named(&state, name)?;
-        let status = self.api.replica.status();
+        let status = self.replica.status();
         let active = |id: &u64| {
             *id == status.leader
                 || status
@@ -88,13 +82,13 @@ impl Membership {
             ..Deletion::default()
         };
         let write = Write::new(Key::new(peers::RESOURCE, "", name), Operation::Delete(deletion));
-        self.api.replica.commit_one(Plan::from(write)).await.map(drop)
+        self.replica.commit_one(Plan::from(write)).await.map(drop)
     }
 
     /// Makes a standby a voter.
     async fn promote(&self, name: &str) -> Result<(), ApiError> {
-        self.api.replica.barrier().await?;
-        let state = self.api.replica.snapshot();
+        self.replica.barrier().await?;
+        let state = self.replica.snapshot();
         let peer = member_named(&state, name)?;
         if !peer.standby {
             let message = format!("\"{name}\" is not a standby: it votes, or will once it has caught up");
@@ -102,15 +96,15 @@ impl Membership {
         }
         let patch = json!({"spec": {"standby": null}});
         let write = Write::new(Key::new(peers::RESOURCE, "", name), Operation::Merge(patch));
-        self.api.replica.commit_one(Plan::from(write)).await.map(drop)
+        self.replica.commit_one(Plan::from(write)).await.map(drop)
     }
 
     /// Transfers leadership, and returns once the new leader leads. Runs on the leader, which knows the active members.
     async fn transfer(&self, name: &str) -> Result<String, ApiError> {
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let named = (!name.is_empty()).then(|| member_named(&state, name)).transpose()?;
-        let next = leadership::next_leader(members(&state), &self.api.replica.status(), named)?;
-        leadership::transfer(&self.api.replica, &next).await?;
+        let next = leadership::next_leader(members(&state), &self.replica.status(), named)?;
+        leadership::transfer(&self.replica, &next).await?;
         Ok(next.name)
     }
 }
@@ -123,31 +117,6 @@ pub fn member_named(state: &Snapshot, name: &str) -> Result<Peer, ApiError> {
         let message = format!("no server \"{name}\": the members are {}", names.join(", "));
         ApiError::new(Reason::NotFound, message)
     })
-}
-
-pub fn check_csr(csr: &str) -> Result<(), ApiError> {
-    if csr.len() > MAX_CSR {
-        return Err(ApiError::bad_request(format!(
-            "a request for a certificate has at most {MAX_CSR} bytes"
-        )));
-    }
-    Ok(())
-}
-
-/// Checks the IP addresses for a certificate. Callers cannot request other names.
-pub fn addresses(given: &[String]) -> Result<Vec<String>, ApiError> {
-    if given.len() > MAX_ADDRESSES {
-        return Err(ApiError::bad_request(format!(
-            "at most {MAX_ADDRESSES} addresses can be given"
-        )));
-    }
-    let parse = |text: &String| -> Result<String, ApiError> {
-        let address: IpAddr = text
-            .parse()
-            .map_err(|_| ApiError::bad_request(format!("\"{text}\" is not an IP address")))?;
-        Ok(address.to_string())
-    };
-    given.iter().filter(|text| !text.is_empty()).map(parse).collect()
 }
 
 #[tonic::async_trait]
@@ -169,7 +138,7 @@ impl rpc::membership_server::Membership for Membership {
         request: Request<rpc::RemoveMemberRequest>,
     ) -> Result<Response<rpc::RemoveMemberResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "remove servers")?;
-        if let Some(leader) = self.api.leader().await? {
+        if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             return MembershipClient::new(leader).remove_member(request.into_inner()).await;
         }
         self.remove(&request.get_ref().name).await?;
@@ -190,7 +159,7 @@ impl rpc::membership_server::Membership for Membership {
         request: Request<rpc::TransferLeadershipRequest>,
     ) -> Result<Response<rpc::TransferLeadershipResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "transfer leadership")?;
-        if let Some(leader) = self.api.leader().await? {
+        if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             return MembershipClient::new(leader)
                 .transfer_leadership(request.into_inner())
                 .await;

@@ -1,15 +1,26 @@
 //! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
-use super::{ApiServer, caller};
+use super::{NodeLiveness, caller, wake::wake};
 use crate::ResponseStream;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::pki::{Identity, MASTERS};
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Implementation of the service `Nodes`.
-pub struct Nodes(pub Arc<ApiServer>);
+#[derive(Clone)]
+pub struct Nodes {
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<NodeLiveness>,
+    pub events: EventRecorder,
+    /// Ends the streams of heartbeats.
+    pub serving: CancellationToken,
+}
 
 #[tonic::async_trait]
 impl rpc::nodes_server::Nodes for Nodes {
@@ -24,7 +35,7 @@ impl rpc::nodes_server::Nodes for Nodes {
             return Err(not_that_node(&who, "a node").into());
         }
         let (answers, receiver) = mpsc::channel(1);
-        tokio::spawn(listen(self.0.clone(), who, request.into_inner(), answers));
+        tokio::spawn(listen(self.clone(), who, request.into_inner(), answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
@@ -37,23 +48,22 @@ impl rpc::nodes_server::Nodes for Nodes {
             );
             return Err(ApiError::new(Reason::Forbidden, message).into());
         }
-        self.0.wake(request.get_ref()).await?;
+        wake(&self.replica, &self.events, request.get_ref()).await?;
         Ok(Response::new(rpc::WakeResponse {}))
     }
 }
 
 /// Receives a node's heartbeats until the node or this server ends, or there is no leader to forward them to.
 async fn listen(
-    api: Arc<ApiServer>,
+    service: Nodes,
     who: Identity,
     mut beats: Streaming<rpc::HeartbeatRequest>,
     answers: mpsc::Sender<Result<rpc::HeartbeatResponse, Status>>,
 ) {
-    let serving = api.serving.clone();
     loop {
         let beat = tokio::select! {
-            beat = serving.run_until_cancelled(beats.message()) => beat,
-            error = api.replica.leader_lost() => {
+            beat = service.serving.run_until_cancelled(beats.message()) => beat,
+            error = service.replica.leader_lost() => {
                 let _ = answers.send(Err(error.into())).await;
                 return;
             }
@@ -65,10 +75,16 @@ async fn listen(
                 .await;
             return;
         }
-        api.liveness.record_heartbeat(&beat.node);
+        service.liveness.record_heartbeat(&beat.node);
         let answer = rpc::HeartbeatResponse {
-            interval_ms: api.liveness.interval_ms(),
-            servers: api.peers.book().all().into_iter().map(|peer| peer.address).collect(),
+            interval_ms: service.liveness.interval_ms(),
+            servers: service
+                .peers
+                .book()
+                .all()
+                .into_iter()
+                .map(|peer| peer.address)
+                .collect(),
             clock_ms: Some(sampan_replica::clock::now_millis()),
         };
         if answers.send(Ok(answer)).await.is_err() {

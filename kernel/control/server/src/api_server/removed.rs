@@ -1,17 +1,19 @@
 //! The listener of a server that is no longer part of its cluster: it refuses every call with the reason. Connections are
 //! short, so that clients switch to other servers.
-use super::{ApiServer, objects::Objects};
+use super::objects::Objects;
 use futures::FutureExt as _;
 use sampan_api::{ApiError, rpc::objects_server::ObjectsServer};
-use sampan_tls::{Clients, TlsIncoming};
+use sampan_tls::{Clients, Credentials, TlsIncoming};
 use std::{
     convert::Infallible,
     future::{Ready, ready},
     io,
     net::TcpListener,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
+use tokio_util::sync::CancellationToken;
 use tonic::{
     Status,
     body::Body,
@@ -29,7 +31,8 @@ const MAX_CONNECTION_AGE: Duration = Duration::from_secs(1);
 /// # Errors
 /// If the listener or the certificates cannot be used.
 pub async fn serve_unavailable(
-    api: &ApiServer,
+    credentials: &Arc<Credentials>,
+    closing: CancellationToken,
     listener: TcpListener,
     why: String,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -39,7 +42,7 @@ pub async fn serve_unavailable(
     }
     listener.set_nonblocking(true)?;
     let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?);
-    let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?;
+    let incoming = TlsIncoming::new(incoming, credentials, Clients::Anybody)?;
     let refuse = tower::layer::layer_fn(|inner| RefuseAll {
         inner,
         why: why.clone(),
@@ -48,7 +51,7 @@ pub async fn serve_unavailable(
         .max_connection_age(MAX_CONNECTION_AGE)
         .layer(refuse)
         .add_service(service)
-        .serve_with_incoming_shutdown(incoming, api.closing.clone().cancelled_owned())
+        .serve_with_incoming_shutdown(incoming, closing.cancelled_owned())
         .await
         .map_err(|error| io::Error::other(error).into())
 }

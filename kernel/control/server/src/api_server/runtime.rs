@@ -3,18 +3,21 @@ mod exec;
 mod images;
 mod proxy;
 
-use super::{ApiServer, caller, trace};
+use super::{caller, trace};
 use crate::{
     ResponseStream,
-    node_clients::{Node, no_node},
+    node_clients::{Node, NodeClients, no_node},
 };
 use futures::{StreamExt, stream};
+use sampan_admission::Admission;
 use sampan_api::{ApiError, Key, rpc};
 use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
+use sampan_replica::ReplicaHandle;
 use std::{future::Future, sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Timeout for one of many nodes.
@@ -23,7 +26,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Calls all nodes concurrently, and returns the responses and the problems of nodes that failed. If one node was named, its
 /// failure is an error.
 async fn ask_each<T, F>(
-    api: &ApiServer,
+    clients: &NodeClients,
     name: &str,
     ask: impl Fn(Node) -> F,
 ) -> Result<(Vec<(Node, T)>, Vec<rpc::NodeProblem>), ApiError>
@@ -31,13 +34,13 @@ where
     F: Future<Output = Result<Response<T>, Status>>,
 {
     if !name.is_empty() {
-        let node = api.nodes.node_named(name)?;
+        let node = clients.node_named(name)?;
         return match ask(node.clone()).await {
             Ok(answer) => Ok((vec![(node, answer.into_inner())], Vec::new())),
             Err(status) => Err(node.explain(status)),
         };
     }
-    let nodes = api.nodes.each_node(name)?;
+    let nodes = clients.each_node(name)?;
     if nodes.is_empty() {
         return Err(no_node());
     }
@@ -73,19 +76,19 @@ where
 
 /// Checks access to a subresource of a pod. The node sees only the server's certificate, so it cannot check the caller.
 fn check_pod(
-    api: &ApiServer,
+    replica: &ReplicaHandle,
     who: &Identity,
     verb: Verb,
     (namespace, pod): (&str, &str),
     subresource: &str,
 ) -> Result<(), ApiError> {
     let key = Key::new("pods", namespace, pod);
-    authorization::check_subresource(who, verb, &key, subresource, &api.replica.snapshot())
+    authorization::check_subresource(who, verb, &key, subresource, &replica.snapshot())
 }
 
 /// Takes a sample of a node's counters, or of those of all nodes if the name is empty.
-pub(super) async fn usage(api: &ApiServer, name: &str, details: bool) -> Result<rpc::UsageResponse, ApiError> {
-    let answers = ask_each(api, name, |mut node| async move {
+pub(super) async fn usage(clients: &NodeClients, name: &str, details: bool) -> Result<rpc::UsageResponse, ApiError> {
+    let answers = ask_each(clients, name, |mut node| async move {
         let request = rpc::UsageRequest {
             node: node.name.clone(),
             details,
@@ -98,7 +101,15 @@ pub(super) async fn usage(api: &ApiServer, name: &str, details: bool) -> Result<
 }
 
 /// Implementation of the service `Runtime`.
-pub struct Runtime(pub Arc<ApiServer>);
+pub struct Runtime {
+    pub replica: ReplicaHandle,
+    pub nodes: Arc<NodeClients>,
+    pub admission: Arc<Admission>,
+    /// Ends the sessions of `exec` and `attach`.
+    pub closing: CancellationToken,
+}
+
+send_sync!(Runtime: replica, nodes, admission, closing);
 
 #[tonic::async_trait]
 impl rpc::runtime_server::Runtime for Runtime {
@@ -110,8 +121,14 @@ impl rpc::runtime_server::Runtime for Runtime {
         if request.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
         }
-        check_pod(&self.0, &who, Verb::Get, (&request.namespace, &request.pod), "log")?;
-        let mut node = self.0.nodes.node_of_pod(&request.namespace, &request.pod)?;
+        check_pod(
+            &self.replica,
+            &who,
+            Verb::Get,
+            (&request.namespace, &request.pod),
+            "log",
+        )?;
+        let mut node = self.nodes.node_of_pod(&request.namespace, &request.pod)?;
         match node.client.logs(request).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
             Err(status) => Err(node.explain(status).into()),
@@ -125,7 +142,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         request: Request<rpc::PullImageRequest>,
     ) -> Result<Response<Self::PullImageStream>, Status> {
         authorization::check_admin(&caller(&request)?, "pull images")?;
-        Ok(images::pull(&self.0, request.into_inner()).await?)
+        Ok(images::pull(&self.nodes, request.into_inner()).await?)
     }
 
     async fn load_image(
@@ -133,7 +150,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         request: Request<Streaming<rpc::LoadImageRequest>>,
     ) -> Result<Response<rpc::LoadImageResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "load images")?;
-        images::load(&self.0, request.into_inner()).await
+        images::load(&self.nodes, request.into_inner()).await
     }
 
     async fn list_images(
@@ -142,7 +159,7 @@ impl rpc::runtime_server::Runtime for Runtime {
     ) -> Result<Response<rpc::ListImagesResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "list images")?;
         let name = request.into_inner().node;
-        let answers = ask_each(&self.0, &name, |mut node| async move {
+        let answers = ask_each(&self.nodes, &name, |mut node| async move {
             node.client
                 .list_images(rpc::ListImagesRequest {
                     node: node.name.clone(),
@@ -178,12 +195,12 @@ impl rpc::runtime_server::Runtime for Runtime {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut first.namespace);
         }
         let mut node = match first.proxy.clone() {
-            Some(target) => proxy::resolve(&self.0, &who, method.as_ref(), &target, &mut first).await?,
+            Some(target) => proxy::resolve(self, &who, method.as_ref(), &target, &mut first).await?,
             None => {
                 let pod = (first.namespace.as_str(), first.pod.as_str());
-                check_pod(&self.0, &who, Verb::Create, pod, "portforward")?;
-                self.0.admission.allow_port_forward(&who, &first).await?;
-                self.0.nodes.node_of_pod(&first.namespace, &first.pod)?
+                check_pod(&self.replica, &who, Verb::Create, pod, "portforward")?;
+                self.admission.allow_port_forward(&who, &first).await?;
+                self.nodes.node_of_pod(&first.namespace, &first.pod)?
             }
         };
         if first.check_only {
@@ -203,12 +220,12 @@ impl rpc::runtime_server::Runtime for Runtime {
 
     async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
         let who = caller(&request)?;
-        Ok(Response::new(exec::forward(&self.0, &who, request.into_inner()).await?))
+        Ok(Response::new(exec::forward(self, &who, request.into_inner()).await?))
     }
 
     async fn trace(&self, request: Request<rpc::TraceRequest>) -> Result<Response<rpc::TraceResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "trace packets")?;
-        Ok(Response::new(trace::trace(&self.0, request.into_inner()).await?))
+        Ok(Response::new(trace::trace(&self.nodes, request.into_inner()).await?))
     }
 
     async fn list_peers(
@@ -217,7 +234,7 @@ impl rpc::runtime_server::Runtime for Runtime {
     ) -> Result<Response<rpc::ListPeersResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "list peers")?;
         let name = request.into_inner().node;
-        let answers = ask_each(&self.0, &name, |mut node| async move {
+        let answers = ask_each(&self.nodes, &name, |mut node| async move {
             let request = rpc::ListPeersRequest {
                 node: node.name.clone(),
             };
@@ -229,12 +246,12 @@ impl rpc::runtime_server::Runtime for Runtime {
     }
 
     async fn usage(&self, request: Request<rpc::UsageRequest>) -> Result<Response<rpc::UsageResponse>, Status> {
-        let (who, state) = (caller(&request)?, self.0.replica.snapshot());
+        let (who, state) = (caller(&request)?, self.replica.snapshot());
         for resource in ["nodes.metrics.k8s.io", "pods.metrics.k8s.io"] {
             authorization::check(&who, Verb::List, &Key::new(resource, "", ""), &state)?;
         }
         let rpc::UsageRequest { node, details } = request.into_inner();
-        Ok(Response::new(usage(&self.0, &node, details).await?))
+        Ok(Response::new(usage(&self.nodes, &node, details).await?))
     }
 
     async fn remove_image(
@@ -242,6 +259,6 @@ impl rpc::runtime_server::Runtime for Runtime {
         request: Request<rpc::RemoveImageRequest>,
     ) -> Result<Response<rpc::RemoveImageResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "remove images")?;
-        Ok(images::remove(&self.0, request.into_inner()).await?)
+        Ok(images::remove(&self.nodes, request.into_inner()).await?)
     }
 }

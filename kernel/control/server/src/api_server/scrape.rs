@@ -1,5 +1,6 @@
 //! The series that a server reads from its state at each scrape. `docs/reference/server-metrics.md` lists all of a server's series.
-use super::{ApiServer, aggregation, disk_usage};
+use super::{aggregation, disk_usage};
+use crate::plugin_supervisor::Policies;
 use sampan_api::{
     Object, Selection,
     plugin::{self, PluginSpec},
@@ -10,46 +11,60 @@ use sampan_metrics::{
     Value::{Counter, FloatGauge, Gauge},
     labels,
 };
-use sampan_replica::ReplicaStatus;
+use sampan_replica::{ReplicaHandle, ReplicaStatus, peers::Peers};
 use sampan_state::Snapshot;
+use sampan_tls::Credentials;
+use std::{path::PathBuf, sync::Arc};
 
 /// The conditions of a plugin that tell of trouble.
 const PLUGIN_CONDITIONS: [&str; 3] = [plugin::ROLLED_BACK, "Throttled", "ObjectsSetAside"];
 
-/// Returns all series of a server in Prometheus' text format. Blocks: it reads files, and counts all objects.
-pub fn text(api: &ApiServer) -> String {
-    let (status, state) = (api.replica.status(), api.replica.snapshot());
-    let mut exposition = Exposition::default();
-    sampan_metrics::process::add(&mut exposition);
-    add_raft(&mut exposition, api, &status);
-    add_storage(&mut exposition, api, &status, &state);
-    add_objects(&mut exposition, &state);
-    add_certificates(&mut exposition, api);
-    sampan_flow_control::add_limits(&mut exposition, &state);
-    aggregation::add_availability(&mut exposition, &state);
-    for (key, node) in state.list(&Selection::of("nodes")) {
-        exposition.add(
-            "sampan_node_ready",
-            "1 if the node's condition Ready is true",
-            labels(&[("node", &*key.name)]),
-            Gauge(u64::from(is_true(&node.field_value("status"), "Ready"))),
-        );
-    }
-    for (key, object) in state.list(&Selection::of(plugin::RESOURCE)) {
-        add_plugin_status(&mut exposition, &key.name, &object);
-        add_plugin_calls(&mut exposition, &key.name, api);
-    }
-    exposition.text() + &sampan_metrics::text()
+/// The parts of a server that have series.
+pub struct ServerMetrics {
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    pub credentials: Arc<Credentials>,
+    pub policies: Arc<Policies>,
+    /// The server's data directory.
+    pub data: PathBuf,
 }
 
-fn add_raft(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaStatus) {
+impl ServerMetrics {
+    /// Returns all series of a server in Prometheus' text format. Blocks: it reads files, and counts all objects.
+    pub fn text(&self) -> String {
+        let (status, state) = (self.replica.status(), self.replica.snapshot());
+        let mut exposition = Exposition::default();
+        sampan_metrics::process::add(&mut exposition);
+        add_raft(&mut exposition, self, &status);
+        add_storage(&mut exposition, self, &status, &state);
+        add_objects(&mut exposition, &state);
+        add_certificates(&mut exposition, self);
+        sampan_flow_control::add_limits(&mut exposition, &state);
+        aggregation::add_availability(&mut exposition, &state);
+        for (key, node) in state.list(&Selection::of("nodes")) {
+            exposition.add(
+                "sampan_node_ready",
+                "1 if the node's condition Ready is true",
+                labels(&[("node", &*key.name)]),
+                Gauge(u64::from(is_true(&node.field_value("status"), "Ready"))),
+            );
+        }
+        for (key, object) in state.list(&Selection::of(plugin::RESOURCE)) {
+            add_plugin_status(&mut exposition, &key.name, &object);
+            add_plugin_calls(&mut exposition, &key.name, self);
+        }
+        exposition.text() + &sampan_metrics::text()
+    }
+}
+
+fn add_raft(exposition: &mut Exposition, server: &ServerMetrics, status: &ReplicaStatus) {
     let mut gauge = |name, help, value| exposition.add(name, help, Labels::new(), Gauge(value));
-    let leads = status.leader == status.member && api.replica.has_leader();
+    let leads = status.leader == status.member && server.replica.has_leader();
     gauge("sampan_leader", "1 if this server leads", u64::from(leads));
     gauge(
         "sampan_raft_has_leader",
         "1 if this server knows a leader",
-        u64::from(status.leader != 0 && api.replica.has_leader()),
+        u64::from(status.leader != 0 && server.replica.has_leader()),
     );
     gauge(
         "sampan_raft_term",
@@ -81,7 +96,7 @@ fn add_raft(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaStatus
         );
     }
     for progress in &status.progress {
-        if let Some(peer) = api.peers.book().get(progress.member) {
+        if let Some(peer) = server.peers.book().get(progress.member) {
             exposition.add(
                 "sampan_raft_lag_entries",
                 "Entries of the leader's log that a server has not confirmed",
@@ -92,7 +107,7 @@ fn add_raft(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaStatus
     }
 }
 
-fn add_storage(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaStatus, state: &Snapshot) {
+fn add_storage(exposition: &mut Exposition, server: &ServerMetrics, status: &ReplicaStatus, state: &Snapshot) {
     let mut gauge = |name, help, value| exposition.add(name, help, Labels::new(), Gauge(value));
     gauge("sampan_revision", "The revision of the state", state.revision());
     gauge(
@@ -116,9 +131,9 @@ fn add_storage(exposition: &mut Exposition, api: &ApiServer, status: &ReplicaSta
     gauge(
         "sampan_log_stuck",
         "1 while entries cannot be stored, as on a full disk",
-        u64::from(status.stuck.is_some() || api.replica.failure().is_some()),
+        u64::from(status.stuck.is_some() || server.replica.failure().is_some()),
     );
-    if let Some(disk) = disk_usage::measure(api) {
+    if let Some(disk) = disk_usage::measure(&server.replica, &server.data) {
         gauge(
             "sampan_disk_used_bytes",
             "Size of the log and all checkpoints",
@@ -154,9 +169,9 @@ fn add_objects(exposition: &mut Exposition, state: &Snapshot) {
     }
 }
 
-fn add_certificates(exposition: &mut Exposition, api: &ApiServer) {
-    let own = api.credentials.certificate();
-    for (name, certificate) in [("server", &*own), ("authority", api.credentials.authority())] {
+fn add_certificates(exposition: &mut Exposition, server: &ServerMetrics) {
+    let own = server.credentials.certificate();
+    for (name, certificate) in [("server", &*own), ("authority", server.credentials.authority())] {
         exposition.add(
             "sampan_certificate_expiration_timestamp_seconds",
             "When a certificate expires, in Unix time",
@@ -206,8 +221,8 @@ fn add_plugin_status(exposition: &mut Exposition, name: &str, object: &Object) {
 }
 
 /// Adds the figures of a plugin, if this server has loaded it.
-fn add_plugin_calls(exposition: &mut Exposition, name: &str, api: &ApiServer) {
-    let Some(figures) = api.policies.figures(name) else {
+fn add_plugin_calls(exposition: &mut Exposition, name: &str, server: &ServerMetrics) {
+    let Some(figures) = server.policies.figures(name) else {
         return;
     };
     let mut add = |metric, help, value| exposition.add(metric, help, labels(&[("plugin", name)]), value);

@@ -2,10 +2,11 @@
 //!
 //! While one server's clock agrees with the time, nobody can tell which clock is wrong, and the time goes on. Every server
 //! checks this for itself, since followers also use the time.
-use super::ApiServer;
+use super::status::ServerStatus;
 use jiff::SignedDuration;
 use sampan_replica::{MAX_CLOCK_SKEW_MS, clock, peers::Peer};
 use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -13,13 +14,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_SILENCE: Duration = Duration::from_secs(30);
 
 /// Runs until the server closes.
-pub async fn keep_time(api: Arc<ApiServer>) {
+pub async fn keep_time(status: Arc<ServerStatus>, closing: CancellationToken) {
     let checks = async {
         let mut has_warned = false;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let ahead_ms = api.replica.now_millis().saturating_sub(clock::now_millis());
-            let held_by = api.set_time_back(ahead_ms).await;
+            let ahead_ms = status.replica.now_millis().saturating_sub(clock::now_millis());
+            let held_by = status.set_time_back(ahead_ms).await;
             if let Some(server) = held_by.as_ref().filter(|_| !has_warned) {
                 let by = SignedDuration::from_secs((ahead_ms / 1000).cast_signed());
                 tracing::warn!(
@@ -30,10 +31,10 @@ pub async fn keep_time(api: Arc<ApiServer>) {
             has_warned = held_by.is_some();
         }
     };
-    api.closing.run_until_cancelled(checks).await;
+    closing.run_until_cancelled(checks).await;
 }
 
-impl ApiServer {
+impl ServerStatus {
     /// Sets a time that is `ahead_ms` after this machine's clock back to the fastest clock. Returns the server that prevents it.
     async fn set_time_back(&self, ahead_ms: u64) -> Option<String> {
         if ahead_ms <= MAX_CLOCK_SKEW_MS {
@@ -57,7 +58,7 @@ impl ApiServer {
     /// Returns the milliseconds by which a server's clock is ahead of this machine's; the maximum if that is unknown.
     async fn clock_ahead_at(&self, peer: &Peer) -> u64 {
         let asked_ms = clock::now_millis();
-        let clock_ms = match self.status_at(peer.id).await {
+        let clock_ms = match self.of_member(peer.id).await {
             Ok(status) => status.members.iter().find_map(|member| member.clock_ms),
             Err(_) if self.peers.silence(peer.id) > MAX_SILENCE => return 0,
             Err(_) => None,

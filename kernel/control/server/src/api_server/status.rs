@@ -1,23 +1,34 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
-use super::{ApiServer, disk_usage};
+use super::disk_usage;
 use crate::cluster_object::Build;
 use sampan_api::{
     ApiError, Key, Reason,
     rpc::{self, StatusRequest, StatusResponse, StuckCause, cluster_client::ClusterClient},
 };
 use sampan_replica::{
-    ReplicaStatus, clock,
-    peers::{self, Peer},
+    ReplicaHandle, ReplicaStatus, clock,
+    peers::{self, Peer, Peers},
 };
 use sampan_state::{Snapshot, features};
-use std::time::Duration;
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 /// Timeout of asking another server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl ApiServer {
+/// The source of this server's status, and of the others'.
+pub struct ServerStatus {
+    pub cluster_name: String,
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    /// Version and feature level of this program.
+    pub build: Build,
+    /// The server's data directory.
+    pub data: PathBuf,
+}
+
+impl ServerStatus {
     /// Returns the status as this server knows it.
-    pub(super) fn status_here(&self) -> StatusResponse {
+    pub(super) fn here(&self) -> StatusResponse {
         let (status, state) = (self.replica.status(), self.replica.snapshot());
         let voters = status
             .voters
@@ -68,7 +79,7 @@ impl ApiServer {
             member.level = self.build.level;
             member.applied = Some(status.applied);
             member.clock_ms = Some(clock::now_millis());
-            member.disk = disk_usage::measure(self).map(|disk| rpc::Disk {
+            member.disk = disk_usage::measure(&self.replica, &self.data).map(|disk| rpc::Disk {
                 state_bytes: status.state_bytes,
                 quota_bytes: status.quota_bytes,
                 ..disk
@@ -90,15 +101,15 @@ impl ApiServer {
 
     /// Merges the leader's status with each server's own. All servers are asked concurrently, so those that are away delay
     /// the answer only once.
-    pub(super) async fn status_of_all(&self) -> StatusResponse {
+    pub(super) async fn of_all(&self) -> StatusResponse {
         let own = self.peers.own().member;
         let others = self.peers.book().all().into_iter().filter(|peer| peer.id != own);
-        let asked = others.map(|peer| async move { (peer.id, self.status_at(peer.id).await) });
+        let asked = others.map(|peer| async move { (peer.id, self.of_member(peer.id).await) });
         let answers = futures::future::join_all(asked).await;
-        merged(own, &self.status_here(), &answers)
+        merged(own, &self.here(), &answers)
     }
 
-    pub(super) async fn status_at(&self, member: u64) -> Result<StatusResponse, ApiError> {
+    pub(super) async fn of_member(&self, member: u64) -> Result<StatusResponse, ApiError> {
         let ask = async {
             let mut client = ClusterClient::new(self.peers.channel(member).await?);
             let answer = client.status(StatusRequest { here: true }).await;

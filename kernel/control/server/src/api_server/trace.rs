@@ -1,5 +1,5 @@
 //! Traces a packet across nodes, by asking each node for its part.
-use super::ApiServer;
+use crate::node_clients::NodeClients;
 use sampan_api::{ApiError, rpc};
 use std::collections::VecDeque;
 
@@ -9,21 +9,21 @@ const MAX_NODES: usize = 16;
 const MAX_REQUESTS: usize = 256;
 
 /// Returns all steps, with the steps of each path in sequence.
-pub async fn trace(api: &ApiServer, mut request: rpc::TraceRequest) -> Result<rpc::TraceResponse, ApiError> {
+pub async fn trace(clients: &NodeClients, mut request: rpc::TraceRequest) -> Result<rpc::TraceResponse, ApiError> {
     if request.namespace.is_empty() {
         sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
     }
-    let (mut node, on_host) = api.nodes.place_of_pod(&request.namespace, &request.pod)?;
+    let (mut node, on_host) = clients.place_of_pod(&request.namespace, &request.pod)?;
     request.on_host = on_host;
     let protocol = request.protocol.clone();
     let first = node.client.trace(request).await;
     let first = first.map_err(|status| node.explain(status))?.into_inner().steps;
-    let steps = walk(first, &protocol, |request| ask(api, request)).await;
+    let steps = walk(first, &protocol, |request| ask(clients, request)).await;
     Ok(rpc::TraceResponse { steps })
 }
 
-async fn ask(api: &ApiServer, request: rpc::TraceRequest) -> Result<Vec<rpc::TraceStep>, ApiError> {
-    let mut node = api.nodes.node_named(&request.node)?;
+async fn ask(clients: &NodeClients, request: rpc::TraceRequest) -> Result<Vec<rpc::TraceStep>, ApiError> {
+    let mut node = clients.node_named(&request.node)?;
     let answer = node.client.trace(request).await;
     Ok(answer.map_err(|status| node.explain(status))?.into_inner().steps)
 }

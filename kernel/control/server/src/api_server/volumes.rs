@@ -3,10 +3,10 @@ mod mover;
 
 pub use mover::move_volumes;
 
-use super::{ApiServer, caller};
+use super::caller;
 use crate::{
     ResponseStream,
-    node_clients::{Node, is_ready},
+    node_clients::{Node, NodeClients, is_ready},
 };
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
@@ -15,6 +15,7 @@ use sampan_api::{
     storage::{self, PodClaim, Topology},
 };
 use sampan_auth::authorization;
+use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
@@ -23,7 +24,13 @@ use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Implementation of the service `Volumes`.
-pub struct Volumes(pub Arc<ApiServer>);
+#[derive(Clone)]
+pub struct Volumes {
+    pub replica: ReplicaHandle,
+    pub nodes: Arc<NodeClients>,
+}
+
+send_sync!(Volumes: replica, nodes);
 
 #[tonic::async_trait]
 impl rpc::volumes_server::Volumes for Volumes {
@@ -36,14 +43,13 @@ impl rpc::volumes_server::Volumes for Volumes {
     ) -> Result<Response<rpc::MeasureVolumesResponse>, Status> {
         authorization::check_admin(&caller(&request)?, "measure volumes")?;
         let with_volumes: BTreeSet<String> = {
-            let (state, volumes) = (self.0.replica.snapshot(), Selection::of(storage::VOLUMES));
+            let (state, volumes) = (self.replica.snapshot(), Selection::of(storage::VOLUMES));
             state
                 .list(&volumes)
                 .filter_map(|(_, volume)| volume.metadata.labels.get(storage::NODE_LABEL).cloned())
                 .collect()
         };
         let nodes = self
-            .0
             .nodes
             .each_node("")?
             .into_iter()
@@ -108,7 +114,7 @@ impl rpc::volumes_server::Volumes for Volumes {
         // The node knows only its own pods.
         let pods = users(
             &Key::new(storage::CLAIMS, &claim.namespace, &claim.name),
-            &self.0.replica.snapshot(),
+            &self.replica.snapshot(),
         );
         if !pods.is_empty() {
             let message = format!("the volume is in use: stop the pods {}", pods.join(", "));
@@ -130,9 +136,9 @@ impl Volumes {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut named.namespace);
         }
         // The client may have seen the binding or a move at another server.
-        self.0.replica.barrier().await?;
+        self.replica.barrier().await?;
         let (state, key) = (
-            self.0.replica.snapshot(),
+            self.replica.snapshot(),
             Key::new(storage::CLAIMS, &named.namespace, &named.name),
         );
         let spec = state.require(&key)?.field_value("spec");
@@ -166,7 +172,7 @@ impl Volumes {
             .list(&nodes)
             .filter(|(key, node)| topology.contains(node) && chosen.is_none_or(|name| *key.name == **name));
         match (reaching.next(), reaching.next()) {
-            (Some((_, node)), None) => self.0.nodes.node(&node),
+            (Some((_, node)), None) => self.nodes.node(&node),
             (Some(_), Some(_)) => Err(ApiError::bad_request(
                 "several nodes can reach the volume: choose one with --node",
             )),

@@ -1,33 +1,32 @@
 //! Gives a workload that is scaled to zero its first replica, when a node holds a connection for it.
 //!
 //! The server writes the replica itself: a turn of the autoscaler would add a commit to the client's wait.
-use super::ApiServer;
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 use serde_json::json;
 
 const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
 
-impl ApiServer {
-    /// Does nothing unless the autoscaler allows zero replicas, and its target has none.
-    pub(super) async fn wake(&self, request: &rpc::WakeRequest) -> Result<(), ApiError> {
-        let key = Key::new(AUTOSCALERS, &request.namespace, &request.autoscaler);
-        loop {
-            let now = Timestamp::from_millis(self.replica.now_millis());
-            let Some(plan) = plan(&key, &self.replica.snapshot(), now) else {
-                return Ok(());
-            };
-            match self.replica.commit_one(plan).await {
-                // A controller has written the target, or another node has woken it.
-                Err(error) if error.reason == Reason::Conflict => {}
-                Err(error) => return Err(error),
-                Ok(_) => break,
-            }
+/// Does nothing unless the autoscaler allows zero replicas, and its target has none.
+pub async fn wake(replica: &ReplicaHandle, events: &EventRecorder, request: &rpc::WakeRequest) -> Result<(), ApiError> {
+    let key = Key::new(AUTOSCALERS, &request.namespace, &request.autoscaler);
+    loop {
+        let now = Timestamp::from_millis(replica.now_millis());
+        let Some(plan) = plan(&key, &replica.snapshot(), now) else {
+            return Ok(());
+        };
+        match replica.commit_one(plan).await {
+            // A controller has written the target, or another node has woken it.
+            Err(error) if error.reason == Reason::Conflict => {}
+            Err(error) => return Err(error),
+            Ok(_) => break,
         }
-        let message = "New size: 1; reason: a connection waits for a pod";
-        self.events.of("autoscaler").normal(&key, "SuccessfulRescale", message);
-        Ok(())
     }
+    let message = "New size: 1; reason: a connection waits for a pod";
+    events.of("autoscaler").normal(&key, "SuccessfulRescale", message);
+    Ok(())
 }
 
 fn plan(key: &Key, state: &Snapshot, now: Timestamp) -> Option<Plan> {

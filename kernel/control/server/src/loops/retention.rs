@@ -1,6 +1,7 @@
 //! Frees what no request would: old events and log entries, the snapshots of abandoned lists, and the blobs that no plugin
 //! names. Those are left by upgrades of the built-in plugins, failed loads, and deletions of Plugin objects.
-use crate::api_server::ApiServer;
+use crate::api_server::objects::Reader;
+use sampan_replica::ReplicaHandle;
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -10,6 +11,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use tokio_util::sync::CancellationToken;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
@@ -20,31 +22,30 @@ const HISTORY_CHECKS: usize = 5;
 const GRACE_CHECKS: u32 = 10;
 
 /// Runs until the server closes.
-pub async fn run(api: Arc<ApiServer>) {
+pub async fn run(replica: ReplicaHandle, reader: Arc<Reader>, closing: CancellationToken) {
     let mut unused = UnusedBlobs::default();
     // The revisions at the last checks, oldest first.
     let mut revisions = VecDeque::from([0; HISTORY_CHECKS]);
     let checks = async {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            api.pages.expire(&api.replica.snapshot());
+            reader.expire_caches();
             // A new leader's controllers read the deletions that nobody has reconciled from the history.
-            if api.replica.has_leader() {
-                revisions.push_back(api.replica.snapshot().revision());
-                api.replica.trim(revisions.pop_front().unwrap_or_default());
+            if replica.has_leader() {
+                revisions.push_back(replica.snapshot().revision());
+                replica.trim(revisions.pop_front().unwrap_or_default());
             }
-            api.recent_json.clear();
-            let expired = unused.check(&api.replica.snapshot());
-            let leads = api.replica.leadership().borrow().is_some();
+            let expired = unused.check(&replica.snapshot());
+            let leads = replica.leadership().borrow().is_some();
             if leads
                 && !expired.is_empty()
-                && let Err(error) = api.replica.forget_blobs(expired).await
+                && let Err(error) = replica.forget_blobs(expired).await
             {
                 tracing::debug!(%error, "cannot remove unused components of plugins now");
             }
         }
     };
-    api.closing.run_until_cancelled(checks).await;
+    closing.run_until_cancelled(checks).await;
 }
 
 /// The number of checks that have found each blob unused.

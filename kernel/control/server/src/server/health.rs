@@ -1,8 +1,8 @@
 //! The health of a server, as `/livez`, `/readyz` and the gRPC health service report it.
-use crate::{Server, api_server::ApiServer};
+use crate::Server;
 use sampan_api::rpc::objects_server::SERVICE_NAME;
 use sampan_replica::ReplicaHandle;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
@@ -41,18 +41,18 @@ impl Server {
     /// The checks of the server's health.
     pub fn health(&self) -> Health {
         Health {
-            replica: self.api.replica.clone(),
-            serving: self.api.serving.clone(),
+            replica: self.replica.clone(),
+            serving: self.lifecycle.serving.clone(),
         }
     }
 }
 
 /// Keeps the gRPC health service up to date while the server serves. An election does not show there: calls wait for it.
-pub async fn report(api: Arc<ApiServer>, reporter: HealthReporter) {
+pub async fn report(health: Health, reporter: HealthReporter) {
     let mut reported = ServingStatus::Serving;
-    let pause = || api.serving.run_until_cancelled(tokio::time::sleep(REPORT_INTERVAL));
+    let pause = || health.serving.run_until_cancelled(tokio::time::sleep(REPORT_INTERVAL));
     while pause().await.is_some() {
-        let status = if api.replica.has_leader() && api.replica.failure().is_none() {
+        let status = if health.replica.has_leader() && health.replica.failure().is_none() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

@@ -112,16 +112,16 @@ fn unreachable(voters: Vec<Peer>, peers: &Peers) -> Vec<UnreachableVoter> {
 impl Server {
     /// Returns whether the server has a leader and a state.
     pub fn quorum(&self) -> Quorum {
-        if let Some(why) = self.api.lost.get() {
+        if let Some(why) = self.lifecycle.lost.get() {
             return Quorum::Impossible(why.clone());
         }
-        let status = self.api.replica.status();
-        let has_state = self.api.replica.snapshot().revision() > 0;
-        let known = other_voters(&status, &self.api.peers);
+        let status = self.replica.status();
+        let has_state = self.replica.snapshot().revision() > 0;
+        let known = other_voters(&status, &self.peers);
         // The address of a voter may be unknown.
         let voters = status.voters.iter().filter(|id| **id != status.member).count();
         let others = voters.max(known.len());
-        Quorum::of(&status, has_state, others, unreachable(known, &self.api.peers))
+        Quorum::of(&status, has_state, others, unreachable(known, &self.peers))
     }
 }
 

@@ -6,14 +6,14 @@
 //!
 //! Keeps the invariant S19 of `docs/internals/state.md`.
 use super::{ServerConfig, data_dir::require_authority, own_id};
-use crate::{StartError, api_server::ApiServer, membership};
+use crate::{StartError, membership};
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, SERVERS_HOST, Write,
     rpc::{self, cluster_client::ClusterClient, objects_client::ObjectsClient, plan_result},
 };
 use sampan_auth::pki::Authority;
 use sampan_replica::{
-    Lock, ReplicaConfig, Salvage, clock,
+    Lock, ReplicaConfig, ReplicaHandle, Salvage, clock,
     peers::{self, MAX_MESSAGE_BYTES, Peer, members},
     replace_state,
 };
@@ -24,7 +24,13 @@ use sampan_tls::{
 };
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::{fmt, fs, io, path::Path, sync::Arc, time::Duration};
+use std::{
+    fmt, fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
 /// The file with the members, for a start at which the state cannot tell them.
@@ -58,15 +64,15 @@ pub fn has_had_state(dir: &Path) -> bool {
 }
 
 /// Keeps the file with the members up to date until the server closes.
-pub async fn record_members(api: Arc<ApiServer>) {
+pub async fn record_members(replica: ReplicaHandle, own: u64, data: PathBuf, closing: CancellationToken) {
     let mut recorded = Vec::new();
     let record = async {
         loop {
-            let state = api.replica.snapshot();
+            let state = replica.snapshot();
             let current = members(&state);
             if current != recorded {
-                let listed = own_id::list(&current, api.peers.own().member);
-                let (path, text) = (api.data.join(MEMBERS), json!(listed).to_string());
+                let listed = own_id::list(&current, own);
+                let (path, text) = (data.join(MEMBERS), json!(listed).to_string());
                 let written = tokio::task::spawn_blocking(move || write_private(&path, text.as_bytes())).await;
                 if !matches!(written, Ok(Ok(()))) {
                     tracing::debug!(?written, "cannot record the members");
@@ -75,10 +81,10 @@ pub async fn record_members(api: Arc<ApiServer>) {
                 }
                 recorded = current;
             }
-            membership::changed(&api.replica, state).await;
+            membership::changed(&replica, state).await;
         }
     };
-    api.closing.run_until_cancelled(record).await;
+    closing.run_until_cancelled(record).await;
 }
 
 /// Completes a repair that was interrupted, or gives it up if the server is to go on alone.

@@ -1,15 +1,17 @@
 //! Shutdown: transfers leadership and completes requests. A server removed from its cluster then answers every request with
 //! that reason.
 use crate::{
-    api_server::{ApiServer, serve_unavailable},
+    api_server::{serve_unavailable, status::ServerStatus},
     membership::removal,
 };
 use sampan_replica::ReplicaHandle;
+use sampan_tls::Credentials;
 use std::{
     net::TcpListener,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// Time to wait for a new leader; after it, an election chooses one.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,6 +20,30 @@ const TRANSFER_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Time for requests in progress to complete.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The signals with which a server stops.
+#[derive(Clone)]
+pub struct Lifecycle {
+    /// Cancelled when the server stops serving clients. Ends long streams such as watches and heartbeats.
+    pub serving: CancellationToken,
+    /// Cancelled when the server closes. Ends its loops, and the connections between servers.
+    pub closing: CancellationToken,
+    /// Calls in progress.
+    pub calls: TaskTracker,
+    /// Why this server is no longer part of its cluster.
+    pub lost: Arc<OnceLock<String>>,
+}
+
+impl Lifecycle {
+    pub fn new(closing: CancellationToken) -> Self {
+        Lifecycle {
+            serving: closing.child_token(),
+            closing,
+            calls: TaskTracker::new(),
+            lost: Arc::default(),
+        }
+    }
+}
 
 /// Transfers leadership to the most up-to-date follower, so that writes do not wait for an election.
 pub async fn transfer_leadership(replica: &ReplicaHandle) {
@@ -42,20 +68,25 @@ pub async fn transfer_leadership(replica: &ReplicaHandle) {
 
 /// Refuses new requests and waits for those in progress. They may need messages of the other servers, so those must still be
 /// received.
-pub async fn drain_requests(api: &ApiServer) {
-    api.serving.cancel();
-    api.calls.close();
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, api.calls.wait()).await;
+pub async fn drain_requests(lifecycle: &Lifecycle) {
+    lifecycle.serving.cancel();
+    lifecycle.calls.close();
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, lifecycle.calls.wait()).await;
 }
 
 /// Waits until this server is no longer part of its cluster, and then answers every request with that reason.
-pub async fn stop_serving_when_removed(api: Arc<ApiServer>, listener: TcpListener) {
-    let lost = removal::wait_until_removed(&api.replica, &api.peers, &api.build, &api.data, &api.closing).await;
+pub async fn stop_serving_when_removed(
+    own: Arc<ServerStatus>,
+    credentials: Arc<Credentials>,
+    lifecycle: Lifecycle,
+    listener: TcpListener,
+) {
+    let lost = removal::wait_until_removed(&own.replica, &own.peers, &own.build, &own.data, &lifecycle.closing).await;
     let Some(why) = lost else { return };
     tracing::error!("this server has stopped serving: {why}");
-    let _ = api.lost.set(why.clone());
-    api.serving.cancel();
-    if let Err(error) = serve_unavailable(&api, listener, why).await {
+    let _ = lifecycle.lost.set(why.clone());
+    lifecycle.serving.cancel();
+    if let Err(error) = serve_unavailable(&credentials, lifecycle.closing, listener, why).await {
         tracing::error!(%error, "cannot tell clients why this server has stopped serving");
     }
 }

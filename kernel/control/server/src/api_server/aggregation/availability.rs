@@ -1,10 +1,11 @@
 //! Asks each extension server for its resources, in a task of its own. The leader writes the result as the condition
 //! `Available`.
-use super::{AVAILABLE, ApiServiceSpec, LOOP, RESOURCE, is_available, namespaces::DeletedNamespaces, proxy};
-use crate::{
-    api_server::ApiServer,
-    conditions::{self, Condition},
+use super::{
+    AVAILABLE, ApiServiceSpec, LOOP, RESOURCE, is_available,
+    namespaces::DeletedNamespaces,
+    proxy::{self, Extensions},
 };
+use crate::conditions::{self, Condition};
 use bytes::Bytes;
 use futures::future::select_ok;
 use sampan_api::{ApiError, Key, Object, Selection};
@@ -15,7 +16,7 @@ use sampan_supervision::spawn_loop;
 use sampan_webhooks::WebhookError;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc, time::Duration};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 /// Interval of the checks. After a failure the delay starts at `FIRST_RETRY` and doubles.
 const PERIOD: Duration = Duration::from_secs(30);
@@ -52,13 +53,13 @@ pub fn add_availability(exposition: &mut Exposition, state: &Snapshot) {
 }
 
 /// Runs a task for each APIService that has a Service, until the server closes.
-pub async fn follow(api: Arc<ApiServer>) {
+pub async fn follow(extensions: Extensions, closing: CancellationToken) {
     let following = async {
         // Each task with the uid of its APIService.
         let mut tasks: HashMap<Key, (String, AbortOnDropHandle<()>)> = HashMap::new();
         let mut known = None;
         loop {
-            let state = api.replica.snapshot();
+            let state = extensions.replica.snapshot();
             let changed = LOOP.changed(known.replace(state.revision()), &state);
             let mut former: HashMap<String, AbortOnDropHandle<()>> = match &changed {
                 Changed::All => std::mem::take(&mut tasks).into_values().collect(),
@@ -66,52 +67,52 @@ pub async fn follow(api: Arc<ApiServer>) {
             };
             for (key, object) in changed.objects(RESOURCE, &state) {
                 if ApiServiceSpec::of(&object).service.is_some() {
-                    let start = || AbortOnDropHandle::new(spawn_loop(keep_checking(api.clone(), key.clone())));
+                    let start = || AbortOnDropHandle::new(spawn_loop(keep_checking(extensions.clone(), key.clone())));
                     let uid = object.metadata.uid.clone();
                     let task = former.remove(&uid).unwrap_or_else(start);
                     tasks.insert(key, (uid, task));
                 }
             }
             for uid in former.into_keys() {
-                api.extensions.0.lock().remove(&uid);
+                extensions.resources.0.lock().remove(&uid);
             }
-            api.replica.changed_since(state, &[RESOURCE]).await;
+            extensions.replica.changed_since(state, &[RESOURCE]).await;
         }
     };
-    api.closing.run_until_cancelled(following).await;
+    closing.run_until_cancelled(following).await;
 }
 
-async fn keep_checking(api: Arc<ApiServer>, key: Key) {
-    let mut deleted = DeletedNamespaces::terminating(&api.replica.snapshot());
+async fn keep_checking(extensions: Extensions, key: Key) {
+    let mut deleted = DeletedNamespaces::terminating(&extensions.replica.snapshot());
     loop {
-        if let Err(error) = check_on_changes(&api, &key, &mut deleted).await {
+        if let Err(error) = check_on_changes(&extensions, &key, &mut deleted).await {
             tracing::debug!(%key, %error, "the checks of an extension server start again");
         }
         tokio::time::sleep(FIRST_RETRY).await;
     }
 }
 
-async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNamespaces) -> Result<(), ApiError> {
+async fn check_on_changes(extensions: &Extensions, key: &Key, deleted: &mut DeletedNamespaces) -> Result<(), ApiError> {
     let resources = [RESOURCE, "services", SLICES, "namespaces"].map(str::to_owned);
-    let mut changes = api
+    let mut changes = extensions
         .replica
-        .watch_only(api.replica.snapshot().revision(), resources.into())?;
+        .watch_only(extensions.replica.snapshot().revision(), resources.into())?;
     let (mut leadership, mut retry) = (
-        api.replica.leadership(),
+        extensions.replica.leadership(),
         sampan_backoff::Backoff::new(FIRST_RETRY, PERIOD),
     );
     loop {
-        let object = api.replica.snapshot().require(key)?;
+        let object = extensions.replica.snapshot().require(key)?;
         let spec = ApiServiceSpec::of(&object);
-        let attempts = (0..ATTEMPTS).map(|_| Box::pin(resources_of(api, &spec)));
+        let attempts = (0..ATTEMPTS).map(|_| Box::pin(resources_of(extensions, &spec)));
         let answer = select_ok(attempts).await.map(|(resources, _)| resources);
         let former = match &answer {
-            Ok(resources) => api
-                .extensions
+            Ok(resources) => extensions
+                .resources
                 .0
                 .lock()
                 .insert(object.metadata.uid.clone(), resources.clone()),
-            Err(_) => api.extensions.0.lock().remove(&object.metadata.uid),
+            Err(_) => extensions.resources.0.lock().remove(&object.metadata.uid),
         };
         if answer.is_err() && former.is_some() {
             OUTAGES.add([&*key.name, condition(&spec, &answer).reason], 1);
@@ -119,12 +120,12 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
         let term = *leadership.borrow_and_update();
         let (mut is_reported, mut emptied) = (true, Ok(()));
         if let Some(term) = term {
-            is_reported = report(api, term, key, &object, &condition(&spec, &answer)).await;
+            is_reported = report(extensions, term, key, &object, &condition(&spec, &answer)).await;
             if let Ok(resources) = &answer {
-                emptied = deleted.empty(api, &spec, resources).await;
+                emptied = deleted.empty(extensions, &spec, resources).await;
             }
         } else {
-            deleted.forget_removed(&api.replica.snapshot());
+            deleted.forget_removed(&extensions.replica.snapshot());
         }
         let delay = match answer.and(emptied) {
             Ok(()) if is_reported => {
@@ -146,8 +147,8 @@ async fn check_on_changes(api: &ApiServer, key: &Key, deleted: &mut DeletedNames
 }
 
 /// Returns the APIResourceList of an extension server.
-async fn resources_of(api: &ApiServer, spec: &ApiServiceSpec) -> Result<Bytes, WebhookError> {
-    let list = proxy::ask(api, spec, "GET", format!("/apis/{}", spec.api_version())).await?;
+async fn resources_of(extensions: &Extensions, spec: &ApiServiceSpec) -> Result<Bytes, WebhookError> {
+    let list = proxy::ask(extensions, spec, "GET", format!("/apis/{}", spec.api_version())).await?;
     match serde_json::from_slice::<Value>(&list) {
         Ok(parsed) if parsed.is_object() => Ok(list),
         _ => Err(WebhookError::Answer("it is not an APIResourceList in JSON".to_owned())),
@@ -180,9 +181,9 @@ fn condition(spec: &ApiServiceSpec, answer: &Result<Bytes, WebhookError>) -> Con
 }
 
 /// Writes the condition, unless the APIService has another spec by now. Returns false if that fails.
-async fn report(api: &ApiServer, term: u64, key: &Key, checked: &Object, condition: &Condition) -> bool {
+async fn report(extensions: &Extensions, term: u64, key: &Key, checked: &Object, condition: &Condition) -> bool {
     let identity = |object: &Object| (object.metadata.uid.clone(), object.metadata.generation);
-    let now = api
+    let now = extensions
         .replica
         .snapshot()
         .get(key)
@@ -190,7 +191,7 @@ async fn report(api: &ApiServer, term: u64, key: &Key, checked: &Object, conditi
     let Some(write) = now.and_then(|now| condition.write(key, &now)) else {
         return true;
     };
-    let results = api.replica.commit_in(term, vec![write.into()]).await;
+    let results = extensions.replica.commit_in(term, vec![write.into()]).await;
     results.is_ok_and(|results| results.iter().all(Result::is_ok))
 }
 

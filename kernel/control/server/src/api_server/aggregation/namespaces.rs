@@ -1,7 +1,9 @@
 //! Deletes the objects that an extension server keeps in deleted namespaces. The deletion of a namespace does not wait for
 //! this, so a server that is gone blocks nothing.
-use super::{ApiServiceSpec, proxy};
-use crate::api_server::ApiServer;
+use super::{
+    ApiServiceSpec,
+    proxy::{self, Extensions},
+};
 use http::StatusCode;
 use sampan_api::{Key, Object, Selection, is_name, json::FieldValue};
 use sampan_state::{Event, Snapshot};
@@ -42,15 +44,20 @@ impl DeletedNamespaces {
     }
 
     /// Deletes the collections of an APIResourceList in each namespace. It stops at the first error.
-    pub async fn empty(&mut self, api: &ApiServer, spec: &ApiServiceSpec, list: &[u8]) -> Result<(), WebhookError> {
+    pub async fn empty(
+        &mut self,
+        extensions: &Extensions,
+        spec: &ApiServiceSpec,
+        list: &[u8],
+    ) -> Result<(), WebhookError> {
         let collections = collections(list);
         while let Some(name) = self.0.first() {
             // The objects of a new namespace with the same name must stay.
-            let namespace = api.replica.snapshot().get(&Key::new("namespaces", "", name));
+            let namespace = extensions.replica.snapshot().get(&Key::new("namespaces", "", name));
             if namespace.as_deref().is_none_or(is_terminating) {
                 for plural in &collections {
                     let path = format!("/apis/{}/namespaces/{name}/{plural}", spec.api_version());
-                    match proxy::ask(api, spec, "DELETE", path).await {
+                    match proxy::ask(extensions, spec, "DELETE", path).await {
                         Ok(_) | Err(WebhookError::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED)) => {}
                         Err(error) => {
                             tracing::warn!(namespace = &**name, plural, %error, "an extension server has not emptied a namespace");

@@ -1,10 +1,7 @@
 //! The gRPC service `Extensions`: authorizes a request, and sends it to an extension server. The extension server identifies
 //! the servers by their front-proxy certificate, and the user by the headers `X-Remote-*`.
-use super::{ApiServiceSpec, is_available, key_of};
-use crate::{
-    ResponseStream,
-    api_server::{ApiServer, caller},
-};
+use super::{ApiServiceSpec, ExtensionResources, is_available, key_of};
+use crate::{ResponseStream, api_server::caller};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::{HeaderMap, header};
@@ -14,8 +11,10 @@ use sampan_auth::{
     authorization::{self, request_info::RequestInfo},
     pki::{Identity, MASTERS},
 };
-use sampan_webhooks::WebhookError;
+use sampan_replica::ReplicaHandle;
+use sampan_webhooks::{WebhookClient, WebhookError};
 use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 /// Beginnings of the names of the client's headers that are sent on. None of them says who the caller is.
@@ -53,7 +52,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 /// Implementation of the service `Extensions`.
-pub struct Extensions(pub Arc<ApiServer>);
+#[derive(Clone)]
+pub struct Extensions {
+    pub replica: ReplicaHandle,
+    pub webhooks: Arc<WebhookClient>,
+    pub resources: Arc<ExtensionResources>,
+    /// Ends the responses that are streamed.
+    pub serving: CancellationToken,
+}
 
 #[tonic::async_trait]
 impl rpc::extensions_server::Extensions for Extensions {
@@ -64,15 +70,19 @@ impl rpc::extensions_server::Extensions for Extensions {
         request: Request<rpc::ExtensionRequest>,
     ) -> Result<Response<Self::SendRequestStream>, Status> {
         let who = caller(&request)?;
-        Ok(Response::new(send(self.0.clone(), &who, request.into_inner()).await?))
+        Ok(Response::new(send(self.clone(), &who, request.into_inner()).await?))
     }
 }
 
 /// Authorizes a request, and returns the available APIService of its path.
-fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) -> Result<ApiServiceSpec, ApiError> {
+fn authorized(
+    extensions: &Extensions,
+    who: &Identity,
+    request: &rpc::ExtensionRequest,
+) -> Result<ApiServiceSpec, ApiError> {
     let (info, state) = (
         RequestInfo::new(&request.method, &request.target),
-        api.replica.snapshot(),
+        extensions.replica.snapshot(),
     );
     let segments: Vec<&str> = info
         .path()
@@ -118,11 +128,11 @@ fn authorized(api: &ApiServer, who: &Identity, request: &rpc::ExtensionRequest) 
 }
 
 async fn send(
-    api: Arc<ApiServer>,
+    extensions: Extensions,
     who: &Identity,
     request: rpc::ExtensionRequest,
 ) -> Result<ResponseStream<rpc::ExtensionResponse>, ApiError> {
-    let spec = authorized(&api, who, &request)?;
+    let spec = authorized(&extensions, who, &request)?;
     let failed = |why: &dyn std::fmt::Display| {
         ApiError::unavailable(format!(
             "error trying to reach the server of {}: {why}",
@@ -133,7 +143,7 @@ async fn send(
     let request = as_user(who, request)
         .map_err(|error| ApiError::bad_request(format!("the request cannot be sent on: {error}")))?;
     let config = spec.client_config();
-    let sending = api.admission.webhooks.send_to_extension(&config, request);
+    let sending = extensions.webhooks.send_to_extension(&config, request);
     let sent = tokio::time::timeout(RESPONSE_TIMEOUT, sending).await;
     let sent = sent.map_err(|_| failed(&WebhookError::Timeout(RESPONSE_TIMEOUT)))?;
     let (response, lease) = sent.map_err(|error| failed(&error))?;
@@ -146,7 +156,11 @@ async fn send(
         headers: forwarded_headers(response.headers()),
         data: Bytes::new(),
     };
-    let (serving, replica, token) = (api.serving.clone(), api.replica.clone(), who.token.clone());
+    let (serving, replica, token) = (
+        extensions.serving.clone(),
+        extensions.replica.clone(),
+        who.token.clone(),
+    );
     // A watch ends with its token, as those of other kinds do.
     let end = serving.run_until_cancelled_owned(async move {
         match token {
@@ -154,21 +168,21 @@ async fn send(
             None => std::future::pending().await,
         }
     });
-    let parts = (response.into_body().into_data_stream(), lease, api);
-    let body = stream::try_unfold(parts, |(mut body, lease, api)| async move {
+    let parts = (response.into_body().into_data_stream(), lease, extensions);
+    let body = stream::try_unfold(parts, |(mut body, lease, extensions)| async move {
         match body.next().await {
             Some(Ok(data)) => {
                 let chunk = rpc::ExtensionResponse {
                     data,
                     ..Default::default()
                 };
-                Ok(Some((chunk, (body, lease, api))))
+                Ok(Some((chunk, (body, lease, extensions))))
             }
             Some(Err(error)) => Err(Status::from(ApiError::unavailable(format!(
                 "the response broke off: {error}"
             )))),
             None => {
-                api.admission.webhooks.keep(lease);
+                extensions.webhooks.keep(lease);
                 Ok(None)
             }
         }
@@ -228,7 +242,12 @@ fn as_user(who: &Identity, request: rpc::ExtensionRequest) -> http::Result<http:
 }
 
 /// Sends a request of the servers' own, and returns the body of its successful response.
-pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: String) -> Result<Bytes, WebhookError> {
+pub async fn ask(
+    extensions: &Extensions,
+    spec: &ApiServiceSpec,
+    method: &str,
+    target: String,
+) -> Result<Bytes, WebhookError> {
     let request = rpc::ExtensionRequest {
         method: method.to_owned(),
         target,
@@ -242,7 +261,7 @@ pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: S
     let request = request.map_err(|error| WebhookError::Config(error.to_string()))?;
     let config = spec.client_config();
     let exchange = async {
-        let (response, lease) = api.admission.webhooks.send_to_extension(&config, request).await?;
+        let (response, lease) = extensions.webhooks.send_to_extension(&config, request).await?;
         if let Some(delay) = sampan_tls::retry_after(response.status(), response.headers()) {
             return Err(WebhookError::Busy(response.status(), delay));
         }
@@ -251,7 +270,7 @@ pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: S
         }
         let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
         let body = body.map_err(|error| WebhookError::Answer(error.to_string()))?;
-        api.admission.webhooks.keep(lease);
+        extensions.webhooks.keep(lease);
         Ok(body.to_bytes())
     };
     let answer = tokio::time::timeout(TIMEOUT, exchange).await;

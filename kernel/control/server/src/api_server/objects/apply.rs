@@ -1,6 +1,6 @@
 //! Apply: creates an object, or merges the manifest with the stored object and the last applied one.
 use super::{
-    ATTEMPTS, ApiServer,
+    ATTEMPTS, Writer,
     admission::Manifest,
     change::{Change, check_uid},
     rights,
@@ -31,13 +31,17 @@ pub const NEEDS_NAME: &str = "apply needs metadata.name: with generateName there
 
 type Written = Result<rpc::WriteResponse, ApiError>;
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn apply(&self, who: &Identity, request: &rpc::ApplyRequest) -> Written {
-        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        let key = self
+            .kinds
+            .key_of_manifest(&request.json, &request.default_namespace)
+            .await?;
         if let Err(refusal) = rights::authorize_apply(&self.replica, who, &key, "") {
             return self.apply_unchanged(who, &key, request).boxed().await.ok_or(refusal);
         }
         let manifest = self
+            .kinds
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         if manifest.key.name.is_empty() {
@@ -59,9 +63,11 @@ impl ApiServer {
     ) -> Option<rpc::WriteResponse> {
         authorization::check(who, Verb::Get, key, &self.replica.snapshot()).ok()?;
         let stored = self.replica.snapshot().get(key)?;
-        let read = self.read_manifest(&request.json, &request.default_namespace, request.field_validation());
+        let read = self
+            .kinds
+            .read_manifest(&request.json, &request.default_namespace, request.field_validation());
         let manifest = read.await.ok()?;
-        let stored = self.view(manifest.custom.as_ref(), stored).await.ok()?;
+        let stored = self.kinds.view(manifest.custom.as_ref(), stored).await.ok()?;
         check_uid(key, &manifest.document.metadata.uid, &stored).ok()?;
         let is_current = [0, stored.metadata.resource_version].contains(&manifest.document.metadata.resource_version);
         let wanted = without_server_fields(&manifest.document).to_value();

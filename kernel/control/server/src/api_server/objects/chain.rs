@@ -1,5 +1,5 @@
 //! Passes the object of a call through the built-in admission and the admission chain.
-use super::{ApiServer, admission, signing_requests, subresources::Subresource};
+use super::{Writer, admission, signing_requests, subresources::Subresource};
 use sampan_admission::Request;
 use sampan_api::{ApiError, Key, Object};
 use sampan_custom::KindVersion;
@@ -10,7 +10,7 @@ use sampan_kinds::{
 };
 use sampan_state::Snapshot;
 
-impl ApiServer {
+impl Writer {
     /// Admits the object of a call that creates it. Returns its key, since the chain may name it.
     pub(super) async fn admit_creation(
         &self,

@@ -1,5 +1,5 @@
 //! Commits plans, each atomically.
-use super::{ApiServer, planned::PlanAdmission};
+use super::{Writer, planned::PlanAdmission};
 use sampan_admission::Author;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
 use sampan_auth::{
@@ -14,7 +14,7 @@ use std::collections::{HashMap, HashSet};
 const MAX_PLANS: usize = 20_000;
 const MAX_KEY: usize = 128;
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn commit(
         &self,
         who: &Identity,

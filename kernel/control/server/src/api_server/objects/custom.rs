@@ -1,18 +1,26 @@
 //! Finds the kind that a request or a manifest names, which may be a custom one in the state, and reads manifests by it.
-use super::{ApiServer, admission::Manifest, key_of, read::selection_of};
+use super::admission::Manifest;
 use sampan_api::{
     ApiError, Key, Object, Selection, definition, kinds,
     rpc::{self, FieldValidation},
 };
 use sampan_custom::{
-    KindVersion, definitions,
+    Converters, KindVersion, definitions,
     objects::{key_in, prune},
 };
 use sampan_kinds::{Document, validate};
 use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 
-impl ApiServer {
+/// The kinds that a server serves, and the conversion between the versions of custom ones.
+pub struct Kinds {
+    pub replica: ReplicaHandle,
+    pub converters: Converters,
+}
+
+send_sync!(Kinds: replica, converters);
+
+impl Kinds {
     /// Returns the custom kind that a request names; `None` for a built-in or unknown one.
     async fn kind_named(&self, name: &str) -> Result<Option<KindVersion>, ApiError> {
         if name == "*" || (!definition::is_custom_resource(name) && kinds::of_name(name).is_ok()) {
@@ -81,7 +89,7 @@ impl ApiServer {
         self.read_replacement(json, default_namespace, unknown, None).await
     }
 
-    /// As [`ApiServer::read_manifest`], but accepts the errors that the replaced object has.
+    /// As [`Kinds::read_manifest`], but accepts the errors that the replaced object has.
     pub(super) async fn read_replacement(
         &self,
         json: &[u8],
@@ -106,6 +114,41 @@ impl ApiServer {
         manifest.warnings.splice(..0, warnings);
         Ok(manifest)
     }
+}
+
+/// Converts a key. Its resource may be any name of the kind, and the default for the namespace is `default`.
+pub fn key_of(key: Option<&rpc::Key>) -> Result<Key, ApiError> {
+    let key = key.ok_or_else(|| ApiError::bad_request("the request names no object"))?;
+    let kind = kinds::of_name(&key.resource)?;
+    if key.name.is_empty() {
+        return Err(ApiError::bad_request(format!(
+            "the request names no object of {}",
+            kind.plural
+        )));
+    }
+    let namespace = match (kind.namespaced, key.namespace.as_str()) {
+        (false, _) => "",
+        (true, "") => sampan_api::DEFAULT_NAMESPACE,
+        (true, namespace) => namespace,
+    };
+    Ok(Key::new(kind.resource, namespace, &key.name))
+}
+
+/// Converts a selection. Its resource may be any name of the kind, or `*`.
+fn selection_of(message: Option<&rpc::Selection>) -> Result<Selection, ApiError> {
+    let message = message.ok_or_else(|| ApiError::bad_request("the request has no selection"))?;
+    let mut selection = Selection::try_from(message)?;
+    let mut kind = None;
+    if selection.resource != "*" {
+        let known = kinds::of_name(&selection.resource)?;
+        known.resource.clone_into(&mut selection.resource);
+        if !known.namespaced {
+            selection.namespace.clear();
+        }
+        kind = Some(known);
+    }
+    selection.fields.check(kind)?;
+    Ok(selection)
 }
 
 /// Looks for a custom kind. Another server may have established it a moment ago, so a miss is repeated on the newest state.

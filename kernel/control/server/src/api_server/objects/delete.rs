@@ -1,6 +1,6 @@
 //! Deletes objects and collections.
 use super::{
-    ApiServer,
+    Reader, Writer,
     change::check_uid,
     eviction,
     list_at_revision::Listing,
@@ -23,13 +23,13 @@ use sampan_state::Snapshot;
 /// Deletions of a collection that are under way at once, so that they share entries of the log.
 const MAX_CONCURRENT: usize = 64;
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn delete(
         &self,
         who: &Identity,
         request: &rpc::DeleteRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let state = self.replica.snapshot();
         if request.evict && &*key.resource == "pods" {
             authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
@@ -41,16 +41,17 @@ impl ApiServer {
             hide_secret(who, &key, object, &state)?;
         }
         // The object is deleted even if it cannot be converted.
-        let viewed = self.view_response(custom.as_ref(), response.clone()).await;
+        let viewed = self.kinds.view_response(custom.as_ref(), response.clone()).await;
         Ok(viewed.unwrap_or(response))
     }
 
     pub(super) async fn delete_collection(
         &self,
+        reader: &Reader,
         who: &Identity,
         request: rpc::DeleteCollectionRequest,
     ) -> Result<rpc::ListResponse, ApiError> {
-        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
+        let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
         if ["*", "namespaces"].contains(&&*selection.resource) {
             let message = format!(
                 "{} cannot be deleted as a collection: name each object",
@@ -61,7 +62,7 @@ impl ApiServer {
         self.replica.barrier().await?;
         let listing = Listing::of(self.replica.snapshot());
         authorization::check(who, Verb::DeleteCollection, &read::whole(&selection), &listing.state)?;
-        let (mut list, _) = self
+        let (mut list, _) = reader
             .page(custom.as_ref(), &listing, &selection, None, usize::MAX)
             .await?;
         let options = rpc::DeleteRequest {

@@ -1,10 +1,20 @@
 //! The call `Discover`: lists the kinds that this server serves.
-use super::ApiServer;
+use crate::api_server::aggregation::ExtensionResources;
 use sampan_api::{ApiError, definition, json::FieldValue, kinds, rpc};
 use sampan_auth::{authorization, pki::Identity};
+use sampan_replica::ReplicaHandle;
 use sampan_state::{Snapshot, features};
+use std::sync::Arc;
 
-impl ApiServer {
+/// The sources of discovery.
+pub struct Discovery {
+    pub replica: ReplicaHandle,
+    pub extensions: Arc<ExtensionResources>,
+    /// Address of this server's Kubernetes API, as `HOST:PORT`. Empty if it serves none.
+    pub kube_api: String,
+}
+
+impl Discovery {
     pub(super) fn discover(
         &self,
         who: &Identity,

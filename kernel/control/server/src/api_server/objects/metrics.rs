@@ -1,5 +1,5 @@
 //! The kinds of `metrics.k8s.io`. They are not stored: each request takes two samples of the nodes' counters.
-use super::ApiServer;
+use super::Reader;
 use crate::api_server::runtime;
 use futures::future::join_all;
 use sampan_api::{ApiError, Key, Object, Reason, Selection, json::FieldValue, kinds, rpc, time::Timestamp};
@@ -43,7 +43,7 @@ pub fn refuse_unless_read(resource: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-impl ApiServer {
+impl Reader {
     pub(super) async fn get_metrics(&self, key: &Key) -> Result<rpc::Object, ApiError> {
         let of = Key::new(measured(&key.resource).unwrap_or_default(), &key.namespace, &key.name);
         let object = self.replica.snapshot().require(&of)?;
@@ -93,7 +93,7 @@ impl ApiServer {
     }
 
     async fn counters(&self, node: &str) -> Result<rpc::NodeUsage, ApiError> {
-        let response = tokio::time::timeout(TIMEOUT, runtime::usage(self, node, false)).await;
+        let response = tokio::time::timeout(TIMEOUT, runtime::usage(&self.nodes, node, false)).await;
         let late = |_| ApiError::unavailable(format!("node \"{node}\" did not answer within {TIMEOUT:?}"));
         Ok(response.map_err(late)??.nodes.pop().unwrap_or_default())
     }

@@ -1,7 +1,8 @@
 //! Completes the write of a Plugin object. One whose bytes or configuration change is tested first: a configuration that the plugin
 //! refuses would make it fail in its slot.
-use super::{ApiServer, change::Change};
+use super::change::Change;
 use crate::{
+    PluginSource,
     api_server::plugins::transitions::{check_level, ready_status, slot_writes, status_write},
     builtins::components,
 };
@@ -12,8 +13,11 @@ use sampan_api::{
 };
 use sampan_kinds::Document;
 use sampan_plugin_host::modes::SlotPlugin;
-use sampan_sandbox::{Limits, LoadError};
+use sampan_replica::ReplicaHandle;
+use sampan_sandbox::{Limits, LoadError, PluginEngine};
 use sampan_state::Snapshot;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// Parts of the names of field managers that apply whole manifests as patches, again and again.
 const APPLYING_MANAGERS: [&str; 3] = ["apply", "helm", "argocd"];
@@ -31,7 +35,18 @@ pub(super) fn end_rollback(change: &Change<'_>, stored: &mut Document, next: &Do
     }
 }
 
-impl ApiServer {
+/// The parts of the server that the write of a Plugin object needs.
+pub struct PluginWrites {
+    pub replica: ReplicaHandle,
+    pub engine: Arc<PluginEngine>,
+    pub plugin_source: Option<Arc<dyn PluginSource>>,
+    /// Set once the state has the components of the built-in plugins.
+    pub builtins_stored: OnceCell<()>,
+}
+
+send_sync!(PluginWrites: replica, engine, plugin_source, builtins_stored);
+
+impl PluginWrites {
     /// Stores the built-in plugins before a Plugin object is written, which may name one of them.
     pub(super) async fn store_builtins_for(&self, key: &Key) -> Result<(), ApiError> {
         if &*key.resource != plugin::RESOURCE {

@@ -1,16 +1,17 @@
 //! Gets and lists objects.
 use super::{
-    ApiServer,
+    Reader,
     list_at_revision::{self, Listing},
     subresources::Subresource,
 };
 use crate::{
     ResponseStream,
     api_server::{liveness::leases, offload::offload, pagination::Token},
+    membership::leadership,
 };
 use futures::{FutureExt, StreamExt, stream};
 use sampan_api::{
-    ApiError, FieldSelector, Key, LabelSelector, Object, Revision, Selection, kinds,
+    ApiError, FieldSelector, Key, LabelSelector, Object, Revision, Selection,
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_auth::{
@@ -31,23 +32,6 @@ const MAX_LIST_BYTES: usize = 256 << 20;
 /// Encoding mostly copies stored text, so a byte of a page counts as this fraction of one that is parsed.
 const ENCODING_DIVISOR: usize = 16;
 
-/// Converts a selection. Its resource may be any name of the kind, or `*`.
-pub fn selection_of(message: Option<&rpc::Selection>) -> Result<Selection, ApiError> {
-    let message = message.ok_or_else(|| ApiError::bad_request("the request has no selection"))?;
-    let mut selection = Selection::try_from(message)?;
-    let mut kind = None;
-    if selection.resource != "*" {
-        let known = kinds::of_name(&selection.resource)?;
-        known.resource.clone_into(&mut selection.resource);
-        if !known.namespaced {
-            selection.namespace.clear();
-        }
-        kind = Some(known);
-    }
-    selection.fields.check(kind)?;
-    Ok(selection)
-}
-
 /// Returns the key for checking access to a whole selection.
 pub fn whole(selection: &Selection) -> Key {
     Key::new(&selection.resource, &selection.namespace, "")
@@ -58,18 +42,20 @@ pub fn selected(selection: &Selection) -> Key {
     whole(selection).sibling(selection.fields.name().unwrap_or_default())
 }
 
-impl ApiServer {
+impl Reader {
     /// Returns a client of the leader if a read may include Leases of nodes: only the leader has all heartbeats.
     async fn leader_for_leases(&self, read: &Key, stale: bool) -> Result<Option<ObjectsClient<Channel>>, ApiError> {
         if stale || !leases::are_among(read) {
             return Ok(None);
         }
-        let client = self.leader().await?.map(ObjectsClient::new);
+        let client = leadership::channel(&self.replica, &self.peers)
+            .await?
+            .map(ObjectsClient::new);
         Ok(client.map(|client| client.max_decoding_message_size(MAX_LIST_BYTES)))
     }
 
     pub(super) async fn get(&self, who: &Identity, request: &rpc::GetRequest) -> Result<rpc::Object, ApiError> {
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         if !request.stale {
             self.replica.barrier().await?;
         }
@@ -80,7 +66,7 @@ impl ApiServer {
             let subresource = Subresource::named(&request.subresource, &key, custom)?;
             authorization::check_subresource(who, Verb::Get, &key, subresource.name(), &state)?;
             let object = state.require(&key)?;
-            let object = self.view(custom, object).await?;
+            let object = self.kinds.view(custom, object).await?;
             return Ok(rpc::Object::new(&key, &subresource.view(&object, custom)));
         }
         authorization::check(who, Verb::Get, &key, &state)?;
@@ -91,12 +77,12 @@ impl ApiServer {
             return self.get_metrics(&key).await;
         }
         let object = state.require(&key)?;
-        let object = self.view(custom, self.liveness.renewed(&key, object)).await?;
+        let object = self.kinds.view(custom, self.liveness.renewed(&key, object)).await?;
         Ok(rpc::Object::new(&key, &object))
     }
 
     pub(super) async fn list(&self, who: &Identity, request: &rpc::ListRequest) -> Result<rpc::ListResponse, ApiError> {
-        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
+        let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
         let token = Some(request.continue_token.as_str()).filter(|token| !token.is_empty());
         let token = token.map(Token::decode).transpose()?;
         // Further pages show the revision of the first, which another server may have sent.
@@ -156,11 +142,11 @@ impl ApiServer {
     ) -> Result<ResponseStream<rpc::ListResponse>, ApiError> {
         let first = self.list(&who, &request).await?;
         let request = request.after(&first);
-        let rest = stream::try_unfold((self, who, request), |(server, who, request)| async move {
+        let rest = stream::try_unfold((self, who, request), |(reader, who, request)| async move {
             let Some(request) = request else { return Ok(None) };
-            let page = server.list(&who, &request).await?;
+            let page = reader.list(&who, &request).await?;
             let request = request.after(&page);
-            Ok(Some((page, (server, who, request))))
+            Ok(Some((page, (reader, who, request))))
         });
         Ok(Box::pin(stream::iter([Ok(first)]).chain(rest)))
     }
@@ -194,7 +180,9 @@ impl ApiServer {
         let viewed = match custom {
             Some(custom) => {
                 let custom = custom.renewed(&listing.state);
-                self.list_custom(&custom, listing, selection, after, limit).await?
+                self.kinds
+                    .list_custom(&custom, listing, selection, after, limit)
+                    .await?
             }
             None => Vec::new(),
         };

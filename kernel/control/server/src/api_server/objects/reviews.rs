@@ -1,5 +1,5 @@
 //! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
-use super::{ApiServer, admission::Manifest, write::response};
+use super::{Writer, admission::Manifest, write::response};
 use k8s_openapi::api::{
     authentication::v1::TokenReviewSpec,
     authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec},
@@ -22,7 +22,7 @@ pub fn is_review(resource: &str) -> bool {
     matches!(group, Some("authentication.k8s.io" | "authorization.k8s.io"))
 }
 
-impl ApiServer {
+impl Writer {
     /// Returns a review with its status, to a user who may create it.
     pub(super) async fn review(
         &self,

@@ -1,6 +1,6 @@
 //! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
 //! on the state that it is decided on.
-use super::{ApiServer, admission::Manifest};
+use super::{Writer, admission::Manifest, custom::Kinds};
 use sampan_api::{ApiError, Key, Object, rbac, rpc};
 use sampan_auth::{
     authorization::{self, Verb},
@@ -9,13 +9,13 @@ use sampan_auth::{
 use sampan_kinds::Document;
 use sampan_replica::ReplicaHandle;
 
-impl ApiServer {
+impl Writer {
     /// Answers the call `Authorize`, which the gateway makes before it reads a body.
     pub(super) async fn authorize(&self, who: &Identity, request: &rpc::AuthorizeRequest) -> Result<(), ApiError> {
         let key = request.key.as_ref();
         let key = key.ok_or_else(|| ApiError::bad_request("the request names no resource"))?;
         let collection = rpc::Selection::within(&key.resource, &key.namespace);
-        let (collection, _) = self.resolve_selection(Some(&collection)).await?;
+        let (collection, _) = self.kinds.resolve_selection(Some(&collection)).await?;
         let mut key = Key::new(&collection.resource, &collection.namespace, &key.name);
         let subresource = request.subresource.as_str();
         let verb = match request.verb.as_str() {
@@ -38,7 +38,9 @@ impl ApiServer {
         }
         authorization::check_subresource(who, verb, &key, subresource, &self.replica.snapshot())
     }
+}
 
+impl Kinds {
     /// Returns the key of a manifest without parsing its other fields.
     pub(super) async fn key_of_manifest(&self, json: &[u8], default_namespace: &str) -> Result<Key, ApiError> {
         let head = Document::from(Object::head(json)?);

@@ -1,6 +1,6 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
 use super::{
-    ApiServer,
+    Writer,
     admission::Manifest,
     apply,
     change::{Change, check_uid},
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Limit of a manager's name in bytes, as in Kubernetes.
 const MAX_MANAGER_BYTES: usize = 128;
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn server_side_apply(
         &self,
         who: &Identity,
@@ -31,9 +31,11 @@ impl ApiServer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
         let key = if request.subresource == "scale" {
-            self.resolve_key(request.key.as_ref()).await?.0
+            self.kinds.resolve_key(request.key.as_ref()).await?.0
         } else {
-            self.key_of_manifest(&request.json, &request.default_namespace).await?
+            self.kinds
+                .key_of_manifest(&request.json, &request.default_namespace)
+                .await?
         };
         rights::authorize_apply(&self.replica, who, &key, &request.subresource)?;
         let (document, metadata) = parse(request)?;
@@ -51,7 +53,7 @@ impl ApiServer {
         mut document: Document,
         metadata: Value,
     ) -> Result<Manifest, ApiError> {
-        let custom = self.kind_of_manifest(&document).await?;
+        let custom = self.kinds.kind_of_manifest(&document).await?;
         let report = match &custom {
             Some(custom) => custom::prune(custom, &mut document, metadata)?,
             None => schema::check_document(document.kind_info()?, &document, &metadata),
@@ -117,6 +119,7 @@ impl ApiServer {
             rights::authorize_creation(&self.replica, who, key, document)?;
             // A new object has no other managers, so the manifest must be valid on its own.
             let mut manifest = self
+                .kinds
                 .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                 .await?;
             manifest.prepare_creation(&self.replica.snapshot());
@@ -133,7 +136,7 @@ impl ApiServer {
         scale: &Object,
     ) -> Result<rpc::WriteResponse, ApiError> {
         features::require(&self.replica.snapshot(), Feature::StatusManagers)?;
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
         let apply = Apply {
             custom: custom.as_ref(),

@@ -1,8 +1,8 @@
 //! Subresources: parts of an object that are read and written on their own, under rights of their own.
 use super::{
-    ApiServer,
+    Writer,
     change::{Change, check_uid},
-    key_of,
+    custom::key_of,
     write::response,
 };
 use futures::FutureExt;
@@ -160,13 +160,13 @@ fn replicas_of(scale: &Object) -> Result<i32, ApiError> {
     })
 }
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn replace_subresource(
         &self,
         who: &Identity,
         request: &rpc::ReplaceRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
         let change = Change {
             custom,

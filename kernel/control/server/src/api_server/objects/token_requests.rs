@@ -1,5 +1,5 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
-use super::{ApiServer, rights, write::response};
+use super::{Writer, rights, write::response};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use sampan_admission::Request;
 use sampan_api::{
@@ -33,7 +33,7 @@ const EXTENDED_LIFETIME: i64 = 365 * 24 * 3600;
 /// Limit of a token's audiences together, in bytes.
 const MAX_AUDIENCE_BYTES: usize = 8 << 10;
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn request_token(
         &self,
         who: &Identity,

@@ -1,6 +1,6 @@
 //! A request works on custom objects in its own version: they are converted when they leave the state, and before they enter
 //! it. Objects of built-in kinds, which have no `KindVersion`, pass unchanged.
-use super::{ApiServer, list_at_revision::Listing};
+use super::{custom::Kinds, list_at_revision::Listing};
 use sampan_api::{ApiError, FieldSelector, Key, Object, Selection, rpc};
 use sampan_custom::KindVersion;
 use sampan_state::Event;
@@ -20,7 +20,7 @@ fn without_fields(selection: &Selection) -> Selection {
     }
 }
 
-impl ApiServer {
+impl Kinds {
     /// Returns a stored object in the version of a request.
     pub(super) async fn view(
         &self,
@@ -28,14 +28,14 @@ impl ApiServer {
         object: Arc<Object>,
     ) -> Result<Arc<Object>, ApiError> {
         let Some(custom) = custom else { return Ok(object) };
-        let viewed = custom.view(&self.admission.converters, vec![object]).await?.pop();
+        let viewed = custom.view(&self.converters, vec![object]).await?.pop();
         viewed.ok_or_else(|| ApiError::internal("the conversion returned no object"))
     }
 
     /// Converts an object from the version of a request to the storage version.
     pub(super) async fn to_storage(&self, custom: Option<&KindVersion>, object: &mut Object) -> Result<(), ApiError> {
         match custom {
-            Some(custom) => custom.store(&self.admission.converters, object).await,
+            Some(custom) => custom.store(&self.converters, object).await,
             None => Ok(()),
         }
     }
@@ -62,7 +62,7 @@ impl ApiServer {
         stored: Objects,
     ) -> Result<Objects, ApiError> {
         let (keys, objects): (Vec<Key>, Vec<_>) = stored.into_iter().unzip();
-        let objects = custom.view(&self.admission.converters, objects).await?;
+        let objects = custom.view(&self.converters, objects).await?;
         let viewed = keys.into_iter().zip(objects);
         Ok(viewed.filter(|(_, object)| selection.fields.matches(object)).collect())
     }
@@ -104,7 +104,7 @@ impl ApiServer {
             objects.push(event.object.clone());
             objects.extend(event.previous.clone());
         }
-        let viewed = custom.view(&self.admission.converters, objects).await?;
+        let viewed = custom.view(&self.converters, objects).await?;
         let places = selected
             .iter_mut()
             .flat_map(|event| std::iter::once(&mut event.object).chain(&mut event.previous));

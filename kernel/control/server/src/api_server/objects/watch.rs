@@ -4,7 +4,7 @@ mod queue;
 
 pub use encoding::RecentJson;
 
-use super::{ApiServer, list_at_revision::Listing, read::selected};
+use super::{Reader, custom::Kinds, list_at_revision::Listing, read::selected};
 use crate::ResponseStream;
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
@@ -28,13 +28,13 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// queued objects in memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl ApiServer {
+impl Reader {
     pub(super) async fn watch(
-        self: &Arc<Self>,
+        &self,
         who: &Identity,
         request: &rpc::WatchRequest,
     ) -> Result<ResponseStream<rpc::WatchEvent>, ApiError> {
-        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
+        let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         authorize(who, &selection, &state)?;
@@ -60,7 +60,7 @@ impl ApiServer {
             who: who.clone(),
             // A clone has no spare capacity.
             selection: selection.clone(),
-            custom: custom.map(|custom| (custom, self.clone())),
+            custom: custom.map(|custom| (custom, self.kinds.clone())),
             events,
             synced_revision: from,
             replica: self.replica.clone(),
@@ -110,8 +110,8 @@ impl From<ApiError> for End {
 struct Watcher {
     who: Identity,
     selection: Selection,
-    /// The version in which the client sees custom objects, and the server that converts them.
-    custom: Option<(KindVersion, Arc<ApiServer>)>,
+    /// The version in which the client sees custom objects, and their conversion.
+    custom: Option<(KindVersion, Arc<Kinds>)>,
     events: Queue,
     /// The revision up to which the client has missed nothing.
     synced_revision: Revision,
@@ -166,9 +166,9 @@ impl Watcher {
     /// names it.
     async fn send_changes(&self, events: &[Arc<Event>]) -> Result<(), End> {
         let mut viewed = None;
-        if let Some((custom, api)) = &self.custom {
+        if let Some((custom, kinds)) = &self.custom {
             let custom = custom.renewed(&self.replica.snapshot());
-            viewed = Some(Box::pin(api.view_events(&custom, &self.selection, events)).await?);
+            viewed = Some(Box::pin(kinds.view_events(&custom, &self.selection, events)).await?);
         }
         let mut unread = viewed.as_deref().unwrap_or(events).iter();
         let mut next = unread.find_map(|event| seen(&self.selection, event));
@@ -217,9 +217,9 @@ impl Watcher {
     /// Sends all selected objects as added, and a bookmark.
     async fn all(&self, state: Snapshot) -> Result<(), End> {
         let mut viewed = Vec::new();
-        if let Some((custom, api)) = &self.custom {
+        if let Some((custom, kinds)) = &self.custom {
             let (custom, listing) = (custom.renewed(&state), Listing::of(state.clone()));
-            viewed = api
+            viewed = kinds
                 .list_custom(&custom, &listing, &self.selection, None, usize::MAX)
                 .await?;
         }

@@ -1,7 +1,7 @@
 //! Creates, replaces and patches objects.
 use super::{
     super::offload::offload,
-    ATTEMPTS, ApiServer,
+    ATTEMPTS, Writer,
     admission::Manifest,
     change::Change,
     rights,
@@ -44,7 +44,7 @@ fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
     Some((key, committed.objects.first().and_then(Option::as_ref)))
 }
 
-impl ApiServer {
+impl Writer {
     pub(super) async fn create(
         &self,
         who: &Identity,
@@ -53,12 +53,16 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.create_subresource(who, request).await;
         }
-        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        let key = self
+            .kinds
+            .key_of_manifest(&request.json, &request.default_namespace)
+            .await?;
         authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
         if super::reviews::is_review(&key.resource) {
             return self.review(who, key, request).boxed().await;
         }
         let mut manifest = self
+            .kinds
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
@@ -87,7 +91,7 @@ impl ApiServer {
             mut document,
             mut warnings,
         } = manifest;
-        self.store_builtins_for(&key).await?;
+        self.plugins.store_builtins_for(&key).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
@@ -105,12 +109,12 @@ impl ApiServer {
                 pod::initialize_status(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
             }
             let mut object = next.into_object();
-            let in_slot = self.try_policy(&key, None, &object).await?;
+            let in_slot = self.plugins.try_policy(&key, None, &object).await?;
             if dry_run {
                 would_create(&self.replica, &key, &mut object)?;
                 return Ok(response(&key, Some(&object), Outcome::Created, warnings));
             }
-            self.to_storage(custom.as_ref(), &mut object).await?;
+            self.kinds.to_storage(custom.as_ref(), &mut object).await?;
             let mut plan = Plan::from(Write::new(key.clone(), Operation::Create(object)));
             plan.writes.extend(in_slot);
             match self.replica.commit_one(plan).await {
@@ -122,7 +126,7 @@ impl ApiServer {
         match written(&committed) {
             Some((key, object)) => {
                 let response = response(key, object.map(|object| &**object), Outcome::Created, warnings);
-                self.view_response(custom.as_ref(), response).await
+                self.kinds.view_response(custom.as_ref(), response).await
             }
             None => Err(ApiError::internal(format!("the result for {key} is missing"))),
         }
@@ -141,10 +145,14 @@ impl ApiServer {
         } else {
             Verb::Update
         };
-        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        let key = self
+            .kinds
+            .key_of_manifest(&request.json, &request.default_namespace)
+            .await?;
         let replaced = self.replica.snapshot().get(&key);
         Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
         let manifest = self
+            .kinds
             .read_replacement(
                 &request.json,
                 &request.default_namespace,
@@ -179,7 +187,7 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::PatchRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let verb = if request.status {
             Verb::UpdateStatus
         } else {
@@ -237,14 +245,14 @@ impl ApiServer {
             ..
         } = change;
         let (key, custom) = (change.key.clone(), change.custom.as_ref());
-        self.store_builtins_for(&key).await?;
+        self.plugins.store_builtins_for(&key).await?;
         let mut attempt = 0;
         loop {
             attempt += 1;
             let state = self.replica.snapshot();
             change.authorize(who, &state)?;
             let stored = state.require(&key)?;
-            let stored = self.view(custom, stored).await?;
+            let stored = self.kinds.view(custom, stored).await?;
             let mut next = next(&stored)?;
             if let Some(custom) = custom {
                 next.edit_object(|next| custom::reset_protected_fields(custom, change.is_of_status(), &stored, next))?;
@@ -275,13 +283,13 @@ impl ApiServer {
             } else if !change.is_of_status() {
                 field_manager::keep_times(custom, &stored, &mut next);
             }
-            let in_slot = self.try_policy(&key, Some(&stored), &next).await?;
+            let in_slot = self.plugins.try_policy(&key, Some(&stored), &next).await?;
             if dry_run {
                 let same = *stored == next;
                 let outcome = if same { Outcome::Unchanged } else { Outcome::Configured };
                 return Ok(response(&key, Some(&next), outcome, warnings));
             }
-            self.to_storage(custom, &mut next).await?;
+            self.kinds.to_storage(custom, &mut next).await?;
             // The removal of the last finalizer leaves no object to answer with.
             let last = stored.metadata.deletion_timestamp.is_some().then(|| next.clone());
             let mut plan = change.plan(&stored, next);
@@ -293,7 +301,7 @@ impl ApiServer {
                 Err(error) => return Err(error),
                 Ok(committed) => {
                     let response = changed(&key, &stored, last.as_ref(), &committed, warnings);
-                    return self.view_response(custom, response).await;
+                    return self.kinds.view_response(custom, response).await;
                 }
             }
         }

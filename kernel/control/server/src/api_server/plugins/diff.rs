@@ -13,7 +13,7 @@ use sampan_state::Snapshot;
 
 impl Plugins {
     pub(super) async fn diff_of(&self, request: &rpc::PluginDiffRequest) -> Result<PluginDiff, ApiError> {
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let (_, object) = found(&state, &request.name)?;
         let candidate = object.field::<PluginSpec>("spec").unwrap_or_default().effective();
         compares(&request.name, &candidate)?;
@@ -30,7 +30,7 @@ impl Plugins {
             0 => MAX_DIFFERENCES,
             most => most.min(MAX_DIFFERENCES),
         };
-        let report = self.api.policies.compared(&request.name, most).unwrap_or_default();
+        let report = self.policies.compared(&request.name, most).unwrap_or_default();
         // Statistics against another active plugin are outdated; they restart with the next decision.
         let report = if report.active == (active.clone(), digest.clone()) {
             report
@@ -72,9 +72,9 @@ impl Plugins {
         active: &str,
         candidate: &str,
     ) -> Result<PlacedAnew, ApiError> {
-        let permit = self.placing.clone().acquire_owned().await;
+        let permit = self.permits.placing.clone().acquire_owned().await;
         let permit = permit.map_err(|error| ApiError::internal(error.to_string()))?;
-        let policies = self.api.policies.clone();
+        let policies = self.policies.clone();
         let (slot, active, candidate) = (slot.to_owned(), active.to_owned(), candidate.to_owned());
         let placing = tokio::task::spawn_blocking(move || {
             let _permit = permit;

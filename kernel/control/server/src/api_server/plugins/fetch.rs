@@ -20,7 +20,7 @@ impl Plugins {
         if who.node().is_none() {
             authorization::check_admin(who, "fetch the bytes of plugins")?;
         }
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let plugins = Selection::of(plugin::RESOURCE);
         let specs = state
             .list(&plugins)
@@ -33,7 +33,7 @@ impl Plugins {
             );
             return Err(ApiError::new(Reason::NotFound, message));
         }
-        let built_in = self.api.engine.precompiled().wasm(digest).map(Bytes::from_static);
+        let built_in = self.engine.precompiled().wasm(digest).map(Bytes::from_static);
         let bytes = built_in
             .or_else(|| state.blob(digest))
             .ok_or_else(|| ApiError::internal(format!("the bytes of {digest} are not in the state")))?;

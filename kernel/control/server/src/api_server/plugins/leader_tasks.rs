@@ -1,10 +1,7 @@
 //! The leader's task for each Plugin object that needs one: it pulls the image, reports a tag that has moved, reports when the
 //! nodes use a plugin, and deletes the version before of a deleted plugin.
 use super::{Plugins, modes::ATTEMPTS, transitions::is_orphaned_version};
-use crate::{
-    api_server::ApiServer,
-    conditions::{self, Condition},
-};
+use crate::conditions::{self, Condition};
 use sampan_api::{
     Key, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
@@ -17,7 +14,7 @@ use sampan_state::Snapshot;
 use sampan_supervision::spawn_loop;
 use serde_json::json;
 use std::{collections::HashMap, sync::Arc, time::Duration};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 /// The first and the longest delay after a pull that failed.
 const PULL_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
@@ -32,18 +29,17 @@ const TAG_MOVED: &str = "TagMoved";
 type Tasks = HashMap<Key, (Arc<Object>, AbortOnDropHandle<()>)>;
 
 /// Runs the tasks while this server leads, until it closes.
-pub async fn run(api: Arc<ApiServer>) {
-    let plugins = Arc::new(Plugins::new(api.clone()));
-    let mut leadership = api.replica.leadership();
+pub async fn run(plugins: Arc<Plugins>, closing: CancellationToken) {
+    let mut leadership = plugins.replica.leadership();
     let work = async {
         while leads(&mut leadership).await.is_some() {
             let mut tasks = Tasks::new();
             loop {
-                let state = api.replica.snapshot();
+                let state = plugins.replica.snapshot();
                 tasks = plugins.update_tasks(&state, tasks);
                 let changed = async {
                     tokio::time::sleep(pause_between_passes(&state)).await;
-                    api.replica.changed_since(state, &[plugin::RESOURCE]).await;
+                    plugins.replica.changed_since(state, &[plugin::RESOURCE]).await;
                 };
                 tokio::select! {
                     () = changed => {}
@@ -52,7 +48,7 @@ pub async fn run(api: Arc<ApiServer>) {
             }
         }
     };
-    api.closing.run_until_cancelled(work).await;
+    closing.run_until_cancelled(work).await;
 }
 
 /// Returns true if a task goes on. A changed annotation starts it anew, so that a user can ask for an attempt now.
@@ -127,7 +123,7 @@ impl Plugins {
                 reason: error.reason(),
                 message: error.to_string().chars().take(MAX_MESSAGE).collect(),
             };
-            self.api.events.warning(key, condition.reason, &condition.message);
+            self.events.warning(key, condition.reason, &condition.message);
             let message = Operation::MergeStatus(json!({"status": {"message": condition.message}}));
             let writes = |now: &Object| {
                 Some(vec![
@@ -175,7 +171,7 @@ impl Plugins {
             Some(vec![condition.write(key, now).filter(|_| is_news)?])
         };
         if self.report(key, object, writes).await && holds {
-            self.api.events.warning(key, reason, &condition.message);
+            self.events.warning(key, reason, &condition.message);
         }
     }
 
@@ -188,8 +184,7 @@ impl Plugins {
         let is_behind = |node: &NodeActivation| matches!(node.state(), Activation::Pending | Activation::Failed);
         let writes = |now: &Object| Some(vec![confirmation(key, now, self.now())?]);
         let is_open = || {
-            self.api
-                .replica
+            self.replica
                 .snapshot()
                 .get(key)
                 .is_some_and(|now| writes(&now).is_some())
@@ -208,7 +203,7 @@ impl Plugins {
     /// Commits writes to the status of a plugin, while it is the one that the task was started for. Returns true if it did.
     async fn report(&self, key: &Key, started: &Object, writes: impl Fn(&Object) -> Option<Vec<Write>>) -> bool {
         for _ in 0..ATTEMPTS {
-            let object = self.api.replica.snapshot().get(key);
+            let object = self.replica.snapshot().get(key);
             let object = object.filter(|now| is_same_request(started, now));
             let Some(writes) = object.and_then(|now| writes(&now)) else {
                 return false;

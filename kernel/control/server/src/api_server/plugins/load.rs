@@ -177,7 +177,7 @@ impl Plugins {
         if !sent.bytes.is_empty() {
             return Err(ApiError::bad_request("a plugin has either an image or bytes"));
         }
-        features::require(&self.api.replica.snapshot(), Feature::PluginImages)?;
+        features::require(&self.replica.snapshot(), Feature::PluginImages)?;
         let credentials = Vec::from_iter((!auth.is_empty()).then(|| RegistryCredentials::Entry(auth.clone())));
         let pulled = self.pull(image, &credentials).await;
         let pulled = pulled.map_err(|error| invalid(name, "image", error.to_string()))?;
@@ -194,7 +194,7 @@ impl Plugins {
         let needs_signature = self
             .source()
             .is_ok_and(|source| source.requires_signatures() && !source.is_built_in(&sent.bytes));
-        let is_built_in = self.api.engine.precompiled().wasm(&sent.digest).is_some();
+        let is_built_in = self.engine.precompiled().wasm(&sent.digest).is_some();
         if !needs_signature || is_built_in || !sent.header.image.is_empty() {
             return Ok(());
         }
@@ -208,11 +208,10 @@ impl Plugins {
         chunks: Streaming<rpc::PluginChunk>,
     ) -> Result<rpc::InspectResponse, ApiError> {
         let Sent { header, bytes, .. } = self.receive(chunks).await?;
-        let engine = self.api.engine.clone();
+        let engine = self.engine.clone();
         let found = self.aside(move || engine.inspect(&bytes)).await?;
         let access = found.access_request.unwrap_or_default();
         let former = self
-            .api
             .replica
             .snapshot()
             .get(&Key::new(plugin::RESOURCE, "", &header.name));
@@ -252,10 +251,10 @@ impl Plugins {
             return Err(grants::refusal(&name, &widened));
         }
         if let Some(feature) = Feature::of_world(tried.spec.world) {
-            features::require(&self.api.replica.snapshot(), feature)?;
+            features::require(&self.replica.snapshot(), feature)?;
         }
         let status = ready_status(&tried.description, sent.bytes.len(), &sent.image_digest);
-        self.api.replica.put_blob(sent.bytes.clone()).await?;
+        self.replica.put_blob(sent.bytes.clone()).await?;
         for _ in 0..super::modes::ATTEMPTS {
             let before = self.may_take_place(&key, &sent)?;
             match self.commit(self.plan(&key, &tried, &status, before.as_deref())?).await {
@@ -267,15 +266,14 @@ impl Plugins {
                 Err(error) => return Err(error),
                 Ok(objects) => {
                     // Stores the bytes again: if they existed before this load, they may have been removed as unused meanwhile.
-                    self.api.replica.put_blob(sent.bytes.clone()).await?;
+                    self.replica.put_blob(sent.bytes.clone()).await?;
                     let object = objects.into_iter().next().flatten();
                     let object = object.ok_or_else(|| ApiError::not_found(&key))?;
-                    self.api
-                        .events
+                    self.events
                         .normal(&key, "PluginLoaded", &format!("loaded {}", tried.spec.digest));
                     if !widened.is_empty() {
                         let message = format!("the new version also has the grants {}", widened.join(", "));
-                        self.api.events.warning(&key, "PluginGrantsWidened", &message);
+                        self.events.warning(&key, "PluginGrantsWidened", &message);
                     }
                     if let Some(before) = before {
                         self.forget_bytes_of(&before).await;
@@ -292,7 +290,7 @@ impl Plugins {
 
     /// Returns the plugin that would be replaced, and fails if that was not requested.
     fn may_take_place(&self, key: &Key, sent: &Sent) -> Result<Option<std::sync::Arc<Object>>, ApiError> {
-        let before = self.api.replica.snapshot().get(key);
+        let before = self.replica.snapshot().get(key);
         let Some(object) = &before else { return Ok(None) };
         let its: PluginSpec = object.field("spec")?;
         if its.digest != sent.digest && !sent.header.replace {
@@ -313,7 +311,7 @@ impl Plugins {
         mut spec: PluginSpec,
         world: Option<World>,
     ) -> Result<CheckedPlugin, ApiError> {
-        let engine = self.api.engine.clone();
+        let engine = self.engine.clone();
         let config = spec.config.clone();
         let tried = self.aside(move || {
             let world = match world {
@@ -332,7 +330,7 @@ impl Plugins {
         let (world, loaded) = tried
             .await?
             .map_err(|(field, why)| invalid(name, field, format!("the component was refused: {why}")))?;
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         check_level(&state, world, &loaded)?;
         if !spec.image.is_empty() {
             require_in_world(&state, world, Feature::PluginImages, "the image of a plugin")?;
@@ -365,6 +363,7 @@ impl Plugins {
         let failed =
             |error: &dyn std::fmt::Display| ApiError::internal(format!("the plugin could not be tested: {error}"));
         let permit = self
+            .permits
             .compiling
             .clone()
             .acquire_owned()
@@ -409,7 +408,7 @@ impl Plugins {
         keep_rollback(&stored, &mut spec);
         next.set_field("spec", &spec);
         next.set_field("status", &self.replaced_status(before, status, &spec, spec != stored));
-        let in_slot = slot_writes(&self.api.replica.snapshot(), key, Some(before), &next, self.now())?;
+        let in_slot = slot_writes(&self.replica.snapshot(), key, Some(before), &next, self.now())?;
         let write = |operation| Write::new(key.clone(), operation);
         let mut writes = vec![
             write(Operation::Replace(next.clone())).expecting(before.metadata.resource_version),

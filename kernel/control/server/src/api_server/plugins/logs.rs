@@ -14,7 +14,7 @@ const MAX_RESPONSE_BYTES: usize = 5 << 20;
 
 impl Plugins {
     pub(super) async fn logs_of(&self, request: &rpc::PluginLogsRequest) -> Result<rpc::PluginLogsResponse, ApiError> {
-        let (key, object) = found(&self.api.replica.snapshot(), &request.name)?;
+        let (key, object) = found(&self.replica.snapshot(), &request.name)?;
         let spec: PluginSpec = object.field("spec")?;
         let invalid = |why: &str| ApiError::new(Reason::Invalid, format!("{key} {why}"));
         if spec.world == World::Filter {
@@ -26,12 +26,12 @@ impl Plugins {
             if !request.node.is_empty() {
                 return Err(invalid("runs on servers: leave out --node"));
             }
-            let lines = self.api.policies.logs(&request.name, request.after);
+            let lines = self.policies.logs(&request.name, request.after);
             return Ok(rpc::PluginLogsResponse {
                 lines: lines.unwrap_or_default().into_iter().map(Into::into).collect(),
             });
         }
-        let mut nodes = self.api.nodes.each_node(&request.node)?.into_iter();
+        let mut nodes = self.nodes.each_node(&request.node)?.into_iter();
         let (Some((_, node)), None) = (nodes.next(), nodes.next()) else {
             return Err(invalid(
                 "runs on nodes, and each has its own log: choose one with --node",

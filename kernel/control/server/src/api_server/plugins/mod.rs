@@ -14,21 +14,43 @@ pub(super) mod transitions;
 
 pub use leader_tasks::run as follow_plugins;
 
-use super::{ApiServer, caller};
-use crate::ResponseStream;
+use super::caller;
+use crate::{
+    PluginSource, ResponseStream, membership::leadership, node_clients::NodeClients, plugin_supervisor::Policies,
+};
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},
 };
 use sampan_auth::authorization;
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::{ReplicaHandle, peers::Peers};
+use sampan_sandbox::PluginEngine;
 use sampan_state::Snapshot;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Implementation of the service `Plugins`.
 pub struct Plugins {
-    api: Arc<ApiServer>,
+    pub cluster_name: String,
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    pub nodes: Arc<NodeClients>,
+    pub policies: Arc<Policies>,
+    pub engine: Arc<PluginEngine>,
+    pub plugin_source: Option<Arc<dyn PluginSource>>,
+    pub events: EventRecorder,
+    /// Ends the recordings.
+    pub serving: CancellationToken,
+    pub permits: Permits,
+}
+
+send_sync!(Plugins: cluster_name, replica, peers, nodes, policies, engine, plugin_source, events, serving, permits);
+
+/// The limits of expensive work.
+pub struct Permits {
     /// Compiling uses all cores, so one plugin at a time.
     compiling: Arc<Semaphore>,
     /// Allows one simulated placement of all pods at a time, since it is expensive, too.
@@ -48,20 +70,21 @@ type RpcResult<T> = Result<Response<T>, Status>;
 /// Maximum number of events in a plugin's history.
 const HISTORY: usize = 20;
 
-impl Plugins {
-    pub fn new(api: Arc<ApiServer>) -> Self {
-        Plugins {
-            api,
+impl Default for Permits {
+    fn default() -> Self {
+        Permits {
             compiling: Arc::new(Semaphore::new(1)),
             placing: Arc::new(Semaphore::new(1)),
             pulling: Semaphore::new(MAX_PULLS),
         }
     }
+}
 
+impl Plugins {
     fn describe(&self, name: &str) -> Result<rpc::PluginFigures, ApiError> {
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let (key, object) = found(&state, name)?;
-        let mut figures = self.api.policies.figures(name).unwrap_or_default();
+        let mut figures = self.policies.figures(name).unwrap_or_default();
         figures.object = Some(rpc::Object::new(&key, &object));
         if figures.synced_revision == 0 && figures.calls > 0 {
             figures.synced_revision = state.revision();
@@ -76,14 +99,14 @@ impl Plugins {
 
     async fn explain(&self, request: &rpc::ExplainSchedulingRequest) -> Result<rpc::SchedulingExplanation, ApiError> {
         let key = Key::new("pods", &request.namespace, &request.name);
-        let pod = self.api.replica.snapshot().get(&key);
+        let pod = self.replica.snapshot().get(&key);
         let spec = pod.ok_or_else(|| ApiError::not_found(&key))?.field_value("spec");
         let scheduler = spec["schedulerName"].as_str().unwrap_or_default();
-        self.api.policies.explain(scheduler, key, request.most).await
+        self.policies.explain(scheduler, key, request.most).await
     }
 
     async fn commit(&self, plan: Plan) -> Result<Vec<Option<Arc<Object>>>, ApiError> {
-        Ok(self.api.replica.commit_one(plan).await?.objects)
+        Ok(self.replica.commit_one(plan).await?.objects)
     }
 }
 
@@ -182,7 +205,7 @@ impl rpc::plugins_server::Plugins for Plugins {
 
     async fn diff(&self, request: Request<rpc::PluginDiffRequest>) -> RpcResult<rpc::PluginDiff> {
         authorization::check_admin(&caller(&request)?, "compare plugins")?;
-        if let Some(leader) = self.api.leader().await? {
+        if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             let mut leader = PluginsClient::new(leader).max_decoding_message_size(MAX_FORWARDED_BYTES);
             return leader.diff(request.into_inner()).await;
         }
@@ -193,7 +216,7 @@ impl rpc::plugins_server::Plugins for Plugins {
 
     async fn record(&self, request: Request<rpc::RecordRequest>) -> RpcResult<Self::RecordStream> {
         authorization::check_admin(&caller(&request)?, "record policies")?;
-        if let Some(leader) = self.api.leader().await? {
+        if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             let stream = PluginsClient::new(leader).record(request.into_inner()).await?;
             return Ok(Response::new(self.until_closing(stream.into_inner())));
         }
@@ -202,7 +225,7 @@ impl rpc::plugins_server::Plugins for Plugins {
 
     async fn logs(&self, request: Request<rpc::PluginLogsRequest>) -> RpcResult<rpc::PluginLogsResponse> {
         authorization::check_admin(&caller(&request)?, "read the logs of plugins")?;
-        if let Some(leader) = self.api.leader().await? {
+        if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             return PluginsClient::new(leader).logs(request.into_inner()).await;
         }
         Ok(Response::new(self.logs_of(&request.into_inner()).await?))

@@ -67,12 +67,12 @@ struct Change {
 
 impl Plugins {
     pub(super) fn now(&self) -> Timestamp {
-        Timestamp::from_millis(self.api.replica.now_millis())
+        Timestamp::from_millis(self.replica.now_millis())
     }
 
     async fn change(&self, decide: impl Fn(&Snapshot) -> Result<Change, ApiError>) -> Result<rpc::Object, ApiError> {
         for _ in 0..ATTEMPTS {
-            let state = self.api.replica.snapshot();
+            let state = self.replica.snapshot();
             let change = decide(&state)?;
             let mut object = state.get(&change.answer);
             let written = change.writes.iter().position(|write| write.key == change.answer);
@@ -82,7 +82,7 @@ impl Plugins {
                     Err(error) => return Err(error),
                     Ok(mut objects) => object = written.map_or(object, |at| objects.swap_remove(at)),
                 }
-                self.api.events.normal(&change.answer, change.reason, &change.message);
+                self.events.normal(&change.answer, change.reason, &change.message);
             }
             let object = object.ok_or_else(|| ApiError::not_found(&change.answer))?;
             return Ok(rpc::Object::new(&change.answer, &object));
@@ -197,10 +197,10 @@ impl Plugins {
     /// plugin.
     pub(super) async fn remove_named(&self, name: &str, force: bool) -> Result<rpc::Object, ApiError> {
         for _ in 0..ATTEMPTS {
-            let (key, object) = found(&self.api.replica.snapshot(), name)?;
+            let (key, object) = found(&self.replica.snapshot(), name)?;
             let spec: PluginSpec = object.field("spec")?;
             if !force {
-                check_not_active(&self.api.replica.snapshot(), &key, &spec)?;
+                check_not_active(&self.replica.snapshot(), &key, &spec)?;
             }
             let write = Write::new(key.clone(), Operation::Delete(Deletion::default()));
             let write = write.expecting(object.metadata.resource_version);
@@ -210,7 +210,7 @@ impl Plugins {
                 Ok(_) => {}
             }
             let message = format!("{} was removed", spec.digest);
-            self.api.events.normal(&key, "PluginRemoved", &message);
+            self.events.normal(&key, "PluginRemoved", &message);
             self.forget_bytes_of(&object).await;
             return Ok(rpc::Object::new(&key, &object));
         }
@@ -220,7 +220,7 @@ impl Plugins {
     /// Removes the bytes of a removed plugin, unless another plugin uses them.
     pub(super) async fn forget_bytes_of(&self, object: &Object) {
         let digest = object.field::<PluginSpec>("spec").unwrap_or_default().digest;
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let selection = Selection::of(plugin::RESOURCE);
         let mut others = state
             .list(&selection)
@@ -229,7 +229,7 @@ impl Plugins {
             return;
         }
         drop(others);
-        if let Err(error) = self.api.replica.forget_blobs(vec![digest]).await {
+        if let Err(error) = self.replica.forget_blobs(vec![digest]).await {
             tracing::warn!(%error, "cannot delete the bytes of a removed plugin");
         }
     }

@@ -17,7 +17,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 impl Plugins {
     pub(super) async fn activation_on_nodes(&self, request: &ActivationRequest) -> NodeActivations {
         // The only error is that the cluster has no node.
-        let nodes = self.api.nodes.each_node("").unwrap_or_default();
+        let nodes = self.nodes.each_node("").unwrap_or_default();
         let answers = stream::iter(nodes).map(|(name, node)| async move {
             let answer = ask(node, request.clone()).await.unwrap_or_else(|error| NodeActivation {
                 problem: error.message,

@@ -35,7 +35,7 @@ impl Plugins {
         request: &PluginDiffRequest,
     ) -> Result<PluginDiff, ApiError> {
         let (active, active_digest) = active_of(state, spec).unwrap_or_default();
-        let nodes = self.api.nodes.each_node(&request.node)?;
+        let nodes = self.nodes.each_node(&request.node)?;
         let most = match request.most as usize {
             0 => MAX_ENTRIES_PER_NODE,
             most => most,

@@ -48,7 +48,7 @@ impl InstallError {
 
 impl Plugins {
     pub(super) fn source(&self) -> Result<&dyn PluginSource, PullError> {
-        match &self.api.plugin_source {
+        match &self.plugin_source {
             Some(source) => Ok(source.as_ref()),
             None => Err(PullError::Image("this server has no client for registries".to_owned())),
         }
@@ -56,7 +56,7 @@ impl Plugins {
 
     /// Reads a plugin's pull secrets.
     pub(super) fn credentials(&self, spec: &PluginSpec) -> Result<Vec<RegistryCredentials>, PullError> {
-        let state = self.api.replica.snapshot();
+        let state = self.replica.snapshot();
         let read = |PullSecret { namespace, name }: &PullSecret| {
             let secret = state.get(&Key::new("secrets", namespace, name));
             let data = secret.map(|secret| secret.field_value("data")).unwrap_or_default();
@@ -80,7 +80,7 @@ impl Plugins {
         credentials: &[RegistryCredentials],
     ) -> Result<PulledComponent, PullError> {
         // The semaphore is never closed.
-        let _permit = self.pulling.acquire().await;
+        let _permit = self.permits.pulling.acquire().await;
         let pull = self.source()?.pull(image, credentials, MAX_BYTES);
         let late = |_| PullError::Image(format!("the pull of {image} takes more than {PULL_TIMEOUT:?}"));
         tokio::time::timeout(PULL_TIMEOUT, pull).await.map_err(late)?
@@ -92,13 +92,13 @@ impl Plugins {
         let credentials = self.credentials(&spec)?;
         let pulled = self.pull(&spec.image, &credentials).await?;
         let bytes = Bytes::from(pulled.bytes);
-        let (engine, component) = (self.api.engine.clone(), bytes.clone());
+        let (engine, component) = (self.engine.clone(), bytes.clone());
         let (world, config) = (spec.world, spec.config.clone());
         let tested = self.aside(move || engine.load(world, &component, &config, Limits::for_world(world)));
         let loaded = tested
             .await?
             .map_err(|error| InstallError::Component(error.to_string()))?;
-        check_level(&self.api.replica.snapshot(), world, &loaded)?;
+        check_level(&self.replica.snapshot(), world, &loaded)?;
         let missing = grants::missing_in_spec(loaded.access_request(), &spec.grants);
         if !missing.is_empty() {
             return Err(InstallError::Grants(missing.join(" and ")));
@@ -112,10 +112,10 @@ impl Plugins {
 
     /// Stores a component for the spec of `pulled_for`, unless the plugin has another spec by now.
     async fn store(&self, key: &Key, pulled_for: &Object, bytes: Bytes, status: &PluginStatus) -> Result<(), ApiError> {
-        let digest = self.api.replica.put_blob(bytes.clone()).await?;
+        let digest = self.replica.put_blob(bytes.clone()).await?;
         let version = |object: &Object| (object.metadata.uid.clone(), object.metadata.generation);
         for _ in 0..ATTEMPTS {
-            let state = self.api.replica.snapshot();
+            let state = self.replica.snapshot();
             let Some(stored) = state.get(key).filter(|stored| version(stored) == version(pulled_for)) else {
                 return Ok(());
             };
@@ -131,9 +131,9 @@ impl Plugins {
                 result => result?,
             };
             let message = format!("pulled {} ({})", spec.image, status.image_digest);
-            self.api.events.normal(key, "Pulled", &message);
+            self.events.normal(key, "Pulled", &message);
             // Bytes that existed before may have been removed as unused meanwhile.
-            return self.api.replica.put_blob(bytes).await.map(drop);
+            return self.replica.put_blob(bytes).await.map(drop);
         }
         Err(ApiError::new(Reason::Conflict, format!("{key} keeps changing")))
     }

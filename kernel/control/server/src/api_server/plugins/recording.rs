@@ -16,8 +16,9 @@ impl Plugins {
         &self,
         request: &RecordRequest,
     ) -> Result<ResponseStream<RecordingPiece>, ApiError> {
-        let api = &self.api;
-        let recorded = api.policies.record(&request.slot, &api.cluster_name, request.decisions);
+        let recorded = self
+            .policies
+            .record(&request.slot, &self.cluster_name, request.decisions);
         let chunks = UnboundedReceiverStream::new(recorded.await?).flat_map(|recorded| stream::iter(chunks(recorded)));
         Ok(self.until_closing(chunks.map(Ok)))
     }
@@ -27,7 +28,7 @@ impl Plugins {
         &self,
         chunks: impl Stream<Item = Result<RecordingPiece, Status>> + Send + 'static,
     ) -> ResponseStream<RecordingPiece> {
-        Box::pin(chunks.take_until(self.api.serving.clone().cancelled_owned()))
+        Box::pin(chunks.take_until(self.serving.clone().cancelled_owned()))
     }
 }
 

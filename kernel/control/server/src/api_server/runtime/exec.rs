@@ -1,5 +1,6 @@
 //! Forwards the sessions of `exec` and `attach` to the pod's node.
-use crate::{ResponseStream, api_server::ApiServer};
+use super::Runtime;
+use crate::ResponseStream;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
@@ -14,7 +15,7 @@ use tonic::{Code, Streaming};
 /// # Errors
 /// If the pod has no node, or the node refuses or cannot be reached.
 pub async fn forward(
-    api: &ApiServer,
+    service: &Runtime,
     who: &Identity,
     mut requests: Streaming<rpc::ExecRequest>,
 ) -> Result<ResponseStream<rpc::ExecResponse>, ApiError> {
@@ -28,9 +29,15 @@ pub async fn forward(
         Some(Process::Attach(_)) => "attach",
         _ => "exec",
     };
-    super::check_pod(api, who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
-    api.admission.allow_session(who, &start).await?;
-    let mut node = api.nodes.node_of_pod(&start.namespace, &start.pod)?;
+    super::check_pod(
+        &service.replica,
+        who,
+        Verb::Create,
+        (&start.namespace, &start.pod),
+        subresource,
+    )?;
+    service.admission.allow_session(who, &start).await?;
+    let mut node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
     // dropped.
     let (responding, dropped) = oneshot::channel::<()>();
@@ -50,7 +57,7 @@ pub async fn forward(
         }
         Err(status) => return Err(node.explain(status)),
     };
-    let closing = api.closing.clone();
+    let closing = service.closing.clone();
     Ok(Box::pin(responses.take_until(async move {
         closing.cancelled().await;
         drop(responding);

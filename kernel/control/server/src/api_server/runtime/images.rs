@@ -1,10 +1,9 @@
 //! Calls about images, to one node or to all that are ready.
 //!
 //! A node that is not ready is left out, with a warning in the response's metadata. One that fails does not stop the others.
-use super::super::ApiServer;
 use crate::{
     ResponseStream,
-    node_clients::{Node, no_node},
+    node_clients::{Node, NodeClients, no_node},
 };
 use futures::{
     Stream, StreamExt,
@@ -40,9 +39,9 @@ struct Targets {
 
 impl Targets {
     /// Returns the node with a name, or all nodes if the name is empty.
-    fn of(api: &ApiServer, name: &str) -> Result<Self, ApiError> {
+    fn of(clients: &NodeClients, name: &str) -> Result<Self, ApiError> {
         let (mut nodes, mut left_out) = (Vec::new(), Vec::new());
-        for (name, node) in api.nodes.each_node(name)? {
+        for (name, node) in clients.each_node(name)? {
             match node {
                 Ok(node) => nodes.push(node),
                 Err(error) => left_out.push((name, error)),
@@ -107,10 +106,10 @@ impl Targets {
 
 /// Pulls an image, and streams the progress of all nodes.
 pub async fn pull(
-    api: &ApiServer,
+    clients: &NodeClients,
     request: rpc::PullImageRequest,
 ) -> Result<Response<ResponseStream<rpc::ImageProgress>>, ApiError> {
-    let targets = Targets::of(api, &request.node)?;
+    let targets = Targets::of(clients, &request.node)?;
     let calls = targets.nodes.iter().cloned().map(|mut node| {
         let request = rpc::PullImageRequest {
             node: node.name.clone(),
@@ -161,13 +160,13 @@ fn progress(node: Node, stream: Streaming<rpc::ImageProgress>) -> Progress {
 
 /// Loads the images of an archive that arrives in chunks.
 pub async fn load(
-    api: &ApiServer,
+    clients: &NodeClients,
     mut chunks: Streaming<rpc::LoadImageRequest>,
 ) -> Result<Response<rpc::LoadImageResponse>, Status> {
     let Some(first) = chunks.message().await? else {
         return Err(ApiError::bad_request("no image was sent").into());
     };
-    let targets = Targets::of(api, &first.node)?;
+    let targets = Targets::of(clients, &first.node)?;
     let mut ways = Vec::with_capacity(targets.nodes.len());
     let calls = targets.nodes.iter().cloned().map(|mut node| {
         let (way, receiver) = mpsc::channel(CHANNEL_CAPACITY);
@@ -217,10 +216,10 @@ pub async fn load(
 
 /// Removes an image. It need not be on every node.
 pub async fn remove(
-    api: &ApiServer,
+    clients: &NodeClients,
     request: rpc::RemoveImageRequest,
 ) -> Result<Response<rpc::RemoveImageResponse>, ApiError> {
-    let targets = Targets::of(api, &request.node)?;
+    let targets = Targets::of(clients, &request.node)?;
     let calls = targets.nodes.iter().cloned().map(|mut node| {
         let request = rpc::RemoveImageRequest {
             node: node.name.clone(),

@@ -1,5 +1,6 @@
 //! Finds the node and the port that the subresource `proxy` of a pod, a Service or a node leads to.
-use crate::{api_server::ApiServer, node_clients::Node};
+use super::Runtime;
+use crate::node_clients::Node;
 use http::Method;
 use rand::seq::IteratorRandom;
 use sampan_api::{ApiError, Key, Object, json::FieldValue, rpc};
@@ -21,7 +22,7 @@ const HTTP_PORT: u32 = 80;
 /// # Errors
 /// `Forbidden`, `NotFound`, `BadRequest` for a port that the target does not have, `Unavailable` without a ready endpoint.
 pub async fn resolve(
-    api: &ApiServer,
+    service: &Runtime,
     who: &Identity,
     method: Option<&Method>,
     target: &rpc::ProxyTarget,
@@ -38,12 +39,12 @@ pub async fn resolve(
     };
     let (key, state) = (
         Key::new(&target.resource, namespace, &target.name),
-        api.replica.snapshot(),
+        service.replica.snapshot(),
     );
     for verb in verbs(method) {
         authorization::check_subresource(who, *verb, &key, "proxy", &state)?;
     }
-    api.admission.allow_proxy(who, &key).await?;
+    service.admission.allow_proxy(who, &key).await?;
     let object = state.require(&key)?;
     let no_port = |advice: &str| ApiError::bad_request(format!("{key} has no port \"{}\": {advice}", target.port));
     (first.pod, first.port) = match target.resource.as_str() {
@@ -53,7 +54,7 @@ pub async fn resolve(
                 "" => 0,
                 port => port.parse().map_err(|_| no_port("use its number"))?,
             };
-            return api.nodes.node_named(&target.name);
+            return service.nodes.node_named(&target.name);
         }
         "pods" => {
             let port = pod_port(&object, &target.port);
@@ -68,7 +69,7 @@ pub async fn resolve(
             ApiError::unavailable(format!("no endpoints available for service \"{}{port}\"", target.name))
         })?,
     };
-    api.nodes.node_of_pod(&first.namespace, &first.pod)
+    service.nodes.node_of_pod(&first.namespace, &first.pod)
 }
 
 fn verbs(method: Option<&Method>) -> &'static [Verb] {

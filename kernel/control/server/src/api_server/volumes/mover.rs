@@ -9,8 +9,8 @@
 //! 4. The node in `second-copy` deletes its copy. That is the target if the move was cancelled.
 //!
 //! Keeps the invariant V6 of `docs/internals/storage.md`.
-use super::{explain, users};
-use crate::{api_server::ApiServer, node_clients::is_ready};
+use super::{Volumes, explain, users};
+use crate::node_clients::is_ready;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use sampan_api::{
@@ -24,6 +24,7 @@ use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{collections::HashSet, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 /// Interval in which a move looks at the state, or tries a node again.
@@ -33,33 +34,33 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const FAILED: &str = "the move failed";
 
 /// Runs whenever this member leads, until the server closes.
-pub async fn move_volumes(api: Arc<ApiServer>) {
-    let mut leadership = api.replica.leadership();
+pub async fn move_volumes(service: Volumes, closing: CancellationToken) {
+    let mut leadership = service.replica.leadership();
     let terms = async {
         while let Some(term) = leads(&mut leadership).await {
             let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
             tokio::select! {
                 () = lost => {}
-                Err(error) = lead(&api) => {
+                Err(error) = lead(&service) => {
                     tracing::debug!(%error, "the loop that moves volumes failed, and starts again");
                     sleep(INTERVAL).await;
                 }
             }
         }
     };
-    api.closing.run_until_cancelled(terms).await;
+    closing.run_until_cancelled(terms).await;
 }
 
 /// Keeps one task for each volume that has work.
-async fn lead(api: &Arc<ApiServer>) -> Result<Infallible, ApiError> {
-    let mut changes = api
+async fn lead(service: &Volumes) -> Result<Infallible, ApiError> {
+    let mut changes = service
         .replica
-        .watch_only(api.replica.snapshot().revision(), vec![storage::VOLUMES.to_owned()])?;
+        .watch_only(service.replica.snapshot().revision(), vec![storage::VOLUMES.to_owned()])?;
     let (mut tasks, mut running, volumes) = (JoinSet::new(), HashSet::new(), Selection::of(storage::VOLUMES));
     loop {
-        for (key, volume) in api.replica.snapshot().list(&volumes) {
+        for (key, volume) in service.replica.snapshot().list(&volumes) {
             if has_work(&volume) && running.insert(key.clone()) {
-                tasks.spawn(keep(api.clone(), key));
+                tasks.spawn(keep(service.clone(), key));
             }
         }
         loop {
@@ -87,13 +88,13 @@ fn has_work(volume: &Object) -> bool {
         || meta.finalizers.iter().any(|name| name == SECOND_COPY)
 }
 
-async fn keep(api: Arc<ApiServer>, key: Key) -> Key {
+async fn keep(service: Volumes, key: Key) -> Key {
     loop {
-        let Some(volume) = api.replica.snapshot().get(&key).filter(|volume| has_work(volume)) else {
+        let Some(volume) = service.replica.snapshot().get(&key).filter(|volume| has_work(volume)) else {
             return key;
         };
         let step = Step {
-            api: &api,
+            service: &service,
             key: &key,
             volume: &volume,
         };
@@ -107,7 +108,7 @@ async fn keep(api: Arc<ApiServer>, key: Key) -> Key {
 
 /// The next step for one revision of a volume.
 struct Step<'a> {
-    api: &'a ApiServer,
+    service: &'a Volumes,
     key: &'a Key,
     volume: &'a Object,
 }
@@ -131,7 +132,7 @@ impl Step<'_> {
     }
 
     async fn advance(&self, target: &str) -> Result<(), ApiError> {
-        let obstacle = obstacle(self.volume, target, &self.api.replica.snapshot())?;
+        let obstacle = obstacle(self.volume, target, &self.service.replica.snapshot())?;
         let message = obstacle
             .clone()
             .unwrap_or_else(|| format!("the data is being copied to the node {target}"));
@@ -160,7 +161,7 @@ impl Step<'_> {
 
     /// Returns the first message of the source, and the others.
     async fn send(&self) -> Result<(Option<rpc::VolumeChunk>, Streaming<rpc::VolumeChunk>), ApiError> {
-        let node = self.api.nodes.node_named(self.source())?;
+        let node = self.service.nodes.node_named(self.source())?;
         let sent = VolumeMovesClient::new(node.channel.clone()).send(self.revision()).await;
         let mut chunks = sent.map_err(|status| explain(&node, status))?.into_inner();
         Ok((chunks.message().await.map_err(|status| explain(&node, status))?, chunks))
@@ -168,8 +169,8 @@ impl Step<'_> {
 
     async fn copy(&self, target: &str) -> Result<(), ApiError> {
         let (source, target) = (
-            self.api.nodes.node_named(self.source())?,
-            self.api.nodes.node_named(target)?,
+            self.service.nodes.node_named(self.source())?,
+            self.service.nodes.node_named(target)?,
         );
         let (chunk, chunks) = self.send().await?;
         let first = rpc::ReceiveVolumeRequest {
@@ -198,7 +199,7 @@ impl Step<'_> {
 
     /// Deletes the copy on a node, unless that has left the cluster or the copy is the volume's own.
     async fn discard(&self, name: &str) -> Result<(), ApiError> {
-        let node = match self.api.nodes.node_named(name) {
+        let node = match self.service.nodes.node_named(name) {
             Err(error) if error.reason == Reason::NotFound => return Ok(()),
             _ if name == self.source() => return Ok(()),
             node => node?,
@@ -238,12 +239,12 @@ impl Step<'_> {
             status.expecting(self.volume.metadata.resource_version),
             Write::new(self.key.clone(), Operation::Merge(patch)),
         ];
-        self.api.replica.commit_one(Plan { writes }).await.map(drop)
+        self.service.replica.commit_one(Plan { writes }).await.map(drop)
     }
 
     async fn changed(&self) {
         let revision = || {
-            self.api
+            self.service
                 .replica
                 .snapshot()
                 .get(self.key)

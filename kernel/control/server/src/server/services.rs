@@ -1,0 +1,208 @@
+//! Creates the gRPC services, and gives each the parts of the server that it needs.
+use super::{ServerConfig, shutdown::Lifecycle};
+use crate::{
+    api_server::{
+        NodeLiveness, Services,
+        aggregation::{self, ExtensionResources, Extensions},
+        authentication::Authentication,
+        certificates::{Certificates, OwnCertificateService},
+        cluster::Cluster,
+        join::JoinHandler,
+        keep_time,
+        membership::Membership,
+        nodes::Nodes,
+        objects::{Discovery, Kinds, Objects, PluginWrites, Reader, Writer},
+        peer_service::PeersService,
+        plugins::{Plugins, follow_plugins},
+        runtime::Runtime,
+        scrape::ServerMetrics,
+        status::ServerStatus,
+        volumes::{Volumes, move_volumes},
+    },
+    loops::{flow_control, retention},
+    node_clients::NodeClients,
+    plugin_supervisor::Policies,
+};
+use sampan_admission::Admission;
+use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
+use sampan_plugin_host::EventRecorder;
+use sampan_replica::{ReplicaHandle, peers::Peers};
+use sampan_sandbox::PluginEngine;
+use sampan_supervision::spawn_loop;
+use std::sync::Arc;
+use tokio::task::JoinHandle;
+
+/// The parts that a server has started before its services. Only the start sees them together.
+pub struct Parts<'a> {
+    pub config: &'a ServerConfig,
+    pub replica: ReplicaHandle,
+    pub peers: Arc<Peers>,
+    pub nodes: Arc<NodeClients>,
+    pub liveness: Arc<NodeLiveness>,
+    pub authority: Arc<Authority>,
+    pub authenticator: Arc<Authenticator>,
+    pub certificate: OwnCertificateService,
+    pub engine: Arc<PluginEngine>,
+    pub policies: Arc<Policies>,
+    pub admission: Arc<Admission>,
+    pub events: EventRecorder,
+    pub lifecycle: Lifecycle,
+    /// Address of this server's Kubernetes API, as `HOST:PORT`. Empty if it serves none.
+    pub kube_api: String,
+}
+
+impl Parts<'_> {
+    pub fn authentication(&self, audit: Option<AuditLog>) -> Authentication {
+        Authentication {
+            replica: self.replica.clone(),
+            authenticator: self.authenticator.clone(),
+            audit,
+            flow_control: Arc::default(),
+            calls: self.lifecycle.calls.clone(),
+        }
+    }
+
+    pub fn services(&self) -> Services {
+        let resources = Arc::<ExtensionResources>::default();
+        Services {
+            objects: self.objects(resources.clone()),
+            cluster: self.cluster(),
+            runtime: Runtime {
+                replica: self.replica.clone(),
+                nodes: self.nodes.clone(),
+                admission: self.admission.clone(),
+                closing: self.lifecycle.closing.clone(),
+            },
+            extensions: Extensions {
+                replica: self.replica.clone(),
+                webhooks: self.admission.webhooks.clone(),
+                resources,
+                serving: self.lifecycle.serving.clone(),
+            },
+            membership: Membership {
+                replica: self.replica.clone(),
+                peers: self.peers.clone(),
+                authority: self.authority.clone(),
+                joining: JoinHandler::new(
+                    self.config.cluster_name.clone(),
+                    self.replica.clone(),
+                    self.peers.clone(),
+                    self.authority.clone(),
+                    self.engine.precompiled(),
+                ),
+            },
+            certificates: Certificates {
+                cluster_name: self.config.cluster_name.clone(),
+                replica: self.replica.clone(),
+                peers: self.peers.clone(),
+                nodes: self.nodes.clone(),
+                authority: self.authority.clone(),
+                own: self.certificate.clone(),
+            },
+            peers: PeersService {
+                peers: self.peers.clone(),
+                replica: self.replica.clone(),
+                liveness: self.liveness.clone(),
+                closing: self.lifecycle.closing.clone(),
+            },
+            nodes: Nodes {
+                replica: self.replica.clone(),
+                peers: self.peers.clone(),
+                liveness: self.liveness.clone(),
+                events: self.events.clone(),
+                serving: self.lifecycle.serving.clone(),
+            },
+            volumes: Volumes {
+                replica: self.replica.clone(),
+                nodes: self.nodes.clone(),
+            },
+            plugins: self.plugins(),
+        }
+    }
+
+    /// Starts the loops that work with the state of a service. They run until the server closes.
+    pub fn spawn_service_loops(&self, services: &Services, steps: &Authentication) -> Vec<JoinHandle<()>> {
+        let (replica, closing) = (|| self.replica.clone(), || self.lifecycle.closing.clone());
+        vec![
+            spawn_loop(move_volumes(services.volumes.clone(), closing())),
+            spawn_loop(follow_plugins(Arc::new(self.plugins()), closing())),
+            spawn_loop(retention::run(replica(), services.objects.reader.clone(), closing())),
+            spawn_loop(keep_time(services.cluster.status.clone(), closing())),
+            spawn_loop(aggregation::follow(services.extensions.clone(), closing())),
+            spawn_loop(flow_control::follow(steps.flow_control.clone(), replica(), closing())),
+        ]
+    }
+
+    fn objects(&self, extensions: Arc<ExtensionResources>) -> Objects {
+        let kinds = Arc::new(Kinds {
+            replica: self.replica.clone(),
+            converters: self.admission.converters.clone(),
+        });
+        Objects {
+            reader: Arc::new(Reader {
+                replica: self.replica.clone(),
+                kinds: kinds.clone(),
+                peers: self.peers.clone(),
+                liveness: self.liveness.clone(),
+                nodes: self.nodes.clone(),
+                pages: Default::default(),
+                recent_json: Default::default(),
+                serving: self.lifecycle.serving.clone(),
+            }),
+            writer: Writer {
+                replica: self.replica.clone(),
+                kinds,
+                admission: self.admission.clone(),
+                plugins: PluginWrites {
+                    replica: self.replica.clone(),
+                    engine: self.engine.clone(),
+                    plugin_source: self.config.plugin_source.clone(),
+                    builtins_stored: Default::default(),
+                },
+                authenticator: self.authenticator.clone(),
+            },
+            discovery: Discovery {
+                replica: self.replica.clone(),
+                extensions,
+                kube_api: self.kube_api.clone(),
+            },
+        }
+    }
+
+    fn cluster(&self) -> Cluster {
+        Cluster {
+            replica: self.replica.clone(),
+            status: Arc::new(ServerStatus {
+                cluster_name: self.config.cluster_name.clone(),
+                replica: self.replica.clone(),
+                peers: self.peers.clone(),
+                build: self.config.build.clone(),
+                data: self.config.data.clone(),
+            }),
+            metrics: Arc::new(ServerMetrics {
+                replica: self.replica.clone(),
+                peers: self.peers.clone(),
+                credentials: self.certificate.credentials.clone(),
+                policies: self.policies.clone(),
+                data: self.config.data.clone(),
+            }),
+            accounts: self.authenticator.accounts.clone(),
+            precompiled: self.engine.precompiled(),
+        }
+    }
+
+    fn plugins(&self) -> Plugins {
+        Plugins {
+            cluster_name: self.config.cluster_name.clone(),
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            nodes: self.nodes.clone(),
+            policies: self.policies.clone(),
+            engine: self.engine.clone(),
+            plugin_source: self.config.plugin_source.clone(),
+            events: self.events.clone(),
+            serving: self.lifecycle.serving.clone(),
+            permits: Default::default(),
+        }
+    }
+}
