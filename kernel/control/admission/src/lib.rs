@@ -14,6 +14,7 @@ mod pod_security;
 mod policies;
 mod request;
 mod review;
+pub mod signing_requests;
 pub mod type_checking;
 mod validating_policies;
 mod webhooks;

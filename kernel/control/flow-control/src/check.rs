@@ -1,5 +1,5 @@
 //! Validates FlowSchemas and PriorityLevelConfigurations, which have their defaults.
-use super::{LEVELS, SCHEMAS};
+use super::LEVELS;
 use sampan_api::{ApiError, Key, Object, is_name, json::FieldValue};
 use sampan_custom::schema::report::Report;
 use sampan_kinds::validate;
@@ -28,14 +28,11 @@ const MAX_HASH_BITS: f64 = 60.0;
 
 const MAX_INT: i64 = i32::MAX as i64;
 
-/// Validates an object, if it is one of flow control.
+/// Validates a FlowSchema or a PriorityLevelConfiguration.
 ///
 /// # Errors
 /// `Invalid`, with each wrong field.
 pub fn check(key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
-    if ![SCHEMAS, LEVELS].contains(&&*key.resource) {
-        return Ok(());
-    }
     let (spec, name, mut report) = (next.field_value("spec"), next.metadata.name.as_str(), Report::default());
     let before = stored
         .filter(|_| MANDATORY.contains(&name))

@@ -67,9 +67,8 @@ mod volume_snapshot;
 mod webhook_configuration;
 
 pub use document::{Document, check_depth};
-pub use strategy::Request;
-pub use table::{column_fields, columns};
+pub use strategy::{Request, Strategy};
+pub use table::{column_fields, columns, of as strategy_of_kind, of_resource as strategy_of};
 
 use causes::Causes;
 use sampan_api::json::FieldValue;
-use strategy::Strategy;

@@ -1,6 +1,6 @@
 //! The rules that a kind can have, in the order in which a write meets them.
 use crate::{Causes, Document};
-use sampan_api::{ApiError, Key, time::Timestamp};
+use sampan_api::{ApiError, Key, Object, Write, time::Timestamp};
 use sampan_printers::columns::{AGE, Column, Fields, NAME, WHOLE};
 use sampan_state::Snapshot;
 use serde_json::{Map, Value};
@@ -10,6 +10,9 @@ pub type Defaults = Vec<(&'static str, Value)>;
 
 /// Removes the fields of a value that do not fit the others, and returns the defaults of those that may be missing.
 pub type Defaulter = fn(&mut Map<String, Value>) -> Defaults;
+
+/// Completes an object that is about to be written, or refuses it.
+pub type Step = fn(&Request<'_>, &mut Document) -> Result<(), ApiError>;
 
 /// The circumstances of a write.
 #[derive(Clone, Copy)]
@@ -39,6 +42,10 @@ pub struct Strategy {
     /// True if controllers copy the labels from a stored template, which may predate their validation. Then `validate_manifest`
     /// has to check them.
     pub is_labelled_by_template: bool,
+    /// True if the right to delete an object does not show its content, and each event of a watch is authorized.
+    pub is_confidential: bool,
+    /// True if an agent creates its own object, with its status.
+    pub is_registered_by_agent: bool,
     /// Checks the rules beyond types. The fields have their types, but may lack their defaults.
     pub validate: fn(&Document, &mut Causes),
     /// Checks the rules that the new objects of plans need not keep, since their templates may be older than these rules.
@@ -49,8 +56,14 @@ pub struct Strategy {
     pub normalize: fn(&mut Document),
     /// Sets the status, finalizers and labels with which an object begins.
     pub prepare_creation: fn(&mut Document),
+    /// Takes the fields that an update has left out from the stored object.
+    pub keep_omitted: fn(&Document, &mut Document),
+    /// Undoes a call's changes of the fields that only a subresource may change.
+    pub keep_protected: fn(&Document, &mut Document),
+    /// Returns true if a plan's patch of the metadata alone needs the whole admission. It gets the stored object and the next.
+    pub guards_metadata: fn(&Object, &Object) -> bool,
     /// Changes or refuses a write before it gets its defaults.
-    pub prepare: fn(&Request<'_>, &mut Document) -> Result<(), ApiError>,
+    pub prepare: Step,
     /// Defaults that depend on other fields, by the name of their type. The schema has the constant ones.
     pub defaults: &'static [(&'static str, Defaulter)],
     /// Sets defaults that the spec has in this kind, but not in templates. Returns whether any were missing.
@@ -66,10 +79,20 @@ pub struct Strategy {
     /// Checks a write against the stored object with its defaults.
     pub check_change: fn(&Request<'_>, &Document) -> Result<(), ApiError>,
     /// Completes and checks a valid object against the state, and against the stored object as it is.
-    pub admit: fn(&Request<'_>, &mut Document) -> Result<(), ApiError>,
+    pub admit: Step,
+    /// True if `admit` chooses values that another write may take first, so that a creation is tried again.
+    pub allocates: bool,
+    /// Replaces validation and admission for the new objects of plans.
+    pub admit_planned: Option<Step>,
+    /// Sets the status of an object that a call creates, after the admission chain. It gets the state's time in milliseconds.
+    pub initialize_status: Option<fn(&Key, &mut Document, &Snapshot, u64)>,
     /// Returns a warning if an admitted object will not have the effect that it has in Kubernetes.
     pub lacks_effect: fn(&Document) -> Option<String>,
     pub check_deletion: fn(&Key) -> Result<(), ApiError>,
+    /// Returns the write that precedes a call's deletion in its plan.
+    pub before_deletion: fn(&Key) -> Option<Write>,
+    /// False if each object must be named to be deleted.
+    pub is_deleted_as_collection: bool,
     /// The columns of `get`, as in kubectl.
     pub columns: &'static [Column],
     /// The fields that the columns read. The gateway parses no others for a Table.
@@ -82,11 +105,16 @@ impl Strategy {
         schema: "",
         is_freely_named: false,
         is_labelled_by_template: false,
+        is_confidential: false,
+        is_registered_by_agent: false,
         validate: |_, _| {},
         validate_manifest: |_, _| {},
         warn: |_, _| {},
         normalize: |_| {},
         prepare_creation: |_| {},
+        keep_omitted: |_, _| {},
+        keep_protected: |_, _| {},
+        guards_metadata: |_, _| false,
         prepare: |_, _| Ok(()),
         defaults: &[],
         spec_defaults: |_| false,
@@ -96,8 +124,13 @@ impl Strategy {
         immutable: &[],
         check_change: |_, _| Ok(()),
         admit: |_, _| Ok(()),
+        allocates: false,
+        admit_planned: None,
+        initialize_status: None,
         lacks_effect: |_| None,
         check_deletion: |_| Ok(()),
+        before_deletion: |_| None,
+        is_deleted_as_collection: true,
         columns: &[NAME, AGE],
         column_fields: WHOLE,
     };

@@ -73,6 +73,7 @@ pub fn of(kind: &str) -> &'static Strategy {
     found.copied().unwrap_or(&Strategy::DEFAULT)
 }
 
+/// Returns the strategy of a resource, such as `pods`; the default one for a custom resource.
 pub fn of_resource(resource: &str) -> &'static Strategy {
     of(kinds::of_resource(resource).map_or("", |kind| kind.kind))
 }

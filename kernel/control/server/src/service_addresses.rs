@@ -13,8 +13,8 @@ use sampan_state::{
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
-const CIDRS: &str = "servicecidrs.networking.k8s.io";
-const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
+pub const CIDRS: &str = "servicecidrs.networking.k8s.io";
+pub const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
 
 /// The ServiceCIDR with the cluster's ranges.
 const DEFAULT_CIDR: &str = "kubernetes";
@@ -79,9 +79,6 @@ fn is_covered(own: &[String], range: &str) -> bool {
 /// # Errors
 /// `Invalid`, with the cluster's ranges.
 pub fn admit(object: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    if !matches!(object.kind.as_str(), "ServiceCIDR" | "IPAddress") {
-        return Ok(());
-    }
     let (own, name) = (ranges::of(state).services.texts(), &object.metadata.name);
     let cidrs = object.field_value("spec")["cidrs"].take();
     let mut given = cidrs.strings();

@@ -4,6 +4,9 @@ use sampan_api::{
     Object, Operation, Plan, Selection, Write, json::FieldValue, plan::Deletion, pod_model::conditions, time::Timestamp,
 };
 use sampan_auth::pki::{Authority, PkiError, RequestError, SigningRequest};
+use sampan_kinds::certificate_signing_request::{
+    APPROVED, CLIENT_SIGNER, DENIED, FAILED, RESOURCE, certificate, has_condition, request_pem,
+};
 use sampan_replica::{
     ReplicaHandle, clock,
     leader_loop::{Changed, LeaderLoop},
@@ -13,15 +16,6 @@ use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
-
-pub const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
-
-/// The signer that the servers implement.
-pub const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
-
-pub const APPROVED: &str = "Approved";
-pub const DENIED: &str = "Denied";
-pub const FAILED: &str = "Failed";
 
 const CLIENT_AUTH: &str = "client auth";
 const KEY_ENCIPHERMENT: &str = "key encipherment";
@@ -35,21 +29,6 @@ const CLEANUP_PERIOD: Duration = Duration::from_secs(10 * 60);
 
 /// Deletions in one pass.
 const MAX_BATCH: usize = 5000;
-
-pub fn has_condition(status: &Value, name: &str) -> bool {
-    conditions::find(status, name).is_some()
-}
-
-/// Returns the certificate of a status in base64; it is empty until one is issued.
-pub fn certificate(status: &Value) -> &str {
-    status["certificate"].text()
-}
-
-/// Returns the PEM of a spec's request; it is empty if the field is not base64.
-pub fn request_pem(spec: &Value) -> Vec<u8> {
-    let text = spec["request"].text();
-    STANDARD.decode(text.replace(['\r', '\n'], "")).unwrap_or_default()
-}
 
 fn is_settled(status: &Value) -> bool {
     !certificate(status).is_empty() || has_condition(status, DENIED) || has_condition(status, FAILED)

@@ -1,11 +1,22 @@
-//! CertificateSigningRequests. Their rules depend on the user, so the server has them, in `objects/signing_requests.rs`.
+//! CertificateSigningRequests. Their rules depend on the user, so `sampan_admission::signing_requests` has them.
 use crate::{FieldValue, Strategy};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::pod_model::conditions;
 use sampan_printers::{
     age,
     columns::{AGE, NAME, or_none, standard},
     json::is_true,
 };
 use serde_json::{Value, json};
+
+pub const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
+
+/// The signer that the servers implement.
+pub const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
+
+pub const APPROVED: &str = "Approved";
+pub const DENIED: &str = "Denied";
+pub const FAILED: &str = "Failed";
 
 pub(crate) const SIGNING_REQUEST: Strategy = Strategy {
     kinds: &["CertificateSigningRequest"],
@@ -25,6 +36,21 @@ pub(crate) const SIGNING_REQUEST: Strategy = Strategy {
     ],
     ..Strategy::DEFAULT
 };
+
+pub fn has_condition(status: &Value, name: &str) -> bool {
+    conditions::find(status, name).is_some()
+}
+
+/// Returns the certificate of a status in base64; it is empty until one is issued.
+pub fn certificate(status: &Value) -> &str {
+    status["certificate"].text()
+}
+
+/// Returns the PEM of a spec's request; it is empty if the field is not base64.
+pub fn request_pem(spec: &Value) -> Vec<u8> {
+    let text = spec["request"].text();
+    STANDARD.decode(text.replace(['\r', '\n'], "")).unwrap_or_default()
+}
 
 /// Returns the decision about a request and its result: `Approved,Issued`.
 pub fn state(request: &Value) -> String {

@@ -34,8 +34,13 @@ pub(crate) const NAMESPACE: Strategy = Strategy {
     schema: include_str!("schema.txt"),
     validate,
     prepare_creation,
+    keep_protected: keep_finalizers,
+    // The label with its name must stay.
+    guards_metadata: |_, _| true,
     admit,
     check_deletion,
+    before_deletion: |key| Some(terminating(key)),
+    is_deleted_as_collection: false,
     columns: &[NAME, standard("STATUS", |o, _| namespace_status(o)), AGE],
     ..Strategy::DEFAULT
 };
@@ -94,7 +99,7 @@ fn admit(request: &Request<'_>, namespace: &mut Document) -> Result<(), ApiError
 }
 
 /// Undoes a change of `spec.finalizers`, which only the subresource `finalize` may make.
-pub fn keep_finalizers(stored: &Document, next: &mut Document) {
+fn keep_finalizers(stored: &Document, next: &mut Document) {
     set_finalizers(next, finalizers(stored));
 }
 
@@ -109,10 +114,9 @@ pub fn finalize(namespace: &mut Document, given: &Document) {
     set_finalizers(namespace, kept);
 }
 
-/// Returns the write that goes with a deletion, if the key is a namespace's.
-pub fn terminating(key: &Key) -> Option<Write> {
-    let status = || Operation::MergeStatus(json!({"status": {"phase": "Terminating"}}));
-    (key.resource == "namespaces").then(|| Write::new(key.clone(), status()))
+fn terminating(key: &Key) -> Write {
+    let status = Operation::MergeStatus(json!({"status": {"phase": "Terminating"}}));
+    Write::new(key.clone(), status)
 }
 
 /// Adds the label by which NetworkPolicies select a namespace.

@@ -16,7 +16,6 @@ pub(crate) mod volumes;
 pub(crate) mod wasm;
 
 pub use resize::resized;
-pub use scheduling::keep_priority;
 pub use service_account::{automounts, require_account};
 
 use crate::{Causes, Document, FieldValue, Request, Strategy};
@@ -42,12 +41,16 @@ pub(crate) const POD: Strategy = Strategy {
     is_labelled_by_template: true,
     validate: |pod, causes| validation::spec("spec", &pod["spec"], RESTART_POLICIES, causes),
     validate_manifest,
+    keep_omitted: scheduling::keep_priority,
+    guards_metadata: changes_fixed_annotations,
     prepare: explicit::keep_tolerations,
     defaults: defaults::BY_TYPE,
     spec_defaults: defaults::complete_pod,
     check_immutable: immutable::check,
     check_change: ephemeral::check,
     admit,
+    admit_planned: Some(crate::admission::admit_planned_pod),
+    initialize_status: Some(initialize_status),
     columns: columns::COLUMNS,
     column_fields: columns::COLUMN_FIELDS,
     ..Strategy::DEFAULT
@@ -129,10 +132,10 @@ fn forbidden(key: &Key, pod: &Document, why: &str) -> ApiError {
 }
 
 /// Returns true if an update changes an annotation that a pod keeps: its handler, or a setting of its Wasm containers.
-pub fn changes_fixed_annotations(stored: &Object, next: &Object) -> bool {
+fn changes_fixed_annotations(stored: &Object, next: &Object) -> bool {
     let [before, after] = [stored, next].map(|pod| pod.metadata.annotations.get(HANDLER_ANNOTATION));
     let changes_settings = || !wasm::settings(&stored.metadata).eq(wasm::settings(&next.metadata));
-    stored.kind == "Pod" && ((before.is_some() && before != after) || changes_settings())
+    (before.is_some() && before != after) || changes_settings()
 }
 
 /// Returns true if some pod has settings of Wasm containers.
@@ -144,7 +147,7 @@ pub fn any_has_wasm_settings(state: &Snapshot) -> bool {
 }
 
 /// Sets the status of a new pod that has passed admission. Clients read its QoS class before any node has reported.
-pub fn initialize_status(key: &Key, pod: &mut Document, state: &Snapshot, now_ms: u64) {
+fn initialize_status(key: &Key, pod: &mut Document, state: &Snapshot, now_ms: u64) {
     let ranges = Selection::within("limitranges", &key.namespace);
     // The state adds the defaults of LimitRanges when it applies the write, and reports the errors then.
     let with_defaults = state.list(&ranges).next().and_then(|_| {

@@ -50,9 +50,9 @@ pub fn tolerations(path: &str, spec: &Value, causes: &mut Causes) {
     }
 }
 
-/// Keeps the priority of a pod when a manifest without priority replaces it. Objects of other kinds pass.
+/// Keeps the priority of a pod when a manifest without priority replaces it.
 pub fn keep_priority(stored: &Document, next: &mut Document) {
-    if stored.kind != "Pod" || stored.has_same(next, "spec") {
+    if stored.has_same(next, "spec") {
         return;
     }
     for field in ["priority", "priorityClassName", "preemptionPolicy"] {

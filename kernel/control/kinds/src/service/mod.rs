@@ -27,6 +27,7 @@ pub(crate) const SERVICE: Strategy = Strategy {
     defaults: &[("ServicePort", target_port), ("ServiceSpec", defaults)],
     check_immutable,
     admit: admission::admit,
+    allocates: true,
     columns: &[
         NAME,
         standard("TYPE", |o, _| or_else(o["spec"]["type"].text(), "ClusterIP")),

@@ -23,7 +23,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::collections::HashMap;
 
-const RESOURCE: &str = "apiservices.apiregistration.k8s.io";
+pub const RESOURCE: &str = "apiservices.apiregistration.k8s.io";
 
 const AVAILABLE: &str = "Available";
 
@@ -105,14 +105,11 @@ impl ExtensionResources {
     }
 }
 
-/// Validates an object, if it is an APIService.
+/// Validates an APIService.
 ///
 /// # Errors
 /// `Invalid`, with each wrong field.
-pub fn check(key: &Key, next: &Object) -> Result<(), ApiError> {
-    if key.resource != RESOURCE {
-        return Ok(());
-    }
+pub fn check(next: &Object) -> Result<(), ApiError> {
     let (spec, mut report) = (ApiServiceSpec::of(next), Report::default());
     let (group, version) = (spec.group.as_str(), spec.version.as_str());
     if next.metadata.name != format!("{version}.{group}") {

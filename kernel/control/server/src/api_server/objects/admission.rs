@@ -1,6 +1,6 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
-use super::restart_on_change;
-use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
+use super::{hooks, restart_on_change};
+use sampan_api::{ApiError, Key, Object, time::Timestamp};
 use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::{Document, Request, admission};
 use sampan_replica::clock;
@@ -69,20 +69,11 @@ pub fn check(key: &Key, stored: Option<&Document>, next: &mut Document, state: &
     })
 }
 
-/// Applies the rules that stand with the parts of the server that act on their objects.
+/// Applies the rules that span kinds, and then the hook of the kind.
 fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     restart_on_change::admit(key, next, state)?;
     sampan_admission::check(key, stored, next, state)?;
-    if stored.is_none() {
-        crate::service_addresses::admit(next, state)?;
-    }
-    super::metrics::refuse_unless_read(&key.resource)?;
-    crate::api_server::aggregation::check(key, next)?;
-    sampan_flow_control::check(key, stored, next)?;
-    if key.resource == definition::RESOURCE {
-        sampan_custom::definitions::admit(stored, next, state)?;
-    }
-    Ok(())
+    (hooks::of(&key.resource).check)(key, stored, next, state)
 }
 
 #[cfg(test)]

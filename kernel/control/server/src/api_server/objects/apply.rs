@@ -3,8 +3,8 @@ use super::{
     ATTEMPTS, Writer,
     admission::Manifest,
     change::{Change, check_uid},
+    response::response,
     rights,
-    write::response,
 };
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{

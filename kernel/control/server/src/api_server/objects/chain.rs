@@ -1,5 +1,5 @@
 //! Passes the object of a call through the built-in admission and the admission chain.
-use super::{Writer, admission, signing_requests, subresources::Subresource};
+use super::{Writer, admission, hooks, subresources::Subresource};
 use sampan_admission::Request;
 use sampan_api::{ApiError, Key, Object};
 use sampan_custom::KindVersion;
@@ -28,7 +28,7 @@ impl Writer {
             pod::require_account(key, next, &state, |_| false)?;
         }
         let check = |object: &mut Document| {
-            signing_requests::admit(&request, object, &state)?;
+            (hooks::of(&request.key.resource).admit_call)(&request, object, &state)?;
             admission::check(request.key, None, object, &state)?;
             keep_stored_form(&admission::request(request.key, None, &state), object);
             Ok(())
@@ -56,7 +56,7 @@ impl Writer {
     ) -> Result<(), ApiError> {
         let check = |object: &mut Document| {
             normalize_values(state, Some(stored), object);
-            signing_requests::admit(&request, object, state)?;
+            (hooks::of(&request.key.resource).admit_call)(&request, object, state)?;
             let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
             let resized = resized.transpose()?;
             admission::check(request.key, resized.as_ref().or(Some(stored)), object, state)?;

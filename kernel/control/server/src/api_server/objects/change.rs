@@ -100,3 +100,8 @@ pub fn check_uid(key: &Key, given: &str, stored: &Object) -> Result<(), ApiError
     let message = format!("{key} is another object now: its uid is {actual}, and the request says {given}");
     Err(ApiError::new(Reason::Conflict, message))
 }
+
+/// Returns the field manager that a request names, or the default.
+pub fn manager_or<'a>(given: &'a str, default: &'a str) -> &'a str {
+    if given.is_empty() { default } else { given }
+}

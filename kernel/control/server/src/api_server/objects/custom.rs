@@ -1,11 +1,11 @@
 //! Finds the kind that a request or a manifest names, which may be a custom one in the state, and reads manifests by it.
-use super::admission::Manifest;
+use super::{admission::Manifest, hooks};
 use sampan_api::{
     ApiError, Key, Object, Selection, definition, kinds,
     rpc::{self, FieldValidation},
 };
 use sampan_custom::{
-    Converters, KindVersion, definitions,
+    Converters, KindVersion,
     objects::{key_in, prune},
 };
 use sampan_kinds::{Document, validate};
@@ -107,8 +107,8 @@ impl Kinds {
             None => validate::call(&document, &metadata, unknown, replaced)?,
         };
         let mut manifest = Manifest::new(document, custom, default_namespace)?;
-        if manifest.key.resource == definition::RESOURCE {
-            let keys = definitions::unknown_keys(&manifest.document.to_object());
+        if let Some(unknown_fields) = hooks::of(&manifest.key.resource).unknown_fields {
+            let keys = unknown_fields(&manifest.document.to_object());
             warnings.extend(validate::unknown_fields(&manifest.document, keys, unknown)?);
         }
         manifest.warnings.splice(..0, warnings);

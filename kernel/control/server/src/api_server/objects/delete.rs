@@ -5,7 +5,8 @@ use super::{
     eviction,
     list_at_revision::Listing,
     read,
-    write::{deleted, response},
+    response::{deleted, response},
+    subresources::is_served,
 };
 use futures::FutureExt;
 use sampan_api::{
@@ -17,7 +18,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_kinds::{admission, namespace};
+use sampan_kinds::{admission, strategy_of};
 use sampan_state::Snapshot;
 
 /// Deletions of a collection that are under way at once, so that they share entries of the log.
@@ -31,14 +32,14 @@ impl Writer {
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let state = self.replica.snapshot();
-        if request.evict && &*key.resource == "pods" {
+        if request.evict && is_served(&key, "eviction") {
             authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
         } else {
             authorization::check(who, Verb::Delete, &key, &state)?;
         }
         let mut response = self.delete_object(who, key.clone(), request, &state).await?;
         if let Some(object) = &mut response.object {
-            hide_secret(who, &key, object, &state)?;
+            hide_content(who, &key, object, &state)?;
         }
         // The object is deleted even if it cannot be converted.
         let viewed = self.kinds.view_response(custom.as_ref(), response.clone()).await;
@@ -52,7 +53,7 @@ impl Writer {
         request: rpc::DeleteCollectionRequest,
     ) -> Result<rpc::ListResponse, ApiError> {
         let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
-        if ["*", "namespaces"].contains(&&*selection.resource) {
+        if selection.resource == "*" || !strategy_of(&selection.resource).is_deleted_as_collection {
             let message = format!(
                 "{} cannot be deleted as a collection: name each object",
                 selection.resource
@@ -74,7 +75,7 @@ impl Writer {
             let mut deletions = Vec::new();
             for object in objects {
                 let key = Key::from(&object.key.clone().unwrap_or_default());
-                hide_secret(who, &key, object, &state)?;
+                hide_content(who, &key, object, &state)?;
                 deletions.push(self.delete_object(who, key, &options, &state).boxed());
             }
             let results = futures::future::join_all(deletions).await;
@@ -109,7 +110,7 @@ impl Writer {
             .chain(state)
             .allow_deletion(who, &key, &stored, request)
             .await?;
-        if request.evict && &*key.resource == "pods" {
+        if request.evict && is_served(&key, "eviction") {
             let evicted = eviction::evict(&self.replica, &key, request).await?;
             return Ok(rpc::WriteResponse { warnings, ..evicted });
         }
@@ -123,7 +124,8 @@ impl Writer {
             propagation: request.propagation().into(),
         };
         let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
-        let writes = namespace::terminating(&key).into_iter().chain([write]).collect();
+        let before = (strategy_of(&key.resource).before_deletion)(&key);
+        let writes = before.into_iter().chain([write]).collect();
         let committed = self.replica.commit_one(Plan { writes }).await?;
         Ok(rpc::WriteResponse {
             warnings,
@@ -132,9 +134,9 @@ impl Writer {
     }
 }
 
-/// Reduces a Secret that the user may not read to its identity. Annotations can repeat the content.
-fn hide_secret(who: &Identity, key: &Key, message: &mut rpc::Object, state: &Snapshot) -> Result<(), ApiError> {
-    if key.resource == "secrets" && !authorization::may_get(who, key, state) {
+/// Reduces a confidential object that the user may not read to its identity. Annotations can repeat the content.
+fn hide_content(who: &Identity, key: &Key, message: &mut rpc::Object, state: &Snapshot) -> Result<(), ApiError> {
+    if strategy_of(&key.resource).is_confidential && !authorization::may_get(who, key, state) {
         let mut object = message.object()?;
         object.fields = Default::default();
         object.metadata.annotations.clear();

@@ -2,7 +2,10 @@
 //!
 //! One plan both uses up the budget and deletes the pod, and fails if the budget has changed. So of two evictions that both
 //! need the last disruption allowed, one is decided again and refused.
-use super::{change::check_uid, write};
+use super::{
+    change::check_uid,
+    response::{deleted, response},
+};
 use sampan_api::{
     ApiError, Cause, Key, LabelSelector, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
@@ -56,7 +59,7 @@ pub(super) async fn evict(
         check_uid(key, &request.uid, &pod)?;
         let mut writes: Vec<Write> = decide(key, &pod, &state)?.into_iter().collect();
         if request.dry_run {
-            return Ok(write::response(key, Some(&pod), Outcome::Deleted, Vec::new()));
+            return Ok(response(key, Some(&pod), Outcome::Deleted, Vec::new()));
         }
         let deletion = Deletion {
             uid: pod.metadata.uid.clone(),
@@ -71,7 +74,7 @@ pub(super) async fn evict(
             // the conflict.
             Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
             Err(error) => return Err(error),
-            Ok(committed) => return Ok(write::deleted(key, &pod, &committed, &replica.snapshot())),
+            Ok(committed) => return Ok(deleted(key, &pod, &committed, &replica.snapshot())),
         }
     }
 }

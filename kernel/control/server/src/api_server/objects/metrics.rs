@@ -27,22 +27,6 @@ fn measured(resource: &str) -> Option<&str> {
         .filter(|stored| matches!(*stored, "pods" | "nodes"))
 }
 
-pub fn is_measured(resource: &str) -> bool {
-    measured(resource).is_some()
-}
-
-/// Refuses a write or a watch of metrics.
-///
-/// # Errors
-/// `BadRequest` for a resource of `metrics.k8s.io`.
-pub fn refuse_unless_read(resource: &str) -> Result<(), ApiError> {
-    if is_measured(resource) {
-        let message = format!("{resource} are measured for each request, and not stored: get or list them");
-        return Err(ApiError::bad_request(message));
-    }
-    Ok(())
-}
-
 impl Reader {
     pub(super) async fn get_metrics(&self, key: &Key) -> Result<rpc::Object, ApiError> {
         let of = Key::new(measured(&key.resource).unwrap_or_default(), &key.namespace, &key.name);

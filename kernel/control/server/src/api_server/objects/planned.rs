@@ -8,11 +8,11 @@ mod tests;
 use super::{
     admission::{check, request},
     change::check_uid,
-    policies,
+    hooks,
 };
 use sampan_api::{ApiError, Cause, Key, KindInfo, Object, Operation, Write, kinds, time::Timestamp};
 use sampan_custom::KindVersion;
-use sampan_kinds::{Document, admission, check_depth, pod, validate};
+use sampan_kinds::{Document, admission, check_depth, pod, strategy_of, strategy_of_kind, validate};
 use sampan_patch::{difference, field_manager};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
@@ -86,16 +86,17 @@ impl<'a> PlanAdmission<'a> {
             };
             validate::planned_status(kind, &key.name, status, stored)
         };
-        super::signing_requests::check_planned(write)?;
+        let hooks = hooks::of(&key.resource);
+        (hooks.allow_planned)(write)?;
         match &mut write.operation {
             Operation::Create(object) => {
                 self.create(key, object, json)?;
-                policies::check_planned(key, object, state)?;
+                (hooks.check_planned)(key, object, state)?;
                 self.remember(key, object);
             }
             Operation::Replace(object) => {
                 self.replace(key, object, json)?;
-                policies::check_planned(key, object, state)?;
+                (hooks.check_planned)(key, object, state)?;
                 self.remember(key, object);
             }
             Operation::Merge(patch) => self.merge(key, patch)?,
@@ -150,10 +151,10 @@ impl<'a> PlanAdmission<'a> {
         check_depths(object, json)?;
         object.metadata.name = key.name.to_string();
         // Agents register nodes with their status; the status of other objects is set by their controllers.
-        let keeps_status = &*key.resource == "nodes";
+        let keeps_status = strategy_of(&key.resource).is_registered_by_agent;
         Document::edit(object, |object| {
-            if object.kind == "Pod" {
-                admission::admit_planned_pod(&request(key, None, self.state), object)?;
+            if let Some(admit) = strategy_of_kind(&object.kind).admit_planned {
+                admit(&request(key, None, self.state), object)?;
             } else {
                 validate::planned(object)?;
                 admission::assign_key(object, &key.namespace)?;
@@ -181,7 +182,7 @@ impl<'a> PlanAdmission<'a> {
             admission::assign_key(next, &key.namespace)?;
             admission::normalize(next);
             if let Some(before) = &before {
-                pod::keep_priority(before, next);
+                (strategy_of(&key.resource).keep_omitted)(before, next);
             }
             check(key, before.as_ref(), next, self.state)?;
             pod::ephemeral::refuse_new(key, before.as_ref(), next)
@@ -197,10 +198,9 @@ impl<'a> PlanAdmission<'a> {
             return Ok(());
         };
         let merged = patched::merged(&stored, patch)?;
-        // A namespace has a label that must stay.
         let has_managers = !stored.metadata.managed_fields.is_empty();
-        let is_free = !has_managers && !pod::changes_fixed_annotations(&stored, &merged);
-        if patched::names_only_metadata(patch) && is_free && &*key.resource != "namespaces" {
+        let is_free = !has_managers && !(strategy_of(&key.resource).guards_metadata)(&stored, &merged);
+        if patched::names_only_metadata(patch) && is_free {
             admission::check_metadata(&request(key, None, self.state), &stored, &merged)?;
             self.remember(key, &merged);
             return Ok(());
@@ -210,7 +210,7 @@ impl<'a> PlanAdmission<'a> {
         check(key, Some(&before), &mut next, self.state)?;
         pod::ephemeral::refuse_new(key, Some(&before), &next)?;
         let mut next = next.into_object();
-        policies::check_planned(key, &next, self.state)?;
+        (hooks::of(&key.resource).check_planned)(key, &next, self.state)?;
         record_update(None, &stored, &mut next)?;
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {

@@ -3,12 +3,12 @@
 use super::change::Change;
 use crate::{
     PluginSource,
-    api_server::plugins::transitions::{check_level, ready_status, slot_writes, status_write},
+    api_server::plugins::transitions::{check_level, invalid, ready_status, slot_writes, status_write},
     builtins::components,
 };
 use sampan_api::{
-    ApiError, Cause, Key, Object, Write,
-    plugin::{self, Mode, PluginSpec, PluginStatus},
+    ApiError, Key, Object, Write,
+    plugin::{Mode, PluginSpec, PluginStatus},
     time::Timestamp,
 };
 use sampan_kinds::Document;
@@ -26,11 +26,7 @@ const APPLYING_MANAGERS: [&str; 3] = ["apply", "helm", "argocd"];
 /// manifest that is applied again must not bring a failed version back.
 pub(super) fn end_rollback(change: &Change<'_>, stored: &mut Document, next: &Document) {
     let is_edit = |manager: &str| !APPLYING_MANAGERS.iter().any(|part| manager.contains(part));
-    if change.key.resource == plugin::RESOURCE
-        && !change.is_of_status()
-        && change.manager.is_some_and(is_edit)
-        && stored["spec"]["mode"] != next["spec"]["mode"]
-    {
+    if !change.is_of_status() && change.manager.is_some_and(is_edit) && stored["spec"]["mode"] != next["spec"]["mode"] {
         stored.remove("status");
     }
 }
@@ -48,16 +44,12 @@ send_sync!(PluginWrites: replica, engine, plugin_source, builtins_stored);
 
 impl PluginWrites {
     /// Stores the built-in plugins before a Plugin object is written, which may name one of them.
-    pub(super) async fn store_builtins_for(&self, key: &Key) -> Result<(), ApiError> {
-        if &*key.resource != plugin::RESOURCE {
-            return Ok(());
-        }
+    pub(super) async fn store_builtins(&self) -> Result<(), ApiError> {
         let store = || components::store(&self.replica, self.engine.precompiled());
         self.builtins_stored.get_or_try_init(store).await.copied()
     }
 
     /// Tests the plugin in a changed Plugin object, and returns the writes that must follow that of the object in its plan.
-    /// Objects of other kinds pass.
     ///
     /// # Errors
     /// `Invalid`, with the plugin's own message; `Unavailable` if it could not be compiled now.
@@ -67,13 +59,10 @@ impl PluginWrites {
         stored: Option<&Object>,
         next: &Object,
     ) -> Result<Vec<Write>, ApiError> {
-        if &*key.resource != plugin::RESOURCE {
-            return Ok(Vec::new());
-        }
         let spec: PluginSpec = next.field("spec")?;
         if let Some(source) = self.plugin_source.as_ref().filter(|_| spec.is_pending()) {
             let checked = source.check_name(&spec.image);
-            checked.map_err(|error| invalid(&key.name, "spec.image", &error.to_string()))?;
+            checked.map_err(|error| invalid(&key.name, "spec.image", error.to_string()))?;
         }
         let before: PluginSpec = stored.and_then(|stored| stored.field("spec").ok()).unwrap_or_default();
         let mut writes = Vec::new();
@@ -111,9 +100,6 @@ impl PluginWrites {
 /// # Errors
 /// `Invalid` for a second active plugin in a slot, and for another image.
 pub(super) fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    if &*key.resource != plugin::RESOURCE {
-        return Ok(());
-    }
     let spec = next.field::<PluginSpec>("spec")?.effective();
     let stored = state
         .get(key)
@@ -134,14 +120,7 @@ pub(super) fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Resul
         "\"{}\" is active in the slot \"{}\", and a plan cannot replace it: patch or apply the plugin",
         active.key.name, spec.slot
     );
-    Err(invalid(&key.name, "spec.mode", &message))
-}
-
-fn invalid(name: &str, field: &str, message: &str) -> ApiError {
-    ApiError::invalid(
-        format!("Plugin \"{name}\" is invalid"),
-        vec![Cause::new(field, message)],
-    )
+    Err(invalid(&key.name, "spec.mode", message))
 }
 
 fn refusal(name: &str, error: &LoadError) -> ApiError {
@@ -153,5 +132,5 @@ fn refusal(name: &str, error: &LoadError) -> ApiError {
         LoadError::WrongWorld { .. } => "spec.world",
         _ => "spec.digest",
     };
-    invalid(name, field, &error.to_string())
+    invalid(name, field, error.to_string())
 }

@@ -1,6 +1,7 @@
 //! Gets and lists objects.
 use super::{
     Reader,
+    hooks::{self, Origin},
     list_at_revision::{self, Listing},
     subresources::Subresource,
 };
@@ -73,7 +74,7 @@ impl Reader {
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
         }
-        if super::metrics::is_measured(&key.resource) {
+        if hooks::of(&key.resource).origin == Origin::Measured {
             return self.get_metrics(&key).await;
         }
         let object = state.require(&key)?;
@@ -95,7 +96,7 @@ impl Reader {
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
             return Ok(leader.list(request.clone()).await?.into_inner());
         }
-        if super::metrics::is_measured(&selection.resource) {
+        if hooks::of(&selection.resource).origin == Origin::Measured {
             return self.list_metrics(&selection).await;
         }
         list_at_revision::check_reached(&now, request.revision)?;

@@ -6,7 +6,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_kinds::Document;
+use sampan_kinds::{Document, strategy_of};
 use sampan_replica::ReplicaHandle;
 
 impl Writer {
@@ -33,7 +33,10 @@ impl Writer {
             self.replica.barrier().await?;
         }
         // An agent may create its own node, whose name only the body has.
-        if let Some(node) = who.node().filter(|_| verb == Verb::Create && key.resource == "nodes") {
+        if let Some(node) = who
+            .node()
+            .filter(|_| verb == Verb::Create && strategy_of(&key.resource).is_registered_by_agent)
+        {
             key = key.sibling(node);
         }
         authorization::check_subresource(who, verb, &key, subresource, &self.replica.snapshot())

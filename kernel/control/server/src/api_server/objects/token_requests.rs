@@ -1,5 +1,5 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
-use super::{Writer, rights, write::response};
+use super::{Writer, response::response, rights};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use sampan_admission::Request;
 use sampan_api::{

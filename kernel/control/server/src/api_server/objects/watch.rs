@@ -4,7 +4,13 @@ mod queue;
 
 pub use encoding::RecentJson;
 
-use super::{Reader, custom::Kinds, list_at_revision::Listing, read::selected};
+use super::{
+    Reader,
+    custom::Kinds,
+    hooks::{self, Origin},
+    list_at_revision::Listing,
+    read::selected,
+};
 use crate::ResponseStream;
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
@@ -15,6 +21,7 @@ use sampan_auth::{
     pki::{Identity, MASTERS},
 };
 use sampan_custom::KindVersion;
+use sampan_kinds::strategy_of;
 use sampan_replica::Changes;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -38,7 +45,9 @@ impl Reader {
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         authorize(who, &selection, &state)?;
-        super::metrics::refuse_unless_read(&selection.resource)?;
+        if hooks::of(&selection.resource).origin == Origin::Measured {
+            return Err(hooks::only_read(&selection.resource));
+        }
         let from = if request.revision == 0 {
             state.revision()
         } else {
@@ -56,8 +65,10 @@ impl Reader {
             None => self.replica.watch_only(from, vec![selection.resource.clone()])?,
         };
         let (events, receiver) = Queue::open();
+        let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
         let mut watcher = Watcher {
             who: who.clone(),
+            is_reauthorized: !has_fixed_rights || strategy_of(&selection.resource).is_confidential,
             // A clone has no spare capacity.
             selection: selection.clone(),
             custom: custom.map(|custom| (custom, self.kinds.clone())),
@@ -109,6 +120,8 @@ impl From<ApiError> for End {
 
 struct Watcher {
     who: Identity,
+    /// True if the right to watch can end before the watch does.
+    is_reauthorized: bool,
     selection: Selection,
     /// The version in which the client sees custom objects, and their conversion.
     custom: Option<(KindVersion, Arc<Kinds>)>,
@@ -172,11 +185,9 @@ impl Watcher {
         }
         let mut unread = viewed.as_deref().unwrap_or(events).iter();
         let mut next = unread.find_map(|event| seen(&self.selection, event));
-        let who = &self.who;
-        let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
         // One check suffices, since all these changes were made before it.
-        if next.is_some() && (self.selection.resource == "secrets" || !has_fixed_rights) {
-            authorize(who, &self.selection, &self.replica.snapshot())?;
+        if next.is_some() && self.is_reauthorized {
+            authorize(&self.who, &self.selection, &self.replica.snapshot())?;
         }
         while let Some(mut event) = next {
             next = unread.find_map(|event| seen(&self.selection, event));

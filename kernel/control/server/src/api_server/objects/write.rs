@@ -3,14 +3,16 @@ use super::{
     super::offload::offload,
     ATTEMPTS, Writer,
     admission::Manifest,
-    change::Change,
+    change::{Change, manager_or},
+    hooks::{self, Origin},
+    response::{changed, response, written},
     rights,
-    subresources::{Subresource, manager_or},
+    subresources::Subresource,
 };
 use futures::FutureExt;
 use sampan_admission::Request;
 use sampan_api::{
-    ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write, plugin,
+    ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
@@ -19,30 +21,13 @@ use sampan_auth::{
     pki::Identity,
 };
 use sampan_custom::{KindVersion, objects as custom};
-use sampan_kinds::{Document, admission::document_of, check_depth, namespace, pod, service};
+use sampan_kinds::{Document, admission::document_of, check_depth, service, strategy_of};
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;
-use sampan_state::{Committed, Snapshot, claims, would_admit};
-use std::sync::Arc;
+use sampan_state::would_admit;
 
 /// Size of a request below which its object is within the limit even with the record of its manager.
 const SMALL_REQUEST_BYTES: usize = MAX_OBJECT_BYTES / 64;
-
-/// Returns the response to a write, with the resulting object.
-pub fn response(key: &Key, object: Option<&Object>, outcome: Outcome, warnings: Vec<String>) -> rpc::WriteResponse {
-    let object = object.map(|object| rpc::Object::new(key, object));
-    rpc::WriteResponse {
-        object,
-        outcome: outcome.into(),
-        warnings,
-    }
-}
-
-/// Returns the key and the object of a single write.
-fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
-    let key = committed.keys.first()?;
-    Some((key, committed.objects.first().and_then(Option::as_ref)))
-}
 
 impl Writer {
     pub(super) async fn create(
@@ -58,7 +43,7 @@ impl Writer {
             .key_of_manifest(&request.json, &request.default_namespace)
             .await?;
         authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
-        if super::reviews::is_review(&key.resource) {
+        if hooks::of(&key.resource).origin == Origin::Review {
             return self.review(who, key, request).boxed().await;
         }
         let mut manifest = self
@@ -91,12 +76,13 @@ impl Writer {
             mut document,
             mut warnings,
         } = manifest;
-        self.plugins.store_builtins_for(&key).await?;
+        let (strategy, hooks) = (strategy_of(&key.resource), hooks::of(&key.resource));
+        hooks.prepare(&self.plugins).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
-            let is_plugin = key.resource == plugin::RESOURCE;
-            let may_retry = (key.resource == claims::RESOURCE || is_plugin) && attempt < ATTEMPTS;
+            let has_further = hooks.further_writes.is_some();
+            let may_retry = (strategy.allocates || has_further) && attempt < ATTEMPTS;
             let mut next = if may_retry {
                 document.clone()
             } else {
@@ -105,20 +91,20 @@ impl Writer {
             let key = self
                 .admit_creation(Request::create(who, &key, dry_run), &mut next, &mut warnings)
                 .await?;
-            if &*key.resource == "pods" {
-                pod::initialize_status(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
+            if let Some(initialize) = strategy.initialize_status {
+                initialize(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
             }
             let mut object = next.into_object();
-            let in_slot = self.plugins.try_policy(&key, None, &object).await?;
+            let further = hooks.further_writes(&self.plugins, &key, None, &object).await?;
             if dry_run {
                 would_create(&self.replica, &key, &mut object)?;
                 return Ok(response(&key, Some(&object), Outcome::Created, warnings));
             }
             self.kinds.to_storage(custom.as_ref(), &mut object).await?;
             let mut plan = Plan::from(Write::new(key.clone(), Operation::Create(object)));
-            plan.writes.extend(in_slot);
+            plan.writes.extend(further);
             match self.replica.commit_one(plan).await {
-                Err(error) if may_retry && is_plugin && error.reason == Reason::Conflict => {}
+                Err(error) if may_retry && has_further && error.reason == Reason::Conflict => {}
                 Err(error) if may_retry && service::was_taken(&error) => {}
                 committed => break committed?,
             }
@@ -245,7 +231,8 @@ impl Writer {
             ..
         } = change;
         let (key, custom) = (change.key.clone(), change.custom.as_ref());
-        self.plugins.store_builtins_for(&key).await?;
+        let (strategy, hooks) = (strategy_of(&key.resource), hooks::of(&key.resource));
+        hooks.prepare(&self.plugins).await?;
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -268,10 +255,10 @@ impl Writer {
             }
             let request = Request::update(who, &key, change.part(), &stored, dry_run);
             let mut before = Document::from(&*stored);
-            super::policies::end_rollback(&change, &mut before, &next);
-            pod::keep_priority(&before, &mut next);
-            if key.resource == "namespaces" && change.subresource.is_none() {
-                namespace::keep_finalizers(&before, &mut next);
+            (hooks.mask_stored)(&change, &mut before, &next);
+            (strategy.keep_omitted)(&before, &mut next);
+            if change.subresource.is_none() {
+                (strategy.keep_protected)(&before, &mut next);
             }
             self.admit_update(request, &before, &mut next, &state, &mut warnings)
                 .await?;
@@ -283,7 +270,7 @@ impl Writer {
             } else if !change.is_of_status() {
                 field_manager::keep_times(custom, &stored, &mut next);
             }
-            let in_slot = self.plugins.try_policy(&key, Some(&stored), &next).await?;
+            let further = hooks.further_writes(&self.plugins, &key, Some(&stored), &next).await?;
             if dry_run {
                 let same = *stored == next;
                 let outcome = if same { Outcome::Unchanged } else { Outcome::Configured };
@@ -293,7 +280,7 @@ impl Writer {
             // The removal of the last finalizer leaves no object to answer with.
             let last = stored.metadata.deletion_timestamp.is_some().then(|| next.clone());
             let mut plan = change.plan(&stored, next);
-            plan.writes.extend(in_slot);
+            plan.writes.extend(further);
             match self.replica.commit_one(plan).await {
                 // Retried on the new state; if the caller expects a revision, that attempt returns the conflict.
                 Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
@@ -319,38 +306,4 @@ fn would_create(replica: &ReplicaHandle, key: &Key, object: &mut Object) -> Resu
         return Err(ApiError::not_found(&namespace));
     }
     would_admit(&state, key, object, replica.now_millis())
-}
-
-/// Returns the response to a committed change of a stored object. It has `last` if the change has removed the object.
-fn changed(
-    key: &Key,
-    stored: &Object,
-    last: Option<&Object>,
-    committed: &Committed,
-    warnings: Vec<String>,
-) -> rpc::WriteResponse {
-    let object = written(committed).and_then(|(_, object)| object);
-    let outcome = match object {
-        Some(object) if object.metadata.resource_version == stored.metadata.resource_version => Outcome::Unchanged,
-        Some(_) => Outcome::Configured,
-        None => Outcome::Deleted,
-    };
-    response(
-        key,
-        Some(object.map_or(last.unwrap_or(stored), |object| &**object)),
-        outcome,
-        warnings,
-    )
-}
-
-/// Returns the response to a plan that ends with a deletion: the object that remains, or the deleted one. Another write may
-/// have changed that since `stored` was read.
-pub fn deleted(key: &Key, stored: &Object, committed: &Committed, state: &Snapshot) -> rpc::WriteResponse {
-    if let Some(Some(left)) = committed.objects.last() {
-        return response(key, Some(left), Outcome::Deleting, Vec::new());
-    }
-    let last = state
-        .event(committed.revision, key)
-        .and_then(|event| event.previous.as_deref());
-    response(key, Some(last.unwrap_or(stored)), Outcome::Deleted, Vec::new())
 }

@@ -1,5 +1,5 @@
 //! The grants of a plugin that is loaded: what the component asks for, as far as an operator has agreed to it.
-use super::load::invalid;
+use super::transitions::invalid;
 use sampan_api::{
     ApiError, Object,
     plugin::{

@@ -2,12 +2,12 @@
 //! Plugin object on standby.
 use super::{
     Plugins, grants,
-    transitions::{check_level, ready_status, slot_writes},
+    transitions::{check_level, invalid, ready_status, slot_writes},
 };
 use crate::{RegistryCredentials, new_object};
 use bytes::{Bytes, BytesMut};
 use sampan_api::{
-    ApiError, Cause, Key, Object, Operation, Plan, Reason, Write, is_name,
+    ApiError, Key, Object, Operation, Plan, Reason, Write, is_name,
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
     rpc,
 };
@@ -70,11 +70,6 @@ async fn gather(mut chunks: Streaming<rpc::PluginChunk>) -> Result<Sent, ApiErro
         digest,
         image_digest: String::new(),
     })
-}
-
-pub(super) fn invalid(name: &str, field: &str, message: impl Into<String>) -> ApiError {
-    let cause = Cause::new(field, message);
-    ApiError::invalid(format!("Plugin \"{name}\" is invalid"), vec![cause])
 }
 
 /// Returns the field that an error belongs to.

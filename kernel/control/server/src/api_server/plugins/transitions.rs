@@ -2,10 +2,9 @@
 //! before, and its status.
 //!
 //! Keeps the invariant P13 of `docs/internals/plugins.md`.
-use super::load::invalid;
 use crate::{conditions, new_object};
 use sampan_api::{
-    ApiError, Key, Object, Operation, OwnerReference, Write, is_name,
+    ApiError, Cause, Key, Object, Operation, OwnerReference, Write, is_name,
     plugin::{self, HOLDS_PODS, Mode, PluginSpec, PluginStatus, World},
     time::Timestamp,
 };
@@ -18,6 +17,12 @@ use sampan_sandbox::{Description, Loaded};
 use sampan_state::{Snapshot, features::Feature};
 use serde_json::{Value, json};
 use std::{cell::LazyCell, sync::Arc};
+
+/// Returns the refusal of a field of a plugin.
+pub fn invalid(name: &str, field: &str, message: impl Into<String>) -> ApiError {
+    let cause = Cause::new(field, message);
+    ApiError::invalid(format!("Plugin \"{name}\" is invalid"), vec![cause])
+}
 
 /// Checks that all servers, and the nodes if they run it, can load a component that this server has loaded.
 ///

@@ -1,8 +1,7 @@
 //! Admission of CertificateSigningRequests: the requester, the parts that each subresource may change, and the rights on signers.
 mod validation;
 
-use crate::signing_requests::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, request_pem};
-use sampan_admission::Request;
+use crate::request::Request;
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Reason, Write,
     pod_model::conditions,
@@ -13,7 +12,11 @@ use sampan_auth::{
     authorization,
     pki::{Identity, RequestError, SigningRequest},
 };
-use sampan_kinds::{Document, validate};
+use sampan_kinds::{
+    Document,
+    certificate_signing_request::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, request_pem},
+    validate,
+};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::{Map, Value, json};
@@ -21,14 +24,11 @@ use serde_json::{Map, Value, json};
 /// The fields of the spec that name the requester.
 const REQUESTER: [&str; 4] = ["username", "uid", "groups", "extra"];
 
-/// Completes and checks a request that a call writes. Objects of other kinds pass.
+/// Completes and checks a request that a call writes.
 ///
 /// # Errors
 /// `Invalid`; `Forbidden` for a reserved subject, or without the right on the signer.
 pub fn admit(request: &Request<'_>, next: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
-    if request.key.resource != RESOURCE {
-        return Ok(());
-    }
     next.edit_object(|next| match (request.old, request.subresource) {
         (None, _) => admit_new(request, next),
         (Some(stored), "") => keep_spec(stored, next),
@@ -41,9 +41,6 @@ pub fn admit(request: &Request<'_>, next: &mut Document, state: &Snapshot) -> Re
 /// # Errors
 /// `Forbidden`, unless the write deletes a request or patches its metadata.
 pub fn check_planned(write: &Write) -> Result<(), ApiError> {
-    if write.key.resource != RESOURCE {
-        return Ok(());
-    }
     let is_metadata = |fields: &Map<String, Value>| fields.keys().all(|name| name == "metadata");
     match &write.operation {
         Operation::Delete(_) => Ok(()),

@@ -1,8 +1,8 @@
 //! Kubernetes' rules for the spec of a new CertificateSigningRequest, and for changes of its status.
-use crate::signing_requests::{APPROVED, DENIED, FAILED, certificate, has_condition};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{Cause, is_name, json::FieldValue, pod_model::conditions};
 use sampan_auth::pki::RequestError;
+use sampan_kinds::certificate_signing_request::{APPROVED, DENIED, FAILED, certificate, has_condition};
 use serde_json::Value;
 use std::collections::HashSet;
 use x509_parser::pem::Pem;
