@@ -1,5 +1,9 @@
 //! Requests without an object to store: deletions, evictions, bindings, and connections to pods.
-use super::{Admission, Chain, Operation, Request, review::Review};
+use super::{
+    chain::{Admission, Chain},
+    request::{Operation, Request},
+    review::Review,
+};
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Object,
@@ -19,7 +23,7 @@ impl Chain<'_> {
         if !self.applies_to(request) {
             return Ok(Vec::new());
         }
-        let mut review = Review::new(self, request, object());
+        let mut review = Review::new(&self.admission.converters, self.state, request, object());
         self.mutate(&mut review).boxed().await?;
         self.validate(&mut review).boxed().await?;
         Ok(review.warnings)

@@ -1,22 +1,22 @@
 //! The webhooks, policies and bindings of a state, compiled. They are read from the state of each request, so a change is in
 //! force at once; an object is compiled once for each of its revisions.
 use super::{
-    Request,
+    causes::Causes,
     matching::ALL,
     mutating_policies::Mutations,
+    pod_security,
     policies::{Binding, BoundPolicy, Policy},
+    request::Request,
     validating_policies::Validations,
     webhooks::{self, Webhook},
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Cause, Key, LabelSelector, Object, Revision, Selection};
+use sampan_api::{ApiError, Key, Object, Revision, Selection};
 use sampan_kinds::validate;
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
 };
-use serde::de::DeserializeOwned;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -165,7 +165,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &Object, state: &Snapshot
         VALIDATING_POLICIES => drop(Policy::<Validations>::compile(next, &mut causes)),
         MUTATING_BINDINGS | VALIDATING_BINDINGS => drop(Binding::compile(next, &mut causes)),
         // An older server would not enforce the level.
-        "namespaces" if super::pod_security::check_labels(stored, next, &mut causes) => {
+        "namespaces" if pod_security::check_labels(stored, next, &mut causes) => {
             features::require(state, Feature::Admission)?;
         }
         _ => {}
@@ -174,60 +174,6 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &Object, state: &Snapshot
         Ok(())
     } else {
         Err(validate::invalid(next, causes.0))
-    }
-}
-
-/// The wrong fields of an object that is being compiled.
-#[derive(Default)]
-pub struct Causes(pub Vec<Cause>);
-
-impl Causes {
-    pub fn add(&mut self, field: &str, message: impl ToString) {
-        let (field, message) = (field.to_owned(), message.to_string());
-        self.0.push(Cause { field, message });
-    }
-
-    pub fn require(&mut self, holds: bool, field: &str, message: &str) {
-        if !holds {
-            self.add(field, message);
-        }
-    }
-
-    pub fn one_of(&mut self, field: &str, value: &str, allowed: &[&str]) {
-        if !allowed.contains(&value) {
-            self.add(
-                field,
-                format!(
-                    "Unsupported value: {value:?}: supported values: \"{}\"",
-                    allowed.join("\", \"")
-                ),
-            );
-        }
-    }
-
-    pub fn optional_one_of(&mut self, field: &str, value: &str, allowed: &[&str]) {
-        if !value.is_empty() {
-            self.one_of(field, value, allowed);
-        }
-    }
-
-    pub fn distinct<'a>(&mut self, field: &str, mut names: impl Iterator<Item = &'a String>) {
-        let mut seen = HashSet::new();
-        if let Some(name) = names.find(|name| !seen.insert(*name)) {
-            self.add(field, format!("Duplicate value: {name:?}"));
-        }
-    }
-
-    pub fn selector(&mut self, field: &str, selector: &SelectorJson) -> LabelSelector {
-        let compiled = LabelSelector::from_json(selector);
-        compiled.map_err(|error| self.add(field, error)).unwrap_or_default()
-    }
-
-    pub fn field<T: DeserializeOwned + Default>(&mut self, object: &Object, name: &str) -> T {
-        object
-            .field(name)
-            .map_err(|error| self.add(name, error))
-            .unwrap_or_default()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The expressions of webhooks and policies: their variables, and match conditions.
 use super::{
-    configuration::Causes,
+    causes::Causes,
     error::StepError,
     review::{Review, View},
 };

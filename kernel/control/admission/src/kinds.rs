@@ -1,12 +1,10 @@
 //! The resources and versions of kinds, as the chain needs them.
-use super::review::Review;
 use sampan_api::{ApiError, Key, Object, definition, kinds, time::Timestamp};
 use sampan_custom::KindVersion;
 use sampan_patch::field_manager::Apply;
 use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::Value;
-use std::sync::Arc;
 
 /// Returns the resource of a kind, and whether it has namespaces.
 pub fn resource_of(state: &Snapshot, api_version: &str, kind: &str) -> Option<(String, bool)> {
@@ -26,24 +24,6 @@ pub fn versions(state: &Snapshot, key: &Key) -> Vec<String> {
         .flat_map(|custom| custom.definition.served())
         .map(|version| version.name.clone())
         .collect()
-}
-
-/// Converts an object of the key's resource to a version such as `v1`.
-pub async fn convert(review: &Review<'_>, key: &Key, object: Object, version: &str) -> Result<Object, ApiError> {
-    let wanted = format!("{}/{version}", definition::group_of(&object.api_version));
-    let Some(own) =
-        KindVersion::of_object(review.state, &key.resource, &object).filter(|_| object.api_version != wanted)
-    else {
-        return Ok(object);
-    };
-    let converted = own
-        .sibling(&wanted)?
-        .view(review.converters, vec![Arc::new(object)])
-        .await?
-        .pop();
-    converted
-        .map(Arc::unwrap_or_clone)
-        .ok_or_else(|| ApiError::internal("the conversion returned no object"))
 }
 
 /// Merges a part into an object, as a server-side apply with force does.

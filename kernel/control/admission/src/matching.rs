@@ -1,5 +1,5 @@
 //! Matches requests with the rules and selectors of webhooks, policies and bindings.
-use super::{Request, configuration::Causes, kinds, review::Review};
+use super::{causes::Causes, kinds, request::Request, review::Review};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
 use sampan_api::LabelSelector;
 use serde::Deserialize;

@@ -1,7 +1,6 @@
 //! MutatingAdmissionPolicies: changes in CEL, as JSON patches or as parts of an object.
 use super::{
-    Chain,
-    configuration::Causes,
+    causes::Causes,
     error::StepError,
     expressions::Program,
     kinds,
@@ -69,26 +68,20 @@ impl Body for Mutations {
     }
 }
 
-impl Chain<'_> {
-    /// Returns whether the policy has matched.
-    pub(super) async fn apply_policy(
-        &self,
-        bound: &BoundPolicy<Mutations>,
-        review: &mut Review<'_>,
-    ) -> Result<bool, ApiError> {
-        let Some(Matched(version)) = bound.matches(review).filter(|_| review.object.is_some()) else {
-            return Ok(false);
-        };
-        let mut has_matched = false;
-        for params in bound.params(review).await? {
-            match mutate(&bound.policy, &params, version.as_deref(), review).await {
-                Ok(matched) => has_matched |= matched,
-                Err(_) if bound.policy.ignores_failure => {}
-                Err(why) => return Err(bound.denial(review, Reason::Invalid, &why.to_string())),
-            }
+/// Returns whether the policy has matched.
+pub async fn apply(bound: &BoundPolicy<Mutations>, review: &mut Review<'_>) -> Result<bool, ApiError> {
+    let Some(Matched(version)) = bound.matches(review).filter(|_| review.object.is_some()) else {
+        return Ok(false);
+    };
+    let mut has_matched = false;
+    for params in bound.params(review).await? {
+        match mutate(&bound.policy, &params, version.as_deref(), review).await {
+            Ok(matched) => has_matched |= matched,
+            Err(_) if bound.policy.ignores_failure => {}
+            Err(why) => return Err(bound.denial(review, Reason::Invalid, &why.to_string())),
         }
-        Ok(has_matched)
     }
+    Ok(has_matched)
 }
 
 async fn mutate(

@@ -1,5 +1,8 @@
 //! Passes the writes of plans through the chain, after the built-in admission has completed them.
-use super::{Chain, Operation as Verb, Request};
+use super::{
+    chain::Chain,
+    request::{Operation as Verb, Request},
+};
 use futures::FutureExt;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
 use sampan_auth::pki::Identity;

@@ -1,12 +1,12 @@
 //! The part of the chain that calls plugins of the world `admission`.
 use super::{
-    Chain, Operation, Request,
     error::StepError,
     matching::is_resource,
+    request::{Operation, Request},
     review::{self, Review},
 };
 use sampan_api::{ApiError, Object, Reason};
-use sampan_plugin_host::{AdmissionCall, AdmissionSlot, computing};
+use sampan_plugin_host::{AdmissionCall, AdmissionPlugins, AdmissionSlot, AdmissionSlots, computing};
 use sampan_sandbox::admission as contract;
 
 impl From<Operation> for contract::Operation {
@@ -51,58 +51,59 @@ pub fn input(review: &Review<'_>) -> contract::Request {
     }
 }
 
-impl Chain<'_> {
-    pub(super) fn plugins_may_match(&self, request: &Request<'_>) -> bool {
-        self.plugins
-            .as_ref()
-            .is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
-    }
+pub fn may_match(slots: &AdmissionSlots, request: &Request<'_>) -> bool {
+    slots
+        .as_ref()
+        .is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
+}
 
-    pub(super) async fn mutate_by_plugins(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        if review.object.is_none() {
-            return Ok(());
-        }
-        self.call_plugins(review, AdmissionCall::Mutate).await
+pub async fn mutate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<(), ApiError> {
+    if review.object.is_none() {
+        return Ok(());
     }
+    call_plugins(plugins, review, AdmissionCall::Mutate).await
+}
 
-    pub(super) async fn validate_by_plugins(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        self.call_plugins(review, AdmissionCall::Validate).await
+pub async fn validate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<(), ApiError> {
+    call_plugins(plugins, review, AdmissionCall::Validate).await
+}
+
+async fn call_plugins(
+    plugins: &AdmissionPlugins,
+    review: &mut Review<'_>,
+    call: AdmissionCall,
+) -> Result<(), ApiError> {
+    let request = review.request;
+    let slots = plugins.loaded().await?;
+    let is_wanted = |rule: &contract::Rule| (rule.mutates || call == AdmissionCall::Validate) && matches(rule, request);
+    let slots: Vec<&AdmissionSlot> = slots
+        .iter()
+        .map(|slot| &**slot)
+        .filter(|slot| slot.wants(&is_wanted))
+        .collect();
+    if slots.is_empty() {
+        return Ok(());
     }
-
-    async fn call_plugins(&self, review: &mut Review<'_>, call: AdmissionCall) -> Result<(), ApiError> {
-        let (plugins, request) = (&self.admission.plugins, review.request);
-        let slots = plugins.loaded().await?;
-        let is_wanted =
-            |rule: &contract::Rule| (rule.mutates || call == AdmissionCall::Validate) && matches(rule, request);
-        let slots: Vec<&AdmissionSlot> = slots
-            .iter()
-            .map(|slot| &**slot)
-            .filter(|slot| slot.wants(&is_wanted))
-            .collect();
-        if slots.is_empty() {
-            return Ok(());
-        }
-        let _turn = plugins.turn().await;
-        computing(|| {
-            let mut given = input(review);
-            for slot in slots {
-                let name = slot.name();
-                let answer = plugins
-                    .ask(slot, call, &given, &is_wanted)
-                    .map_err(|error| failure(name, &error.to_string()))?;
-                answer.warnings.iter().for_each(|warning| review.warn(warning));
-                if let Some(why) = answer.denial {
-                    let why = format!("admission plugin {name:?} denied the request: {why}");
-                    return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
-                }
-                if let Some(json) = answer.object {
-                    let object = review::parsed(&json).map_err(StepError::from);
-                    let changed = object.and_then(|object| review.change_to(object));
-                    changed.map_err(|error| failure(name, &error.to_string()))?;
-                    given = input(review);
-                }
+    let _turn = plugins.turn().await;
+    computing(|| {
+        let mut given = input(review);
+        for slot in slots {
+            let name = slot.name();
+            let answer = plugins
+                .ask(slot, call, &given, &is_wanted)
+                .map_err(|error| failure(name, &error.to_string()))?;
+            answer.warnings.iter().for_each(|warning| review.warn(warning));
+            if let Some(why) = answer.denial {
+                let why = format!("admission plugin {name:?} denied the request: {why}");
+                return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
             }
-            Ok(())
-        })
-    }
+            if let Some(json) = answer.object {
+                let object = review::parsed(&json).map_err(StepError::from);
+                let changed = object.and_then(|object| review.change_to(object));
+                changed.map_err(|error| failure(name, &error.to_string()))?;
+                given = input(review);
+            }
+        }
+        Ok(())
+    })
 }

@@ -2,14 +2,15 @@
 //!
 //! The admission contract has no state and no audit log, so this step lists the existing pods and writes the annotation.
 use super::{
-    Chain, Operation, Request,
-    configuration::Causes,
+    causes::Causes,
     plugins::{failure, input, matches},
+    request::{Operation, Request},
     review::Review,
 };
 use sampan_api::{ApiError, Key, Object, Reason, Selection};
-use sampan_plugin_host::{AdmissionCall, computing};
+use sampan_plugin_host::{AdmissionCall, AdmissionPlugins, computing};
 use sampan_sandbox::admission::{self as contract, AdmissionResponse};
+use sampan_state::Snapshot;
 
 /// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
 pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
@@ -71,67 +72,65 @@ fn changes_enforcement(review: &Review<'_>) -> bool {
         })
 }
 
-impl Chain<'_> {
-    pub(super) fn pod_security_applies_to(&self, request: &Request<'_>) -> bool {
+pub fn applies_to(plugins: &AdmissionPlugins, request: &Request<'_>, state: &Snapshot) -> bool {
+    if request.is_about("namespaces") {
+        return request.operation == Operation::Update && request.subresource.is_empty() && !request.by_controller;
+    }
+    let is_written = matches!(request.operation, Operation::Create | Operation::Update)
+        && matches!(request.subresource, "" | "ephemeralcontainers");
+    let is_wanted = || {
+        let slots = plugins.slots();
+        slots.is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
+    };
+    let has_labels = || {
+        let namespace = state.get(&Key::new("namespaces", "", &request.key.namespace));
+        namespace.is_some_and(|namespace| namespace.metadata.labels.keys().any(|key| key.starts_with(PREFIX)))
+    };
+    // A pod must not pass because the slot has no plugin.
+    is_written && has_labels() && (request.is_about("pods") || is_wanted())
+}
+
+/// A plugin that fails or is missing refuses the pods of a namespace that enforces a level. Other writes get a warning.
+pub async fn validate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<(), ApiError> {
+    let request = review.request;
+    if !applies_to(plugins, request, review.state) || (request.is_about("namespaces") && !changes_enforcement(review)) {
+        return Ok(());
+    }
+    match ask_plugin(plugins, review).await {
+        Ok(None) => Ok(()),
+        Ok(Some(denial)) => Err(request.forbidden(Reason::Forbidden, review.name(), &denial)),
+        Err(error) if request.is_about("pods") && review.namespace.as_deref().is_some_and(enforces) => Err(error),
+        Err(error) => {
+            review.warn(&format!("PodSecurity was not checked: {}", error.message));
+            Ok(())
+        }
+    }
+}
+
+/// Records the plugin's warnings and audit annotation, and returns its denial.
+async fn ask_plugin(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<Option<String>, ApiError> {
+    let request = review.request;
+    let slots = plugins.loaded().await?;
+    let slot = slots.iter().find(|slot| slot.is(POD_SECURITY_SLOT));
+    let slot = slot.ok_or_else(|| ApiError::unavailable("this server has no plugin for Pod Security"))?;
+    let _turn = plugins.turn().await;
+    computing(|| {
+        let ask = |given: &contract::Request| {
+            let answer = plugins.ask(slot, AdmissionCall::Validate, given, &|rule| matches(rule, request));
+            answer.map_err(|error| failure(slot.name(), &error.to_string()))
+        };
         if request.is_about("namespaces") {
-            return request.operation == Operation::Update && request.subresource.is_empty() && !request.by_controller;
+            return warn_of_existing_pods(review, &ask).map(|()| None);
         }
-        let is_written = matches!(request.operation, Operation::Create | Operation::Update)
-            && matches!(request.subresource, "" | "ephemeralcontainers");
-        let is_wanted = || {
-            let slots = self.admission.default_plugins.slots();
-            slots.is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
-        };
-        let has_labels = || {
-            let namespace = self.state.get(&Key::new("namespaces", "", &request.key.namespace));
-            namespace.is_some_and(|namespace| namespace.metadata.labels.keys().any(|key| key.starts_with(PREFIX)))
-        };
-        // A pod must not pass because the slot has no plugin.
-        is_written && has_labels() && (request.is_about("pods") || is_wanted())
-    }
-
-    /// A plugin that fails or is missing refuses the pods of a namespace that enforces a level. Other writes get a warning.
-    pub(super) async fn validate_pod_security(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        let request = review.request;
-        if !self.pod_security_applies_to(request) || (request.is_about("namespaces") && !changes_enforcement(review)) {
-            return Ok(());
-        }
-        match self.ask_pod_security(review).await {
-            Ok(None) => Ok(()),
-            Ok(Some(denial)) => Err(request.forbidden(Reason::Forbidden, review.name(), &denial)),
-            Err(error) if request.is_about("pods") && review.namespace.as_deref().is_some_and(enforces) => Err(error),
-            Err(error) => {
-                review.warn(&format!("PodSecurity was not checked: {}", error.message));
-                Ok(())
+        let answer = ask(&input(review))?;
+        for warning in &answer.warnings {
+            match warning.split_once(": ") {
+                Some((AUDIT, value)) => review.audit(&format!("{PREFIX}{AUDIT}"), value),
+                _ => review.warn(warning),
             }
         }
-    }
-
-    /// Records the plugin's warnings and audit annotation, and returns its denial.
-    async fn ask_pod_security(&self, review: &mut Review<'_>) -> Result<Option<String>, ApiError> {
-        let (plugins, request) = (&self.admission.default_plugins, review.request);
-        let slots = plugins.loaded().await?;
-        let slot = slots.iter().find(|slot| slot.is(POD_SECURITY_SLOT));
-        let slot = slot.ok_or_else(|| ApiError::unavailable("this server has no plugin for Pod Security"))?;
-        let _turn = plugins.turn().await;
-        computing(|| {
-            let ask = |given: &contract::Request| {
-                let answer = plugins.ask(slot, AdmissionCall::Validate, given, &|rule| matches(rule, request));
-                answer.map_err(|error| failure(slot.name(), &error.to_string()))
-            };
-            if request.is_about("namespaces") {
-                return warn_of_existing_pods(review, &ask).map(|()| None);
-            }
-            let answer = ask(&input(review))?;
-            for warning in &answer.warnings {
-                match warning.split_once(": ") {
-                    Some((AUDIT, value)) => review.audit(&format!("{PREFIX}{AUDIT}"), value),
-                    _ => review.warn(warning),
-                }
-            }
-            Ok(answer.denial)
-        })
-    }
+        Ok(answer.denial)
+    })
 }
 
 /// Shows the plugin each pod of an updated namespace, as the subresource `pods` and with the namespace's new labels.

@@ -1,11 +1,11 @@
 //! The parts that validating and mutating admission policies share: matching, bindings, parameters and variables.
 use super::{
-    Request,
-    configuration::Causes,
+    causes::Causes,
     error::StepError,
     expressions::{self, Conditions, NamedSource, Program},
     kinds,
     matching::{MatchSpec, Matched, Matcher, Rule},
+    request::Request,
     review::{Review, View},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
@@ -302,7 +302,7 @@ impl<B: Body> BoundPolicy<B> {
         }
         let (version, mut params) = (api_version.rsplit('/').next().unwrap_or_default(), Vec::new());
         for object in objects {
-            let converted = kinds::convert(review, &key, Object::clone(&object), version).await;
+            let converted = review.convert(&key, Object::clone(&object), version).await;
             params.push(converted?.to_value());
         }
         Ok(params)

@@ -1,8 +1,11 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
-use super::{Chain, Operation, Request, error::StepError, kinds};
-use sampan_api::{ApiError, Key, Object};
+use super::{
+    error::StepError,
+    request::{Operation, Request},
+};
+use sampan_api::{ApiError, Key, Object, definition};
 use sampan_auth::audit;
-use sampan_custom::Converters;
+use sampan_custom::{Converters, KindVersion};
 use sampan_kinds::{admission::document_of, check_depth, schema};
 use sampan_metrics::{Distribution, SECONDS};
 use sampan_state::Snapshot;
@@ -22,7 +25,7 @@ const MAX_ANNOTATION: usize = 10 << 10;
 
 pub struct Review<'a> {
     pub request: &'a Request<'a>,
-    pub converters: &'a Converters,
+    converters: &'a Converters,
     pub state: &'a Snapshot,
     /// `None` for a deletion.
     pub object: Option<Object>,
@@ -60,11 +63,15 @@ pub struct View {
 }
 
 impl<'a> Review<'a> {
-    pub fn new(chain: &Chain<'a>, request: &'a Request<'a>, object: Option<Object>) -> Self {
-        let Chain { admission, state, .. } = *chain;
+    pub fn new(
+        converters: &'a Converters,
+        state: &'a Snapshot,
+        request: &'a Request<'a>,
+        object: Option<Object>,
+    ) -> Self {
         Review {
             request,
-            converters: &admission.converters,
+            converters,
             state,
             object,
             changes: 0,
@@ -128,13 +135,32 @@ impl<'a> Review<'a> {
                 (&mut view.old, self.request.old),
             ] {
                 if let Some(object) = object {
-                    *json = kinds::convert(self, self.request.key, object.clone(), version)
+                    *json = self
+                        .convert(self.request.key, object.clone(), version)
                         .await?
                         .to_value();
                 }
             }
         }
         Ok(Cow::Owned(view))
+    }
+
+    /// Converts an object of the key's resource to a version such as `v1`.
+    pub async fn convert(&self, key: &Key, object: Object, version: &str) -> Result<Object, ApiError> {
+        let wanted = format!("{}/{version}", definition::group_of(&object.api_version));
+        let Some(own) =
+            KindVersion::of_object(self.state, &key.resource, &object).filter(|_| object.api_version != wanted)
+        else {
+            return Ok(object);
+        };
+        let converted = own
+            .sibling(&wanted)?
+            .view(self.converters, vec![Arc::new(object)])
+            .await?
+            .pop();
+        converted
+            .map(Arc::unwrap_or_clone)
+            .ok_or_else(|| ApiError::internal("the conversion returned no object"))
     }
 
     fn attributes(&self) -> Value {
@@ -165,7 +191,7 @@ impl<'a> Review<'a> {
     pub async fn change(&mut self, json: &Value, is_converted: bool) -> Result<(), StepError> {
         let mut next = parsed(json)?;
         if is_converted && self.has_own_kind() {
-            next = kinds::convert(self, self.request.key, next, &self.version()).await?;
+            next = self.convert(self.request.key, next, &self.version()).await?;
         }
         self.change_to(next)
     }

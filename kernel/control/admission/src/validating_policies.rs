@@ -1,7 +1,6 @@
 //! ValidatingAdmissionPolicies: rules in CEL, and the actions of their bindings.
 use super::{
-    Chain,
-    configuration::Causes,
+    causes::Causes,
     error::StepError,
     expressions::Program,
     matching::Matched,
@@ -189,38 +188,37 @@ impl Policy<Validations> {
     }
 }
 
-impl Chain<'_> {
-    pub(super) async fn validate_by_policies(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        let mut matched = Vec::new();
-        for bound in &self.configuration().validating_policies {
-            if let Some(Matched(version)) = bound.matches(review) {
-                matched.push((
-                    bound,
-                    review.view(version.as_deref()).await?,
-                    bound.params(review).await?,
-                ));
-            }
+/// Evaluates the policies that match, and takes the actions of their bindings.
+pub async fn validate(policies: &[BoundPolicy<Validations>], review: &mut Review<'_>) -> Result<(), ApiError> {
+    let mut matched = Vec::new();
+    for bound in policies {
+        if let Some(Matched(version)) = bound.matches(review) {
+            matched.push((
+                bound,
+                review.view(version.as_deref()).await?,
+                bound.params(review).await?,
+            ));
         }
-        if matched.is_empty() {
-            return Ok(());
-        }
-        let mut violations = Vec::new();
-        computing(|| {
-            for (bound, view, params) in matched {
-                for params in &params {
-                    let found = bound.policy.with_bindings(review, &view, params, |bindings| {
-                        bound.policy.violations(review, bindings)
-                    });
-                    violations.extend(found.into_iter().map(|violation| (bound, violation)));
-                }
-            }
-        });
-        let mut result = Ok(());
-        for (bound, violation) in violations {
-            result = result.and(act(bound, &violation, review));
-        }
-        result
     }
+    if matched.is_empty() {
+        return Ok(());
+    }
+    let mut violations = Vec::new();
+    computing(|| {
+        for (bound, view, params) in matched {
+            for params in &params {
+                let found = bound.policy.with_bindings(review, &view, params, |bindings| {
+                    bound.policy.violations(review, bindings)
+                });
+                violations.extend(found.into_iter().map(|violation| (bound, violation)));
+            }
+        }
+    });
+    let mut result = Ok(());
+    for (bound, violation) in violations {
+        result = result.and(act(bound, &violation, review));
+    }
+    result
 }
 
 /// Takes the actions of a binding.

@@ -1,7 +1,6 @@
 //! Admission webhooks: their configuration, the AdmissionReview that they get, and what their answers mean.
 use super::{
-    Chain,
-    configuration::Causes,
+    causes::Causes,
     error::StepError,
     expressions::{self, Conditions, NamedSource},
     matching::{MatchSpec, Matched, Matcher},
@@ -12,7 +11,7 @@ use sampan_api::{ApiError, Object, Reason, is_name, json::FieldValue};
 use sampan_metrics::{Distribution, SECONDS};
 use sampan_patch::json_patch;
 use sampan_plugin_host::computing;
-use sampan_webhooks::ClientConfig;
+use sampan_webhooks::{ClientConfig, WebhookClient};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
@@ -198,101 +197,98 @@ fn patch_in(response: &Value) -> Option<&str> {
     response["patch"].as_str().filter(|patch| !patch.is_empty())
 }
 
-impl Chain<'_> {
-    /// Calls a webhook, unless its match conditions exclude the request. Returns its response.
-    async fn call(
-        &self,
-        webhook: &Webhook,
-        review: &Review<'_>,
-        view: &View,
-        may_patch: bool,
-    ) -> Result<Option<Value>, StepError> {
-        let hold = || expressions::with_bindings(review, view, |bindings| webhook.conditions.hold(&bindings));
-        if !webhook.conditions.programs().is_empty() && !computing(hold)? {
-            return Ok(None);
-        }
-        let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
-        let mut body =
-            json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": view.request});
-        body["request"]["uid"] = uid.as_str().into();
-        body["request"]["object"] = view.object.clone();
-        body["request"]["oldObject"] = view.old.clone();
-        let started = Instant::now();
-        let answer = self
-            .admission
-            .webhooks
-            .call(&webhook.client, &body, webhook.timeout)
-            .await;
-        let failed = |error| StepError::Call(webhook.client.address(), webhook.timeout.as_secs(), error);
-        let response = answer
-            .map_err(failed)
-            .and_then(|answer| webhook.response_in(answer, &uid, may_patch));
-        let is_allowed = response
-            .as_ref()
-            .map_or(webhook.ignores_failure, |response| response["allowed"] == true);
-        let labels = [
-            webhook.name.as_str(),
-            if may_patch { "admit" } else { "validating" },
-            view.request["operation"].as_str().unwrap_or_default(),
-            if is_allowed { "false" } else { "true" },
-        ];
-        CALL_TIME.time(labels, started.elapsed());
-        response.map(Some)
+/// Calls a webhook, unless its match conditions exclude the request. Returns its response.
+async fn call(
+    client: &WebhookClient,
+    webhook: &Webhook,
+    review: &Review<'_>,
+    view: &View,
+    may_patch: bool,
+) -> Result<Option<Value>, StepError> {
+    let hold = || expressions::with_bindings(review, view, |bindings| webhook.conditions.hold(&bindings));
+    if !webhook.conditions.programs().is_empty() && !computing(hold)? {
+        return Ok(None);
     }
+    let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
+    let mut body = json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": view.request});
+    body["request"]["uid"] = uid.as_str().into();
+    body["request"]["object"] = view.object.clone();
+    body["request"]["oldObject"] = view.old.clone();
+    let started = Instant::now();
+    let answer = client.call(&webhook.client, &body, webhook.timeout).await;
+    let failed = |error| StepError::Call(webhook.client.address(), webhook.timeout.as_secs(), error);
+    let response = answer
+        .map_err(failed)
+        .and_then(|answer| webhook.response_in(answer, &uid, may_patch));
+    let is_allowed = response
+        .as_ref()
+        .map_or(webhook.ignores_failure, |response| response["allowed"] == true);
+    let labels = [
+        webhook.name.as_str(),
+        if may_patch { "admit" } else { "validating" },
+        view.request["operation"].as_str().unwrap_or_default(),
+        if is_allowed { "false" } else { "true" },
+    ];
+    CALL_TIME.time(labels, started.elapsed());
+    response.map(Some)
+}
 
-    /// Returns whether the webhook was called.
-    pub(super) async fn mutate_by_webhook(&self, webhook: &Webhook, review: &mut Review<'_>) -> Result<bool, ApiError> {
-        let Some(Matched(version)) = webhook.matcher.matches(review) else {
-            return Ok(false);
-        };
-        let view = review.view(version.as_deref()).await?;
-        let response = match self.call(webhook, review, &view, true).await {
-            Ok(Some(response)) => response,
-            Ok(None) => return Ok(false),
-            Err(why) => return webhook.failed(review, &why).map(|()| false),
-        };
-        let patched = patch_in(&response).map(|patch| {
-            let patch = STANDARD.decode(patch).map_err(StepError::invalid)?;
-            patched(&view.object, &patch)
-        });
-        drop(view);
-        webhook.handle_response(&response, review)?;
-        let changed = match patched {
-            Some(Ok(Some(object))) => review.change(&object, version.is_some()).await,
-            Some(Err(why)) => Err(why),
-            _ => Ok(()),
-        };
-        // As in Kubernetes, the failure policy does not cover this.
-        changed.map(|()| true).map_err(|why| {
-            ApiError::internal(format!(
-                "the patch of admission webhook {:?} cannot be applied: {why}",
-                webhook.name
-            ))
-        })
-    }
+/// Returns whether the webhook was called.
+pub async fn mutate(client: &WebhookClient, webhook: &Webhook, review: &mut Review<'_>) -> Result<bool, ApiError> {
+    let Some(Matched(version)) = webhook.matcher.matches(review) else {
+        return Ok(false);
+    };
+    let view = review.view(version.as_deref()).await?;
+    let response = match call(client, webhook, review, &view, true).await {
+        Ok(Some(response)) => response,
+        Ok(None) => return Ok(false),
+        Err(why) => return webhook.failed(review, &why).map(|()| false),
+    };
+    let patched = patch_in(&response).map(|patch| {
+        let patch = STANDARD.decode(patch).map_err(StepError::invalid)?;
+        patched(&view.object, &patch)
+    });
+    drop(view);
+    webhook.handle_response(&response, review)?;
+    let changed = match patched {
+        Some(Ok(Some(object))) => review.change(&object, version.is_some()).await,
+        Some(Err(why)) => Err(why),
+        _ => Ok(()),
+    };
+    // As in Kubernetes, the failure policy does not cover this.
+    changed.map(|()| true).map_err(|why| {
+        ApiError::internal(format!(
+            "the patch of admission webhook {:?} cannot be applied: {why}",
+            webhook.name
+        ))
+    })
+}
 
-    /// Calls the validating webhooks at the same time.
-    pub(super) async fn validate_by_webhooks(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        let mut calls = Vec::new();
-        for webhook in all_of(&self.configuration().validating_webhooks) {
-            let (Some(Matched(version)), review) = (webhook.matcher.matches(review), &*review) else {
-                continue;
-            };
-            calls.push(async move {
-                let view = review.view(version.as_deref()).await?;
-                match self.call(webhook, review, &view, false).await {
-                    Ok(response) => Ok(response.map(|response| (webhook, response))),
-                    Err(why) => webhook.failed(review, &why).map(|()| None),
-                }
-            });
-        }
-        for answer in futures::future::join_all(calls).await {
-            if let Some((webhook, response)) = answer? {
-                webhook.handle_response(&response, review)?;
+/// Calls the validating webhooks at the same time.
+pub async fn validate(
+    client: &WebhookClient,
+    configurations: &[Arc<Vec<Webhook>>],
+    review: &mut Review<'_>,
+) -> Result<(), ApiError> {
+    let mut calls = Vec::new();
+    for webhook in all_of(configurations) {
+        let (Some(Matched(version)), review) = (webhook.matcher.matches(review), &*review) else {
+            continue;
+        };
+        calls.push(async move {
+            let view = review.view(version.as_deref()).await?;
+            match call(client, webhook, review, &view, false).await {
+                Ok(response) => Ok(response.map(|response| (webhook, response))),
+                Err(why) => webhook.failed(review, &why).map(|()| None),
             }
-        }
-        Ok(())
+        });
     }
+    for answer in futures::future::join_all(calls).await {
+        if let Some((webhook, response)) = answer? {
+            webhook.handle_response(&response, review)?;
+        }
+    }
+    Ok(())
 }
 
 /// Applies a JSON patch. Returns `None` if it has no operations, as libraries send for an object that they leave alone.
