@@ -1,11 +1,13 @@
 //! Checks of the repository's rules, from the sources and from cargo's metadata; `tests/repository_rules.rs` runs them.
 //!
 //! Each check returns all violations, so that a test can print them at once.
+mod circles;
 mod features;
 mod layers;
 pub mod manual;
 mod pod_fields;
 
+pub use circles::{ONE_WAY_CRATES, circles};
 pub use features::{other_features, without_workspace_hack};
 pub use layers::{CORE, MAX_CORE_LINES, forbidden_imports, large_crates, lines_without_tests};
 pub use pod_fields::{POD_DIR, test_names, untested_pod_fields};

@@ -31,6 +31,26 @@ fn imports_follow_the_table() {
 }
 
 #[test]
+fn sibling_modules_import_each_other_one_way() {
+    let (root, files) = (tidy::root(), tidy::sources(&tidy::root()));
+    for src in tidy::ONE_WAY_CRATES {
+        none(
+            &format!("break the circles in {src}"),
+            tidy::circles(&root.join(src), &files),
+        );
+    }
+    let circle = [
+        ("lib.rs", "pub use a::A;"),
+        ("a.rs", "use crate::{b::{self, B}, c};"),
+        ("b/mod.rs", "mod inner;"),
+        ("b/inner.rs", "fn new() -> crate::A {}"),
+        ("c.rs", "// Unlike crate::a::A."),
+    ];
+    let circle = circle.map(|(name, text)| (root.join(name), text.to_owned()));
+    assert_eq!(tidy::circles(&root, &circle), ["a imports b", "b imports a"]);
+}
+
+#[test]
 fn the_tests_of_one_crate_get_the_features_of_the_workspace() {
     none(
         "add workspace-hack to the dev-dependencies of these",

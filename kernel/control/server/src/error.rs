@@ -1,14 +1,29 @@
 //! Errors of a server's start.
-use crate::PendingRepair;
 use sampan_api::ApiError;
 use sampan_auth::pki::PkiError;
-use sampan_replica::OpenError;
+use sampan_replica::{Lock, OpenError, ReplicaConfig, peers::Peer};
 use sampan_tls::CredentialsError;
 use std::{
-    io,
+    fmt, io,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
+
+/// A repair from the other servers. It holds the directory's lock, so its attempts need not read the damaged files again.
+pub struct PendingRepair {
+    pub(crate) own: ReplicaConfig,
+    pub(crate) lock: Lock,
+    pub(crate) others: Vec<Peer>,
+    pub(crate) damage: String,
+}
+
+impl fmt::Debug for PendingRepair {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        to.debug_struct("PendingRepair")
+            .field("own", &self.own)
+            .finish_non_exhaustive()
+    }
+}
 
 /// The cause, and how to resolve it.
 #[derive(Debug, thiserror::Error)]

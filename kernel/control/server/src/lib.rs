@@ -21,11 +21,11 @@ mod transport_threads;
 
 pub use builtins::BuiltinPlugin;
 pub use controller_api::PodGcConfig;
-pub use error::StartError;
+pub use error::{PendingRepair, StartError};
 pub use membership::{enroll, token};
 pub use plugin_source::{PluginSource, PullError, PulledComponent, RegistryCredentials};
 pub use sampan_tls::Lifetimes;
-pub use server::{Health, MissingVoters, NODE_GRACE, PendingRepair, Quorum, Server, ServerConfig};
+pub use server::{Health, MissingVoters, NODE_GRACE, Quorum, Server, ServerConfig};
 
 /// Creates an object of a cluster-scoped resource.
 pub(crate) fn new_object(resource: &str, name: &str) -> Result<sampan_api::Object, sampan_api::ApiError> {

@@ -14,7 +14,6 @@ mod shutdown;
 pub use config::{NODE_GRACE, ServerConfig};
 pub use health::Health;
 pub use quorum::{MissingVoters, Quorum};
-pub use repair::PendingRepair;
 
 use crate::{
     StartError,

@@ -2,7 +2,7 @@
 use crate::StartError;
 use sampan_auth::pki::Authority;
 use sampan_tls::{Credentials, RenewalRequests, Renewer, keep_fresh, renewer};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 use tokio_util::sync::CancellationToken;
 
 /// The current certificate, and what is needed to issue the next.
@@ -49,4 +49,13 @@ impl OwnCertificate {
             .run_until_cancelled(keep_fresh(self.credentials.clone(), self.renewal_requests, issue))
             .await;
     }
+}
+
+/// Fails if opening the authority would create a new one, which no other machine trusts.
+pub fn require_authority(dir: &Path) -> Result<(), StartError> {
+    let missing = ["ca.crt", "ca.key"]
+        .map(|name| dir.join(name))
+        .into_iter()
+        .find(|path| !path.exists());
+    missing.map_or(Ok(()), |path| Err(StartError::NoAuthority(path)))
 }

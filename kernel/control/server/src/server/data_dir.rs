@@ -1,5 +1,5 @@
 //! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
-use super::{ServerConfig, own_id, repair};
+use super::{ServerConfig, certificate::require_authority, own_id, repair};
 use crate::{StartError, backup, membership::FIRST_MEMBER};
 use sampan_replica::{Damage, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
 use sampan_tls::files::{read_small, write_private};
@@ -106,15 +106,6 @@ async fn check_identity(own: &ReplicaConfig, replica: &ReplicaHandle) -> Result<
     tracing::warn!(path = %path.display(), "the cluster's id was missing or damaged, and is taken from the state");
     write_private(&path, header.cluster.as_bytes()).map_err(|source| StartError::io(&path, source))?;
     Ok(header.cluster)
-}
-
-/// Fails if opening the authority would create a new one, which no other machine trusts.
-pub fn require_authority(dir: &Path) -> Result<(), StartError> {
-    let missing = ["ca.crt", "ca.key"]
-        .map(|name| dir.join(name))
-        .into_iter()
-        .find(|path| !path.exists());
-    missing.map_or(Ok(()), |path| Err(StartError::NoAuthority(path)))
 }
 
 /// Reads the cluster's id, or creates a unique one at the first start.

@@ -1,14 +1,16 @@
 //! The Raft id of this server: the one from its join, or from its last repair. Under a wrong id it would count as removed, so
 //! the list of members has a second copy.
-use super::repair::{MEMBERS, read, read_id};
 use crate::StartError;
 use sampan_replica::{Lock, peers::Peer};
-use sampan_tls::files::write_private;
-use serde::{Deserialize, Serialize};
-use std::path::Path;
+use sampan_tls::files::{read_small, write_private};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{io, path::Path};
 
 /// The file with the Raft id from the last repair.
 pub const FILE: &str = "member-id";
+/// The file with the members, for a start at which the state cannot tell them.
+pub const MEMBERS: &str = "members.json";
+const MAX_FILE: u64 = 1 << 20;
 
 /// An entry of the list of members.
 #[derive(Serialize, Deserialize)]
@@ -18,6 +20,20 @@ pub struct Listed {
     /// The id again, in this server's entry. Damage makes the two differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     own: Option<u64>,
+}
+
+pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    let parse = |text: String| serde_json::from_str(&text).map_err(io::Error::from);
+    read_small(path, MAX_FILE)?.map(parse).transpose()
+}
+
+pub fn read_id(path: &Path) -> Result<Option<u64>, StartError> {
+    match read(path) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
+            Err(StartError::UnreadableId(path.to_owned()))
+        }
+        found => found.map_err(|source| StartError::io(path, source)),
+    }
 }
 
 /// Returns the list of members, with the entry of the id `own` marked.

@@ -5,8 +5,12 @@
 //! removed and a learner added.
 //!
 //! Keeps the invariant S19 of `docs/internals/state.md`.
-use super::{ServerConfig, data_dir::require_authority, own_id};
-use crate::{StartError, membership};
+use super::{
+    ServerConfig,
+    certificate::require_authority,
+    own_id::{self, MEMBERS, read, read_id},
+};
+use crate::{PendingRepair, StartError, membership};
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, SERVERS_HOST, Write,
     rpc::{self, cluster_client::ClusterClient, objects_client::ObjectsClient, plan_result},
@@ -18,14 +22,10 @@ use sampan_replica::{
     replace_state,
 };
 use sampan_state::{Decoder, Header, Store, skip_used_revisions};
-use sampan_tls::{
-    Credentials, Tcp,
-    files::{read_small, write_private},
-};
-use serde::de::DeserializeOwned;
+use sampan_tls::{Credentials, Tcp, files::write_private};
 use serde_json::json;
 use std::{
-    fmt, fs, io,
+    fs,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -33,30 +33,13 @@ use std::{
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
-/// The file with the members, for a start at which the state cannot tell them.
-pub const MEMBERS: &str = "members.json";
 /// The file with the Raft id of an unfinished repair. The replica is not opened while it exists.
 const NEXT_ID: &str = "next-member-id";
-const MAX_FILE: u64 = 1 << 20;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a call, and of each chunk of the state.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-
-pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    let parse = |text: String| serde_json::from_str(&text).map_err(io::Error::from);
-    read_small(path, MAX_FILE)?.map(parse).transpose()
-}
-
-pub fn read_id(path: &Path) -> Result<Option<u64>, StartError> {
-    match read(path) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
-            Err(StartError::UnreadableId(path.to_owned()))
-        }
-        found => found.map_err(|source| StartError::io(path, source)),
-    }
-}
 
 /// Returns whether a server has run with a state in this directory.
 pub fn has_had_state(dir: &Path) -> bool {
@@ -162,22 +145,6 @@ fn other_servers(config: &ServerConfig, own: &ReplicaConfig, lock: &Lock) -> Res
     }
     known.retain(|peer| peer.id != own.member);
     Ok(known)
-}
-
-/// A repair from the other servers. It holds the directory's lock, so its attempts need not read the damaged files again.
-pub struct PendingRepair {
-    own: ReplicaConfig,
-    lock: Lock,
-    others: Vec<Peer>,
-    damage: String,
-}
-
-impl fmt::Debug for PendingRepair {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.debug_struct("PendingRepair")
-            .field("own", &self.own)
-            .finish_non_exhaustive()
-    }
 }
 
 enum Attempt {
