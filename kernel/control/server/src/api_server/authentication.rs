@@ -1,5 +1,6 @@
 //! Authenticates calls before anything of them is read, by a client certificate or a bearer token. Only health checks and
 //! joins need neither, and the keys of tokens if a role opens them.
+use super::request_span::{self, Outcome};
 use http::{header, request::Parts};
 use sampan_api::{ApiError, Reason, rest::RestRequest};
 use sampan_auth::{
@@ -28,6 +29,7 @@ use tonic::{
     transport::server::{TcpConnectInfo, TlsConnectInfo},
 };
 use tower::{Layer, Service};
+use tracing::Instrument;
 
 /// Calls allowed without credentials. A join is authenticated by its token.
 const UNAUTHENTICATED_PATHS: [&str; 3] = [
@@ -131,7 +133,8 @@ where
         let next = self.inner.clone();
         let ready = std::mem::replace(&mut self.inner, next);
         let lasts = request.uri().path().starts_with(HEARTBEAT_PATHS);
-        let answer = answer(self.steps.clone(), ready, request);
+        let span = request_span::new(&request);
+        let answer = answer(self.steps.clone(), ready, request).instrument(span);
         if lasts {
             return Box::pin(answer);
         }
@@ -154,7 +157,7 @@ where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
 {
     let (mut head, body) = request.into_parts();
-    let (path, started) = (head.uri.path().to_owned(), Instant::now());
+    let (path, mut outcome) = (head.uri.path().to_owned(), Outcome::start());
     let is_open = UNAUTHENTICATED_PATHS.contains(&path.as_str());
     let log = steps
         .audit
@@ -166,6 +169,7 @@ where
             Ok(identity) => drop(head.extensions.insert(identity)),
             Err(error) => {
                 let status = Status::from(error);
+                outcome.code = status.code();
                 if let Some(recording) = &mut recording {
                     recording.code = status.code();
                 }
@@ -184,7 +188,8 @@ where
     })?;
     let code = response.headers().get(Status::GRPC_STATUS);
     let code = code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
-    record(&path, code, started);
+    outcome.code = code;
+    record(&path, code, outcome.started);
     if let Some(recording) = &mut recording {
         recording.code = code;
     }
@@ -217,6 +222,7 @@ async fn admit(
             other
         }
     };
+    request_span::record_user(&other.as_ref().unwrap_or(&caller).user);
     let path = head.uri.path();
     if (!has_certificate || other.is_some()) && CERTIFICATE_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
         let message =

@@ -20,6 +20,7 @@ mod pagination;
 pub(crate) mod peer_service;
 pub(crate) mod plugins;
 mod removed;
+mod request_span;
 pub(crate) mod runtime;
 pub(crate) mod scrape;
 mod server_clocks;

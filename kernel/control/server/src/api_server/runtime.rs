@@ -3,7 +3,7 @@ mod exec;
 mod images;
 mod proxy;
 
-use super::{caller, trace};
+use super::{caller, request_span, trace};
 use crate::{
     ResponseStream,
     node_clients::{Node, NodeClients, no_node},
@@ -83,6 +83,7 @@ fn check_pod(
     subresource: &str,
 ) -> Result<(), ApiError> {
     let key = Key::new("pods", namespace, pod);
+    request_span::record_object(&key);
     authorization::check_subresource(who, verb, &key, subresource, &replica.snapshot())
 }
 

@@ -27,6 +27,7 @@ mod plugin_settings;
 mod plugins;
 mod pod_gc;
 mod pod_sources;
+mod request_spans;
 mod resizing;
 mod roles;
 mod round_trips;

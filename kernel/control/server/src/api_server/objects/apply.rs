@@ -6,6 +6,7 @@ use super::{
     response::response,
     rights,
 };
+use crate::api_server::request_span;
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{
     ApiError, Key, Object, Reason,
@@ -37,6 +38,7 @@ impl Writer {
             .kinds
             .key_of_manifest(&request.json, &request.default_namespace)
             .await?;
+        request_span::record_object(&key);
         if let Err(refusal) = rights::authorize_apply(&self.replica, who, &key, "") {
             return self.apply_unchanged(who, &key, request).boxed().await.ok_or(refusal);
         }

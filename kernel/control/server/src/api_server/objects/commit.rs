@@ -1,5 +1,6 @@
 //! Commits plans, each atomically.
 use super::{Writer, planned::PlanAdmission};
+use crate::api_server::request_span;
 use sampan_admission::Author;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
 use sampan_auth::{
@@ -20,6 +21,13 @@ impl Writer {
         who: &Identity,
         request: &rpc::CommitRequest,
     ) -> Result<rpc::CommitResponse, ApiError> {
+        if request_span::current().is_some() {
+            let writes = request.plans.iter().flat_map(|plan| &plan.writes);
+            let keys = writes
+                .filter_map(|write| write.key.as_ref())
+                .take(request_span::MAX_OBJECTS);
+            keys.for_each(|key| request_span::record_object(&key.into()));
+        }
         if request.plans.len() > MAX_PLANS {
             let message = format!(
                 "the request has {} plans, and {MAX_PLANS} are the limit",

@@ -8,6 +8,7 @@ use super::{
     response::{deleted, response},
     subresources::is_served,
 };
+use crate::api_server::request_span;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
@@ -31,6 +32,7 @@ impl Writer {
         request: &rpc::DeleteRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
+        request_span::record_object(&key);
         let state = self.replica.snapshot();
         if request.evict && is_served(&key, "eviction") {
             authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
@@ -53,6 +55,7 @@ impl Writer {
         request: rpc::DeleteCollectionRequest,
     ) -> Result<rpc::ListResponse, ApiError> {
         let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
+        request_span::record_selection(&selection);
         if selection.resource == "*" || !strategy_of(&selection.resource).is_deleted_as_collection {
             let message = format!(
                 "{} cannot be deleted as a collection: name each object",

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     ResponseStream,
-    api_server::{liveness::leases, offload::offload, pagination::Token},
+    api_server::{liveness::leases, offload::offload, pagination::Token, request_span},
     membership::leadership,
 };
 use futures::{FutureExt, StreamExt, stream};
@@ -57,6 +57,7 @@ impl Reader {
 
     pub(super) async fn get(&self, who: &Identity, request: &rpc::GetRequest) -> Result<rpc::Object, ApiError> {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
+        request_span::record_object(&key);
         if !request.stale {
             self.replica.barrier().await?;
         }
@@ -84,6 +85,7 @@ impl Reader {
 
     pub(super) async fn list(&self, who: &Identity, request: &rpc::ListRequest) -> Result<rpc::ListResponse, ApiError> {
         let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
+        request_span::record_selection(&selection);
         let token = Some(request.continue_token.as_str()).filter(|token| !token.is_empty());
         let token = token.map(Token::decode).transpose()?;
         // Further pages show the revision of the first, which another server may have sent.

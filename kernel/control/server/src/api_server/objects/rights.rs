@@ -1,6 +1,7 @@
 //! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
 //! on the state that it is decided on.
 use super::{Writer, admission::Manifest, custom::Kinds};
+use crate::api_server::request_span;
 use sampan_api::{ApiError, Key, Object, rbac, rpc};
 use sampan_auth::{
     authorization::{self, Verb},
@@ -17,6 +18,7 @@ impl Writer {
         let collection = rpc::Selection::within(&key.resource, &key.namespace);
         let (collection, _) = self.kinds.resolve_selection(Some(&collection)).await?;
         let mut key = Key::new(&collection.resource, &collection.namespace, &key.name);
+        request_span::record_object(&key);
         let subresource = request.subresource.as_str();
         let verb = match request.verb.as_str() {
             "apply" => return authorize_apply(&self.replica, who, &key, subresource),

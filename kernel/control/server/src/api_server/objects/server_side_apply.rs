@@ -7,6 +7,7 @@ use super::{
     rights,
     subresources::Subresource,
 };
+use crate::api_server::request_span;
 use futures::FutureExt;
 use sampan_api::{ApiError, Object, rpc, time::Timestamp};
 use sampan_auth::{
@@ -37,6 +38,7 @@ impl Writer {
                 .key_of_manifest(&request.json, &request.default_namespace)
                 .await?
         };
+        request_span::record_object(&key);
         rights::authorize_apply(&self.replica, who, &key, &request.subresource)?;
         let (document, metadata) = parse(request)?;
         if request.subresource == "scale" {

@@ -6,6 +6,7 @@ use super::{
     response::response,
     subresources::{Subresource, is_served, missing},
 };
+use crate::api_server::request_span;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Plan, Reason, Write,
@@ -28,6 +29,7 @@ impl Writer {
         request: &rpc::ReplaceRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
+        request_span::record_object(&key);
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
         let change = Change {
             custom,
@@ -110,6 +112,7 @@ impl Writer {
         request: &rpc::CreateRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let key = key_of(request.key.as_ref())?;
+        request_span::record_object(&key);
         match request.subresource.as_str() {
             "token" if is_served(&key, "token") => self.request_token(who, key, request).boxed().await,
             "binding" if is_served(&key, "binding") => self.bind(who, key, request).await,

@@ -11,7 +11,7 @@ use super::{
     list_at_revision::Listing,
     read::selected,
 };
-use crate::ResponseStream;
+use crate::{ResponseStream, api_server::request_span};
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
@@ -42,6 +42,7 @@ impl Reader {
         request: &rpc::WatchRequest,
     ) -> Result<ResponseStream<rpc::WatchEvent>, ApiError> {
         let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
+        request_span::record_selection(&selection);
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         authorize(who, &selection, &state)?;

@@ -1,6 +1,5 @@
 //! Creates, replaces and patches objects.
 use super::{
-    super::offload::offload,
     ATTEMPTS, Writer,
     admission::Manifest,
     change::{Change, manager_or},
@@ -9,6 +8,7 @@ use super::{
     rights,
     subresources::Subresource,
 };
+use crate::api_server::{offload::offload, request_span};
 use futures::FutureExt;
 use sampan_admission::Request;
 use sampan_api::{
@@ -42,6 +42,7 @@ impl Writer {
             .kinds
             .key_of_manifest(&request.json, &request.default_namespace)
             .await?;
+        request_span::record_object(&key);
         authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
         if hooks::of(&key.resource).origin == Origin::Review {
             return self.review(who, key, request).boxed().await;
@@ -135,6 +136,7 @@ impl Writer {
             .kinds
             .key_of_manifest(&request.json, &request.default_namespace)
             .await?;
+        request_span::record_object(&key);
         let replaced = self.replica.snapshot().get(&key);
         Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
         let manifest = self
@@ -174,6 +176,7 @@ impl Writer {
         request: &rpc::PatchRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
+        request_span::record_object(&key);
         let verb = if request.status {
             Verb::UpdateStatus
         } else {

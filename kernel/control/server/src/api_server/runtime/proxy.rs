@@ -1,6 +1,6 @@
 //! Finds the node and the port that the subresource `proxy` of a pod, a Service or a node leads to.
 use super::Runtime;
-use crate::node_clients::Node;
+use crate::{api_server::request_span, node_clients::Node};
 use http::Method;
 use rand::seq::IteratorRandom;
 use sampan_api::{ApiError, Key, Object, json::FieldValue, rpc};
@@ -41,6 +41,7 @@ pub async fn resolve(
         Key::new(&target.resource, namespace, &target.name),
         service.replica.snapshot(),
     );
+    request_span::record_object(&key);
     for verb in verbs(method) {
         authorization::check_subresource(who, *verb, &key, "proxy", &state)?;
     }
