@@ -17,6 +17,7 @@ mod plugins;
 mod pod_security;
 mod policies;
 mod request;
+pub mod restart_on_change;
 mod review;
 pub mod signing_requests;
 pub mod type_checking;

@@ -5,6 +5,7 @@ pub mod field_manager;
 pub mod json_patch;
 mod lists;
 mod order;
+pub mod planned;
 pub mod strategic;
 pub mod three_way;
 

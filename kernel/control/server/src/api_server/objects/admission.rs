@@ -1,5 +1,6 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
-use super::{hooks, restart_on_change};
+use super::hooks;
+use sampan_admission::restart_on_change;
 use sampan_api::{ApiError, Key, Object, time::Timestamp};
 use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::{Document, Request, admission};

@@ -15,7 +15,6 @@ mod planned;
 mod policies;
 mod read;
 mod response;
-mod restart_on_change;
 mod reviews;
 mod rights;
 mod server_side_apply;

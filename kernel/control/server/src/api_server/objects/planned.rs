@@ -1,7 +1,6 @@
 //! Admission of plans: validates and completes each write, as the corresponding call would. The plans of clients and of
 //! controllers pass the same checks.
 mod custom;
-mod patched;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +12,7 @@ use super::{
 use sampan_api::{ApiError, Cause, Key, KindInfo, Object, Operation, Write, kinds, time::Timestamp};
 use sampan_custom::KindVersion;
 use sampan_kinds::{Document, admission, check_depth, pod, strategy_of, strategy_of_kind, validate};
-use sampan_patch::{difference, field_manager};
+use sampan_patch::{difference, field_manager, planned};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -197,10 +196,10 @@ impl<'a> PlanAdmission<'a> {
         let Some(stored) = self.stored(key) else {
             return Ok(());
         };
-        let merged = patched::merged(&stored, patch)?;
+        let merged = planned::merged(&stored, patch)?;
         let has_managers = !stored.metadata.managed_fields.is_empty();
         let is_free = !has_managers && !(strategy_of(&key.resource).guards_metadata)(&stored, &merged);
-        if patched::names_only_metadata(patch) && is_free {
+        if planned::names_only_metadata(patch) && is_free {
             admission::check_metadata(&request(key, None, self.state), &stored, &merged)?;
             self.remember(key, &merged);
             return Ok(());

@@ -1,6 +1,6 @@
 //! Admission of the writes of a plan to custom objects. A patch becomes a replacement, since only the whole object can be
 //! pruned, defaulted and validated.
-use super::{PlanAdmission, check_depths, patched, record_update};
+use super::{PlanAdmission, check_depths, record_update};
 use crate::api_server::objects::change::check_uid;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
 use sampan_custom::{
@@ -8,7 +8,7 @@ use sampan_custom::{
     objects::{check, reset_protected_fields},
 };
 use sampan_kinds::{Document, admission, check_depth, validate};
-use sampan_patch::difference;
+use sampan_patch::{difference, planned};
 use sampan_state::{CustomKind, merge_patch};
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ impl PlanAdmission<'_> {
             Operation::Delete(_) | Operation::Bind(_) => return Ok(()),
             Operation::Create(object) => return self.create_custom(key, object),
             Operation::Replace(object) | Operation::ReplaceStatus(object) => (stored()?, std::mem::take(object)),
-            Operation::Merge(patch) if patched::names_only_metadata(patch) => {
+            Operation::Merge(patch) if planned::names_only_metadata(patch) => {
                 let stored = stored()?;
                 if self.merge_metadata(key, &stored, patch)? && write.expect == 0 {
                     write.expect = stored.metadata.resource_version;
@@ -90,7 +90,7 @@ impl PlanAdmission<'_> {
     /// true if the patch now sets the managed fields as a whole.
     fn merge_metadata(&mut self, key: &Key, stored: &Object, patch: &mut Value) -> Result<bool, ApiError> {
         check_depth(patch.to_string().as_bytes())?;
-        let mut next = patched::merged(stored, patch)?;
+        let mut next = planned::merged(stored, patch)?;
         validate::metadata_update(stored, &next)?;
         if let Ok(version) = self.version_of(key, stored) {
             record_update(Some(&version), stored, &mut next)?;

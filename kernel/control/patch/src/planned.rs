@@ -5,6 +5,7 @@ use sampan_state::merge_patch;
 use serde::Deserialize;
 use serde_json::{Value, json, value::to_raw_value};
 
+/// Returns whether a patch changes no field but `metadata`.
 pub fn names_only_metadata(patch: &Value) -> bool {
     let fields = patch.as_object();
     fields.is_some_and(|fields| fields.keys().all(|name| name == "metadata"))
