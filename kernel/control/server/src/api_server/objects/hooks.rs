@@ -3,7 +3,6 @@
 use super::{
     change::Change,
     policies::{self, PluginWrites},
-    reviews,
 };
 use crate::{api_server::aggregation, service_addresses};
 use futures::{FutureExt, future::BoxFuture};
@@ -123,12 +122,17 @@ pub fn of(resource: &str) -> &'static Hooks {
             check: |key, _, _, _| Err(only_read(&key.resource)),
             ..DEFAULT
         },
-        _ if reviews::is_review(resource) => &Hooks {
+        _ if is_review(resource) => &Hooks {
             origin: Origin::Review,
             ..DEFAULT
         },
         _ => &DEFAULT,
     }
+}
+
+fn is_review(resource: &str) -> bool {
+    let group = resource.split_once('.').map(|(_, group)| group);
+    matches!(group, Some("authentication.k8s.io" | "authorization.k8s.io"))
 }
 
 /// Returns the refusal of a write or a watch of a resource that is measured.

@@ -17,11 +17,6 @@ use sampan_kinds::{Document, validate};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
-pub fn is_review(resource: &str) -> bool {
-    let group = resource.split_once('.').map(|(_, group)| group);
-    matches!(group, Some("authentication.k8s.io" | "authorization.k8s.io"))
-}
-
 impl Writer {
     /// Returns a review with its status, to a user who may create it.
     pub(super) async fn review(
