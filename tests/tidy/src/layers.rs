@@ -45,7 +45,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
     ("replay",      "api state sandbox replica scheduling"),
-    ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission"),
+    ("flow-control", "api state replica kinds auth custom"),
+    ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
+                     flow-control"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),

@@ -1,7 +1,8 @@
 //! Joins the admission of `sampan-kinds` with that of custom kinds, and with the rules that need more than the state.
-use super::restart_on_change;
-use sampan_api::{ApiError, Key, Object, definition, time::Timestamp};
-use sampan_custom::KindVersion;
+use super::hooks;
+use sampan_admission::restart_on_change;
+use sampan_api::{ApiError, Key, Object, time::Timestamp};
+use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::{Document, Request, admission};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
@@ -24,7 +25,7 @@ impl Manifest {
     /// `BadRequest` for an unknown kind.
     pub fn new(mut document: Document, custom: Option<KindVersion>, default_namespace: &str) -> Result<Self, ApiError> {
         let key = match &custom {
-            Some(custom) => super::custom::assign_key(custom, &mut document.metadata, default_namespace),
+            Some(custom) => custom::assign_key(custom, &mut document.metadata, default_namespace),
             None => admission::assign_key(&mut document, default_namespace)?,
         };
         admission::normalize(&mut document);
@@ -62,27 +63,18 @@ pub fn request<'a>(key: &'a Key, stored: Option<&'a Document>, state: &'a Snapsh
 pub fn check(key: &Key, stored: Option<&Document>, next: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
     let old = stored.map(Document::to_object);
     if state.custom_kind(&key.resource).is_some() || next.is_custom() && stored.is_none() {
-        return next.edit_object(|next| super::custom::check(key, old.as_ref(), next, state));
+        return next.edit_object(|next| custom::check(key, old.as_ref(), next, state));
     }
     admission::check(&request(key, stored, state), next, |next| {
         check_in_server(key, old.as_ref(), next, state)
     })
 }
 
-/// Applies the rules that stand with the parts of the server that act on their objects.
+/// Applies the rules that span kinds, and then the hook of the kind.
 fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     restart_on_change::admit(key, next, state)?;
     sampan_admission::check(key, stored, next, state)?;
-    if stored.is_none() {
-        crate::service_addresses::admit(next, state)?;
-    }
-    super::metrics::refuse_unless_read(&key.resource)?;
-    crate::api_server::aggregation::check(key, next)?;
-    crate::api_server::flow_control::check(key, stored, next)?;
-    if key.resource == definition::RESOURCE {
-        sampan_custom::definitions::admit(stored, next, state)?;
-    }
-    Ok(())
+    (hooks::of(&key.resource).check)(key, stored, next, state)
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! The description of an update: its object, its verb and subresource, and the plan that writes it.
-use super::{custom, subresources::Subresource};
+use super::subresources::Subresource;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Revision, Write, kinds, rpc};
 use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_custom::KindVersion;
+use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::Document;
 use sampan_state::Snapshot;
 
@@ -99,4 +99,9 @@ pub fn check_uid(key: &Key, given: &str, stored: &Object) -> Result<(), ApiError
     }
     let message = format!("{key} is another object now: its uid is {actual}, and the request says {given}");
     Err(ApiError::new(Reason::Conflict, message))
+}
+
+/// Returns the field manager that a request names, or the default.
+pub fn manager_or<'a>(given: &'a str, default: &'a str) -> &'a str {
+    if given.is_empty() { default } else { given }
 }

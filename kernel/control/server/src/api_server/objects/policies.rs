@@ -1,19 +1,23 @@
 //! Completes the write of a Plugin object. One whose bytes or configuration change is tested first: a configuration that the plugin
 //! refuses would make it fail in its slot.
-use super::{ApiServer, change::Change};
+use super::change::Change;
 use crate::{
-    api_server::plugins::transitions::{check_level, ready_status, slot_writes, status_write},
+    PluginSource,
+    api_server::plugins::transitions::{check_level, invalid, ready_status, slot_writes, status_write},
     builtins::components,
 };
 use sampan_api::{
-    ApiError, Cause, Key, Object, Write,
-    plugin::{self, Mode, PluginSpec, PluginStatus},
+    ApiError, Key, Object, Write,
+    plugin::{Mode, PluginSpec, PluginStatus},
     time::Timestamp,
 };
 use sampan_kinds::Document;
 use sampan_plugin_host::modes::SlotPlugin;
-use sampan_sandbox::LoadError;
+use sampan_replica::ReplicaHandle;
+use sampan_sandbox::{LoadError, PluginEngine};
 use sampan_state::Snapshot;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// Parts of the names of field managers that apply whole manifests as patches, again and again.
 const APPLYING_MANAGERS: [&str; 3] = ["apply", "helm", "argocd"];
@@ -22,27 +26,30 @@ const APPLYING_MANAGERS: [&str; 3] = ["apply", "helm", "argocd"];
 /// manifest that is applied again must not bring a failed version back.
 pub(super) fn end_rollback(change: &Change<'_>, stored: &mut Document, next: &Document) {
     let is_edit = |manager: &str| !APPLYING_MANAGERS.iter().any(|part| manager.contains(part));
-    if change.key.resource == plugin::RESOURCE
-        && !change.is_of_status()
-        && change.manager.is_some_and(is_edit)
-        && stored["spec"]["mode"] != next["spec"]["mode"]
-    {
+    if !change.is_of_status() && change.manager.is_some_and(is_edit) && stored["spec"]["mode"] != next["spec"]["mode"] {
         stored.remove("status");
     }
 }
 
-impl ApiServer {
+/// The parts of the server that the write of a Plugin object needs.
+pub struct PluginWrites {
+    pub replica: ReplicaHandle,
+    pub engine: Arc<PluginEngine>,
+    pub plugin_source: Option<Arc<dyn PluginSource>>,
+    /// Set once the state has the components of the built-in plugins.
+    pub builtins_stored: OnceCell<()>,
+}
+
+send_sync!(PluginWrites: replica, engine, plugin_source, builtins_stored);
+
+impl PluginWrites {
     /// Stores the built-in plugins before a Plugin object is written, which may name one of them.
-    pub(super) async fn store_builtins_for(&self, key: &Key) -> Result<(), ApiError> {
-        if &*key.resource != plugin::RESOURCE {
-            return Ok(());
-        }
+    pub(super) async fn store_builtins(&self) -> Result<(), ApiError> {
         let store = || components::store(&self.replica, self.engine.precompiled());
         self.builtins_stored.get_or_try_init(store).await.copied()
     }
 
     /// Tests the plugin in a changed Plugin object, and returns the writes that must follow that of the object in its plan.
-    /// Objects of other kinds pass.
     ///
     /// # Errors
     /// `Invalid`, with the plugin's own message; `Unavailable` if it could not be compiled now.
@@ -52,13 +59,10 @@ impl ApiServer {
         stored: Option<&Object>,
         next: &Object,
     ) -> Result<Vec<Write>, ApiError> {
-        if &*key.resource != plugin::RESOURCE {
-            return Ok(Vec::new());
-        }
         let spec: PluginSpec = next.field("spec")?;
         if let Some(source) = self.plugin_source.as_ref().filter(|_| spec.is_pending()) {
             let checked = source.check_name(&spec.image);
-            checked.map_err(|error| invalid(&key.name, "spec.image", &error.to_string()))?;
+            checked.map_err(|error| invalid(&key.name, "spec.image", error.to_string()))?;
         }
         let before: PluginSpec = stored.and_then(|stored| stored.field("spec").ok()).unwrap_or_default();
         let mut writes = Vec::new();
@@ -96,9 +100,6 @@ impl ApiServer {
 /// # Errors
 /// `Invalid` for a second active plugin in a slot, and for another image.
 pub(super) fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    if &*key.resource != plugin::RESOURCE {
-        return Ok(());
-    }
     let spec = next.field::<PluginSpec>("spec")?.effective();
     let stored = state
         .get(key)
@@ -119,14 +120,7 @@ pub(super) fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Resul
         "\"{}\" is active in the slot \"{}\", and a plan cannot replace it: patch or apply the plugin",
         active.key.name, spec.slot
     );
-    Err(invalid(&key.name, "spec.mode", &message))
-}
-
-fn invalid(name: &str, field: &str, message: &str) -> ApiError {
-    ApiError::invalid(
-        format!("Plugin \"{name}\" is invalid"),
-        vec![Cause::new(field, message)],
-    )
+    Err(invalid(&key.name, "spec.mode", message))
 }
 
 fn refusal(name: &str, error: &LoadError) -> ApiError {
@@ -138,5 +132,5 @@ fn refusal(name: &str, error: &LoadError) -> ApiError {
         LoadError::WrongWorld { .. } => "spec.world",
         _ => "spec.digest",
     };
-    invalid(name, field, &error.to_string())
+    invalid(name, field, error.to_string())
 }

@@ -4,8 +4,14 @@ mod queue;
 
 pub use encoding::RecentJson;
 
-use super::{ApiServer, list_at_revision::Listing, read::selected};
-use crate::ResponseStream;
+use super::{
+    Reader,
+    custom::Kinds,
+    hooks::{self, Origin},
+    list_at_revision::Listing,
+    read::selected,
+};
+use crate::{ResponseStream, api_server::request_span};
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
@@ -15,6 +21,7 @@ use sampan_auth::{
     pki::{Identity, MASTERS},
 };
 use sampan_custom::KindVersion;
+use sampan_kinds::strategy_of;
 use sampan_replica::Changes;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -28,17 +35,20 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// queued objects in memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl ApiServer {
+impl Reader {
     pub(super) async fn watch(
-        self: &Arc<Self>,
+        &self,
         who: &Identity,
         request: &rpc::WatchRequest,
     ) -> Result<ResponseStream<rpc::WatchEvent>, ApiError> {
-        let (selection, custom) = self.resolve_selection(request.selection.as_ref()).await?;
+        let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
+        request_span::record_selection(&selection);
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         authorize(who, &selection, &state)?;
-        super::metrics::refuse_unless_read(&selection.resource)?;
+        if hooks::of(&selection.resource).origin == Origin::Measured {
+            return Err(hooks::only_read(&selection.resource));
+        }
         let from = if request.revision == 0 {
             state.revision()
         } else {
@@ -56,11 +66,13 @@ impl ApiServer {
             None => self.replica.watch_only(from, vec![selection.resource.clone()])?,
         };
         let (events, receiver) = Queue::open();
+        let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
         let mut watcher = Watcher {
             who: who.clone(),
+            is_reauthorized: !has_fixed_rights || strategy_of(&selection.resource).is_confidential,
             // A clone has no spare capacity.
             selection: selection.clone(),
-            custom: custom.map(|custom| (custom, self.clone())),
+            custom: custom.map(|custom| (custom, self.kinds.clone())),
             events,
             synced_revision: from,
             replica: self.replica.clone(),
@@ -109,9 +121,11 @@ impl From<ApiError> for End {
 
 struct Watcher {
     who: Identity,
+    /// True if the right to watch can end before the watch does.
+    is_reauthorized: bool,
     selection: Selection,
-    /// The version in which the client sees custom objects, and the server that converts them.
-    custom: Option<(KindVersion, Arc<ApiServer>)>,
+    /// The version in which the client sees custom objects, and their conversion.
+    custom: Option<(KindVersion, Arc<Kinds>)>,
     events: Queue,
     /// The revision up to which the client has missed nothing.
     synced_revision: Revision,
@@ -166,17 +180,15 @@ impl Watcher {
     /// names it.
     async fn send_changes(&self, events: &[Arc<Event>]) -> Result<(), End> {
         let mut viewed = None;
-        if let Some((custom, api)) = &self.custom {
+        if let Some((custom, kinds)) = &self.custom {
             let custom = custom.renewed(&self.replica.snapshot());
-            viewed = Some(Box::pin(api.view_events(&custom, &self.selection, events)).await?);
+            viewed = Some(Box::pin(kinds.view_events(&custom, &self.selection, events)).await?);
         }
         let mut unread = viewed.as_deref().unwrap_or(events).iter();
         let mut next = unread.find_map(|event| seen(&self.selection, event));
-        let who = &self.who;
-        let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
         // One check suffices, since all these changes were made before it.
-        if next.is_some() && (self.selection.resource == "secrets" || !has_fixed_rights) {
-            authorize(who, &self.selection, &self.replica.snapshot())?;
+        if next.is_some() && self.is_reauthorized {
+            authorize(&self.who, &self.selection, &self.replica.snapshot())?;
         }
         while let Some(mut event) = next {
             next = unread.find_map(|event| seen(&self.selection, event));
@@ -217,9 +229,9 @@ impl Watcher {
     /// Sends all selected objects as added, and a bookmark.
     async fn all(&self, state: Snapshot) -> Result<(), End> {
         let mut viewed = Vec::new();
-        if let Some((custom, api)) = &self.custom {
+        if let Some((custom, kinds)) = &self.custom {
             let (custom, listing) = (custom.renewed(&state), Listing::of(state.clone()));
-            viewed = api
+            viewed = kinds
                 .list_custom(&custom, &listing, &self.selection, None, usize::MAX)
                 .await?;
         }

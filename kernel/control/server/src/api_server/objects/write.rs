@@ -1,16 +1,18 @@
 //! Creates, replaces and patches objects.
 use super::{
-    super::offload::offload,
-    ATTEMPTS, ApiServer,
+    ATTEMPTS, Writer,
     admission::Manifest,
-    change::Change,
-    custom, rights,
-    subresources::{Subresource, manager_or},
+    change::{Change, manager_or},
+    hooks::{self, Origin},
+    response::{changed, response, written},
+    rights,
+    subresources::Subresource,
 };
+use crate::api_server::{offload::offload, request_span};
 use futures::FutureExt;
 use sampan_admission::Request;
 use sampan_api::{
-    ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write, plugin,
+    ApiError, Key, MAX_OBJECT_BYTES, Object, Operation, Plan, Reason, Write,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
@@ -18,33 +20,16 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_custom::KindVersion;
-use sampan_kinds::{Document, admission::document_of, check_depth, namespace, pod, service};
+use sampan_custom::{KindVersion, objects as custom};
+use sampan_kinds::{Document, admission::document_of, check_depth, service, strategy_of};
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;
-use sampan_state::{Committed, Snapshot, claims, would_admit};
-use std::sync::Arc;
+use sampan_state::would_admit;
 
 /// Size of a request below which its object is within the limit even with the record of its manager.
 const SMALL_REQUEST_BYTES: usize = MAX_OBJECT_BYTES / 64;
 
-/// Returns the response to a write, with the resulting object.
-pub fn response(key: &Key, object: Option<&Object>, outcome: Outcome, warnings: Vec<String>) -> rpc::WriteResponse {
-    let object = object.map(|object| rpc::Object::new(key, object));
-    rpc::WriteResponse {
-        object,
-        outcome: outcome.into(),
-        warnings,
-    }
-}
-
-/// Returns the key and the object of a single write.
-fn written(committed: &Committed) -> Option<(&Key, Option<&Arc<Object>>)> {
-    let key = committed.keys.first()?;
-    Some((key, committed.objects.first().and_then(Option::as_ref)))
-}
-
-impl ApiServer {
+impl Writer {
     pub(super) async fn create(
         &self,
         who: &Identity,
@@ -53,12 +38,17 @@ impl ApiServer {
         if !request.subresource.is_empty() {
             return self.create_subresource(who, request).await;
         }
-        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        let key = self
+            .kinds
+            .key_of_manifest(&request.json, &request.default_namespace)
+            .await?;
+        request_span::record_object(&key);
         authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
-        if super::reviews::is_review(&key.resource) {
+        if hooks::of(&key.resource).origin == Origin::Review {
             return self.review(who, key, request).boxed().await;
         }
         let mut manifest = self
+            .kinds
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
@@ -87,12 +77,13 @@ impl ApiServer {
             mut document,
             mut warnings,
         } = manifest;
-        self.store_builtins_for(&key).await?;
+        let (strategy, hooks) = (strategy_of(&key.resource), hooks::of(&key.resource));
+        hooks.prepare(&self.plugins).await?;
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
-            let is_plugin = key.resource == plugin::RESOURCE;
-            let may_retry = (key.resource == claims::RESOURCE || is_plugin) && attempt < ATTEMPTS;
+            let has_further = hooks.further_writes.is_some();
+            let may_retry = (strategy.allocates || has_further) && attempt < ATTEMPTS;
             let mut next = if may_retry {
                 document.clone()
             } else {
@@ -101,20 +92,20 @@ impl ApiServer {
             let key = self
                 .admit_creation(Request::create(who, &key, dry_run), &mut next, &mut warnings)
                 .await?;
-            if &*key.resource == "pods" {
-                pod::initialize_status(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
+            if let Some(initialize) = strategy.initialize_status {
+                initialize(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
             }
             let mut object = next.into_object();
-            let in_slot = self.try_policy(&key, None, &object).await?;
+            let further = hooks.further_writes(&self.plugins, &key, None, &object).await?;
             if dry_run {
                 would_create(&self.replica, &key, &mut object)?;
                 return Ok(response(&key, Some(&object), Outcome::Created, warnings));
             }
-            self.to_storage(custom.as_ref(), &mut object).await?;
+            self.kinds.to_storage(custom.as_ref(), &mut object).await?;
             let mut plan = Plan::from(Write::new(key.clone(), Operation::Create(object)));
-            plan.writes.extend(in_slot);
+            plan.writes.extend(further);
             match self.replica.commit_one(plan).await {
-                Err(error) if may_retry && is_plugin && error.reason == Reason::Conflict => {}
+                Err(error) if may_retry && has_further && error.reason == Reason::Conflict => {}
                 Err(error) if may_retry && service::was_taken(&error) => {}
                 committed => break committed?,
             }
@@ -122,7 +113,7 @@ impl ApiServer {
         match written(&committed) {
             Some((key, object)) => {
                 let response = response(key, object.map(|object| &**object), Outcome::Created, warnings);
-                self.view_response(custom.as_ref(), response).await
+                self.kinds.view_response(custom.as_ref(), response).await
             }
             None => Err(ApiError::internal(format!("the result for {key} is missing"))),
         }
@@ -141,10 +132,15 @@ impl ApiServer {
         } else {
             Verb::Update
         };
-        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+        let key = self
+            .kinds
+            .key_of_manifest(&request.json, &request.default_namespace)
+            .await?;
+        request_span::record_object(&key);
         let replaced = self.replica.snapshot().get(&key);
         Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
         let manifest = self
+            .kinds
             .read_replacement(
                 &request.json,
                 &request.default_namespace,
@@ -179,7 +175,8 @@ impl ApiServer {
         who: &Identity,
         request: &rpc::PatchRequest,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let (key, custom) = self.resolve_key(request.key.as_ref()).await?;
+        let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
+        request_span::record_object(&key);
         let verb = if request.status {
             Verb::UpdateStatus
         } else {
@@ -237,14 +234,15 @@ impl ApiServer {
             ..
         } = change;
         let (key, custom) = (change.key.clone(), change.custom.as_ref());
-        self.store_builtins_for(&key).await?;
+        let (strategy, hooks) = (strategy_of(&key.resource), hooks::of(&key.resource));
+        hooks.prepare(&self.plugins).await?;
         let mut attempt = 0;
         loop {
             attempt += 1;
             let state = self.replica.snapshot();
             change.authorize(who, &state)?;
             let stored = state.require(&key)?;
-            let stored = self.view(custom, stored).await?;
+            let stored = self.kinds.view(custom, stored).await?;
             let mut next = next(&stored)?;
             if let Some(custom) = custom {
                 next.edit_object(|next| custom::reset_protected_fields(custom, change.is_of_status(), &stored, next))?;
@@ -260,10 +258,10 @@ impl ApiServer {
             }
             let request = Request::update(who, &key, change.part(), &stored, dry_run);
             let mut before = Document::from(&*stored);
-            super::policies::end_rollback(&change, &mut before, &next);
-            pod::keep_priority(&before, &mut next);
-            if key.resource == "namespaces" && change.subresource.is_none() {
-                namespace::keep_finalizers(&before, &mut next);
+            (hooks.mask_stored)(&change, &mut before, &next);
+            (strategy.keep_omitted)(&before, &mut next);
+            if change.subresource.is_none() {
+                (strategy.keep_protected)(&before, &mut next);
             }
             self.admit_update(request, &before, &mut next, &state, &mut warnings)
                 .await?;
@@ -275,17 +273,17 @@ impl ApiServer {
             } else if !change.is_of_status() {
                 field_manager::keep_times(custom, &stored, &mut next);
             }
-            let in_slot = self.try_policy(&key, Some(&stored), &next).await?;
+            let further = hooks.further_writes(&self.plugins, &key, Some(&stored), &next).await?;
             if dry_run {
                 let same = *stored == next;
                 let outcome = if same { Outcome::Unchanged } else { Outcome::Configured };
                 return Ok(response(&key, Some(&next), outcome, warnings));
             }
-            self.to_storage(custom, &mut next).await?;
+            self.kinds.to_storage(custom, &mut next).await?;
             // The removal of the last finalizer leaves no object to answer with.
             let last = stored.metadata.deletion_timestamp.is_some().then(|| next.clone());
             let mut plan = change.plan(&stored, next);
-            plan.writes.extend(in_slot);
+            plan.writes.extend(further);
             match self.replica.commit_one(plan).await {
                 // Retried on the new state; if the caller expects a revision, that attempt returns the conflict.
                 Err(error) if error.reason == Reason::Conflict && attempt < ATTEMPTS => {}
@@ -293,7 +291,7 @@ impl ApiServer {
                 Err(error) => return Err(error),
                 Ok(committed) => {
                     let response = changed(&key, &stored, last.as_ref(), &committed, warnings);
-                    return self.view_response(custom, response).await;
+                    return self.kinds.view_response(custom, response).await;
                 }
             }
         }
@@ -311,38 +309,4 @@ fn would_create(replica: &ReplicaHandle, key: &Key, object: &mut Object) -> Resu
         return Err(ApiError::not_found(&namespace));
     }
     would_admit(&state, key, object, replica.now_millis())
-}
-
-/// Returns the response to a committed change of a stored object. It has `last` if the change has removed the object.
-fn changed(
-    key: &Key,
-    stored: &Object,
-    last: Option<&Object>,
-    committed: &Committed,
-    warnings: Vec<String>,
-) -> rpc::WriteResponse {
-    let object = written(committed).and_then(|(_, object)| object);
-    let outcome = match object {
-        Some(object) if object.metadata.resource_version == stored.metadata.resource_version => Outcome::Unchanged,
-        Some(_) => Outcome::Configured,
-        None => Outcome::Deleted,
-    };
-    response(
-        key,
-        Some(object.map_or(last.unwrap_or(stored), |object| &**object)),
-        outcome,
-        warnings,
-    )
-}
-
-/// Returns the response to a plan that ends with a deletion: the object that remains, or the deleted one. Another write may
-/// have changed that since `stored` was read.
-pub fn deleted(key: &Key, stored: &Object, committed: &Committed, state: &Snapshot) -> rpc::WriteResponse {
-    if let Some(Some(left)) = committed.objects.last() {
-        return response(key, Some(left), Outcome::Deleting, Vec::new());
-    }
-    let last = state
-        .event(committed.revision, key)
-        .and_then(|event| event.previous.as_deref());
-    response(key, Some(last.unwrap_or(stored)), Outcome::Deleted, Vec::new())
 }
