@@ -117,13 +117,13 @@ pub fn lines_without_tests(dir: &Path, files: &[(PathBuf, String)]) -> usize {
         let inner = path.strip_prefix(dir);
         inner.is_ok_and(|inner| !inner.to_string_lossy().contains("tests"))
     };
-    let lines = |text: &str| {
-        text.split("#[cfg(test)]\nmod tests {")
-            .next()
-            .map_or(0, |code| code.lines().count())
-    };
     let code = files.iter().filter(|(path, _)| is_code(path));
-    code.map(|(_, text)| lines(text)).sum()
+    code.map(|(_, text)| without_tests(text).lines().count()).sum()
+}
+
+/// Returns the text of a file without the module of tests that ends it.
+pub(crate) fn without_tests(text: &str) -> &str {
+    text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default()
 }
 
 /// Returns the crates with more than `MAX_CRATE_LINES` lines. A crate's folder may hold other crates, so only `src` counts.

@@ -2,6 +2,7 @@
 //!
 //! Each check returns all violations, so that a test can print them at once.
 mod features;
+pub mod json_paths;
 mod layers;
 pub mod manual;
 mod pod_fields;

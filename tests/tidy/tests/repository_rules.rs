@@ -3,7 +3,7 @@
 #![allow(clippy::expect_used)] // A panic here is the test failing.
 
 use std::process::Command;
-use tidy::manual;
+use tidy::{json_paths, manual};
 
 fn none(rule: &str, found: Vec<String>) {
     assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));
@@ -148,6 +148,47 @@ fn tests_check_the_programs_that_they_start() {
 fn api_and_state_are_sans_io() {
     let root = tidy::root();
     none("give these as inputs", tidy::not_sans_io(&root, &tidy::sources(&root)));
+}
+
+#[test]
+fn paths_into_json_name_fields_that_exist() {
+    let root = tidy::root();
+    let files = tidy::texts(&root);
+    let types = json_paths::Types::read(&root, &files).expect("the definitions are YAML");
+    let list = std::fs::read_to_string(root.join(json_paths::FORMATS)).expect("the file exists");
+    none(
+        &format!(
+            "correct these names, or for a format without a schema {}",
+            json_paths::FORMATS
+        ),
+        json_paths::unknown_names(&root, &files, &types, &list),
+    );
+    let code = r#"// pod["comment"]
+        (pod["spec"]["containers"][0]["image"], pod["metadata"]["labels"]["any"], claims["exp"], f(&["list"]));
+        pod["nodeNmae"];
+        pod["status"]["nodeName"];
+        spec["containers"]["image"];
+        set["spec"]["selector"].get("matchLabel");
+        text(pod, "/containers/0/imag");
+        policy["placement"]["clusterAfinity"];
+        claims["esp"];"#;
+    let example = [(root.join("kernel/jwt.rs"), code.to_owned())];
+    let found = json_paths::unknown_names(&root, &example, &types, "JWT: jwt gone\n  exp iat\nOther: oci\n  esp");
+    let expected = [
+        r#"kernel/jwt.rs:3: .nodeNmae has no field "nodeNmae"; the nearest is "nodeName""#,
+        r#"kernel/jwt.rs:4: .status.nodeName has no field "nodeName""#,
+        r#"kernel/jwt.rs:5: .spec.containers.image has no field "image""#,
+        r#"kernel/jwt.rs:6: .spec.selector.matchLabel has no field "matchLabel"; the nearest is "matchLabels""#,
+        r#"kernel/jwt.rs:7: .containers[].imag has no field "imag"; the nearest is "image""#,
+        r#"kernel/jwt.rs:8: .placement.clusterAfinity has no field "clusterAfinity"; the nearest is "clusterAffinity""#,
+        r#"kernel/jwt.rs:9: .esp has no field "esp"; the nearest is "exp""#,
+        "JWT: gone is unused",
+        "JWT: iat is unused",
+        "Other: oci is unused",
+        "Other: esp is unused",
+    ];
+    let is_expected = found.iter().zip(expected).all(|(line, start)| line.starts_with(start));
+    assert!(is_expected && found.len() == expected.len(), "{found:#?}");
 }
 
 #[test]

@@ -146,7 +146,7 @@ fn init_containers(pod: &Value, summary: &mut Summary) -> bool {
         let name = status["name"].text();
         let sidecar = specs
             .iter()
-            .find(|spec| spec["name"].text() == name)
+            .find(|container| container["name"].text() == name)
             .is_some_and(is_json_sidecar);
         summary.restarts += status["restartCount"].number();
         note_restart(status, summary);
