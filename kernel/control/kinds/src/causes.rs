@@ -4,6 +4,7 @@ use crate::{
     Document, FieldValue,
     document::invalid,
     names::{MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_name, is_data_key, is_dns_label, is_label_text},
+    schema::{Constraint, Field, FieldType, Schema},
 };
 use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity};
 use serde_json::Value;
@@ -35,14 +36,6 @@ impl Causes {
         if !(1..=65_535).contains(&number) {
             self.add(field, format!("{number} is not a valid port: expected 1 to 65535"));
         }
-    }
-
-    pub fn protocol(&mut self, at: &str, port: &Value) {
-        self.one_of(
-            format_args!("{at}.protocol"),
-            &port["protocol"],
-            &["TCP", "UDP", "SCTP"],
-        );
     }
 
     pub fn own_labels(&mut self, metadata: &Meta) {
@@ -129,6 +122,50 @@ impl Causes {
             self.add(field, format!("required: one of {}", fields.join(", ")));
         } else {
             self.at_most_one(field, value, fields);
+        }
+    }
+
+    /// Checks a value by its constraint in the schema. `rule` is the type of `parent` and the path from there, as in
+    /// `PodSpec.os.name`; `at` is the position of `parent` in the object.
+    pub fn by_schema(&mut self, at: impl Display, parent: &Value, rule: &str) {
+        let (of, path) = rule.split_once('.').unwrap_or_default();
+        let value = path.split('.').fold(parent, |value, name| &value[name]);
+        self.declared(&format_args!("{at}.{path}"), value, of, path);
+    }
+
+    /// As [`Causes::by_schema`], for a field at the top of an object.
+    pub fn by_schema_of_kind(&mut self, object: &Document, name: &str) {
+        self.declared(&name, &object[name], &object.kind, name);
+    }
+
+    /// As [`Causes::by_schema`], for a field of `parent` that must have one of its values.
+    pub fn required_by_schema(&mut self, at: impl Display, parent: &Value, rule: &str) {
+        let (_, name) = rule.split_once('.').unwrap_or_default();
+        self.required_one_of(format_args!("{at}.{name}"), &parent[name], Schema::get().values(rule));
+    }
+
+    fn declared(&mut self, at: &dyn Display, value: &Value, of: &str, path: &str) {
+        let field = || Schema::get().field_at(of, path);
+        debug_assert!(field().is_some_and(|field| field.constraint.is_some()), "{of}.{path}");
+        // Most of these fields are absent, and cost no search in the schema.
+        match Some(value).filter(|value| !value.is_null()).and_then(|_| field()) {
+            Some(field) if matches!(field.value, FieldType::List(_)) => {
+                for (number, item) in value.indexed() {
+                    self.constraint(&format_args!("{at}[{number}]"), item, field);
+                }
+            }
+            Some(field) => self.constraint(at, value, field),
+            None => {}
+        }
+    }
+
+    fn constraint(&mut self, at: &dyn Display, value: &Value, field: &Field) {
+        match (&field.constraint, value.as_i64()) {
+            (Some(Constraint::OneOf(values)), _) => self.one_of(at, value, values),
+            (Some(Constraint::EmptyOrOneOf(values)), _) if value != "" => self.one_of(at, value, values),
+            (Some(Constraint::Range(min, _)), Some(n)) if n < *min => self.add(at, format!("{n} is less than {min}")),
+            (Some(Constraint::Range(_, max)), Some(n)) if n > *max => self.add(at, format!("{n} is more than {max}")),
+            _ => {}
         }
     }
 

@@ -1,5 +1,5 @@
 //! Rules and columns that volumes, claims, their classes and snapshots share.
-use crate::{Causes, Document, FieldValue, Request, names::bad_name};
+use crate::{Causes, Document, FieldValue, Request, names::bad_name, schema::Schema};
 use sampan_api::{ApiError, Key, is_name, storage};
 use sampan_printers::{
     columns::{Column, or_none, standard, wide},
@@ -10,10 +10,6 @@ use sampan_state::{
     features::{self, Feature},
 };
 use serde_json::{Value, json};
-
-const ACCESS_MODES: [&str; 4] = ["ReadWriteOnce", "ReadWriteOncePod", "ReadOnlyMany", "ReadWriteMany"];
-
-pub(crate) const RECLAIM_POLICIES: [&str; 2] = ["Delete", "Retain"];
 
 pub(crate) const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
 
@@ -75,21 +71,14 @@ pub(crate) fn claim_spec(at: &str, spec: &Value, causes: &mut Causes) {
 
 pub(crate) fn modes(at: &str, spec: &Value, causes: &mut Causes) {
     let (field, modes) = (format!("{at}.accessModes"), storage::access_modes(spec));
-    for (number, mode) in spec["accessModes"].indexed() {
-        causes.one_of(format_args!("{field}[{number}]"), mode, &ACCESS_MODES);
-    }
+    causes.by_schema(at, spec, "PersistentVolumeSpec.accessModes");
     if modes.is_empty() {
-        causes.add(field, format!("required: at least one of {}", ACCESS_MODES.join(", ")));
+        let known = Schema::get().values("PersistentVolumeSpec.accessModes");
+        causes.add(field, format!("required: at least one of {}", known.join(", ")));
     } else if modes.len() > 1 && modes.contains(&"ReadWriteOncePod") {
         causes.add(field, "may not use ReadWriteOncePod with other access modes");
     }
-    if spec["volumeMode"] != "" {
-        causes.one_of(
-            format_args!("{at}.volumeMode"),
-            &spec["volumeMode"],
-            &["Block", "Filesystem"],
-        );
-    }
+    causes.by_schema(at, spec, "PersistentVolumeSpec.volumeMode");
 }
 
 /// Checks that no server would bind a new block volume or claim to a file system.

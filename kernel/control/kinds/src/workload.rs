@@ -52,11 +52,7 @@ pub fn replicated(spec: &Value, causes: &mut Causes) {
     ] {
         causes.not_negative(format_args!("spec.{field}"), &spec[field]);
     }
-    causes.one_of(
-        "spec.strategy.type",
-        &spec["strategy"]["type"],
-        &["RollingUpdate", "Recreate"],
-    );
+    causes.by_schema("spec", spec, "DeploymentSpec.strategy.type");
     pod::validation::spec("spec.template.spec", &spec["template"]["spec"], &["Always"], causes);
     selector_matches_template(spec, causes);
     rolling_update(spec, causes);
@@ -105,13 +101,8 @@ fn rolling_update(spec: &Value, causes: &mut Causes) {
 /// Checks the fields that StatefulSets and DaemonSets share, and returns the settings of the rolling update.
 pub fn update_strategy<'a>(spec: &'a Value, causes: &mut Causes) -> &'a Value {
     replicated(spec, causes);
-    let strategy = &spec["updateStrategy"];
-    causes.one_of(
-        "spec.updateStrategy.type",
-        &strategy["type"],
-        &["RollingUpdate", "OnDelete"],
-    );
-    &strategy["rollingUpdate"]
+    causes.by_schema("spec", spec, "StatefulSetSpec.updateStrategy.type");
+    &spec["updateStrategy"]["rollingUpdate"]
 }
 
 /// Checks and returns a number or percentage of a rolling update.

@@ -42,8 +42,7 @@ fn validate(object: &Document, causes: &mut Causes) {
         };
         causes.add("spec.timeZone", format!("unknown time zone \"{zone}\": {hint}"));
     }
-    let policies = ["Allow", "Forbid", "Replace"];
-    causes.one_of("spec.concurrencyPolicy", &spec["concurrencyPolicy"], &policies);
+    causes.by_schema("spec", spec, "CronJobSpec.concurrencyPolicy");
     for field in [
         "startingDeadlineSeconds",
         "successfulJobsHistoryLimit",

@@ -76,15 +76,8 @@ pub(crate) const ATTACHMENT: Strategy = Strategy {
 
 fn validate_driver(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
-    let policies = ["ReadWriteOnceWithFSType", "File", "None"];
-    causes.one_of("spec.fsGroupPolicy", &spec["fsGroupPolicy"], &policies);
-    for (at, mode) in spec["volumeLifecycleModes"].indexed() {
-        causes.one_of(
-            format_args!("spec.volumeLifecycleModes[{at}]"),
-            mode,
-            &["Persistent", "Ephemeral"],
-        );
-    }
+    causes.by_schema("spec", spec, "CSIDriverSpec.fsGroupPolicy");
+    causes.by_schema("spec", spec, "CSIDriverSpec.volumeLifecycleModes");
     let period = spec["nodeAllocatableUpdatePeriodSeconds"].as_i64();
     if let Some(seconds) = period.filter(|seconds| *seconds < MIN_UPDATE_SECONDS) {
         let message = format!("{seconds} is less than {MIN_UPDATE_SECONDS}");

@@ -135,9 +135,7 @@ fn wanted(at: &str, request: &Value, causes: &mut Causes) {
     causes.required_name(format_args!("{at}.deviceClassName"), &request["deviceClassName"]);
     selectors(at, request, causes);
     let mode = &request["allocationMode"];
-    if *mode != "" {
-        causes.one_of(format_args!("{at}.allocationMode"), mode, &["ExactCount", "All"]);
-    }
+    causes.by_schema(at, request, "ExactDeviceRequest.allocationMode");
     match request["count"].as_i64() {
         Some(count) if count < 0 => causes.add(format!("{at}.count"), format!("{count} is less than 1")),
         Some(1..) if *mode == "All" => causes.add(format!("{at}.count"), "is only for allocationMode ExactCount"),

@@ -67,9 +67,9 @@ fn validate(object: &Document, causes: &mut Causes) {
 
 /// Refuses the ports and addresses that nodes could not serve.
 fn validate_slice(slice: &Document, causes: &mut Causes) {
-    causes.one_of("addressType", &slice["addressType"], &["IPv4", "IPv6", "FQDN"]);
+    causes.by_schema_of_kind(slice, "addressType");
     for (at, port) in slice["ports"].indexed() {
-        causes.protocol(&format!("ports[{at}]"), port);
+        causes.by_schema(format_args!("ports[{at}]"), port, "EndpointPort.protocol");
         if port["port"].number() != 0 {
             causes.port_number(format_args!("ports[{at}].port"), port["port"].number());
         }
@@ -104,7 +104,7 @@ fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Cause
 }
 
 fn port(path: &str, port: &Value, needs_name: bool, causes: &mut Causes) {
-    causes.protocol(path, port);
+    causes.by_schema(path, port, "EndpointSubsetPort.protocol");
     causes.port_number(format_args!("{path}.port"), port["port"].number());
     match port["name"].text() {
         "" if needs_name => causes.add(format!("{path}.name"), "required where there are several ports"),

@@ -2,7 +2,6 @@
 use crate::{Causes, Document, FieldValue};
 use sampan_api::{Meta, definition, kinds, quantity};
 use serde_json::Value;
-use std::ops::RangeInclusive;
 
 /// The built-in kinds that an autoscaler can scale.
 pub const SCALABLE: [&str; 4] = ["Deployment", "ReplicaSet", "StatefulSet", "ReplicationController"];
@@ -16,8 +15,6 @@ const MAX_SAMPLE_SECONDS: u64 = 300;
 
 /// Each metric may cost a request to each pod.
 const MAX_METRICS: usize = 20;
-
-const POSITIVE: RangeInclusive<i64> = 1..=i32::MAX as i64;
 
 /// The types of metrics, each with its field and the types of its targets.
 const METRICS: [(&str, &str, &[&str]); 5] = [
@@ -74,9 +71,9 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     }
     required("spec", spec, &["maxReplicas"], causes);
     let min = spec["minReplicas"].as_i64().unwrap_or(1);
-    within("spec", spec, "minReplicas", 0..=*POSITIVE.end(), causes);
+    causes.by_schema("spec", spec, "HorizontalPodAutoscalerSpec.minReplicas");
     if min == 0 {
-        within("spec", spec, "maxReplicas", POSITIVE, causes);
+        causes.by_schema("spec", spec, "HorizontalPodAutoscalerSpec.maxReplicas");
     }
     if let Some(max) = spec["maxReplicas"].as_i64().filter(|max| *max < min) {
         causes.add(
@@ -130,7 +127,7 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
     target(&format!("{path}.target"), &source["target"], targets, causes);
     if matches!(kind, "Resource" | "ContainerResource") {
         required(&path, source, &["name"], causes);
-        causes.one_of(format_args!("{path}.name"), &source["name"], &["cpu", "memory"]);
+        causes.by_schema(&path, source, "ResourceMetricSource.name");
     } else {
         required(&format!("{path}.metric"), &source["metric"], &["name"], causes);
         causes.selector(format_args!("{path}.metric.selector"), &source["metric"]["selector"]);
@@ -167,21 +164,17 @@ fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
 }
 
 fn rules(path: &str, rules: &Value, causes: &mut Causes) {
-    within(path, rules, "stabilizationWindowSeconds", 0..=3600, causes);
-    causes.one_of(
-        format_args!("{path}.selectPolicy"),
-        &rules["selectPolicy"],
-        &["Max", "Min", "Disabled"],
-    );
+    causes.by_schema(path, rules, "HPAScalingRules.stabilizationWindowSeconds");
+    causes.by_schema(path, rules, "HPAScalingRules.selectPolicy");
     if thousandths(path, rules, "tolerance", causes).is_some_and(|amount| amount < 0) {
         causes.add(format!("{path}.tolerance"), "is negative: expected 0 or more");
     }
     for (at, policy) in rules["policies"].indexed() {
         let path = format!("{path}.policies[{at}]");
         required(&path, policy, &["type", "value", "periodSeconds"], causes);
-        causes.one_of(format_args!("{path}.type"), &policy["type"], &["Pods", "Percent"]);
-        within(&path, policy, "value", POSITIVE, causes);
-        within(&path, policy, "periodSeconds", 1..=1800, causes);
+        causes.by_schema(&path, policy, "HPAScalingPolicy.type");
+        causes.by_schema(&path, policy, "HPAScalingPolicy.value");
+        causes.by_schema(&path, policy, "HPAScalingPolicy.periodSeconds");
     }
 }
 
@@ -192,15 +185,6 @@ fn required(path: &str, parent: &Value, fields: &[&str], causes: &mut Causes) {
     {
         causes.add(format!("{path}.{field}"), "required");
     }
-}
-
-fn within(path: &str, parent: &Value, field: &str, range: RangeInclusive<i64>, causes: &mut Causes) {
-    let message = match parent[field].as_i64() {
-        Some(number) if number < *range.start() => format!("{number} is less than {}", range.start()),
-        Some(number) if number > *range.end() => format!("{number} is more than {}", range.end()),
-        _ => return,
-    };
-    causes.add(format!("{path}.{field}"), message);
 }
 
 /// Reads a quantity, and reports it if it is invalid.

@@ -112,11 +112,7 @@ fn path(at: &str, path: &Value, causes: &mut Causes) {
             causes.add(field(), format!("\"{text}\" {absolute}"));
         }
         "ImplementationSpecific" => {}
-        other => causes.one_of(
-            format_args!("{at}.pathType"),
-            &other.into(),
-            &["Exact", "Prefix", "ImplementationSpecific"],
-        ),
+        _ => causes.by_schema(at, path, "HTTPIngressPath.pathType"),
     }
     backend(&format!("{at}.backend"), &path["backend"], causes);
 }

@@ -26,11 +26,7 @@ pub fn spec(name: &str, spec: &Value, causes: &mut Causes) {
     ] {
         causes.not_negative(format_args!("spec.{field}"), &spec[field]);
     }
-    causes.one_of(
-        "spec.completionMode",
-        &spec["completionMode"],
-        &["NonIndexed", "Indexed"],
-    );
+    causes.by_schema("spec", spec, "JobSpec.completionMode");
     if spec["completionMode"] == "Indexed" {
         indexed(name, spec, causes);
     } else {

@@ -44,11 +44,7 @@ fn validate(object: &Document, causes: &mut Causes) {
     let mut types = BTreeSet::new();
     for (number, item) in spec["limits"].indexed() {
         let (at, of) = (format!("spec.limits[{number}]"), item["type"].text());
-        causes.required_one_of(
-            format_args!("{at}.type"),
-            &item["type"],
-            &["Container", "Pod", "PersistentVolumeClaim"],
-        );
+        causes.required_by_schema(&at, item, "LimitRangeItem.type");
         if !types.insert(of) {
             causes.add(format!("{at}.type"), format!("\"{of}\" is a duplicate"));
         }

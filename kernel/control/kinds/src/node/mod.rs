@@ -1,5 +1,5 @@
 //! Nodes. If the pod ranges of two overlap, a packet has two destinations.
-use crate::{Causes, Document, FieldValue, Request, Strategy, pod::scheduling::TAINT_EFFECTS};
+use crate::{Causes, Document, FieldValue, Request, Strategy};
 use sampan_api::{
     ApiError, Object, Selection,
     dual_stack::{self, DualStackRange},
@@ -41,7 +41,7 @@ pub(crate) const NODE: Strategy = Strategy {
 fn validate(node: &Document, causes: &mut Causes) {
     validate_ranges(&node["spec"], causes);
     for (at, taint) in node["spec"]["taints"].indexed() {
-        causes.required_one_of(format!("spec.taints[{at}].effect"), &taint["effect"], &TAINT_EFFECTS);
+        causes.required_by_schema(format_args!("spec.taints[{at}]"), taint, "Taint.effect");
     }
 }
 

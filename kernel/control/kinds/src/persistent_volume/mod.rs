@@ -1,9 +1,6 @@
 //! PersistentVolumes.
 use crate::{
-    Causes, Document, FieldValue, Request, Strategy,
-    agent_level::require_on_nodes,
-    pod::volumes::{HOST_PATH_TYPES, export},
-    volume,
+    Causes, Document, FieldValue, Request, Strategy, agent_level::require_on_nodes, pod::volumes::export, volume,
 };
 use sampan_api::{ApiError, Selection, plugin, storage};
 use sampan_printers::columns::{AGE, NAME, standard};
@@ -53,11 +50,8 @@ fn validate(volume: &Document, causes: &mut Causes) {
     volume::size("spec.capacity", &spec["capacity"], causes);
     causes.exactly_one("spec", spec, &["csi", "hostPath", "local", "nfs"]);
     export("spec", &spec["nfs"], causes);
-    let policy = &spec["persistentVolumeReclaimPolicy"];
-    causes.one_of("spec.persistentVolumeReclaimPolicy", policy, &volume::RECLAIM_POLICIES);
-    if spec["hostPath"]["type"] != "" {
-        causes.one_of("spec.hostPath.type", &spec["hostPath"]["type"], &HOST_PATH_TYPES);
-    }
+    causes.by_schema("spec", spec, "PersistentVolumeSpec.persistentVolumeReclaimPolicy");
+    causes.by_schema("spec", spec, "PersistentVolumeSpec.hostPath.type");
     for source in ["hostPath", "local"]
         .into_iter()
         .filter(|source| !spec[source].is_null())

@@ -1,5 +1,4 @@
 //! Rules of a container's probes, lifecycle hooks, restart and resize policies and environment variables.
-use super::RESTART_POLICIES;
 use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes, names::is_qualified_name};
 use sampan_api::{
     ApiError,
@@ -40,7 +39,7 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
     for (number, container) in spec["containers"].indexed() {
         let at = format!("{path}.containers[{number}]");
         handlers(&at, container, causes);
-        restart_policy(&at, container, causes);
+        causes.by_schema(&at, container, "Container.restartPolicy");
         resize_policy(&at, container, spec["restartPolicy"] != "Never", causes);
         variables(&at, container, causes);
     }
@@ -57,16 +56,9 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
             }
         }
         let restarts = is_json_sidecar(container) && spec["restartPolicy"] != "Never";
-        restart_policy(&at, container, causes);
+        causes.by_schema(&at, container, "Container.restartPolicy");
         resize_policy(&at, container, restarts, causes);
         variables(&at, container, causes);
-    }
-}
-
-fn restart_policy(at: &str, container: &Value, causes: &mut Causes) {
-    let policy = &container["restartPolicy"];
-    if *policy != "" {
-        causes.one_of(format_args!("{at}.restartPolicy"), policy, RESTART_POLICIES);
     }
 }
 
@@ -95,22 +87,20 @@ pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
 fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Causes) {
     let policies = &container["resizePolicy"];
     for (number, policy) in policies.indexed() {
-        let [name, restart] =
-            ["resourceName", "restartPolicy"].map(|field| format!("{at}.resizePolicy[{number}].{field}"));
-        causes.one_of(&name, &policy["resourceName"], &["cpu", "memory"]);
-        causes.one_of(&restart, &policy["restartPolicy"], &["NotRequired", "RestartContainer"]);
+        let at = format_args!("{at}.resizePolicy[{number}]");
+        causes.by_schema(at, policy, "ContainerResizePolicy.resourceName");
+        causes.by_schema(at, policy, "ContainerResizePolicy.restartPolicy");
         if policies
             .indexed()
             .take(number.min(2))
             .any(|(_, earlier)| earlier["resourceName"] == policy["resourceName"])
         {
-            causes.add(name, "has a policy already: remove one of the two");
+            let message = "has a policy already: remove one of the two";
+            causes.add(format_args!("{at}.resourceName"), message);
         }
         if policy["restartPolicy"] == "RestartContainer" && !may_restart {
-            causes.add(
-                restart,
-                "must be NotRequired in an init container, and if the pod's restartPolicy is Never",
-            );
+            let message = "must be NotRequired in an init container, and if the pod's restartPolicy is Never";
+            causes.add(format_args!("{at}.restartPolicy"), message);
         }
     }
 }

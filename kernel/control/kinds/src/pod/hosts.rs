@@ -42,8 +42,7 @@ fn address(field: String, value: &Value, causes: &mut Causes) {
 }
 
 fn dns(path: &str, spec: &Value, causes: &mut Causes) {
-    let known = ["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
-    causes.one_of(format_args!("{path}.dnsPolicy"), &spec["dnsPolicy"], &known);
+    causes.by_schema(path, spec, "PodSpec.dnsPolicy");
     let config = &spec["dnsConfig"];
     let at = |field: &str| format!("{path}.dnsConfig.{field}");
     let servers = config["nameservers"].items().len();

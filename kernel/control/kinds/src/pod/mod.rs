@@ -68,11 +68,7 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     ephemeral::validate(path, spec, is_template, causes);
     sysctls::sysctls(path, spec, causes);
     scheduling::tolerations(path, spec, causes);
-    causes.one_of(
-        format_args!("{path}.os.name"),
-        &spec["os"]["name"],
-        &["linux", "windows"],
-    );
+    causes.by_schema(path, spec, "PodSpec.os.name");
     if !spec["runtimeClassName"].text().is_empty() {
         causes.required_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
     }

@@ -2,9 +2,6 @@
 use crate::{Causes, Document, FieldValue};
 use serde_json::Value;
 
-/// The effects that a taint can have.
-pub const TAINT_EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
-
 /// Checks that a pod with scheduling gates has no node.
 pub fn gates(spec: &Value, causes: &mut Causes) {
     let gates = spec["schedulingGates"].items();
@@ -28,12 +25,10 @@ pub fn gates(spec: &Value, causes: &mut Causes) {
 /// Checks the tolerations of a pod; `path` is the position of its spec in the object. An empty effect stands for all.
 pub fn tolerations(path: &str, spec: &Value, causes: &mut Causes) {
     for (at, toleration) in spec["tolerations"].indexed() {
-        let effect = &toleration["effect"];
-        if *effect != "" {
-            causes.one_of(format_args!("{path}.tolerations[{at}].effect"), effect, &TAINT_EFFECTS);
-        }
+        let at = format_args!("{path}.tolerations[{at}]");
+        causes.by_schema(at, toleration, "Toleration.effect");
         let text = |name: &str| toleration[name].text();
-        let mut add = |name: &str, message: &str| causes.add(format_args!("{path}.tolerations[{at}].{name}"), message);
+        let mut add = |name: &str, message: &str| causes.add(format_args!("{at}.{name}"), message);
         let exists = text("operator") == "Exists";
         if !exists && text("key").is_empty() {
             add(
@@ -44,7 +39,7 @@ pub fn tolerations(path: &str, spec: &Value, causes: &mut Causes) {
         if exists && !text("value").is_empty() {
             add("operator", "value must be empty when `operator` is 'Exists'");
         }
-        if !toleration["tolerationSeconds"].is_null() && *effect != "NoExecute" {
+        if !toleration["tolerationSeconds"].is_null() && text("effect") != "NoExecute" {
             add("effect", "must be 'NoExecute' when `tolerationSeconds` is set");
         }
     }

@@ -6,7 +6,7 @@ use crate::{
 };
 use sampan_api::quantity;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt::Arguments};
 
 /// Checks a pod's spec; `path` is its position in the object.
 pub fn spec(path: &str, spec: &Value, restart_policies: &[&str], causes: &mut Causes) {
@@ -21,7 +21,7 @@ pub fn spec(path: &str, spec: &Value, restart_policies: &[&str], causes: &mut Ca
     let mut names = BTreeSet::new();
     for kind in ["containers", "initContainers", "ephemeralContainers"] {
         for (at, one) in spec[kind].indexed() {
-            container(&format!("{path}.{kind}[{at}]"), one, &mut names, causes);
+            container(format_args!("{path}.{kind}[{at}]"), one, &mut names, causes);
         }
     }
     host_ports(path, spec, causes);
@@ -29,7 +29,7 @@ pub fn spec(path: &str, spec: &Value, restart_policies: &[&str], causes: &mut Ca
 }
 
 /// Checks a container; `names` are those of the containers before it.
-fn container<'a>(at: &str, container: &'a Value, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
+fn container<'a>(at: Arguments<'_>, container: &'a Value, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
     let name = container["name"].text();
     if !is_dns_label(name) {
         let message = format!("\"{name}\" is not a valid container name: 1 to 63 lower-case letters, digits and '-'");
@@ -40,25 +40,21 @@ fn container<'a>(at: &str, container: &'a Value, names: &mut BTreeSet<&'a str>, 
     if container["image"].text().is_empty() {
         causes.add(format!("{at}.image"), "required");
     }
-    causes.one_of(
-        format_args!("{at}.imagePullPolicy"),
-        &container["imagePullPolicy"],
-        &["Always", "IfNotPresent", "Never"],
-    );
+    causes.by_schema(at, container, "Container.imagePullPolicy");
     quantities(at, &container["resources"], causes);
     let mut ports = BTreeSet::new();
     for (number, one) in container["ports"].indexed() {
-        port(&format!("{at}.ports[{number}]"), one, &mut ports, causes);
+        port(format_args!("{at}.ports[{number}]"), one, &mut ports, causes);
     }
 }
 
 /// Checks a container's port; `names` are those of the ports before it.
-fn port<'a>(at: &str, port: &'a Value, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
+fn port<'a>(at: Arguments<'_>, port: &'a Value, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
     causes.port_number(format_args!("{at}.containerPort"), port["containerPort"].number());
     if let Some(number) = host_port(port) {
         causes.port_number(format_args!("{at}.hostPort"), number);
     }
-    causes.protocol(at, port);
+    causes.by_schema(at, port, "ContainerPort.protocol");
     let Some(name) = port["name"].as_str().filter(|name| !name.is_empty()) else {
         return;
     };
@@ -98,7 +94,7 @@ fn host_ports(path: &str, spec: &Value, causes: &mut Causes) {
     }
 }
 
-fn quantities(at: &str, resources: &Value, causes: &mut Causes) {
+fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Causes) {
     for list in ["requests", "limits"] {
         for (name, value) in resources[list].entries() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -32,16 +32,6 @@ const FILE_SOURCES: [&str; 3] = ["configMap", "downwardAPI", "secret"];
 /// The parts that a projected volume can have.
 const PROJECTIONS: [&str; 4] = ["configMap", "downwardAPI", "secret", "serviceAccountToken"];
 
-pub const HOST_PATH_TYPES: [&str; 7] = [
-    "DirectoryOrCreate",
-    "Directory",
-    "FileOrCreate",
-    "File",
-    "Socket",
-    "CharDevice",
-    "BlockDevice",
-];
-
 /// The fields of a pod that a file can have, besides single labels and annotations.
 const FIELDS_OF_FILES: [&str; 5] = [
     "metadata.annotations",
@@ -110,11 +100,7 @@ pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
 
 fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     causes.at_most_one(at, volume, &SOURCES);
-    let host_path = &volume["hostPath"]["type"];
-    // An empty type stands for any.
-    if *host_path != "" {
-        causes.one_of(format_args!("{at}.hostPath.type"), host_path, &HOST_PATH_TYPES);
-    }
+    causes.by_schema(at, volume, "Volume.hostPath.type");
     if volume["csi"].is_object() {
         causes.driver_name(format_args!("{at}.csi.driver"), &volume["csi"]["driver"]);
     }
@@ -123,13 +109,7 @@ fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     if image.is_object() && image["reference"].text().is_empty() {
         causes.add(format!("{at}.image.reference"), "required: the name of an image");
     }
-    if image["pullPolicy"] != "" {
-        causes.one_of(
-            format_args!("{at}.image.pullPolicy"),
-            &image["pullPolicy"],
-            &["Always", "IfNotPresent", "Never"],
-        );
-    }
+    causes.by_schema(at, volume, "Volume.image.pullPolicy");
     for source in FILE_SOURCES {
         files(&format!("{at}.{source}"), &volume[source], causes);
     }
@@ -194,7 +174,8 @@ fn mode(field: String, mode: &Value, causes: &mut Causes) {
 fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Causes) {
     let mut paths = BTreeSet::new();
     for (number, mount) in container["volumeMounts"].indexed() {
-        let field = |name: &str| format!("{at}[{number}].{name}");
+        let at = format_args!("{at}[{number}]");
+        let field = |name: &str| format!("{at}.{name}");
         let text = |name: &str| mount[name].text();
         let (name, path) = (text("name"), text("mountPath"));
         if !volumes.contains(name) {
@@ -204,17 +185,10 @@ fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Ca
         if !paths.insert(path) {
             causes.add(field("mountPath"), format!("\"{path}\" is a duplicate"));
         }
-        match text("mountPropagation") {
-            "" => {}
-            "Bidirectional" if container["securityContext"]["privileged"] != true => {
-                let message = "Bidirectional mount propagation is available only to privileged containers";
-                causes.add(field("mountPropagation"), message);
-            }
-            _ => causes.one_of(
-                field("mountPropagation"),
-                &mount["mountPropagation"],
-                &["Bidirectional", "HostToContainer", "None"],
-            ),
+        causes.by_schema(at, mount, "VolumeMount.mountPropagation");
+        if text("mountPropagation") == "Bidirectional" && container["securityContext"]["privileged"] != true {
+            let message = "Bidirectional mount propagation is available only to privileged containers";
+            causes.add(field("mountPropagation"), message);
         }
         match text("recursiveReadOnly") {
             "" | "Disabled" => {}
@@ -225,11 +199,7 @@ fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Ca
                 );
             }
             _ if mount["readOnly"] != true => causes.add(field("recursiveReadOnly"), "needs readOnly: set that, too"),
-            _ => causes.one_of(
-                field("recursiveReadOnly"),
-                &mount["recursiveReadOnly"],
-                &["Disabled", "Enabled", "IfPossible"],
-            ),
+            _ => causes.by_schema(at, mount, "VolumeMount.recursiveReadOnly"),
         }
         for name in ["subPath", "subPathExpr"] {
             within_volume(field(name), text(name), causes);
@@ -273,13 +243,7 @@ fn devices(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
 
 /// Checks the claims in a pod's spec; `path` is its position in the object.
 pub fn claims(path: &str, spec: &Value, causes: &mut Causes) {
-    if let Some(policy) = spec["securityContext"].get("fsGroupChangePolicy") {
-        causes.one_of(
-            format_args!("{path}.securityContext.fsGroupChangePolicy"),
-            policy,
-            &["Always", "OnRootMismatch"],
-        );
-    }
+    causes.by_schema(path, spec, "PodSpec.securityContext.fsGroupChangePolicy");
     for (number, volume) in spec["volumes"].indexed() {
         let (named, ephemeral) = (&volume["persistentVolumeClaim"], &volume["ephemeral"]);
         if !named.is_null() {

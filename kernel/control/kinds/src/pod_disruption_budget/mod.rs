@@ -37,11 +37,7 @@ fn validate(object: &Document, causes: &mut Causes) {
         }
     }
     causes.selector("spec.selector", &spec["selector"]);
-    causes.one_of(
-        "spec.unhealthyPodEvictionPolicy",
-        &spec["unhealthyPodEvictionPolicy"],
-        &["IfHealthyBudget", "AlwaysAllow"],
-    );
+    causes.by_schema("spec", spec, "PodDisruptionBudgetSpec.unhealthyPodEvictionPolicy");
 }
 
 /// Returns true for a number of pods, or a percentage up to 100%.

@@ -17,9 +17,7 @@ pub(crate) const POD_GROUP: Strategy = Strategy {
 
 fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
-    if spec["minMember"].as_i64().is_some_and(|least| least < 1) {
-        causes.add("spec.minMember", format!("{} is less than 1", spec["minMember"]));
-    }
+    causes.by_schema("spec", spec, "PodGroupSpec.minMember");
     causes.not_negative("spec.scheduleTimeoutSeconds", &spec["scheduleTimeoutSeconds"]);
 }
 

@@ -54,8 +54,7 @@ fn validate(class: &Document, causes: &mut Causes) {
         let message = format!("priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only");
         causes.add("metadata.name", message);
     }
-    let known = ["PreemptLowerPriority", "Never"];
-    causes.one_of("preemptionPolicy", &class["preemptionPolicy"], &known);
+    causes.by_schema_of_kind(class, "preemptionPolicy");
 }
 
 fn normalize(class: &mut Document) {

@@ -1,5 +1,5 @@
 //! ResourceQuotas. A name that nothing would count is refused. The state enforces them within a commit.
-use crate::{Causes, Document, FieldValue, Request, Strategy, limit_range::amounts};
+use crate::{Causes, Document, FieldValue, Request, Strategy, limit_range::amounts, schema::Schema};
 use sampan_api::{ApiError, quota::Measure};
 use sampan_printers::{
     columns::{AGE, NAME, standard},
@@ -11,16 +11,6 @@ use std::collections::BTreeSet;
 
 /// The scope that selects claims. The others select pods.
 const OF_CLAIMS: &str = "VolumeAttributesClass";
-
-const SCOPES: [&str; 7] = [
-    "Terminating",
-    "NotTerminating",
-    "BestEffort",
-    "NotBestEffort",
-    "PriorityClass",
-    "CrossNamespacePodAffinity",
-    OF_CLAIMS,
-];
 
 pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
     kinds: &["ResourceQuota"],
@@ -39,14 +29,15 @@ pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
 fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     let mut scopes = BTreeSet::new();
+    let known = Schema::get().values("ResourceQuotaSpec.scopes");
     for (number, scope) in spec["scopes"].indexed() {
-        causes.required_one_of(format_args!("spec.scopes[{number}]"), scope, &SCOPES);
+        causes.required_one_of(format_args!("spec.scopes[{number}]"), scope, known);
         scopes.extend(scope.as_str());
     }
     for (number, requirement) in spec["scopeSelector"]["matchExpressions"].indexed() {
         let at = format!("spec.scopeSelector.matchExpressions[{number}]");
         let (scope, operator) = (&requirement["scopeName"], &requirement["operator"]);
-        causes.required_one_of(format_args!("{at}.scopeName"), scope, &SCOPES);
+        causes.required_by_schema(&at, requirement, "ScopedResourceSelectorRequirement.scopeName");
         scopes.extend(scope.as_str());
         let operators: &[&str] = if scope == "PriorityClass" || scope == OF_CLAIMS {
             &["In", "NotIn", "Exists", "DoesNotExist"]

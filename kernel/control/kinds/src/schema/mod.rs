@@ -44,6 +44,7 @@ pub struct Field {
     pub description: &'static str,
     pub default: Option<Value>,
     pub support: Support,
+    pub(crate) constraint: Option<Constraint>,
 }
 
 impl Field {
@@ -98,6 +99,15 @@ pub enum ListMerge {
     Key(&'static str),
 }
 
+/// The values that a field, or each item of its list, may have.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Constraint {
+    OneOf(Vec<&'static str>),
+    EmptyOrOneOf(Vec<&'static str>),
+    /// The least and the greatest number.
+    Range(i64, i64),
+}
+
 /// Sampan's support of a field.
 #[derive(Debug, PartialEq)]
 pub enum Support {
@@ -144,6 +154,22 @@ impl Schema {
             FieldType::Struct(at) => self.types.get(*at),
             FieldType::List(item) | FieldType::Map(item) => self.fields_of(item),
             _ => None,
+        }
+    }
+
+    /// Returns the field at a path, such as `os.name`, from a type.
+    pub(crate) fn field_at(&self, of: &str, path: &str) -> Option<&Field> {
+        let mut names = path.split('.');
+        let first = self.types[*self.by_name.get(of)?].field(names.next()?)?;
+        names.try_fold(first, |field, name| self.fields_of(&field.value)?.field(name))
+    }
+
+    /// Returns the texts that a field such as `Taint.effect` may have; none if the table does not list them.
+    pub(crate) fn values(&self, rule: &str) -> &[&'static str] {
+        let field = rule.split_once('.').and_then(|(of, path)| self.field_at(of, path));
+        match field.and_then(|field| field.constraint.as_ref()) {
+            Some(Constraint::OneOf(values)) => values,
+            _ => &[],
         }
     }
 

@@ -1,5 +1,5 @@
 //! Parses the table's text files.
-use super::{Field, FieldType, ListMerge, Schema, Support, Type};
+use super::{Constraint, Field, FieldType, ListMerge, Schema, Support, Type};
 use crate::table;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -47,7 +47,7 @@ pub fn parse(files: &[&'static str]) -> (Schema, Vec<String>) {
     (Schema { types, by_name }, wrong)
 }
 
-/// Parses `name! TYPE key=name | description | default: JSON | refused: reason`.
+/// Parses `name! TYPE key=name | description | one of: A, B | default: JSON | refused: reason`.
 fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field> {
     let mut parts = line.split(" | ");
     let mut words = parts.next()?.split_whitespace();
@@ -67,10 +67,19 @@ fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field
         description: parts.next()?,
         default: None,
         support: Support::Honoured,
+        constraint: None,
     };
     for part in parts {
         if let Some(json) = part.strip_prefix("default: ") {
             field.default = Some(serde_json::from_str(json).ok()?);
+        } else if let Some(values) = part.strip_prefix("one of: ") {
+            field.constraint = Some(Constraint::OneOf(values.split(", ").collect()));
+        } else if let Some(values) = part.strip_prefix("empty or one of: ") {
+            field.constraint = Some(Constraint::EmptyOrOneOf(values.split(", ").collect()));
+        } else if let Some(range) = part.strip_prefix("range: ") {
+            let (min, max) = range.split_once("..")?;
+            let max = if max.is_empty() { i64::MAX } else { max.parse().ok()? };
+            field.constraint = Some(Constraint::Range(min.parse().ok()?, max));
         } else if let Some(reason) = part.strip_prefix("no effect: ") {
             field.support = Support::NoEffect { reason };
         } else if let Some(rest) = part.strip_prefix("ignored") {

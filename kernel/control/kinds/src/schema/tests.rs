@@ -1,4 +1,5 @@
 //! Tests of the table: its format, that it has exactly Kubernetes' fields, and what becomes of manifests.
+mod constraints;
 mod upstream;
 
 use super::{ListMerge, Schema, Support, check, complete, parse};

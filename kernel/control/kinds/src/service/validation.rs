@@ -14,18 +14,11 @@ const MAX_AFFINITY_SECONDS: i64 = 86_400;
 pub fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     name(object, causes);
-    for (field, known) in [
-        ("type", &["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"][..]),
-        ("sessionAffinity", &["None", "ClientIP"]),
-        ("externalTrafficPolicy", &["Cluster", "Local"]),
-        ("internalTrafficPolicy", &["Cluster", "Local"]),
-        (
-            "trafficDistribution",
-            &["PreferSameZone", "PreferSameNode", "PreferClose"],
-        ),
-    ] {
-        causes.one_of(format_args!("spec.{field}"), &spec[field], known);
-    }
+    causes.by_schema("spec", spec, "ServiceSpec.type");
+    causes.by_schema("spec", spec, "ServiceSpec.sessionAffinity");
+    causes.by_schema("spec", spec, "ServiceSpec.externalTrafficPolicy");
+    causes.by_schema("spec", spec, "ServiceSpec.internalTrafficPolicy");
+    causes.by_schema("spec", spec, "ServiceSpec.trafficDistribution");
     for (at, one) in spec["ports"].indexed() {
         port(&format!("spec.ports[{at}]"), one, causes);
     }
@@ -73,7 +66,7 @@ fn name(object: &Document, causes: &mut Causes) {
 }
 
 fn port(at: &str, port: &Value, causes: &mut Causes) {
-    causes.protocol(at, port);
+    causes.by_schema(at, port, "ServicePort.protocol");
     let name = port["name"].text();
     if !name.is_empty() && !is_dns_label(name) {
         causes.add(format!("{at}.name"), bad_dns_label(name, "name of a port"));

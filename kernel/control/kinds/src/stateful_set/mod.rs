@@ -49,8 +49,7 @@ fn validate(object: &Document, causes: &mut Causes) {
     {
         causes.add("spec.serviceName", bad_dns_label(name, "name of a Service"));
     }
-    let policies = ["OrderedReady", "Parallel"];
-    causes.one_of("spec.podManagementPolicy", &spec["podManagementPolicy"], &policies);
+    causes.by_schema("spec", spec, "StatefulSetSpec.podManagementPolicy");
     causes.not_negative("spec.ordinals.start", &spec["ordinals"]["start"]);
     causes.not_negative(format_args!("{ROLLING}.partition"), &rolling["partition"]);
     if rolling_amount(rolling, "maxUnavailable", 1, causes) == Some(0) {
@@ -69,13 +68,9 @@ fn validate(object: &Document, causes: &mut Causes) {
 }
 
 fn claims(spec: &Value, causes: &mut Causes) {
-    const POLICY: &str = "persistentVolumeClaimRetentionPolicy";
     for when in ["whenDeleted", "whenScaled"] {
-        causes.one_of(
-            format_args!("spec.{POLICY}.{when}"),
-            &spec[POLICY][when],
-            &["Retain", "Delete"],
-        );
+        let rule = format!("StatefulSetSpec.persistentVolumeClaimRetentionPolicy.{when}");
+        causes.by_schema("spec", spec, &rule);
     }
     let mut names = BTreeSet::new();
     for (number, template) in spec["volumeClaimTemplates"].indexed() {
