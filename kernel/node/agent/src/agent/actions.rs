@@ -124,11 +124,9 @@ pub fn loss_of(desired: &Desired, event: &runtime::ShimEvent) -> Option<Report> 
         return None;
     };
     let lost = state.lost_output;
-    (lost > 0).then(|| Report::Note {
-        container: desired.index_of(&state.name),
-        warning: true,
-        reason: "OutputLost",
-        message: format!("{lost} bytes of output were lost: the log could not be written"),
+    (lost > 0).then(|| {
+        let message = format!("{lost} bytes of output were lost: the log could not be written");
+        Report::warning(desired.index_of(&state.name), "OutputLost", message)
     })
 }
 
@@ -145,12 +143,7 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
     match ensured {
         Ok(ensured) => {
             if let Some(message) = ensured.warning {
-                let note = Report::Note {
-                    container: Some(index),
-                    warning: true,
-                    reason: "RegistryUnreachable",
-                    message,
-                };
+                let note = Report::warning(Some(index), "RegistryUnreachable", message);
                 node.report(&desired.uid, note);
             }
             let progress = |step| node.report(&desired.uid, compilation_note(index, &image, step));
@@ -212,12 +205,8 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
         .filter(|name| !sources.secrets.contains_key(*name));
     let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
     if !missing.is_empty() {
-        let note = Report::Note {
-            container: None,
-            warning: true,
-            reason: "FailedToRetrieveImagePullSecret",
-            message: format!("the pull secrets {missing} do not exist in this namespace, so a pull may be refused"),
-        };
+        let message = format!("the pull secrets {missing} do not exist in this namespace, so a pull may be refused");
+        let note = Report::warning(None, "FailedToRetrieveImagePullSecret", message);
         node.report(&desired.uid, note);
     }
     let configs = sources.secrets.values().filter_map(|secret| {

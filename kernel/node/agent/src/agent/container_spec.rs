@@ -140,12 +140,7 @@ impl ContainerSpecBuilder {
         }
         let confinement = self.node.apparmor.confinement(&request)?;
         if let Some(message) = confinement.warning {
-            let note = Report::Note {
-                container: self.desired.index_of(&self.container.name),
-                warning: true,
-                reason: "Degraded",
-                message,
-            };
+            let note = Report::warning(self.desired.index_of(&self.container.name), "Degraded", message);
             self.node.report(&self.desired.uid, note);
         }
         Ok(confinement.profile)

@@ -214,12 +214,7 @@ async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), ConfigError
             .await
     };
     mounted.await.inspect_err(|error| {
-        let note = Report::Note {
-            container: None,
-            warning: true,
-            reason: error.reason,
-            message: error.message.clone(),
-        };
+        let note = Report::warning(None, error.reason, error.message.clone());
         node.report(&desired.uid, note);
     })
 }

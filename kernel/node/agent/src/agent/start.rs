@@ -119,12 +119,7 @@ async fn create(
     let (node, container) = (builder.node.clone(), builder.container.clone());
     let uid = builder.desired.uid.clone();
     let warn = |reason: &'static str, message: String| {
-        let note = Report::Note {
-            container: Some(index),
-            warning: true,
-            reason,
-            message,
-        };
+        let note = Report::warning(Some(index), reason, message);
         node.report(&uid, note);
     };
     for message in builder.unsupported().into_iter().chain(edits.warnings.clone()) {

@@ -65,12 +65,7 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             let Tokens { pod, is_complete, .. } = tokens;
             let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
             let (node, uid) = (node.clone(), uid.clone());
-            let note = move |error: ConfigError| Report::Note {
-                container: None,
-                warning: true,
-                reason: error.reason,
-                message: error.message,
-            };
+            let note = move |error: ConfigError| Report::warning(None, error.reason, error.message);
             let work = move || {
                 // Without the directory there is nothing to update: the start of the first container sets up the volumes.
                 !dir.exists()

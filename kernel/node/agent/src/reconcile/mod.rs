@@ -172,6 +172,18 @@ pub enum Report {
     },
 }
 
+impl Report {
+    /// Returns the note of a warning about a container, or about the whole pod.
+    pub fn warning(container: Option<Index>, reason: &'static str, message: String) -> Self {
+        Report::Note {
+            container,
+            warning: true,
+            reason,
+            message,
+        }
+    }
+}
+
 /// Result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
